@@ -7,13 +7,13 @@ use steersman_projects::sources::ComposeOptions;
 /// The flags that only Compose files use.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
 pub struct ComposeFlags {
-    /// Include the services of this profile of a Compose file; can be repeated. Default: $COMPOSE_PROFILES
+    /// Enable the services in this Compose profile; can be repeated. Default: $COMPOSE_PROFILES
     #[arg(long = "profile", value_name = "NAME", help_heading = "Compose")]
     pub profiles: Vec<String>,
-    /// File with the variables of a Compose file; can be repeated. Default: `.env` beside that file
+    /// File to read Compose variables from; can be repeated. Default: `.env` next to the Compose file
     #[arg(long = "env-file", value_name = "FILE", help_heading = "Compose")]
     pub env_files: Vec<PathBuf>,
-    /// Pass this machine's accounts for the registries of the images on to the nodes, as a Secret of the project
+    /// Send this machine's credentials for the images' registries to the nodes, as a Secret in the project
     #[arg(long, help_heading = "Compose")]
     pub with_registry_auth: bool,
 }

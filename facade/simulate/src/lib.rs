@@ -37,46 +37,46 @@ use steersman_core::domain::spans;
 /// The arguments of `simulate`.
 #[derive(Debug, Args)]
 pub struct Simulate {
-    /// Manifest file, directory, or `-` for standard input, applied at the start, or the dump of a cluster; can be repeated
+    /// Manifest or directory to apply at the start, `-` for standard input, or a cluster dump; can be repeated
     #[arg(short, long = "filename", value_name = "FILE|DIR|-", required_unless_present_any = ["trace", "from_cluster"])]
     files: Vec<PathBuf>,
     /// Include subdirectories
     #[arg(short = 'R', long)]
     recursive: bool,
-    /// Nodes as YAML (`nodes: [{name: a, count: 3, cpu: 4, memory: 16Gi}]`, or the output of
-    /// `kubectl get nodes -o yaml`) or as a table (.csv), or the dump
+    /// Nodes to simulate, as YAML (`nodes: [{name: a, count: 3, cpu: 4, memory: 16Gi}]` or the output of `kubectl get
+    /// nodes -o yaml`), a table (.csv) or a cluster dump
     #[arg(long, value_name = "FILE", required_unless_present = "from_cluster")]
     nodes: Option<PathBuf>,
-    /// Start from the present state of the kubeconfig's cluster, which is only read
+    /// Start from the current state of the cluster in your kubeconfig. The cluster is not modified
     #[arg(long)]
     from_cluster: bool,
     #[command(flatten)]
     client: ClientFlags,
-    /// Jobs that arrive over time, as a table with a header (name, creation_time, duration,
-    /// cpu_milli, memory_mib, …)
+    /// Jobs that arrive over time, as a table with a header row (name, creation_time, duration, cpu_milli, memory_mib,
+    /// …)
     #[arg(long, value_name = "FILE.csv")]
     trace: Option<PathBuf>,
-    /// Power failure of a node, or of those with LABEL=VALUE, at this time, permanent or (with `+SPAN`) temporary; can be repeated
+    /// Cut power to a node, or to all nodes matching LABEL=VALUE, at the given time. The outage is permanent unless you
+    /// add `+SPAN`; can be repeated
     #[arg(long, value_name = "NODE@TIME[+SPAN]")]
     fail: Vec<Fault>,
-    /// Drain a node, or those with LABEL=VALUE, at this time; can be repeated
+    /// Drain a node, or all nodes matching LABEL=VALUE, at the given time; can be repeated
     #[arg(long, value_name = "NODE@TIME")]
     drain: Vec<Fault>,
-    /// Run once with each of these scheduler profiles for all pods, and show the results side by side
+    /// Run once for each of these scheduler profiles, applying it to all pods, and show the results side by side
     #[arg(long, value_name = "PROFILE,PROFILE", value_delimiter = ',', value_parser = compare::profile)]
     compare: Vec<Profile>,
     /// Exit with 1 unless everything fits at the end
     #[arg(long)]
     exit_code: bool,
-    /// Stop after this simulated time. Default: when nothing more can happen
+    /// Stop after this much simulated time. Default: when nothing more can happen
     #[arg(long = "for", value_name = "SPAN", value_parser = spans::read)]
     span: Option<Duration>,
-    /// Random seed: the same seed gives the same run
+    /// Random seed. The same seed always produces the same run
     #[arg(long, value_name = "N", default_value_t = 0)]
     seed: u64,
-    /// Interval of node heartbeats; a node that misses five is lost [default: 10s if nodes fail or
-    /// autoscalers read pod usage, else 10m]. Longer intervals speed up simulations of many nodes
-    /// over days
+    /// Time between node heartbeats. A node that misses five is considered lost [default: 10s if nodes fail or
+    /// autoscalers read pod usage, otherwise 10m]. Longer intervals speed up multi-day simulations with many nodes
     #[arg(long, value_name = "SPAN", value_parser = parse_heartbeat)]
     heartbeat: Option<Duration>,
     /// Report format

@@ -6,11 +6,11 @@ use std::path::PathBuf;
 /// Flags that select the cluster.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ClientFlags {
-    /// Kubeconfig file. Default: the files in $KUBECONFIG, then
-    /// $XDG_STATE_HOME/steersman/kubeconfig, then for commands that only read ~/.kube/config
+    /// Path to the kubeconfig file. Default: the files in $KUBECONFIG, then $XDG_STATE_HOME/steersman/kubeconfig, then
+    /// (for read-only commands) ~/.kube/config
     #[arg(long, value_name = "FILE", help_heading = "Cluster")]
     pub kubeconfig: Option<PathBuf>,
-    /// Context in the kubeconfig. Default: its current context
+    /// Kubeconfig context to use. Default: the current context
     #[arg(long, value_name = "NAME", help_heading = "Cluster")]
     pub context: Option<String>,
 }
@@ -28,7 +28,7 @@ impl ClientFlags {
 pub struct Target {
     #[command(flatten)]
     pub client: ClientFlags,
-    /// Namespace. Default: that of the kubeconfig context
+    /// Namespace to use. Default: the kubeconfig context's namespace
     #[arg(short, long, value_name = "NAME", help_heading = "Cluster")]
     pub namespace: Option<String>,
 }

@@ -64,12 +64,13 @@ impl Account {
 #[derive(Debug, Subcommand)]
 #[non_exhaustive]
 pub enum Access {
-    /// Print a kubeconfig that has a role until an end date, in one namespace or in all. A missing namespace is created
+    /// Print a kubeconfig that grants a role for a limited time, in one namespace or all of them. Creates the namespace
+    /// if it does not exist
     Grant(Grant),
     /// List the grants
     #[command(visible_alias = "ls")]
     List(ClientFlags),
-    /// End a grant at once
+    /// Revoke a grant immediately
     Revoke {
         /// Name of the grant
         #[arg(value_parser = name)]
@@ -82,21 +83,21 @@ pub enum Access {
 /// The arguments of `access grant`.
 #[derive(Debug, Args)]
 pub struct Grant {
-    /// Name of the person or pipeline: lower-case letters and digits, with `-` or `.` between them
+    /// Name of the person or pipeline: lowercase letters and digits, optionally separated by `-` or `.`
     #[arg(value_parser = name)]
     name: String,
-    /// A Role of the namespace, or a ClusterRole such as `view`, `edit`, `admin` or `cluster-admin`
+    /// Role to grant: a Role in the namespace, or a ClusterRole such as `view`, `edit`, `admin` or `cluster-admin`
     #[arg(long, value_name = "NAME")]
     role: String,
-    /// Lifetime of the kubeconfig, such as `8h` or `90d`; at least 10m
+    /// How long the kubeconfig is valid, such as `8h` or `90d`. The minimum is 10m
     #[arg(long, value_name = "SPAN", default_value = "720h", value_parser = spans::read)]
     ttl: Duration,
-    /// URL by which its user reaches the API. Default: that of your kubeconfig, or in place of a loopback address
-    /// the advertised one
+    /// API server URL to put in the kubeconfig. Default: the URL in your own kubeconfig, or the advertised address if
+    /// that URL is a loopback address
     #[arg(long, value_name = "URL")]
     server: Option<String>,
-    /// The kubeconfig is for another machine: fail unless it gets an address of the network that the server's
-    /// certificate names
+    /// Create the kubeconfig for use on another machine. Fails if there is no network address that the server's
+    /// certificate covers
     #[arg(long)]
     remote: bool,
     #[command(flatten)]

@@ -26,15 +26,15 @@ pub struct Apply {
     target: TargetFlags,
     #[command(flatten)]
     how: ApplyFlags,
-    /// Wait until all workloads are ready (jobs: complete), show their progress, and print the URLs of Ingresses
+    /// Wait for all workloads to be ready and all jobs to complete, showing their progress, then print the Ingress URLs
     #[arg(long, conflicts_with = "dry_run")]
     wait: bool,
-    /// Give up waiting after this time, such as `30s` or `2m`. Default: after 10 minutes without progress
+    /// How long to wait before giving up, such as `30s` or `2m`. Default: give up after 10 minutes without progress
     #[arg(long, requires = "wait", value_name = "SPAN", value_parser = steersman_domain::spans::read)]
     timeout: Option<Duration>,
     #[command(flatten)]
     compose: ComposeFlags,
-    /// Keep running: sync, restart or rebuild services by their `develop` sections, and show their logs
+    /// Keep running and stream service logs. Syncs, restarts or rebuilds services according to their `develop` sections
     #[arg(long, conflicts_with_all = ["dry_run", "wait"], help_heading = "Compose")]
     watch: bool,
 }
@@ -49,10 +49,10 @@ impl Apply {
 /// Options that control how objects are applied.
 #[derive(Debug, Clone, Copy, Args)]
 struct ApplyFlags {
-    /// Only validate and show the result on the server; change nothing
+    /// Validate the request on the server and show the result, without changing anything
     #[arg(long)]
     dry_run: bool,
-    /// Server policy for unknown fields
+    /// How the server handles unknown fields
     #[arg(long, value_enum, default_value_t = Validate::Strict)]
     validate: Validate,
 }
@@ -71,7 +71,7 @@ impl ApplyFlags {
 /// Manifests to read.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ManifestArgs {
-    /// Manifest or Compose file, directory, or `-` for standard input; can be repeated
+    /// Manifest, Compose file or directory, or `-` for standard input; can be repeated
     #[arg(short, long = "filename", value_name = "FILE|DIR|-", required = true)]
     pub files: Vec<PathBuf>,
     /// Include subdirectories

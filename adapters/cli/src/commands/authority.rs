@@ -13,13 +13,13 @@ const OTHER_VERSION: &str = "the response is not valid: does the server run anot
 /// Subcommands of `authority`.
 #[derive(Debug, Subcommand)]
 pub enum Authority {
-    /// Show the trusted authorities with their expiry, and everything that is not ready for the next step
+    /// Show the trusted CAs, when they expire, and anything that is not ready for the next step
     Status(ClientFlags),
-    /// Step 1: create a new authority, and have servers, nodes and pods trust both
+    /// Step 1: create a new CA, and make servers, nodes and pods trust both the old and the new one
     Add(ClientFlags),
-    /// Step 2: issue all certificates and tokens from the new authority
+    /// Step 2: issue all certificates and tokens from the new CA
     Switch(Step),
-    /// Step 3: stop trusting the old authority, and delete its key
+    /// Step 3: stop trusting the old CA and delete its key
     Retire(Step),
 }
 
@@ -28,7 +28,7 @@ pub enum Authority {
 pub struct Step {
     #[command(flatten)]
     client: ClientFlags,
-    /// Continue although pods, tokens or clients are not ready; they may lose their access to the API
+    /// Continue even if some pods, tokens or clients are not ready. They may lose access to the API
     #[arg(long)]
     force: bool,
 }

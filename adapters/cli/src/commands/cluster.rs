@@ -14,15 +14,15 @@ use steersman_domain::{Node, PersistentVolume};
 /// Subcommands of `cluster`.
 #[derive(Debug, Subcommand)]
 pub enum Cluster {
-    /// List the servers, with the leader and the replication lag of each
+    /// List the servers, showing the leader and each server's replication lag
     Members(ClientFlags),
-    /// Show how many failures the cluster tolerates, its settings, and any servers with problems
+    /// Show how many failures the cluster can tolerate, its settings, and any servers with problems
     Status(ClientFlags),
-    /// Create a join token for one server, and show the command that uses it
+    /// Create a join token for one server and print the join command
     Add(Add),
-    /// Remove a server, which may be down already; its data directory cannot be used again
+    /// Remove a server, even one that is already down. Its data directory cannot be reused
     Remove(Remove),
-    /// Make a learner a voter now. It becomes one by itself as soon as that adds fault tolerance
+    /// Promote a learner to a voter now. Learners are promoted automatically as soon as that improves fault tolerance
     Promote(ServerArg),
     /// Transfer leadership to a server
     TransferLeader(ServerArg),
@@ -33,7 +33,7 @@ pub enum Cluster {
 pub struct Add {
     #[command(flatten)]
     client: ClientFlags,
-    /// Lifetime of the token
+    /// How long the token is valid
     #[arg(long, value_name = "SPAN", default_value = "1h", value_parser = steersman_domain::spans::read)]
     ttl: Duration,
     /// Print only the token
@@ -56,7 +56,7 @@ pub struct ServerArg {
 pub struct Remove {
     #[command(flatten)]
     server: ServerArg,
-    /// Remove even if the cluster tolerates fewer failures or may lose its quorum, or volumes stay behind
+    /// Remove the server even if that reduces fault tolerance, risks losing quorum or leaves volumes behind
     #[arg(long)]
     force: bool,
 }

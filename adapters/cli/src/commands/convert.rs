@@ -32,10 +32,10 @@ const FIRST_KEYS: [&str; 15] = [
 /// The arguments of `convert`.
 #[derive(Debug, Args)]
 pub struct Convert {
-    /// Compose file, its directory, or `-` for standard input; later ones override earlier ones
+    /// Compose file or its directory, or `-` for standard input. Later files override earlier ones
     #[arg(short, long = "filename", value_name = "FILE|DIR|-", default_value = ".")]
     files: Vec<PathBuf>,
-    /// Existing namespace for the objects. Default: a new one with the name of the project
+    /// Existing namespace to put the objects in. Default: a new namespace named after the project
     #[arg(short, long, value_name = "NAME")]
     namespace: Option<String>,
     #[command(flatten)]

@@ -12,8 +12,8 @@ pub struct Dashboard {
     /// Create a read-only link
     #[arg(long)]
     view: bool,
-    /// Serve the dashboard on this machine until Ctrl-C, through the API and with the rights of the kubeconfig. That is
-    /// the default if the server gives no link, as for a grant
+    /// Serve the dashboard from this machine until you press Ctrl-C, calling the API with your kubeconfig's
+    /// permissions. This is the default if the server does not provide a link, for example when you use a grant
     #[arg(long)]
     serve: bool,
     /// Show the output of `kubectl get -o yaml` or `kubectl cluster-info dump` instead of a cluster; can be repeated

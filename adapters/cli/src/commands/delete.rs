@@ -23,8 +23,8 @@ pub struct Delete {
     /// TYPE NAME…, TYPE/NAME…, or TYPE with a selector or --all
     #[arg(value_name = "RESOURCE", conflicts_with = "files")]
     what: Vec<String>,
-    /// Delete the objects in a manifest or Compose file, directory, or `-` for standard input; can be repeated. The
-    /// volumes of a Compose file stay
+    /// Delete the objects in this manifest, Compose file or directory, or `-` for standard input; can be repeated. A
+    /// Compose file's volumes are kept
     #[arg(short, long = "filename", value_name = "FILE|DIR|-")]
     files: Vec<PathBuf>,
     /// Include subdirectories
@@ -34,7 +34,7 @@ pub struct Delete {
     scope: ScopeFlags,
     #[command(flatten)]
     select: Select,
-    /// Delete all objects of the type
+    /// Delete all objects of the given type
     #[arg(long)]
     all: bool,
     #[command(flatten)]
@@ -56,22 +56,22 @@ struct DeleteFlags {
     /// Wait until the objects are gone
     #[arg(long, default_value_t = true, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
     wait: bool,
-    /// Give up waiting after this time, such as `30s` or `2m`
+    /// How long to wait before giving up, such as `30s` or `2m`
     #[arg(long, value_parser = steersman_domain::spans::read)]
     timeout: Option<Duration>,
-    /// Seconds that a pod has to stop; 0 kills it immediately
+    /// Seconds to give a pod to stop; 0 kills it immediately
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(i64).range(0..))]
     grace_period: Option<i64>,
     /// Same as --grace-period=1
     #[arg(long, conflicts_with = "grace_period")]
     now: bool,
-    /// Deletion policy for the objects that this one owns
+    /// What to do with dependent objects
     #[arg(long, value_enum, default_value_t = Cascade::Background)]
     cascade: Cascade,
-    /// Treat missing objects as deleted
+    /// Treat missing objects as already deleted
     #[arg(long)]
     ignore_not_found: bool,
-    /// Only validate and show the result on the server; change nothing
+    /// Validate the request on the server and show the result, without changing anything
     #[arg(long)]
     dry_run: bool,
 }

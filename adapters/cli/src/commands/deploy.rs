@@ -20,25 +20,27 @@ pub struct Deploy {
     /// Include subdirectories
     #[arg(short = 'R', long)]
     recursive: bool,
-    /// The name of a project of manifests. Default: that of their folder
+    /// Project name, when deploying manifests. Default: the name of their folder
     #[arg(short, long, value_name = "NAME")]
     project: Option<String>,
-    /// Time limit for the migrations, and again for the pods to become ready
+    /// How long to wait for migrations to finish, and then again for pods to become ready
     #[arg(long, value_name = "SPAN", default_value = "5m", value_parser = spans::read)]
     timeout: Duration,
-    /// How long after the rollout a crash, a failed site check or a clear rise in errors still undoes the release
+    /// How long to watch the release after the rollout. A crash, a failed site check or a clear rise in errors during
+    /// this time rolls it back
     #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = spans::read)]
     observe: Duration,
-    /// Allow the release to stop serving a hostname, or some of its paths, that still has visitors; can be repeated
+    /// Allow the release to stop serving a hostname, or some of its paths, even though it still gets traffic; can be
+    /// repeated
     #[arg(long, value_name = "HOST")]
     drop_host: Vec<String>,
-    /// Judge the release by its pods alone: send no test requests and ignore errors at the gateway
+    /// Judge the release only by its pods: skip test requests and ignore gateway errors
     #[arg(long)]
     no_site_checks: bool,
-    /// Release a preview with this name, which has its own namespace, host names and empty volumes
+    /// Deploy a preview with this name. A preview gets its own namespace, hostnames and empty volumes
     #[arg(long, value_name = "NAME", help_heading = "Previews")]
     preview: Option<String>,
-    /// Time after which the preview is deleted with its volumes. Each deploy renews it. Default: 7d
+    /// How long until the preview and its volumes are deleted. Each deploy resets the timer. Default: 7d
     #[arg(long, requires = "preview", value_name = "SPAN", value_parser = spans::read, help_heading = "Previews")]
     expires: Option<Duration>,
     #[command(flatten)]

@@ -13,13 +13,13 @@ use steersman_projects::lists;
 pub struct Events {
     #[command(flatten)]
     scope: ScopeFlags,
-    /// Show only events of this object, given as TYPE/NAME
+    /// Show only events for this object, given as TYPE/NAME
     #[arg(long = "for", value_name = "TYPE/NAME")]
     object: Option<String>,
     /// Show only events of these types
     #[arg(long, value_name = "TYPE", value_delimiter = ',', value_parser = ["Normal", "Warning"], ignore_case = true)]
     types: Vec<String>,
-    /// Keep printing new events
+    /// Stream new events as they happen
     #[arg(short, long)]
     watch: bool,
     /// Omit the header line

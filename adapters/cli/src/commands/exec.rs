@@ -11,21 +11,21 @@ use std::process::ExitCode;
 /// The arguments of `exec`.
 #[derive(Debug, Args)]
 pub struct Exec {
-    /// POD, or TYPE/NAME for one of its pods
+    /// POD, or TYPE/NAME to use one of that object's pods
     #[arg(value_name = "RESOURCE")]
     what: String,
     #[command(flatten)]
     target: TargetFlags,
-    /// Container. Default: the one in the pod's annotation, else the first
+    /// Container name. Default: the container in the pod's annotation, or else the first one
     #[arg(short, long)]
     container: Option<String>,
     /// Pass standard input to the command
     #[arg(short = 'i', long)]
     stdin: bool,
-    /// Give the command a terminal
+    /// Allocate a terminal for the command
     #[arg(short, long, requires = "stdin")]
     tty: bool,
-    /// Program and arguments, after `--`
+    /// Command and arguments, after `--`
     #[arg(value_name = "COMMAND", last = true, required = true)]
     command: Vec<String>,
 }

@@ -22,10 +22,10 @@ pub struct Get {
     /// Output format
     #[arg(short, long, value_enum)]
     output: Option<Output>,
-    /// Keep printing changes
+    /// Watch for changes and print them
     #[arg(short, long)]
     watch: bool,
-    /// Show the state at a revision, at a time (2006-01-02T15:04:05Z) or some time ago (10m)
+    /// Show the state as of a revision, a timestamp (2006-01-02T15:04:05Z) or a duration ago (10m)
     #[arg(long, value_name = "REVISION|TIME", conflicts_with = "watch")]
     at: Option<PointInTime>,
     /// Omit the header line
@@ -37,10 +37,10 @@ pub struct Get {
     /// Add a column for each of these labels
     #[arg(short = 'L', long, value_name = "LABEL", value_delimiter = ',')]
     label_columns: Vec<String>,
-    /// Treat missing objects as no error
+    /// Do not treat missing objects as an error
     #[arg(long)]
     ignore_not_found: bool,
-    /// Ask a Steersman server to hide the values of Secrets in messages
+    /// Ask a Steersman server to redact Secret values in messages
     #[arg(long, hide = true, conflicts_with = "watch")]
     hide_secrets: bool,
 }

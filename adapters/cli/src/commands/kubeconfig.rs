@@ -15,16 +15,15 @@ use std::path::{Path, PathBuf};
 /// The arguments of `kubeconfig`.
 #[derive(Debug, Args)]
 pub struct Kubeconfig {
-    /// Add it to your own kubeconfig, the first file of $KUBECONFIG or ~/.kube/config, instead of
-    /// printing it. Everything else in that file stays
+    /// Merge into your own kubeconfig (the first file in $KUBECONFIG, or ~/.kube/config) instead of printing. The rest
+    /// of that file is preserved
     #[arg(long)]
     merge: bool,
-    /// Name of the context to add. Default: `steersman`, or `steersman-2` and so on for further
-    /// clusters
+    /// Name of the context to add. Default: `steersman`, then `steersman-2` and so on for additional clusters
     #[arg(long, value_name = "NAME", requires = "merge", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     name: Option<String>,
-    /// Data directory of the server. Default: that of `steer up`, from steersman.toml or
-    /// $XDG_STATE_HOME/steersman, or of the service, /var/lib/steersman
+    /// The server's data directory. Default: the one `steer up` uses (set in steersman.toml, or
+    /// $XDG_STATE_HOME/steersman), or the system service's (/var/lib/steersman)
     #[arg(long, value_name = "DIR", env = "STEERSMAN_DATA_DIR")]
     data_dir: Option<PathBuf>,
 }

@@ -23,42 +23,42 @@ const DEFAULT_SELECTOR_TAIL: i64 = 10;
 /// The arguments of `logs`.
 #[derive(Debug, Args)]
 pub struct Logs {
-    /// POD, the NAME of a service or a workload, TYPE/NAME, or POD CONTAINER
+    /// POD, the NAME of a service or workload, TYPE/NAME, or POD CONTAINER
     #[arg(value_name = "RESOURCE", required_unless_present = "selector", conflicts_with = "selector", num_args = 0..=2)]
     what: Vec<String>,
     #[command(flatten)]
     target: TargetFlags,
-    /// Show the logs of all pods with these labels
+    /// Show logs from all pods that match this label selector
     #[arg(short = 'l', long)]
     selector: Option<String>,
-    /// Container. Default: the one in the pod's annotation, else the first
+    /// Container name. Default: the container in the pod's annotation, or else the first one
     #[arg(short, long, conflicts_with = "all_containers")]
     container: Option<String>,
-    /// Show all containers, including init containers
+    /// Show logs from all containers, including init containers
     #[arg(long)]
     all_containers: bool,
-    /// Keep printing new lines
+    /// Stream new lines as they are written
     #[arg(short, long)]
     follow: bool,
-    /// Show the log of the previous run of the container
+    /// Show logs from the container's previous run
     #[arg(short, long)]
     previous: bool,
-    /// Show only lines newer than this, such as `5m`. For a workload: those of all its pods, also of deleted ones
+    /// Show only lines newer than this, such as `5m`. For a workload, this covers all its pods, including deleted ones
     #[arg(long, value_name = "SPAN", value_parser = steersman_domain::spans::read)]
     since: Option<Duration>,
     /// Show only lines since this time (RFC 3339)
     #[arg(long, value_name = "TIME", conflicts_with = "since")]
     since_time: Option<String>,
-    /// Number of last lines to show; -1 shows all
+    /// Number of lines to show from the end of the log; -1 shows all
     #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = clap::value_parser!(i64).range(-1..))]
     tail: Option<i64>,
-    /// Print the time before each line
+    /// Prefix each line with a timestamp
     #[arg(long)]
     timestamps: bool,
-    /// Print the pod and the container before each line, even for a single container
+    /// Prefix each line with the pod and container name, even if there is only one container
     #[arg(long)]
     prefix: bool,
-    /// Ask a Steersman server to hide the values of the pod's Secrets that you may not read
+    /// Ask a Steersman server to redact the values of any of the pod's Secrets that you are not allowed to read
     #[arg(long, hide = true)]
     hide_secrets: bool,
 }

@@ -16,8 +16,8 @@ pub struct Message {
     /// NAME, pod/NAME or service/NAME
     #[arg(value_name = "RECIPIENT")]
     to: String,
-    /// JSON value to send. Anything else is sent as a string; `-` reads standard input. Default:
-    /// `null`
+    /// JSON value to send, or `-` to read it from standard input. Anything that is not valid JSON is sent as a string.
+    /// Default: `null`
     #[arg(value_name = "VALUE", allow_hyphen_values = true)]
     value: Option<String>,
     /// Timeout, such as `500ms`, `30s` or `2m`

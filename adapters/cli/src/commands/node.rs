@@ -10,9 +10,9 @@ use steersman_domain::names;
 /// Subcommands of `node`.
 #[derive(Debug, Subcommand)]
 pub enum Node {
-    /// Revoke the certificate of a joined node, so that its machine needs a new token to return
+    /// Revoke a joined node's certificate. The machine will need a new token to rejoin
     Revoke {
-        /// Name of the node, which may already be deleted
+        /// Name of the node, even one that has already been deleted
         name: String,
         #[command(flatten)]
         client: ClientFlags,

@@ -19,10 +19,10 @@ const ERROR: u8 = 1;
 /// The arguments of `port-forward`.
 #[derive(Debug, Args)]
 pub struct PortForward {
-    /// POD, or TYPE/NAME for one of its pods
+    /// POD, or TYPE/NAME to use one of that object's pods
     #[arg(value_name = "RESOURCE")]
     what: String,
-    /// PORT, LOCAL:PORT, or :PORT for a free local one. PORT is a number or a name
+    /// PORT, LOCAL:PORT, or :PORT to pick a free local port. PORT can be a number or a name
     #[arg(value_name = "PORTS", required = true)]
     ports: Vec<String>,
     #[command(flatten)]

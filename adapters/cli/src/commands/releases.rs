@@ -14,7 +14,7 @@ use steersman_projects::rollback;
 /// The flags that select a project.
 #[derive(Debug, Args)]
 struct ProjectFlags {
-    /// The project. Default: that of the current folder, or the only one in the namespace
+    /// Project name. Default: the project in the current folder, or the only project in the namespace
     #[arg(short, long, value_name = "NAME")]
     project: Option<String>,
     #[command(flatten)]
@@ -24,7 +24,7 @@ struct ProjectFlags {
 /// The arguments of `releases`.
 #[derive(Debug, Args)]
 pub struct Releases {
-    /// Compare the objects of this release with those of the one that runs, or of the second one
+    /// Compare this release's objects with the current release, or with a second release if you give one
     #[arg(long, value_name = "NUMBER", num_args = 1..=2, conflicts_with = "output")]
     diff: Vec<u64>,
     /// Output format
@@ -36,7 +36,7 @@ pub struct Releases {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Output {
-    /// Also the images and the result
+    /// Also show each release's images and result
     Wide,
     Yaml,
     Json,
@@ -45,12 +45,12 @@ enum Output {
 /// The arguments of `rollback`.
 #[derive(Debug, Args)]
 pub struct Rollback {
-    /// The release to return to. Default: the last good one that was never rolled back
+    /// Release to roll back to. Default: the last good release that was never rolled back
     number: Option<u64>,
-    /// Time limit for the pods to become ready. After it, the rollback is undone
+    /// How long to wait for pods to become ready before undoing the rollback
     #[arg(long, value_name = "SPAN", default_value = "5m", value_parser = steersman_domain::spans::read)]
     timeout: Duration,
-    /// Send no test requests to the sites before they receive traffic
+    /// Skip the test requests that are sent to sites before they receive traffic
     #[arg(long)]
     no_site_checks: bool,
     #[command(flatten)]

@@ -18,7 +18,7 @@ pub enum Rollout {
     Status(status::Status),
     /// List the revisions
     History(history::History),
-    /// Return to an earlier revision
+    /// Roll back to an earlier revision
     Undo(history::Undo),
     /// Pause the rollout of template changes
     Pause(WorkloadArgs),

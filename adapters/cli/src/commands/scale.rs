@@ -15,7 +15,7 @@ pub struct Scale {
     /// New number of replicas
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = clap::value_parser!(i32).range(0..))]
     replicas: i32,
-    /// Scale only if this is the current number of replicas
+    /// Scale only if the current replica count matches this number
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = clap::value_parser!(i32).range(0..))]
     current_replicas: Option<i32>,
     #[command(flatten)]

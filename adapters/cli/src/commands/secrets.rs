@@ -8,7 +8,7 @@ use serde_json::json;
 /// Subcommands of `secrets`.
 #[derive(Debug, Subcommand)]
 pub enum Secrets {
-    /// Re-encrypt all Secrets of the running cluster, including their history, with a new key
+    /// Re-encrypt all Secrets in the running cluster with a new key, including their history
     Rotate(ClientFlags),
 }
 

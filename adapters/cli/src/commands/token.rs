@@ -23,13 +23,13 @@ pub enum Token {
 pub struct Create {
     #[command(flatten)]
     client: ClientFlags,
-    /// Data directory of a server on this machine, to use its kubeconfig
+    /// Use the kubeconfig from this data directory, which belongs to a server on this machine
     #[arg(long, value_name = "DIR", conflicts_with_all = ["kubeconfig", "context"])]
     data_dir: Option<PathBuf>,
-    /// Lifetime of the token
+    /// How long the token is valid
     #[arg(long, value_name = "SPAN", default_value = "24h", value_parser = steersman_domain::spans::read)]
     ttl: Duration,
-    /// Print only the token, and not the command to join on standard error
+    /// Print only the token, without writing the join command to standard error
     #[arg(long)]
     token_only: bool,
 }

@@ -15,24 +15,24 @@ use steersman_domain::{Quantity, spans};
 /// The arguments of `top`.
 #[derive(Debug, Args)]
 pub struct Top {
-    /// `pods` or `nodes` for the present usage, or `workloads` for the past requests, errors, restarts and usage
+    /// `pods` or `nodes` for current usage, or `workloads` for a history of requests, errors, restarts and usage
     #[arg(value_enum, value_name = "RESOURCE")]
     what: TopTarget,
-    /// One workload, such as `web` or `deploy/web`, with a line for each step of time
+    /// Show a single workload, such as `web` or `deploy/web`, with one row per time interval
     #[arg(value_name = "WORKLOAD")]
     name: Option<String>,
     #[command(flatten)]
     scope: ScopeFlags,
-    /// Show only objects with these labels
+    /// Show only objects that match this label selector
     #[arg(short = 'l', long, value_name = "SELECTOR", default_value = "")]
     selector: String,
     /// Sort by `cpu` or `memory`, largest first. Default: by name
     #[arg(long, value_enum)]
     sort_by: Option<Resource>,
-    /// Also show the maximum of the last hour, and when it occurred
+    /// Also show peak usage in the last hour, and when it occurred
     #[arg(long)]
     last_hour: bool,
-    /// The past of workloads to show, up to `7d`. Default: 24h
+    /// How much workload history to show, up to `7d`. Default: 24h
     #[arg(long, value_name = "SPAN", value_parser = spans::read, conflicts_with = "last_hour")]
     since: Option<Duration>,
     /// Output format for workloads

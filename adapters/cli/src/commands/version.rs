@@ -9,7 +9,7 @@ use clap::Args;
 pub struct Version {
     #[command(flatten)]
     flags: ClientFlags,
-    /// Show only the version of this program, without connecting to a server
+    /// Show only the client version, without connecting to a server
     #[arg(long)]
     client: bool,
 }

@@ -16,21 +16,21 @@ const VOLUMES: &str = "/api/v1/persistentvolumes";
 /// Subcommands of `volume`.
 #[derive(Debug, Subcommand)]
 pub enum Volume {
-    /// Show the node of each local volume, and the age of its standby
+    /// List local volumes with their node and the age of their standby
     List(ScopeFlags),
-    /// Move the volume of a claim to another node without loss, together with the other volumes of its pods
+    /// Move a claim's volume to another node without losing data. Other volumes that its pods use move with it
     Move {
         #[command(flatten)]
         request: Request,
-        /// The new node. Default: that of the standby
+        /// Node to move to. Default: the standby's node
         #[arg(long, value_name = "NODE", conflicts_with = "cancel")]
         to: Option<String>,
     },
-    /// Replace a lost volume by its standby, which loses the writes since the last round
+    /// Replace a lost volume with its standby. Any writes since the last sync are lost
     Promote {
         #[command(flatten)]
         request: Request,
-        /// Go on even if the standbys of one pod show different moments
+        /// Continue even if a pod's standbys are from different points in time
         #[arg(long, conflicts_with = "cancel")]
         mixed_moments: bool,
     },
@@ -41,10 +41,10 @@ pub enum Volume {
 pub struct Request {
     /// Name of the PersistentVolumeClaim
     claim: String,
-    /// Withdraw the request of an earlier command
+    /// Cancel an earlier request
     #[arg(long)]
     cancel: bool,
-    /// Return once the request is stored
+    /// Return as soon as the request is saved, without waiting for it to finish
     #[arg(long, conflicts_with = "cancel")]
     no_wait: bool,
     #[command(flatten)]

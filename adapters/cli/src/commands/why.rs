@@ -32,26 +32,26 @@ use steersman_projects::typed;
 /// The arguments of `why`.
 #[derive(Debug, Args)]
 pub struct Why {
-    /// The NAME of a service or a workload, TYPE/NAME, TYPE NAME, or a URL that an Ingress or a route serves. Default:
-    /// the whole cluster, or the namespace of --namespace
+    /// The NAME of a service or workload, TYPE/NAME, TYPE NAME, or a URL served by an Ingress or route. Default: the
+    /// whole cluster, or the namespace given with --namespace
     #[arg(value_name = "RESOURCE", num_args = 1..=2)]
     what: Vec<String>,
-    /// Examine the workloads, Services and pods with these labels, or the objects of TYPE
+    /// Examine the workloads, Services and pods that match this label selector, or the matching objects of TYPE
     #[arg(short = 'l', long, conflicts_with_all = ["files", "to", "scores"])]
     selector: Option<String>,
-    /// Show the state at a revision, at a time (2006-01-02T15:04:05Z) or some time ago (10m)
+    /// Show the state as of a revision, a timestamp (2006-01-02T15:04:05Z) or a duration ago (10m)
     #[arg(long, value_name = "WHEN")]
     at: Option<PointInTime>,
     /// Read the output of `kubectl get -o yaml` or `kubectl cluster-info dump` instead of a cluster; can be repeated
     #[arg(short, long = "filename", value_name = "FILE|DIR|-", conflicts_with_all = ["at", "to", "scores", "kubeconfig", "context"])]
     files: Vec<PathBuf>,
-    /// Show the scheduler's scores for the pod, or for one pod of a workload
+    /// Show the scheduler's scores for the pod, or for one of a workload's pods
     #[arg(long, requires = "what", conflicts_with_all = ["output", "to"])]
     scores: bool,
-    /// Exit with 1 if the object has an error. Without an object, that is the default
+    /// Exit with 1 if the object has an error. This is the default if you do not specify an object
     #[arg(long)]
     exit_code: bool,
-    /// Keep running, and print each finding when it is new and when it is resolved
+    /// Keep running, and print findings as they appear and as they are resolved
     #[arg(short, long, conflicts_with_all = ["at", "files", "to", "scores", "exit_code"])]
     watch: bool,
     /// Output format
@@ -61,7 +61,7 @@ pub struct Why {
     connection: ConnectionFlags,
     #[command(flatten)]
     target: TargetFlags,
-    /// Use all namespaces. Without an object or a selector, that is the default
+    /// Use all namespaces. This is the default if you do not specify an object or a selector
     #[arg(short = 'A', long, conflicts_with = "namespace", help_heading = "Cluster")]
     all_namespaces: bool,
 }

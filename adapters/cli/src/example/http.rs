@@ -34,7 +34,7 @@ const DRAIN_PERIOD: Duration = Duration::from_millis(300);
 /// The arguments of `http`.
 #[derive(Debug, Args)]
 pub struct Serve {
-    /// Port to listen on, on all addresses; 0 picks a free one
+    /// Port to listen on (all addresses); 0 picks a free port
     #[arg(long, env = "PORT")]
     port: u16,
     /// Version to include in responses

@@ -13,7 +13,7 @@ const MIB: usize = 1 << 20;
 /// The arguments of `crash`.
 #[derive(Debug, Args)]
 pub struct Crash {
-    /// Seconds until exit
+    /// Seconds to wait before exiting
     #[arg(long, value_name = "SECONDS", value_parser = super::seconds)]
     after: Duration,
     /// Exit code
@@ -24,7 +24,7 @@ pub struct Crash {
 /// The arguments of `eat-memory`.
 #[derive(Debug, Args)]
 pub struct EatMemory {
-    /// MiB to allocate in total
+    /// Total MiB to allocate
     #[arg(long, value_name = "MIB")]
     mb: usize,
     /// MiB to allocate per step
@@ -33,7 +33,7 @@ pub struct EatMemory {
     /// Milliseconds between steps
     #[arg(long, value_name = "MS", default_value_t = 100)]
     interval_ms: u64,
-    /// Keep the memory until stopped instead of exiting
+    /// Hold the memory until stopped, instead of exiting
     #[arg(long)]
     hold: bool,
 }
@@ -44,7 +44,7 @@ pub struct BurnCpu {
     /// Number of threads
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=1024))]
     threads: u16,
-    /// Seconds until exit. Default: run until stopped
+    /// Seconds to run for. Default: run until stopped
     #[arg(long, value_name = "SECONDS", value_parser = super::seconds)]
     seconds: Option<Duration>,
 }

@@ -14,11 +14,11 @@ use std::time::Duration;
 /// The built-in workloads.
 #[derive(Debug, Subcommand)]
 pub enum Example {
-    /// Serve HTTP responses with the name of the pod and a version
+    /// Serve HTTP responses that include the pod name and a version
     Http(http::Serve),
-    /// Wait, then serve as `http` does
+    /// Wait, then start serving like `http`
     SlowStart(SlowStart),
-    /// Exit with a code after some time
+    /// Exit with a given code after a delay
     Crash(misbehave::Crash),
     /// Allocate memory in steps and write to all of it
     EatMemory(misbehave::EatMemory),

@@ -8,9 +8,9 @@ use clap::{Args, Subcommand};
 /// Available demonstrations.
 #[derive(Debug, Subcommand)]
 pub enum Demo {
-    /// Workers addressed by name, in seven parts
+    /// A seven-part demo of workers that are addressed by name
     K4s(K4s),
-    /// Nodes, pods, deployments and services with the commands of kclone
+    /// A demo of nodes, pods, deployments and services, using kclone commands
     Kclone,
 }
 
@@ -20,7 +20,7 @@ pub struct K4s {
     /// Parts to show, from 1 to 7. Default: all
     #[arg(value_name = "PART", value_parser = clap::value_parser!(u8).range(1..=7), conflicts_with = "example")]
     parts: Vec<u8>,
-    /// Show the step-by-step example on one cluster instead
+    /// Show the step-by-step example on a single cluster instead
     #[arg(long)]
     example: bool,
 }

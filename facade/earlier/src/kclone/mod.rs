@@ -43,7 +43,7 @@ const MAX_REPLICAS: u32 = 10_000;
 /// The arguments of `kclone`.
 #[derive(Debug, Args)]
 pub struct Kclone {
-    /// SQLite database that keeps the state between calls
+    /// SQLite database that stores the state between commands
     #[arg(long, global = true, value_name = "PATH", default_value = DEFAULT_DATABASE)]
     db: PathBuf,
     /// Show the banner
@@ -65,7 +65,7 @@ enum Command {
     #[command(visible_aliases = ["node", "n"])]
     NodeAdd {
         name: String,
-        /// Cores
+        /// Number of CPU cores
         #[arg(short, long, default_value_t = 4, allow_negative_numbers = true)]
         cpu: u32,
         /// Memory in MB
@@ -84,7 +84,7 @@ enum Command {
     #[command(visible_aliases = ["pod", "pod-add", "p"])]
     PodCreate {
         name: String,
-        /// Image of the pod
+        /// Image to run in the pod
         #[arg(short, long)]
         image: String,
         #[arg(short, long, default_value_t = 1, allow_negative_numbers = true, help = CPU)]
@@ -99,7 +99,7 @@ enum Command {
     },
     /// List pods with their phases and nodes
     Pods {
-        /// Also show how each pod runs, its restarts and its error
+        /// Also show how each pod runs, its restart count and any error
         #[arg(long)]
         wide: bool,
     },
@@ -111,7 +111,7 @@ enum Command {
     /// Create a deployment
     DeployCreate {
         name: String,
-        /// Image of the pods
+        /// Image to run in the pods
         #[arg(long)]
         image: String,
         /// Number of pods
@@ -120,7 +120,7 @@ enum Command {
         /// Label selector for the pods [default: app=NAME]
         #[arg(long)]
         selector: Option<Labels>,
-        /// Labels of the pods [default: app=NAME]
+        /// Pod labels [default: app=NAME]
         #[arg(long)]
         labels: Option<Labels>,
         #[arg(long, default_value_t = 1, allow_negative_numbers = true, help = CPU)]
@@ -130,7 +130,7 @@ enum Command {
         #[arg(last = true, value_name = "COMMAND", help = COMMAND)]
         command: Vec<String>,
     },
-    /// Change the number of pods of a deployment
+    /// Change the number of pods in a deployment
     DeployScale {
         name: String,
         /// Number of pods
@@ -143,10 +143,10 @@ enum Command {
         /// Label selector for the pods behind the service [default: app=NAME]
         #[arg(long)]
         selector: Option<Labels>,
-        /// Port of the service
+        /// Service port
         #[arg(long, default_value_t = 80, allow_negative_numbers = true, value_parser = clap::value_parser!(u16).range(1..))]
         port: u16,
-        /// Port of the pods
+        /// Target port on the pods
         #[arg(long, default_value_t = 80, allow_negative_numbers = true, value_parser = clap::value_parser!(u16).range(1..))]
         target_port: u16,
     },
@@ -160,11 +160,11 @@ enum Command {
     StateSave { path: PathBuf },
     /// Replace the state with a saved one
     StateLoad { path: PathBuf },
-    /// Reconcile deployments, place pods and run those with a command, until Ctrl-C
+    /// Reconcile deployments, schedule pods and run the pods that have a command, until you press Ctrl-C
     ControlLoop {
-        /// Database [default: python_cluster.db, or golang_cluster.db if only that exists]
+        /// Database file [default: python_cluster.db, or golang_cluster.db if only that exists]
         db_path: Option<PathBuf>,
-        /// Seconds between two passes
+        /// Seconds between passes
         #[arg(long, default_value_t = 1, allow_negative_numbers = true, value_parser = clap::value_parser!(u64).range(1..=86400))]
         interval: u64,
     },
@@ -172,10 +172,10 @@ enum Command {
     Up,
 }
 
-const CPU: &str = "Cores that each pod requests";
+const CPU: &str = "CPU cores that each pod requests";
 const MEM: &str = "Memory in MB that each pod requests";
 const COMMAND: &str =
-    "Program and arguments that each pod runs while `control-loop` is active. Default: the pod is simulated";
+    "Command and arguments that each pod runs while `control-loop` is active. Default: the pod is simulated";
 
 fn replicas() -> clap::builder::RangedI64ValueParser<u32> {
     clap::value_parser!(u32).range(0..=i64::from(MAX_REPLICAS))

@@ -61,31 +61,31 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct Kube9 {
-    /// Address to listen on; any address other than loopback needs a token
+    /// Address to listen on. A non-loopback address requires a token
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:5000", value_parser = steersman_serving::listen_address)]
     listen: SocketAddr,
-    /// Address of the dashboard, or `off`. Default: 127.0.0.1:6480, or a free port if that is in use
+    /// Address to serve the dashboard on, or `off`. Default: 127.0.0.1:6480, or a free port if that one is in use
     #[arg(long, value_name = "ADDR")]
     dashboard: Option<DashboardAddress>,
-    /// Directory that keeps nodes and pods for the next start. Default: nothing is kept
+    /// Directory for saving nodes and pods across restarts. Default: nothing is saved
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Token that clients must send as `Authorization: Bearer TOKEN`
     #[arg(long, value_name = "TOKEN", env = "STEERSMAN_KUBE9_TOKEN", hide_env_values = true)]
     token: Option<String>,
-    /// Additional host name of the service, besides localhost and IP addresses; can be repeated
+    /// Hostname to accept in addition to localhost and IP addresses; can be repeated
     #[arg(long = "allow-host", value_name = "NAME")]
     hosts: Vec<String>,
-    /// Interval of node heartbeats
+    /// Time between node heartbeats
     #[arg(long, value_name = "SPAN", default_value = "60s", value_parser = spans::read)]
     heartbeat_interval: Duration,
-    /// Time without a heartbeat until a node counts as failed, in whole seconds
+    /// How long a node can go without a heartbeat before it is marked as failed, in whole seconds
     #[arg(long, value_name = "SPAN", default_value = "120s", value_parser = spans::read)]
     heartbeat_timeout: Duration,
     /// Delay before a failed node is restarted
     #[arg(long, value_name = "SPAN", default_value = "10s", value_parser = spans::read)]
     recovery_interval: Duration,
-    /// Maximum restarts of a node before it counts as permanently failed
+    /// Maximum number of times to restart a node before marking it as permanently failed
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(0..=100))]
     recovery_attempts: u32,
     #[command(subcommand)]
@@ -95,7 +95,7 @@ pub struct Kube9 {
 /// Internal subcommands.
 #[derive(Debug, Subcommand)]
 enum InternalCommand {
-    /// The process of a node
+    /// Run a node process
     #[command(hide = true)]
     Node(node::NodeArgs),
 }

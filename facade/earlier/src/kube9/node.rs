@@ -39,7 +39,7 @@ const MAX_PODS: u16 = 254;
 /// Arguments of a node process, which the service starts.
 #[derive(Args)]
 pub(crate) struct NodeArgs {
-    /// File with the access data of the service
+    /// File containing the details needed to access the service
     #[arg(long)]
     access: PathBuf,
     #[arg(long)]

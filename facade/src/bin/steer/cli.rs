@@ -28,46 +28,47 @@ pub(crate) struct Cli {
 /// Subcommands of `steer`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Test whether this host has what a cluster needs
+    /// Check whether this host meets the requirements for a cluster
     Check(host_check::Check),
-    /// Run a whole cluster in this process
+    /// Run a complete cluster in this process
     Up(Box<up::Up>),
-    /// Stop the cluster or an agent in the background. Also ends the pods that a stopped one has left running
+    /// Stop a cluster or agent that is running in the background. Also stops any pods left running by one that has
+    /// already stopped
     Down(down::Down),
-    /// Restart the cluster or an agent in the background, with the flags of its last start
+    /// Restart a background cluster or agent with the flags it was last started with
     Restart(restart::Restart),
-    /// Print the kubeconfig of the cluster on this machine, or merge it into your own
+    /// Print the kubeconfig for this machine's cluster, or merge it into your own
     Kubeconfig(kubeconfig::Kubeconfig),
-    /// Run the API server and the controllers, without a node
+    /// Run the API server and controllers, without a node
     Server(Box<server::Server>),
     /// Run a node that joins a cluster
     Agent(Box<agent::Agent>),
     /// Create join tokens for nodes
     #[command(subcommand)]
     Token(token::Token),
-    /// Give people and pipelines a kubeconfig with a role, list them, and revoke them
+    /// Grant, list and revoke role-based access for people and pipelines. Each grant comes with its own kubeconfig
     #[command(subcommand)]
     Access(Box<access::Access>),
-    /// Revoke the certificates of nodes
+    /// Revoke node certificates
     #[command(subcommand)]
     Node(node::Node),
     /// Show, move and promote local volumes
     #[command(subcommand)]
     Volume(Box<volume::Volume>),
-    /// Manage the servers of a cluster
+    /// Manage a cluster's servers
     #[command(subcommand)]
     Cluster(cluster::Cluster),
     /// Create or update objects from manifests or Compose files
     Apply(Box<apply::Apply>),
-    /// Build and release the project of this folder. A release that fails is undone
+    /// Build and release the project in this folder. A failed release is rolled back automatically
     Deploy(Box<deploy::Deploy>),
-    /// List and compare the releases of a project
+    /// List and compare a project's releases
     Releases(Box<releases::Releases>),
-    /// Return a whole project to an earlier release. Its data is not rolled back
+    /// Roll back a whole project to an earlier release. Its data is not rolled back
     Rollback(Box<releases::Rollback>),
-    /// Run the Compose project of this folder, with the verbs of `docker compose`
+    /// Run the Compose project in this folder, with the same commands as `docker compose`
     Compose(Box<compose::Compose>),
-    /// Print the manifests for a Compose file
+    /// Convert a Compose file to manifests and print them
     Convert(convert::Convert),
     /// Show objects
     Get(Box<get::Get>),
@@ -75,16 +76,16 @@ pub(crate) enum Command {
     Describe(Box<describe::Describe>),
     /// Delete objects
     Delete(Box<delete::Delete>),
-    /// Set the number of replicas of a workload
+    /// Set a workload's replica count
     Scale(Box<scale::Scale>),
     /// Watch, list, pause, restart and undo rollouts
     #[command(subcommand)]
     Rollout(Box<rollout::Rollout>),
-    /// Send a value to a worker by pod or service, and print its response
+    /// Send a value to a worker by pod or service name, and print its response
     Ask(Box<message::Message>),
-    /// Send a value to a worker by pod or service, without waiting for a response
+    /// Send a value to a worker by pod or service name, without waiting for a response
     Send(Box<message::Message>),
-    /// Print the logs of containers
+    /// Print container logs
     Logs(Box<logs::Logs>),
     /// Run a command in a container
     Exec(Box<exec::Exec>),
@@ -92,49 +93,51 @@ pub(crate) enum Command {
     PortForward(Box<port_forward::PortForward>),
     /// List events
     Events(Box<events::Events>),
-    /// Print a one-time sign-in link for the dashboard. For a grant, Kubernetes or a dump, serve one until Ctrl-C
+    /// Print a one-time sign-in link for the dashboard. With a grant, a Kubernetes cluster or a dump, serves the
+    /// dashboard locally until you press Ctrl-C
     Dashboard(dashboard::Dashboard),
-    /// Record a Kubernetes cluster for `history`, `diff` and `--at`. It changes nothing there
+    /// Record a Kubernetes cluster's changes for `history`, `diff` and `--at`. The cluster is never modified
     Mirror(Box<mirror::Mirror>),
-    /// Show the past changes of an object, and who made them
+    /// Show an object's past changes and who made them
     History(Box<past::history::History>),
-    /// Show the differences between two points in time
+    /// Show what changed between two points in time
     Diff(Box<past::diff::Diff>),
-    /// Show the CPU and memory usage of pods or nodes
+    /// Show CPU and memory usage for pods or nodes
     Top(Box<top::Top>),
-    /// Name the causes of failures. It also says whether a connection works
+    /// Explain why something is failing. Can also check whether a connection works
     Why(Box<why::Why>),
-    /// Run manifests, jobs and failures on virtual nodes in virtual time
+    /// Simulate manifests, jobs and failures on virtual nodes, in virtual time
     Simulate(Box<steersman_simulate::Simulate>),
-    /// Let an AI agent read the cluster and its past. It serves the Model Context Protocol on standard input and output
+    /// Give an AI agent read access to the cluster and its history. Serves the Model Context Protocol over standard
+    /// input and output
     Mcp(mcp::Mcp),
-    /// Run an isolated cluster in memory for tests, and print its kubeconfig
+    /// Run an isolated in-memory cluster for tests and print its kubeconfig
     TestCluster(test_cluster::TestCluster),
-    /// Fill a directory with the etcd, kube-apiserver and kubectl that envtest starts
+    /// Set up a directory with the etcd, kube-apiserver and kubectl that envtest runs
     EnvtestAssets(assets::EnvtestAssets),
     /// Save, compare and load all objects, or move them to another store
     #[command(subcommand)]
     State(Box<state::State>),
-    /// Save, list and prune backups, and restore the cluster from one
+    /// Save, list, prune and restore cluster backups
     #[command(subcommand)]
     Backup(Box<backup::Backup>),
-    /// Pull, list, load, save and remove the container images of this machine, or of a namespace
+    /// Pull, list, load, save and remove container images on this machine or in a namespace
     #[command(subcommand)]
     Image(Box<image::ImageCommand>),
-    /// Manage the encryption of Secrets
+    /// Manage Secret encryption
     #[command(subcommand)]
     Secrets(secrets::Secrets),
-    /// Show and replace the certificate authority of the cluster
+    /// Show and rotate the cluster's certificate authority (CA)
     #[command(subcommand)]
     Authority(authority::Authority),
-    /// Check and show the settings of `up`, `server` and `agent`
+    /// Check and show the settings for `up`, `server` and `agent`
     #[command(subcommand)]
     Config(config::Config),
-    /// Show the versions of this program and the server
+    /// Show the client and server versions
     Version(version::Version),
-    /// Print a completion script for a shell
+    /// Print a shell completion script
     Completion {
-        /// Shell to complete for
+        /// Shell to generate completions for
         shell: Shell,
     },
     /// Write the man pages to a directory
@@ -142,9 +145,9 @@ pub(crate) enum Command {
     /// Run a small built-in workload
     #[command(subcommand)]
     Example(Box<example::Example>),
-    /// Run the REST service of Kube-9, whose nodes and pods are processes
+    /// Run the Kube-9 REST service, which runs nodes and pods as processes
     Kube9(Box<kube9::Kube9>),
-    /// Run a demonstration with live output
+    /// Run a demo with live output
     #[command(subcommand)]
     Demo(demo::Demo),
     /// Run kclone commands on a small cluster that is stored in a file

@@ -24,7 +24,7 @@ const COMMANDS: [(&str, &[&str]); 7] = [
         ],
     ),
     (
-        "Find out what happens",
+        "Inspect and troubleshoot",
         &[
             "why deploy/web",
             "logs deploy/web --follow",
@@ -73,7 +73,7 @@ const OPTIONS: [(&str, &str); 11] = [
     ("Sign-in", "token-auth authentication oidc service-account"),
     ("Admission and audit", "admission allowed-unsafe no-host audit max-requests"),
     ("Findings", "findings"),
-    ("Failures of nodes", "node-restarts node-monitor default-not-ready default-unreachable"),
+    ("Node failures", "node-restarts node-monitor default-not-ready default-unreachable"),
 ];
 
 fn name(example: &str) -> &str {
@@ -113,7 +113,7 @@ pub(crate) fn arrange(mut program: Command) -> Command {
         }
         list.push('\n');
     }
-    let end = "`steer help COMMAND` shows its options and an example.";
+    let end = "Run `steer help COMMAND` to see a command's options and an example.";
     program.help_template(format!(
         "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{list}{bold}Options:{bold:#}\n{{options}}\n\n{end}"
     ))

@@ -11,7 +11,7 @@ pub(crate) mod reference;
 /// The arguments of `man`.
 #[derive(Debug, Args)]
 pub(crate) struct Manual {
-    /// Directory for the pages, such as ~/.local/share/man/man1; created if missing
+    /// Directory to write the pages to, such as ~/.local/share/man/man1; created if missing
     #[arg(value_name = "DIR")]
     folder: PathBuf,
 }

@@ -33,22 +33,22 @@ pub(crate) struct Mirror {
     /// Read the output of `kubectl get -o yaml` or `kubectl cluster-info dump` instead of a cluster; can be repeated
     #[arg(short, long = "filename", value_name = "FILE|DIR|-", conflicts_with_all = ["kubeconfig", "context", "namespace", "history_retention", "history_size"])]
     files: Vec<PathBuf>,
-    /// Mirror only this namespace, and the objects without one; can be repeated
+    /// Mirror only this namespace, plus cluster-scoped objects; can be repeated
     #[arg(short, long, value_name = "NAME", value_parser = namespace)]
     namespace: Vec<Str>,
-    /// Time for which past changes are kept
+    /// How long to keep change history
     #[arg(long, value_name = "TIME", default_value = "24h", value_parser = retention)]
     history_retention: Duration,
-    /// Size of the past changes as JSON, above which the oldest are dropped
+    /// Maximum size of the change history, measured as JSON. The oldest changes are dropped first
     #[arg(long, value_name = "SIZE", default_value = "256Mi", value_parser = size)]
     history_size: u64,
-    /// Address of the dashboard, or `off`. Default: 127.0.0.1:6480, or a free port
+    /// Address to serve the dashboard on, or `off`. Default: 127.0.0.1:6480, or a free port
     #[arg(long, value_name = "ADDR|off")]
     dashboard: Option<DashboardAddress>,
-    /// Address of the mirror's API and its /metrics, as IP:PORT. Default: a free port of 127.0.0.1
+    /// Address to serve the mirror's API and /metrics on, as IP:PORT. Default: a free port on 127.0.0.1
     #[arg(long, value_name = "ADDR", value_parser = steersman_serving::listen_address)]
     listen: Option<SocketAddr>,
-    /// File with static bearer tokens for that address, as for `steer up`
+    /// Static bearer token file for that address, in the same format as for `steer up`
     #[arg(long, value_name = "FILE")]
     token_auth_file: Option<PathBuf>,
     #[command(flatten)]

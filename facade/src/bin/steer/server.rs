@@ -36,7 +36,7 @@ use up::background;
 /// The arguments of `server`.
 #[derive(Debug, Args)]
 pub(crate) struct Server {
-    /// Run in the background: return when the API is ready. `steer down` stops it
+    /// Run in the background, and return once the API is ready. Use `steer down` to stop it
     #[arg(long)]
     detach: bool,
     #[command(flatten)]

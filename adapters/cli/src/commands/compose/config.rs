@@ -10,13 +10,13 @@ use steersman_compose::image_name;
 
 #[derive(Debug, Args)]
 pub(super) struct Config {
-    /// Services to show, with those that they depend on. Default: all
+    /// Services to show, along with their dependencies. Default: all
     #[arg(value_name = "SERVICE")]
     names: Vec<String>,
-    /// Form of the output
+    /// Output format
     #[arg(long, value_enum, default_value_t = Format::Yaml)]
     format: Format,
-    /// File for the output. Default: standard output
+    /// File to write to. Default: standard output
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
     #[command(flatten)]
@@ -33,22 +33,22 @@ enum Format {
 #[derive(Debug, Args)]
 #[group(multiple = false)]
 struct Part {
-    /// Only check the files
+    /// Validate the files without printing the configuration
     #[arg(short, long)]
     quiet: bool,
-    /// Print the names of the services
+    /// Print the service names
     #[arg(long)]
     services: bool,
-    /// Print the names of the volumes
+    /// Print the volume names
     #[arg(long)]
     volumes: bool,
-    /// Print the names of the networks
+    /// Print the network names
     #[arg(long)]
     networks: bool,
-    /// Print the names of the images
+    /// Print the image names
     #[arg(long)]
     images: bool,
-    /// Print the names of the profiles
+    /// Print the profile names
     #[arg(long)]
     profiles: bool,
 }

@@ -12,13 +12,13 @@ use steersman_projects::project::Project;
 
 #[derive(Debug, Args)]
 pub(super) struct Copy {
-    /// SERVICE:PATH, or a path here. `DIR/.` stands for the content of a directory
+    /// SERVICE:PATH or a local path. Use `DIR/.` to copy a directory's contents
     #[arg(value_name = "SOURCE")]
     source: String,
-    /// A path here, or SERVICE:PATH. An existing directory receives the source under its own name
+    /// A local path or SERVICE:PATH. If this is an existing directory, the source is copied into it and keeps its name
     #[arg(value_name = "DESTINATION")]
     destination: String,
-    /// Number of the container. Default: from the first, or to all
+    /// Index of the container. Default: copy from the first container, or to all containers
     #[arg(long, value_name = "N")]
     index: Option<usize>,
 }

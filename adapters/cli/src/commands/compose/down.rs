@@ -19,26 +19,26 @@ use steersman_projects::project::stage::Stage;
 
 #[derive(Debug, Args)]
 pub(super) struct Down {
-    /// Default: all
+    /// Services to stop and remove. Default: all
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
-    /// Also delete the volumes, with their files
+    /// Also delete the volumes and their data
     #[arg(short, long)]
     volumes: bool,
-    /// Also remove the services that the files no longer have, and the containers of `run`
+    /// Also remove services that are no longer in the Compose files, and containers created by `run`
     #[arg(long)]
     remove_orphans: bool,
-    /// Also remove the images of the services from the node
+    /// Also remove the services' images from the node
     #[arg(long, value_name = "WHICH")]
     rmi: Option<RemovedImages>,
-    /// Time that programs have to stop. Default: their `stop_grace_period`
+    /// How long to wait for containers to stop. Default: each service's `stop_grace_period`
     #[arg(short, long, value_name = "SECONDS")]
     timeout: Option<u32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum RemovedImages {
-    /// Those of the services without `image`
+    /// Only the images of services that do not set `image`
     Local,
     All,
 }
@@ -159,16 +159,16 @@ async fn remove_images(
 
 #[derive(Debug, Args)]
 pub(super) struct Rm {
-    /// Default: all
+    /// Services to remove. Default: all
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     force: bool,
-    /// Also stop and remove the services that run
+    /// Also stop and remove running services
     #[arg(short, long)]
     stop: bool,
-    /// Also delete their anonymous volumes
+    /// Also delete the services' anonymous volumes
     #[arg(short, long)]
     volumes: bool,
 }

@@ -26,10 +26,10 @@ pub(super) struct StreamFlags {
     #[arg(short, long, default_value_t = true, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           action = clap::ArgAction::Set, value_name = "BOOL")]
     interactive: bool,
-    /// Give the command no terminal. Default: it gets one if this program has one
+    /// Do not allocate a terminal. Default: allocate one if `steer` is running in a terminal
     #[arg(short = 'T', long, alias = "no-TTY", overrides_with = "tty")]
     no_tty: bool,
-    /// Undo an earlier -T
+    /// Override an earlier -T
     #[arg(short, long, overrides_with = "no_tty")]
     tty: bool,
 }
@@ -43,24 +43,25 @@ impl StreamFlags {
 
 #[derive(Debug, Args)]
 pub(super) struct Exec {
-    /// Leave the command running in the background
+    /// Run the command in the background
     #[arg(short, long)]
     detach: bool,
-    /// Variable for the command; can be repeated
+    /// Set an environment variable for the command; can be repeated
     #[arg(short, long = "env", value_name = "NAME[=VALUE]")]
     environment: Vec<String>,
-    /// Number of the container, if the service has several
+    /// Index of the container, if the service has more than one
     #[arg(long, value_name = "N")]
     index: Option<usize>,
-    /// User of the image. Another one than the container's needs root there, and `su`
+    /// Run as this user, who must exist in the image. Switching users requires a container that runs as root and has
+    /// `su`
     #[arg(short, long, value_name = "USER", value_parser = parse_user)]
     user: Option<String>,
-    /// Working directory of the command
+    /// Working directory for the command
     #[arg(short, long, value_name = "DIR")]
     workdir: Option<String>,
     #[command(flatten)]
     streams: StreamFlags,
-    /// The service, then the program and its arguments
+    /// Service name, followed by the command and its arguments
     #[arg(value_names = ["SERVICE", "COMMAND"], required = true, num_args = 2.., trailing_var_arg = true)]
     words: Vec<String>,
 }

@@ -23,13 +23,13 @@ fn select(project: &Project, named: &[String], with_dependencies: bool) -> BTree
 
 #[derive(Debug, Args)]
 pub(super) struct Pull {
-    /// Default: all
+    /// Services to pull images for. Default: all
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
-    /// Also pull the images of the services that these depend on
+    /// Also pull images for the services' dependencies
     #[arg(long)]
     include_deps: bool,
-    /// Leave out the images that can be built
+    /// Skip images that can be built
     #[arg(long)]
     ignore_buildable: bool,
     /// Succeed even if an image cannot be pulled
@@ -76,19 +76,19 @@ impl Pull {
 
 #[derive(Debug, Args)]
 pub(super) struct Build {
-    /// Default: all
+    /// Services to build. Default: all
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
-    /// Argument of the builds; can be repeated
+    /// Set a build argument; can be repeated
     #[arg(long = "build-arg", value_name = "NAME[=VALUE]")]
     arguments: Vec<String>,
-    /// Use no cache
+    /// Do not use the build cache
     #[arg(long)]
     no_cache: bool,
     /// Pull the base images first
     #[arg(long)]
     pull: bool,
-    /// Also build the images of the services that these depend on
+    /// Also build images for the services' dependencies
     #[arg(long)]
     with_dependencies: bool,
 }

@@ -16,10 +16,10 @@ use steersman_projects::watchdog::OnStall;
 
 #[derive(Debug, Args)]
 pub(super) struct Stop {
-    /// Default: all
+    /// Services to act on. Default: all
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
-    /// Time that programs have to stop. Default: their `stop_grace_period`
+    /// How long to wait for containers to stop. Default: each service's `stop_grace_period`
     #[arg(short, long, value_name = "SECONDS")]
     timeout: Option<u32>,
 }
@@ -55,10 +55,10 @@ fn warn_of_lost_files(services: &[&Service]) {
 
 #[derive(Debug, Args)]
 pub(super) struct Start {
-    /// Services to start, with those that they depend on. Default: all
+    /// Services to start, along with their dependencies. Default: all
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
-    /// Return when the services are healthy
+    /// Wait until the services are healthy
     #[arg(long)]
     wait: bool,
 }
@@ -119,7 +119,7 @@ async fn start(project: &Project, names: BTreeSet<String>, until: Until) -> anyh
 pub(super) struct Restart {
     #[command(flatten)]
     stop: Stop,
-    /// Do not restart the services that depend on these with `restart: true`
+    /// Do not restart dependent services that set `restart: true`
     #[arg(long)]
     no_deps: bool,
 }
@@ -148,10 +148,10 @@ impl Restart {
 
 #[derive(Debug, Args)]
 pub(super) struct Kill {
-    /// Default: all
+    /// Services to signal. Default: all
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
-    /// Signal for the first process of each container. Any but SIGKILL needs `sh` in the image
+    /// Signal to send to each container's main process. Signals other than SIGKILL require `sh` in the image
     #[arg(short, long, default_value = "SIGKILL")]
     signal: String,
 }

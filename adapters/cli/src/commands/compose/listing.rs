@@ -163,22 +163,22 @@ fn print_table(head: &[&str], rows: impl Iterator<Item = Vec<String>>) -> anyhow
 
 #[derive(Debug, Args)]
 pub(super) struct Ps {
-    /// Default: all
+    /// Services to list. Default: all
     #[arg(value_name = "SERVICE")]
     names: Vec<String>,
-    /// Also show the containers that do not run, and those of `run`
+    /// Also show containers that are not running, and containers created by `run`
     #[arg(short, long)]
     all: bool,
-    /// Show only the containers in this state; can be repeated
+    /// Show only containers in this state; can be repeated
     #[arg(long, value_name = "STATE", value_parser = ["created", "running", "restarting", "exited"])]
     status: Vec<String>,
-    /// Form of the output. JSON has one object on each line
+    /// Output format. JSON output is one object per line
     #[arg(long, value_enum, default_value_t = Format::Table)]
     format: Format,
-    /// Print only the names of the pods
+    /// Print only pod names
     #[arg(short, long, conflicts_with = "services")]
     quiet: bool,
-    /// Print only the names of the services
+    /// Print only service names
     #[arg(long)]
     services: bool,
 }
@@ -226,13 +226,13 @@ impl Ps {
 
 #[derive(Debug, Args)]
 pub(super) struct Ls {
-    /// Also show the projects of which no container runs
+    /// Also show projects with no running containers
     #[arg(short, long)]
     all: bool,
-    /// Form of the output
+    /// Output format
     #[arg(long, value_enum, default_value_t = Format::Table)]
     format: Format,
-    /// Print only the names
+    /// Print only project names
     #[arg(short, long)]
     quiet: bool,
 }
@@ -298,11 +298,11 @@ impl Ls {
 #[derive(Debug, Args)]
 pub(super) struct Port {
     service: String,
-    /// Port in the container
+    /// Container port
     port: u16,
-    #[arg(long, default_value = "tcp", value_parser = ["tcp", "udp"], help = "Protocol of the port")]
+    #[arg(long, default_value = "tcp", value_parser = ["tcp", "udp"], help = "Port protocol")]
     protocol: String,
-    /// Number of the container, if the service has several
+    /// Index of the container, if the service has more than one
     #[arg(long, value_name = "N")]
     index: Option<usize>,
 }

@@ -8,25 +8,25 @@ use steersman_projects::project::stage::Stage;
 
 #[derive(Debug, Args)]
 pub(super) struct Logs {
-    /// Default: all
+    /// Services to show logs for. Default: all
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
-    /// Keep printing new lines, until the containers have ended
+    /// Stream new lines until the containers exit
     #[arg(short, long)]
     follow: bool,
-    /// Number of last lines of each container
+    /// Number of lines to show from the end of each container's log
     #[arg(short = 'n', long, value_name = "N|all", default_value = "all", value_parser = parse_tail)]
     tail: Tail,
-    /// Show only lines since a time, in UTC unless it has an offset, or of a span such as `5m`
+    /// Show only lines since a timestamp (UTC unless it includes an offset) or newer than a duration such as `5m`
     #[arg(long, value_name = "TIME", value_parser = parse_since)]
     since: Option<jiff::Timestamp>,
-    /// Print the time before each line
+    /// Prefix each line with a timestamp
     #[arg(short, long)]
     timestamps: bool,
-    /// Print no name before each line
+    /// Do not prefix each line with the container's name
     #[arg(long)]
     no_log_prefix: bool,
-    /// Print no colors, as always
+    /// Has no effect, because the output is never colored
     #[arg(long = "no-color")]
     _no_color: bool,
 }

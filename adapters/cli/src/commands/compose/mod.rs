@@ -37,48 +37,48 @@ pub struct Compose {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Create or update services, and start them. Starts the cluster in the background if none runs
+    /// Create or update services and start them. Starts a cluster in the background if none is running
     Up(up::Up),
-    /// Stop and remove the services of the project. Their volumes stay
+    /// Stop and remove the project's services. Volumes are kept
     Down(down::Down),
-    /// Stop services. Their containers keep their files
+    /// Stop services. The files in their containers are kept
     Stop(lifecycle::Stop),
-    /// Start services that have stopped or ended
+    /// Start services that were stopped or have exited
     Start(lifecycle::Start),
-    /// Stop services and start them again, without a look at changes of the file
+    /// Restart services, without applying changes to the Compose file
     Restart(lifecycle::Restart),
-    /// List the containers of the project
+    /// List the project's containers
     Ps(listing::Ps),
-    /// List the projects of the cluster
+    /// List the projects in the cluster
     Ls(listing::Ls),
-    /// Print the output of services
+    /// Print service logs
     Logs(logs::Logs),
-    /// Run a command in the container of a service
+    /// Run a command in a service's container
     Exec(exec::Exec),
-    /// Run a command in a new container of a service
+    /// Run a one-off command in a new container for a service
     Run(run::Run),
-    /// Pull the images of services. The next `up` runs them
+    /// Pull service images. They take effect on the next `up`
     Pull(images::Pull),
-    /// Build the images of services. The next `up` runs them
+    /// Build service images. They take effect on the next `up`
     Build(images::Build),
-    /// Print the project as one file, with its variables replaced
+    /// Print the project as a single Compose file, with variables substituted
     #[command(alias = "convert")]
     Config(config::Config),
-    /// Copy files to or from the container of a service
+    /// Copy files to or from a service's container
     Cp(copy::Copy),
-    /// Kill the containers of services, or send them another signal
+    /// Kill service containers, or send them a different signal
     Kill(lifecycle::Kill),
-    /// Remove services that have stopped or ended
+    /// Remove services that were stopped or have exited
     Rm(down::Rm),
-    /// Print the address at which a port of a service is published
+    /// Print the published address for a service's port
     Port(listing::Port),
-    /// Set the number of containers of services
+    /// Set how many containers each service runs
     Scale(up::Scale),
     /// Start the project, and sync, restart or rebuild its services when their files change
     Watch(up::Watch),
     /// Show the version
     Version {
-        /// Print only the number
+        /// Print only the version number
         #[arg(long)]
         short: bool,
     },

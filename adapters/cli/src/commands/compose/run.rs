@@ -30,41 +30,41 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Args)]
 pub(super) struct Run {
-    /// Remove the container when it has ended
+    /// Remove the container when it exits
     #[arg(long, conflicts_with = "detach")]
     rm: bool,
-    /// Leave the container running in the background, and print its name
+    /// Run the container in the background and print its name
     #[arg(short, long)]
     detach: bool,
     /// Name of the container
     #[arg(long)]
     name: Option<String>,
-    /// Program in place of the entrypoint of the image
+    /// Override the image's entrypoint
     #[arg(long, value_name = "COMMAND")]
     entrypoint: Option<String>,
-    /// Variable for the command; can be repeated
+    /// Set an environment variable for the command; can be repeated
     #[arg(short, long = "env", value_name = "NAME[=VALUE]")]
     environment: Vec<String>,
-    /// User in the container
+    /// User to run as in the container
     #[arg(short, long, value_name = "USER[:GROUP]")]
     user: Option<String>,
-    /// Working directory of the command
+    /// Working directory for the command
     #[arg(short, long, value_name = "DIR")]
     workdir: Option<String>,
-    /// Further mount, as in `volumes`; can be repeated
+    /// Additional mount, in the same format as `volumes`; can be repeated
     #[arg(short, long = "volume", value_name = "SOURCE:TARGET")]
     volumes: Vec<String>,
-    /// Port to publish, as in `ports`; can be repeated
+    /// Port to publish, in the same format as `ports`; can be repeated
     #[arg(short, long, value_name = "PORT", conflicts_with = "service_ports")]
     publish: Vec<String>,
-    /// Publish the ports of the service
+    /// Publish the service's ports
     #[arg(short = 'P', long)]
     service_ports: bool,
     #[command(flatten)]
     start: StartFlags,
     #[command(flatten)]
     streams: StreamFlags,
-    /// The service, then the program and its arguments. Default: the command of the service
+    /// Service name, followed by the command and its arguments. Default: the service's own command
     #[arg(value_names = ["SERVICE", "COMMAND"], num_args = 1.., required = true, trailing_var_arg = true)]
     words: Vec<String>,
 }

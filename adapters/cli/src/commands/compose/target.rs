@@ -19,25 +19,25 @@ const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
 /// The flags before the verb.
 #[derive(Debug, Args)]
 pub(super) struct ProjectFlags {
-    /// Compose file, or `-` for standard input; later ones override earlier ones. Default: that of this directory or of
-    /// the nearest parent
+    /// Compose file, or `-` for standard input. Later files override earlier ones. Default: the Compose file in the
+    /// current directory or the nearest parent that has one
     #[arg(short, long = "file", value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Name of the project. Default: `name` in the file, else the name of its directory
+    /// Project name. Default: `name` in the Compose file, or else the name of its directory
     #[arg(short, long, value_name = "NAME")]
     project_name: Option<String>,
-    /// Directory in which relative paths begin. Default: that of the first file
+    /// Base directory for relative paths. Default: the directory of the first Compose file
     #[arg(long, value_name = "DIR")]
     project_directory: Option<PathBuf>,
-    /// Include the services of this profile; can be repeated. Default: $COMPOSE_PROFILES
+    /// Enable the services in this profile; can be repeated. Default: $COMPOSE_PROFILES
     #[arg(long = "profile", value_name = "NAME")]
     profiles: Vec<String>,
-    /// File with variables; can be repeated. Default: `.env` beside the Compose file
+    /// File to read variables from; can be repeated. Default: `.env` next to the Compose file
     #[arg(long = "env-file", value_name = "FILE")]
     env_files: Vec<PathBuf>,
     #[command(flatten)]
     pub(super) client: ClientFlags,
-    /// Existing namespace for the project. Default: one with the name of the project
+    /// Existing namespace to run the project in. Default: a namespace named after the project
     #[arg(long, value_name = "NAME", help_heading = "Cluster")]
     namespace: Option<String>,
 }

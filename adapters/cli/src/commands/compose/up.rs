@@ -28,14 +28,14 @@ use steersman_projects::watchdog::OnStall;
 /// The images that an apply pulls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 enum PullFlag {
-    /// As `pull_policy` says
+    /// Follow each service's `pull_policy`
     #[default]
     Policy,
-    /// All
+    /// Pull all images
     Always,
-    /// Those that the node lacks
+    /// Pull only images that are missing from the node
     Missing,
-    /// None
+    /// Never pull images
     Never,
 }
 
@@ -53,25 +53,25 @@ impl From<PullFlag> for Pull {
 /// The flags that `up` and `run` share.
 #[derive(Debug, Default, Args)]
 pub(super) struct StartFlags {
-    /// Build images first. Default: only those that the node lacks
+    /// Build images before starting. Default: build only images that are missing from the node
     #[arg(long, conflicts_with = "no_build")]
     build: bool,
-    /// Build no image, even if it is missing
+    /// Do not build images, even if they are missing
     #[arg(long)]
     no_build: bool,
-    /// Images to pull first
+    /// Which images to pull before starting
     #[arg(long, value_enum, default_value_t)]
     pull: PullFlag,
-    /// Do not name the images that are being pulled
+    /// Do not print which images are being pulled
     #[arg(long)]
     quiet_pull: bool,
-    /// Pass this machine's accounts for the registries of the images on to the nodes, as a Secret of the project
+    /// Send this machine's credentials for the images' registries to the nodes, as a Secret in the project
     #[arg(long)]
     with_registry_auth: bool,
-    /// Start no services that these depend on
+    /// Do not start the services' dependencies
     #[arg(long)]
     pub(super) no_deps: bool,
-    /// Remove the services that the files no longer have
+    /// Remove services that are no longer in the Compose files
     #[arg(long)]
     remove_orphans: bool,
 }
@@ -120,36 +120,36 @@ impl StartFlags {
 
 #[derive(Debug, Default, Args)]
 pub(super) struct Up {
-    /// Services to start, with those that they depend on. Default: all
+    /// Services to start, along with their dependencies. Default: all
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
-    /// Return when the containers have started. Default: show their output, and stop them with Ctrl-C
+    /// Return once the containers have started. Default: stream their output and stop them on Ctrl-C
     #[arg(short, long)]
     detach: bool,
-    /// Return when the services are healthy; implies --detach
+    /// Wait until the services are healthy; implies --detach
     #[arg(long)]
     wait: bool,
-    /// Give up waiting after this time
+    /// How long to wait before giving up
     #[arg(long, value_name = "SECONDS", requires = "wait")]
     wait_timeout: Option<u64>,
     #[command(flatten)]
     start: StartFlags,
-    /// Replace the containers even if nothing has changed
+    /// Recreate containers even if nothing has changed
     #[arg(long, conflicts_with = "no_recreate")]
     force_recreate: bool,
     /// Leave existing containers as they are
     #[arg(long)]
     no_recreate: bool,
-    /// Number of containers of a service, in place of that in the file; can be repeated
+    /// Number of containers for a service, overriding the Compose file; can be repeated
     #[arg(long, value_name = "SERVICE=N", value_parser = parse_scale)]
     scale: Vec<(String, u32)>,
     /// Sync, restart or rebuild services when their files change
     #[arg(short, long, conflicts_with_all = ["detach", "wait", "services"])]
     watch: bool,
-    /// Time that programs have to stop after Ctrl-C or an abort. Default: their `stop_grace_period`
+    /// How long to wait for containers to stop after Ctrl-C or an abort. Default: each service's `stop_grace_period`
     #[arg(short, long, value_name = "SECONDS")]
     timeout: Option<u32>,
-    /// Print no colors, as always
+    /// Has no effect, because the output is never colored
     #[arg(long = "no-color")]
     _no_color: bool,
     #[command(flatten)]
@@ -160,19 +160,19 @@ pub(super) struct Up {
 #[derive(Debug, Default, Args)]
 #[group(conflicts_with_all = ["detach", "wait", "watch"])]
 struct Attached {
-    /// Stop all services when a container ends, and exit with its code
+    /// Stop all services when any container exits, and return its exit code
     #[arg(long)]
     abort_on_container_exit: bool,
-    /// The same, when a container fails
+    /// Stop all services when any container fails, and return its exit code
     #[arg(long)]
     abort_on_container_failure: bool,
-    /// Stop all services when one ends, and exit with the code of this one
+    /// Stop all services when any of them exits, and return this service's exit code
     #[arg(long, value_name = "SERVICE")]
     exit_code_from: Option<String>,
-    /// Print no name before each line
+    /// Do not prefix each line with the container's name
     #[arg(long)]
     no_log_prefix: bool,
-    /// Print the time before each line
+    /// Prefix each line with a timestamp
     #[arg(long)]
     timestamps: bool,
 }
@@ -365,10 +365,10 @@ async fn code_of(project: &Project, key: &str) -> anyhow::Result<i32> {
 
 #[derive(Debug, Args)]
 pub(super) struct Scale {
-    /// Services with their numbers. The next `up` returns to those of the file
+    /// Services and their container counts. The next `up` resets the counts to those in the Compose file
     #[arg(value_name = "SERVICE=N", required = true, value_parser = parse_scale)]
     scale: Vec<(String, u32)>,
-    /// Start no services that these depend on
+    /// Do not start the services' dependencies
     #[arg(long)]
     no_deps: bool,
 }

@@ -19,10 +19,10 @@ pub struct Diff {
     /// TYPE, TYPE NAME…, TYPE,TYPE or TYPE/NAME…. Default: all objects
     #[arg(value_name = "RESOURCE")]
     what: Vec<String>,
-    /// Start: a revision, a time (2006-01-02T15:04:05Z) or an age (10m)
+    /// Point to compare from: a revision, a timestamp (2006-01-02T15:04:05Z) or a duration ago (10m)
     #[arg(long, value_name = "REVISION|TIME")]
     at: PointInTime,
-    /// End, in the same format. Default: now
+    /// Point to compare to, in the same format. Default: now
     #[arg(long, value_name = "REVISION|TIME")]
     to: Option<PointInTime>,
     /// The default is all namespaces or, for named objects, the namespace of the kubeconfig.
@@ -31,7 +31,7 @@ pub struct Diff {
     /// Output format
     #[arg(short, long, value_enum)]
     output: Option<Output>,
-    /// Ask a Steersman server to hide the values of Secrets in messages
+    /// Ask a Steersman server to redact Secret values in messages
     #[arg(long, hide = true)]
     hide_secrets: bool,
 }

@@ -19,13 +19,13 @@ pub struct History {
     what: Vec<String>,
     #[command(flatten)]
     target: TargetFlags,
-    /// Number of changes to show, the newest first
+    /// Number of changes to show, newest first
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
     /// Output format
     #[arg(short, long, value_enum)]
     output: Option<Output>,
-    /// Ask a Steersman server to hide the values of Secrets in messages
+    /// Ask a Steersman server to redact Secret values in messages
     #[arg(long, hide = true)]
     hide_secrets: bool,
 }

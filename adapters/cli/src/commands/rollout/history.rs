@@ -30,7 +30,7 @@ const DEPLOYMENT_ANNOTATIONS: [&str; 7] = [
 pub struct History {
     #[command(flatten)]
     which: WorkloadArgs,
-    /// Show the pod template of this revision
+    /// Show the pod template for this revision
     #[arg(long, value_name = "N", default_value_t = 0)]
     revision: i64,
 }
@@ -40,7 +40,7 @@ pub struct History {
 pub struct Undo {
     #[command(flatten)]
     which: WorkloadArgs,
-    /// Revision to return to; 0 is the previous one
+    /// Revision to roll back to; 0 means the previous revision
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
     to_revision: i64,
 }

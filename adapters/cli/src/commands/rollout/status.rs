@@ -24,10 +24,11 @@ pub struct Status {
     /// Watch until the rollout completes
     #[arg(short, long, default_value_t = true, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
     watch: bool,
-    /// Give up after this time, such as `30s` or `2m`; 0 means no time limit. Default: after 10 minutes without progress
+    /// How long to wait before giving up, such as `30s` or `2m`; 0 waits forever. Default: give up after 10 minutes
+    /// without progress
     #[arg(long, value_parser = steersman_domain::spans::read)]
     timeout: Option<Duration>,
-    /// Fail unless this revision is rolled out
+    /// Fail if this is not the revision being rolled out
     #[arg(long, value_name = "N", default_value_t = 0)]
     revision: i64,
 }

@@ -18,16 +18,16 @@ use steersman_domain::{Key, Kind, Object, Protocol, Revision, Stored};
 /// The flags of `why` for a connection.
 #[derive(Debug, Args)]
 pub(super) struct ConnectionFlags {
-    /// Explain a connection from the pod to this pod/NAME or service/NAME; exit with 1 unless it works
+    /// Diagnose a connection from the pod to this pod/NAME or service/NAME, and exit with 1 unless it works
     #[arg(long, value_name = "RESOURCE", requires = "port")]
     to: Option<String>,
-    /// Namespace of --to; by default that of the pod
+    /// Namespace of the --to target. Default: the pod's namespace
     #[arg(long, value_name = "NAMESPACE", requires = "to")]
     to_namespace: Option<String>,
-    /// Port of --to
+    /// Port on the --to target
     #[arg(long, requires = "to", value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
-    /// Protocol of the connection; by default tcp
+    /// Protocol to connect with. Default: tcp
     #[arg(long, requires = "to", value_parser = ["tcp", "udp"], ignore_case = true)]
     protocol: Option<String>,
 }

@@ -28,8 +28,8 @@ const COMMANDS: [&str; 3] = ["up", "server", "agent"];
 /// Flags that are not settings: each is about one call of the command.
 const NON_SETTING_FLAGS: [&str; 6] = ["help", "detach", "forget", "profile", "env-file", "watch"];
 
-const AFTER_HELP: &str = "Every option can also be set by a variable (--data-dir by STEERSMAN_DATA_DIR) or in \
-    steersman.toml: `steer config show` lists them with their values.";
+const AFTER_HELP: &str = "Every option can also be set in steersman.toml or with an environment variable, such as \
+    STEERSMAN_DATA_DIR for --data-dir. Run `steer config show` to list all settings and their values.";
 
 /// Returns the settings of a command.
 fn settings(command: &Command) -> impl Iterator<Item = (&str, &Arg)> {

@@ -22,7 +22,7 @@ pub(crate) enum Config {
     },
     /// Show every setting with its value, source and description
     Show {
-        /// Command whose settings to show
+        /// Command to show the settings for
         #[arg(default_value = "up", value_parser = COMMANDS)]
         of: String,
         /// Settings file. Default: the one that the command reads

@@ -19,10 +19,10 @@ const MAX_LINKS: usize = 40;
 /// The arguments of `envtest-assets`.
 #[derive(Debug, Args)]
 pub(crate) struct EnvtestAssets {
-    /// Directory for KUBEBUILDER_ASSETS or KUBE_API_TEST_DIR; created if missing
+    /// Directory to use as KUBEBUILDER_ASSETS or KUBE_API_TEST_DIR; created if missing
     #[arg(value_name = "DIR")]
     dir: PathBuf,
-    /// Serve the API of this version of Kubernetes, such as 1.35. Default: the one in the name of DIR, else the latest
+    /// Kubernetes API version to serve, such as 1.35. Default: the version in DIR's name, or else the latest
     #[arg(long, value_name = "VERSION")]
     kubernetes_version: Option<KubernetesVersion>,
 }

@@ -29,16 +29,16 @@ use steersman_driver::backups::Source;
 /// Subcommands of `backup`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Backup {
-    /// Save a backup of the running cluster or, with --data-dir or --store, of a stopped one
+    /// Back up the running cluster, or a stopped one if you pass --data-dir or --store
     Save(Save),
     /// List backups, oldest first
     #[command(visible_alias = "ls")]
     List(BackupDirArgs),
-    /// Remove the oldest backups of each series
+    /// Remove the oldest backups in each series
     Prune(Prune),
-    /// Restore a stopped cluster from a backup or a saved state; the old state is kept aside
+    /// Restore a stopped cluster from a backup or saved state. A copy of the old state is kept
     Restore(Restore),
-    /// Use the restic repository, whose backups are encrypted, incremental, and have the volumes
+    /// Manage the restic repository, which holds encrypted, incremental backups that include volumes
     #[command(subcommand, visible_alias = "repo")]
     Repository(repository::Command),
 }
@@ -46,10 +46,10 @@ pub(crate) enum Backup {
 /// Location of backups.
 #[derive(Debug, Args)]
 pub(crate) struct BackupDirArgs {
-    /// Directory of backups. Default: as in the settings, or `backups` in the data directory
+    /// Backup directory. Default: the configured directory, or `backups` in the data directory
     #[arg(long, value_name = "DIR")]
     backup_dir: Option<PathBuf>,
-    /// Data directory of the server. Default: as in the settings
+    /// The server's data directory. Default: the configured directory
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
 }
@@ -57,13 +57,13 @@ pub(crate) struct BackupDirArgs {
 /// Arguments of `backup save`.
 #[derive(Debug, Args)]
 pub(crate) struct Save {
-    /// Prefix of the file name
+    /// Prefix for the file name
     #[arg(long, value_name = "NAME", default_value = "on-demand")]
     name: String,
-    /// Also save the files of the volumes that nodes have provisioned for claims, and the bind mounts of Compose projects
+    /// Also back up the files in volumes that nodes provisioned for claims, and in Compose projects' bind mounts
     #[arg(long)]
     volumes: bool,
-    /// Directory of backups. Default: as in the settings, or `backups` in the data directory
+    /// Backup directory. Default: the configured directory, or `backups` in the data directory
     #[arg(long, value_name = "DIR")]
     backup_dir: Option<PathBuf>,
     #[command(flatten)]
@@ -75,7 +75,7 @@ pub(crate) struct Save {
 /// Arguments of `backup prune`.
 #[derive(Debug, Args)]
 pub(crate) struct Prune {
-    /// Number of backups to keep. Default: as in the settings, or 5
+    /// Number of backups to keep. Default: the configured number, or 5
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     backup_retention: Option<u16>,
     /// Prune only backups with this prefix
@@ -88,15 +88,16 @@ pub(crate) struct Prune {
 /// Arguments of `backup restore`.
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
-    /// Name from `steer backup list`, or path of a saved state
+    /// Backup name from `steer backup list`, or the path to a saved state
     #[arg(value_name = "NAME|FILE")]
     backup: PathBuf,
     #[command(flatten)]
     choices: RestoreChoices,
-    /// Fill only the volumes that nodes have lost. Default in a data directory in which no server has run
+    /// Restore only volumes that are missing from their nodes. This is the default if no server has ever run in the
+    /// data directory
     #[arg(long, conflicts_with_all = ["replace", "without_volumes"])]
     only_missing: bool,
-    /// Directory of backups. Default: as in the settings, or `backups` in the data directory
+    /// Backup directory. Default: the configured directory, or `backups` in the data directory
     #[arg(long, value_name = "DIR")]
     backup_dir: Option<PathBuf>,
     #[command(flatten)]

@@ -23,14 +23,14 @@ use steersman_projects::ports::NodeImages as _;
 pub(crate) enum ImageCommand {
     /// Pull images from their registries
     Pull(Names),
-    /// List the images
+    /// List images
     #[command(visible_alias = "ls")]
     List(List),
-    /// Add the images of an archive from `docker save`, or of an OCI archive
+    /// Load images from a `docker save` archive or an OCI archive
     Load(Load),
     /// Write images to an archive
     Save(Save),
-    /// Remove images; running containers keep their files
+    /// Remove images. Running containers keep their files
     #[command(visible_alias = "rm")]
     Remove(Remove),
 }
@@ -38,7 +38,7 @@ pub(crate) enum ImageCommand {
 /// Location and settings of the store.
 #[derive(Debug, Args)]
 pub(crate) struct StoreArgs {
-    /// Data directory of the server or agent. Default: as for `steer down`
+    /// Data directory of the server or agent. Default: the same as for `steer down`
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     #[command(flatten)]
@@ -57,7 +57,7 @@ pub(crate) struct PlaceArgs {
 /// Arguments of `image remove`.
 #[derive(Debug, Args)]
 pub(crate) struct Remove {
-    /// Names of images, such as nginx:1.27
+    /// Image names, such as nginx:1.27
     #[arg(value_name = "IMAGE", required = true)]
     names: Vec<ImageReference>,
     #[command(flatten)]
@@ -67,7 +67,7 @@ pub(crate) struct Remove {
 /// Arguments of `image pull` and `image save`.
 #[derive(Debug, Args)]
 pub(crate) struct Names {
-    /// Names of images, such as nginx:1.27
+    /// Image names, such as nginx:1.27
     #[arg(value_name = "IMAGE", required = true)]
     names: Vec<ImageReference>,
     #[command(flatten)]
@@ -87,10 +87,10 @@ pub(crate) struct List {
 /// Arguments of `image load`.
 #[derive(Debug, Args)]
 pub(crate) struct Load {
-    /// The archive, plain or with gzip or zstd; `-` is standard input
+    /// Archive to load (uncompressed, gzip or zstd), or `-` for standard input
     #[arg(value_name = "FILE", default_value = "-")]
     archive: PathBuf,
-    /// Name for the only image of the archive, in place of its own
+    /// Load the image under this name instead of its own. The archive must contain only one image
     #[arg(long, value_name = "IMAGE")]
     name: Option<ImageReference>,
     #[command(flatten)]
@@ -100,7 +100,7 @@ pub(crate) struct Load {
 /// Arguments of `image save`.
 #[derive(Debug, Args)]
 pub(crate) struct Save {
-    /// The archive; `-` is standard output
+    /// Archive to write, or `-` for standard output
     #[arg(short, long, value_name = "FILE", default_value = "-")]
     output: PathBuf,
     #[command(flatten)]

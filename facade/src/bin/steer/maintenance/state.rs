@@ -19,18 +19,17 @@ use steersman_cli::out;
 /// Subcommands of `state`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum State {
-    /// Save all objects of the running cluster or, with --data-dir or --store, of a stopped one
+    /// Save all objects from the running cluster, or from a stopped one if you pass --data-dir or --store
     Save(Save),
-    /// Load saved objects into a new cluster; the next `up` or `server` runs it
+    /// Load saved objects into a new cluster, which starts on the next `up` or `server`
     Load(Load),
-    /// Show the differences between two saved states, or between one and the running cluster; exits
-    /// with 1 if there are any
+    /// Compare two saved states, or a saved state and the running cluster. Exits with 1 if they differ
     Diff(diff::Diff),
-    /// Copy all data of the running cluster or, with --data-dir or --store, of a stopped one to
-    /// another store. Set --store to it for the next `up` or `server`; the old store stays
-    /// unchanged
+    /// Copy all data to another store, from the running cluster or, if you pass --data-dir or --store, from a stopped
+    /// one. To switch over, point --store at the new store on the next `up` or `server`. The old store is not modified
     Move(Move),
-    /// Let a stopped server go on alone with all that it has, after the others of its cluster are lost for good
+    /// Rebuild the cluster from one surviving server after the others are permanently lost. The server must be stopped,
+    /// and it keeps all the data it has
     Recover(recover::Recover),
 }
 
@@ -40,7 +39,7 @@ pub(crate) struct Save {
     /// File to write; `-` writes to standard output
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Write Secrets in plain text. Default: encrypted with the keys of the cluster
+    /// Write Secrets in plain text. Default: encrypt them with the cluster's keys
     #[arg(long)]
     plain_secrets: bool,
     #[command(flatten)]
@@ -74,13 +73,13 @@ pub(crate) struct Move {
 /// Storage options of a stopped cluster, the same as those of `up`.
 #[derive(Debug, Args)]
 pub(crate) struct StoreOptions {
-    /// Data directory of the cluster
+    /// The cluster's data directory
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
-    /// Store of the cluster. Default: in the data directory
+    /// The cluster's store. Default: the store in the data directory
     #[arg(long, value_name = "STORE")]
     pub(crate) store: Option<Storage>,
-    /// Key file for encrypted Secrets. Default: in the data directory
+    /// Key file for encrypted Secrets. Default: the key file in the data directory
     #[arg(long, value_name = "FILE")]
     pub(crate) encryption_keys: Option<PathBuf>,
 }

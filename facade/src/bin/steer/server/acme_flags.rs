@@ -12,32 +12,33 @@ const DNS_WAIT: u64 = 60;
 /// The flags of this module.
 #[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
 pub(crate) struct AcmeFlags {
-    /// Get missing certificates of Ingresses and Gateways from this ACME directory, and accept its terms. `letsencrypt`
-    /// stands for that of Let's Encrypt
+    /// Request missing Ingress and Gateway certificates from this ACME directory, and accept its terms of service. Use
+    /// `letsencrypt` for Let's Encrypt
     #[arg(long, value_name = "URL", value_parser = directory)]
     acme_directory: Option<String>,
-    /// Contact address of a new ACME account
+    /// Contact email for a new ACME account
     #[arg(long, value_name = "ADDRESS", requires = "acme_directory")]
     acme_email: Option<String>,
-    /// ID of the key that binds a new ACME account to a customer of the authority
+    /// External account binding (EAB) key ID, which links a new ACME account to your account with the CA
     #[arg(long, value_name = "ID")]
     acme_eab_key_id: Option<String>,
-    /// File with the HMAC key of `--acme-eab-key-id`, in base64url
+    /// File containing the base64url-encoded HMAC key for `--acme-eab-key-id`
     #[arg(long, value_name = "FILE")]
     acme_eab_key_file: Option<PathBuf>,
-    /// Names to prove by DNS-01, each with the namespace that may order it, such as `*.example.com=shop`
+    /// Names to validate with DNS-01, each with the namespace that is allowed to request it, such as
+    /// `*.example.com=shop`
     #[arg(long, value_name = "PAIRS", value_delimiter = ',')]
     acme_dns_names: Vec<DnsName>,
-    /// Name server that takes the records of DNS-01 as dynamic updates (RFC 2136)
+    /// Name server that accepts DNS-01 records as dynamic updates (RFC 2136)
     #[arg(long, value_name = "HOST:PORT", value_parser = host_and_port)]
     acme_dns_server: Option<String>,
-    /// File with the TSIG key for `--acme-dns-server`, as `tsig-keygen` prints it
+    /// File containing the TSIG key for `--acme-dns-server`, in `tsig-keygen` format
     #[arg(long, value_name = "FILE")]
     acme_dns_key_file: Option<PathBuf>,
-    /// Program that writes the records of DNS-01. It gets `present` or `cleanup`, the name and the value
+    /// Program that writes DNS-01 records. It is called with `present` or `cleanup`, the record name and the value
     #[arg(long, value_name = "FILE")]
     acme_dns_program: Option<PathBuf>,
-    /// Seconds for a new record of DNS-01 to reach all name servers. Default: 60
+    /// Seconds to wait for a new DNS-01 record to reach all name servers. Default: 60
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(0..=3600))]
     acme_dns_wait: Option<u64>,
 }

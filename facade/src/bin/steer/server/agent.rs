@@ -28,39 +28,40 @@ pub(crate) struct Agent {
     /// /etc/steersman/steersman.toml, if one exists
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Server to join, as https://HOST:PORT; separate several servers with commas. Needed only the first time
+    /// Server to join, as https://HOST:PORT, or a comma-separated list of servers. Only needed the first time
     #[arg(long, value_name = "URL", value_parser = parse_server_urls)]
     server: String,
-    /// Join token from `steer token create`; needed only the first time
+    /// Join token from `steer token create`. Only needed the first time
     #[arg(long, value_name = "TOKEN", env = "STEERSMAN_TOKEN", hide_env_values = true)]
     token: Option<String>,
-    /// IP address that other nodes use for this node, also through NAT. Default: that of the route to the server
+    /// IP address that other nodes use to reach this node, including through NAT. Default: the source address of the
+    /// route to the server
     #[arg(long, value_name = "IP")]
     node_ip: Option<IpAddr>,
-    /// Port on that address for traffic from other nodes to pods; 0 takes 6450, or a free one if that is in use
+    /// Port on the node IP for pod traffic from other nodes; 0 uses 6450, or a free port if 6450 is taken
     #[arg(long, value_name = "PORT", default_value_t = 0)]
     tunnel_port: u16,
     #[command(flatten)]
     network: NetworkFlags,
-    /// Name of the node. Default: the host name
+    /// Node name. Default: the hostname
     #[arg(long, value_name = "NAME")]
     node_name: Option<String>,
     /// Data directory. Default: $XDG_STATE_HOME/steersman/agent
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Start without the addresses and names that the data directory remembers from its last start
+    /// Ignore the addresses and names that were saved in the data directory on the last start
     #[arg(long)]
     forget: bool,
     /// Source of pod usage metrics
     #[arg(long, value_name = "SOURCE", default_value = "runtimes", value_parser = METRICS_SOURCES)]
     metrics_source: String,
-    /// Number of equal nodes that share this machine, including this one
+    /// Number of nodes that share this machine equally, including this one
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=64))]
     machine_parts: u16,
-    /// Leave pods running when the agent stops; the next start adopts them, `steer down` ends them
+    /// Leave pods running when the agent stops. The next start adopts them, or you can stop them with `steer down`
     #[arg(long)]
     leave_pods: bool,
-    /// Run in the background: return when the node has joined. `steer down` stops it
+    /// Run in the background, and return once the node has joined. Use `steer down` to stop it
     #[arg(long)]
     detach: bool,
     /// Seconds over which pod usage is averaged
@@ -69,10 +70,10 @@ pub(crate) struct Agent {
     /// Maximum number of pods on this node
     #[arg(long, value_name = "N", default_value_t = MAX_PODS, value_parser = clap::value_parser!(u16).range(1..=254))]
     max_pods: u16,
-    /// Maximum number of processes and threads in each container; 0 for no limit
+    /// Maximum number of processes and threads per container; 0 means no limit
     #[arg(long, value_name = "N", default_value_t = POD_MAX_PIDS, value_parser = clap::value_parser!(u32).range(..=1 << 22))]
     pod_max_pids: u32,
-    /// Runtimes of this node, separated by commas. NAME=container gives that runtime a further handler name
+    /// Comma-separated runtimes for this node. NAME=container adds NAME as another handler for the container runtime
     #[arg(long, value_name = "NAMES", value_delimiter = ',', default_values = ["container", "process"],
           value_parser = super::settings::runtime::<false>)]
     // Not `runtimes`: agents have always ignored the variable of that setting of `up`.

@@ -9,46 +9,48 @@ use steersman::http::Authentication;
 /// The flags of this module.
 #[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
 pub(crate) struct AuthenticationFlags {
-    /// File with OIDC providers: an AuthenticationConfiguration, as for kube-apiserver
+    /// AuthenticationConfiguration file that lists OIDC providers, in the same format as for kube-apiserver
     #[arg(long, value_name = "FILE")]
     authentication_config: Option<PathBuf>,
-    /// URL of an OIDC provider whose ID tokens are accepted
+    /// URL of an OIDC provider to accept ID tokens from
     #[arg(long, value_name = "URL")]
     oidc_issuer_url: Option<String>,
-    /// Audience that its tokens must have
+    /// Audience that ID tokens must be issued for
     #[arg(long, value_name = "ID")]
     oidc_client_id: Option<String>,
-    /// Certificate authorities of the provider. Default: those of the system
+    /// CA certificates for verifying the provider. Default: the system's CAs
     #[arg(long, value_name = "FILE")]
     oidc_ca_file: Option<PathBuf>,
-    /// Claim with the user's name. Default: `sub`
+    /// Claim to use as the username. Default: `sub`
     #[arg(long, value_name = "CLAIM")]
     oidc_username_claim: Option<String>,
-    /// Prefix of user names, or `-` for none. Default: the provider's URL and `#`, except for the claim `email`
+    /// Prefix to add to usernames, or `-` for none. Default: the provider's URL followed by `#`, unless the username
+    /// claim is `email`
     #[arg(long, value_name = "TEXT")]
     oidc_username_prefix: Option<String>,
-    /// Claim with the user's groups
+    /// Claim to use as the user's groups
     #[arg(long, value_name = "CLAIM")]
     oidc_groups_claim: Option<String>,
-    /// Prefix of groups. Without one, the provider can name `system:masters`
+    /// Prefix to add to group names. Without a prefix, the provider can put users in `system:masters`
     #[arg(long, value_name = "TEXT")]
     oidc_groups_prefix: Option<String>,
-    /// Claims that tokens must have, each as CLAIM=VALUE
+    /// Claims that tokens must contain, each as CLAIM=VALUE
     #[arg(long, value_name = "PAIRS", value_delimiter = ',')]
     oidc_required_claim: Vec<String>,
-    /// Algorithms of the provider's signatures. Default: RS256
+    /// Signing algorithms to accept from the provider. Default: RS256
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     oidc_signing_algs: Vec<String>,
-    /// Issuer of service account tokens, then earlier ones. Default: `https://kubernetes.default.svc.cluster.local`
+    /// Issuer for service account tokens, followed by any previous issuers. Default:
+    /// `https://kubernetes.default.svc.cluster.local`
     #[arg(long, value_name = "URLS", value_delimiter = ',')]
     service_account_issuer: Vec<String>,
-    /// URL of their public keys in the discovery document. Default: on this server
+    /// URL that the discovery document gives for the service account public keys. Default: a URL on this server
     #[arg(long, value_name = "URL")]
     service_account_jwks_uri: Option<String>,
-    /// Private key that signs them: RSA or P-256. Default: one that follows from the key of the CA
+    /// Private key (RSA or P-256) for signing service account tokens. Default: a key derived from the CA key
     #[arg(long, value_name = "FILE")]
     service_account_signing_key_file: Option<PathBuf>,
-    /// Further keys whose tokens are valid: earlier ones, and the next
+    /// Additional keys to accept service account tokens from, such as previous signing keys and the next one
     #[arg(long, value_name = "FILES", value_delimiter = ',')]
     service_account_key_file: Vec<PathBuf>,
 }

@@ -6,7 +6,7 @@ use steersman::DeviceSetting;
 /// The flag.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DeviceFlags {
-    /// Devices that containers can request, as `RESOURCE[:COUNT]=SOURCE` and separated by commas, such as
+    /// Devices that containers can request, as a comma-separated list of `RESOURCE[:COUNT]=SOURCE`, such as
     /// `example.com/stick=/dev/ttyUSB0,nvidia.com/gpu=cdi`
     #[arg(long, value_name = "DEVICES", value_delimiter = ',')]
     pub(crate) devices: Vec<DeviceSetting>,

@@ -14,14 +14,16 @@ use steersman_cli::out;
 /// The arguments of `down`.
 #[derive(Debug, Args)]
 pub(crate) struct Down {
-    /// Data directory of the server or agent. Default: that of `steer up`, from steersman.toml or
-    /// $XDG_STATE_HOME/steersman, or of the service, /var/lib/steersman; that of the agent if only an agent runs
+    /// Data directory of the server or agent. Default: the one `steer up` uses (set in steersman.toml, or
+    /// $XDG_STATE_HOME/steersman), or the system service's (/var/lib/steersman), or the agent's if only an agent is
+    /// running
     #[arg(long, value_name = "DIR", env = "STEERSMAN_DATA_DIR")]
     data_dir: Option<PathBuf>,
-    /// Time that programs have to stop, such as `30s`; `0s` kills them immediately
+    /// How long to wait for processes to stop, such as `30s`; `0s` kills them immediately
     #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = steersman::domain::spans::read)]
     grace: Duration,
-    /// Then delete the data directory, with the objects, volumes, images and backups in it. This cannot be undone
+    /// After stopping, delete the data directory, including its objects, volumes, images and backups. This cannot be
+    /// undone
     #[arg(long)]
     delete_data: bool,
 }

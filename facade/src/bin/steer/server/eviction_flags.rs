@@ -11,14 +11,15 @@ use steersman::{EvictionSettings, EvictionThreshold};
 /// The flags.
 #[derive(Debug, Args)]
 pub(crate) struct EvictionFlags {
-    /// Amounts below which a node evicts pods, separated by commas. Default: `memory.available<100Mi`,
-    /// `nodefs.available<10%` but at most 2Gi, `nodefs.inodesFree<5%`, `pid.available<5%`
+    /// Comma-separated thresholds below which a node evicts pods. Default: `memory.available<100Mi`,
+    /// `nodefs.available<10%` (capped at 2Gi), `nodefs.inodesFree<5%`, `pid.available<5%`
     #[arg(long, value_name = "THRESHOLDS", value_delimiter = ',')]
     eviction_hard: Vec<EvictionThreshold>,
-    /// Seconds for which a node still reports pressure after a shortage
+    /// Seconds that a node keeps reporting pressure after a shortage ends
     #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = seconds::<0, 86_400>)]
     eviction_pressure_transition_period: u64,
-    /// Resources of the host that pods do not get, such as `cpu=500m,memory=1Gi,ephemeral-storage=10Gi`
+    /// Host resources that are reserved for the system and unavailable to pods, such as
+    /// `cpu=500m,memory=1Gi,ephemeral-storage=10Gi`
     #[arg(long, value_name = "RESOURCES", value_delimiter = ',', value_parser = reservation)]
     system_reserved: Vec<(Str, Quantity)>,
 }

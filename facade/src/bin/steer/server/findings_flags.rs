@@ -26,14 +26,14 @@ impl TypedValueParser for WebhookParser {
 
 #[derive(Debug, Args)]
 pub(crate) struct FindingsFlags {
-    /// Send the findings of `steer why` to these URLs, separated by commas: `http://HOST:9093/api/v2/alerts` of
-    /// Alertmanager, or an incoming webhook after `slack+`, `mattermost+`, `discord+` or `ntfy+`
+    /// Comma-separated URLs to send `steer why` findings to. Use `http://HOST:9093/api/v2/alerts` for Alertmanager, or
+    /// an incoming webhook URL prefixed with `slack+`, `mattermost+`, `discord+` or `ntfy+`
     #[arg(long, value_name = "URLS", value_delimiter = ',', hide_env_values = true, value_parser = WebhookParser)]
     findings_webhook: Vec<FindingsWebhook>,
-    /// Further labels of those alerts, separated by commas, such as `cluster=production`
+    /// Comma-separated labels to add to those alerts, such as `cluster=production`
     #[arg(long, value_name = "LABELS", value_delimiter = ',')]
     findings_labels: Vec<AlertLabel>,
-    /// Seconds between two diagnoses for those alerts and for /metrics
+    /// Seconds between diagnosis runs for those alerts and for /metrics
     #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = super::settings::seconds::<1, 3600>)]
     findings_interval: u64,
 }

@@ -37,10 +37,10 @@ const CONDITIONS: [(&str, &str); 5] = [
 /// The arguments of `check`.
 #[derive(Debug, Args)]
 pub(crate) struct Check {
-    /// Data directory that the cluster will have. Default: $XDG_STATE_HOME/steersman
+    /// Data directory that the cluster will use. Default: $XDG_STATE_HOME/steersman
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Address that its API will have
+    /// Address that the API will listen on
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:6443", value_parser = listen_address)]
     listen: SocketAddr,
 }

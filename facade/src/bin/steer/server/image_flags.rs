@@ -11,21 +11,21 @@ use steersman_cli::{local, settings};
 /// The flags.
 #[derive(Debug, Default, Args)]
 pub(crate) struct ImageFlags {
-    /// Directory of container images. Default: `images` in the data directory
+    /// Directory to store container images in. Default: `images` in the data directory
     #[arg(long, value_name = "DIR")]
     image_dir: Option<PathBuf>,
-    /// Server to try before a registry, such as `docker.io=https://mirror.example.com`; `*` stands
-    /// for all registries. May be repeated
+    /// Mirror to try before a registry, such as `docker.io=https://mirror.example.com`. Use `*` to match all
+    /// registries; can be repeated
     #[arg(long, value_name = "REGISTRY=URL", value_delimiter = ',')]
     registry_mirror: Vec<RegistryMirror>,
-    /// Registry that may serve plain HTTP, as those on localhost always may. Pods under Pod Security pull from
-    /// localhost only if it is listed. May be repeated
+    /// Allow plain HTTP for this registry; can be repeated. Registries on localhost can always use plain HTTP, but pods
+    /// under Pod Security can pull from them only if they are listed here
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     insecure_registry: Vec<String>,
-    /// PEM file with the authority of a private registry. May be repeated
+    /// PEM file containing a private registry's CA certificate; can be repeated
     #[arg(long, value_name = "FILE")]
     registry_ca: Vec<PathBuf>,
-    /// Usage of the disk in percent at which unused images are removed; 100 removes none. Default: 85
+    /// Disk usage percentage at which unused images are removed; 100 disables removal. Default: 85
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(1..=100))]
     image_gc_high_threshold: Option<u8>,
 }

@@ -9,10 +9,10 @@ use steersman::domain::Quantity;
 /// The flags.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LogFlags {
-    /// Time for which a node keeps the logs of deleted pods and of earlier runs of containers; 0 keeps none
+    /// How long a node keeps logs from deleted pods and previous container runs; 0 keeps none
     #[arg(long, value_name = "SPAN", default_value = "7d", value_parser = steersman::domain::spans::read)]
     pod_log_retention: Duration,
-    /// Disk space for those logs on each node
+    /// Maximum disk space for those logs on each node
     #[arg(long, value_name = "SIZE", default_value = "1Gi", value_parser = size)]
     pod_log_retention_size: u64,
 }

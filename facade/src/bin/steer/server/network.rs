@@ -11,17 +11,18 @@ use steersman_domain::names;
 /// The flags.
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub(crate) struct NetworkFlags {
-    /// Network of containers. `routed` connects those of all hosts and enforces NetworkPolicies, if the kernel can
+    /// Container network mode. `routed` connects containers across all hosts and enforces NetworkPolicies, if the
+    /// kernel supports it
     #[arg(long, value_name = "KIND", default_value = "routed", value_parser = ["routed", "shim"])]
     pod_network: String,
-    /// Ports of the host on which no Service and no hostPort listens, separated by commas; 0 for none
+    /// Comma-separated host ports that Services and hostPorts never listen on; 0 reserves none
     #[arg(long, value_name = "PORTS", value_delimiter = ',', default_value = "22")]
     reserved_ports: Vec<u16>,
-    /// Without root: the only Services whose ClusterIPs take ports of the host, for its own clients, as NAMESPACE or
-    /// NAMESPACE/NAME, separated by commas. Default: all
+    /// When running without root, open host ports for local clients only for these Services' ClusterIPs. Takes a
+    /// comma-separated list of NAMESPACE or NAMESPACE/NAME. Default: all
     #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = service_name)]
     host_services: Vec<String>,
-    /// File in which the gateway records the requests of Ingresses and routes, as lines of JSON
+    /// File where the gateway logs Ingress and route requests, as JSON lines
     #[arg(long, value_name = "FILE")]
     gateway_access_log: Option<PathBuf>,
 }

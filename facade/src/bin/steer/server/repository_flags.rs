@@ -9,13 +9,13 @@ use steersman_cli::settings::setting;
 /// A restic repository, and the means to open it.
 #[derive(Debug, Args)]
 pub(crate) struct RepositoryFlags {
-    /// Restic repository for encrypted backups with volumes: a directory, or `s3:URL/BUCKET`
+    /// Restic repository for encrypted backups that include volumes: a directory or `s3:URL/BUCKET`
     #[arg(long, value_name = "ADDRESS", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     backup_repository: Option<String>,
-    /// File with the key of that repository. Keep a copy elsewhere: nothing can be restored without it
+    /// File containing the repository key. Keep a copy somewhere else, because you cannot restore anything without it
     #[arg(long, value_name = "FILE")]
     backup_key_file: Option<PathBuf>,
-    /// File with NAME=VALUE lines for restic, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
+    /// File of NAME=VALUE environment variables for restic, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
     #[arg(long, value_name = "FILE")]
     backup_env_file: Option<PathBuf>,
 }

@@ -15,10 +15,10 @@ use steersman_cli::{local, out};
 /// The arguments of `restart`.
 #[derive(Debug, Args)]
 pub(crate) struct Restart {
-    /// Data directory of the server or agent. Default: as for `steer down`
+    /// Data directory of the server or agent. Default: the same as for `steer down`
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Time that programs have to stop, such as `30s`; `0s` kills them immediately
+    /// How long to wait for processes to stop, such as `30s`; `0s` kills them immediately
     #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = steersman::domain::spans::read)]
     grace: Duration,
 }

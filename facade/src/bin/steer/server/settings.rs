@@ -30,136 +30,137 @@ pub(crate) struct Serve {
     /// Data directory. Default: $XDG_STATE_HOME/steersman
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Start without the addresses and names that the data directory remembers from its last start
+    /// Ignore the addresses and names that were saved in the data directory on the last start
     #[arg(long)]
     forget: bool,
-    /// Store for objects: `raft` (in the data directory, replicated to servers that join),
-    /// `sqlite:PATH`, `postgres://USER:PASSWORD@HOST/DATABASE` or `memory`. Default: `raft`
+    /// Where to store objects: `raft` (in the data directory, replicated to servers that join), `sqlite:PATH`,
+    /// `postgres://USER:PASSWORD@HOST/DATABASE` or `memory`. Default: `raft`
     #[arg(long, value_name = "STORE", hide_env_values = true)]
     store: Option<Storage>,
-    /// Join the cluster of this server, given as https://HOST:PORT, and replicate its store; needs
-    /// a new data directory. At later starts: the new address of another server, if all have changed theirs
+    /// Join the cluster that the server at https://HOST:PORT belongs to, and replicate its store. Requires a new data
+    /// directory. If every server's address changes later, use this to give another server's new address
     #[arg(long, value_name = "URL")]
     join: Option<String>,
-    /// Join token from `steer cluster add`; needed only the first time
+    /// Join token from `steer cluster add`. Only needed the first time
     #[arg(long, value_name = "TOKEN", hide_env_values = true, value_parser = join_token)]
     token: Option<JoinToken>,
     /// Name of this server in the cluster. Default: HOST:PORT
     #[arg(long, value_name = "NAME")]
     server_name: Option<String>,
-    /// Key file for the encryption of Secrets. Default: `encryption.keys` in the data directory,
-    /// created at the first start
+    /// Key file for encrypting Secrets. Default: `encryption.keys` in the data directory, created on the first start
     #[arg(long, value_name = "FILE")]
     encryption_keys: Option<PathBuf>,
-    /// Address of the API, as IP:PORT
+    /// Address to serve the API on, as IP:PORT
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:6443", value_parser = steersman_serving::listen_address)]
     listen: SocketAddr,
-    /// Address of the dashboard, or `off`. Default: 127.0.0.1:6480, or a free port if that is in
-    /// use. Any address other than loopback uses TLS
+    /// Address to serve the dashboard on, or `off`. Non-loopback addresses use TLS. Default: 127.0.0.1:6480, or a free
+    /// port if that one is in use
     #[arg(long, value_name = "ADDR")]
     dashboard: Option<DashboardAddress>,
-    /// IP address that other hosts use for this server, also through NAT. Default: that of `--listen`, of the
-    /// default route, or the only one of this host
+    /// IP address that other hosts use to reach this server, including through NAT. Default: the `--listen` address,
+    /// the default route's address, or this host's only address
     #[arg(long, value_name = "IP")]
     advertise_address: Option<IpAddr>,
-    /// Further DNS names and IP addresses for the certificate of the API, separated by commas
+    /// Comma-separated DNS names and IP addresses to add to the API server's certificate
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     tls_san: Vec<TlsSan>,
-    /// Range of a new cluster's containers, of which each node gets a /24. Default: 10.216.0.0/13, or
-    /// another if this host has a route there
+    /// Container IP range for a new cluster. Each node gets a /24 from it. Default: 10.216.0.0/13, or another range if
+    /// this host already has a route to that one
     #[arg(long, value_name = "CIDR")]
     cluster_cidr: Option<ClusterCidr>,
-    /// Runtime of pods without `runtimeClassName`. `process` runs their commands on this host,
-    /// whatever the image. Default: pods without an image run as processes, others as containers
+    /// Runtime for pods that do not set `runtimeClassName`. `process` ignores the image and runs the pod's commands
+    /// directly on this host. Default: pods with an image run as containers, and pods without one run as processes
     #[arg(long, value_name = "NAME", value_parser = ["task", "process", "container", "simulated"])]
     default_runtime: Option<String>,
-    /// Seconds between two evaluations of each autoscaler
+    /// Seconds between evaluations of each autoscaler
     #[arg(long, value_name = "SECONDS", default_value_t = 15, value_parser = seconds::<1, 3600>)]
     horizontal_pod_autoscaler_sync_period: u64,
     /// Seconds over which pod usage is averaged
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = seconds::<1, 3600>)]
     usage_window: u64,
-    /// File with static bearer tokens: lines of TOKEN,USER,UID,"GROUP,GROUP", as for kube-apiserver
+    /// Static bearer token file in kube-apiserver's format, with one TOKEN,USER,UID,"GROUP,GROUP" per line
     #[arg(long, value_name = "FILE")]
     token_auth_file: Option<PathBuf>,
     #[command(flatten)]
     authentication: AuthenticationFlags,
-    /// File with the default levels and the exemptions of Pod Security admission, as for kube-apiserver
+    /// File that sets the default levels and exemptions for Pod Security admission, in kube-apiserver's format
     #[arg(long, value_name = "FILE")]
     admission_control_config_file: Option<PathBuf>,
-    /// Keep all new containers from the listeners on the loopback of their host. Default: only under Pod Security
+    /// Block all new containers from connecting to their host's loopback listeners. Default: block only containers
+    /// under Pod Security
     #[arg(long)]
     no_host_loopback: bool,
-    /// File of the audit log, or `-` for standard output. Default: no audit log
+    /// Audit log file, or `-` for standard output. Default: no audit log
     #[arg(long, value_name = "FILE")]
     audit_log_path: Option<PathBuf>,
-    /// Audit policy, as for kube-apiserver. Default: the metadata of all requests except health
-    /// checks and heartbeats
+    /// Audit policy file, in kube-apiserver's format. Default: log metadata for all requests except health checks and
+    /// heartbeats
     #[arg(long, value_name = "FILE")]
     audit_policy_file: Option<PathBuf>,
-    /// Size in MiB at which the audit log starts a new file
+    /// Size in MiB at which the audit log is rotated
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     audit_log_maxsize: u32,
-    /// Number of earlier audit log files to keep
+    /// Number of rotated audit log files to keep
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..=1000))]
     audit_log_maxbackup: u16,
-    /// Requests that run at once; a list counts as 10. One user gets at most half, nodes are not limited
+    /// Maximum number of concurrent requests, where a list counts as 10. A single user can use at most half, and nodes
+    /// are exempt
     #[arg(long, value_name = "N", default_value_t = 600, value_parser = clap::value_parser!(u16).range(2..))]
     max_requests_inflight: u16,
-    /// Seconds for which a client can continue a list after its first page, within `--history-retention`
+    /// Seconds that a client can keep paging through a list after the first page, limited by `--history-retention`
     #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = seconds::<1, 31_536_000>)]
     continue_token_lifetime: u64,
     #[command(flatten)]
     acme: AcmeFlags,
     #[command(flatten)]
     findings: FindingsFlags,
-    /// Move pods to balance the load of the nodes, a few at a time and within disruption budgets
+    /// Move pods to balance load across nodes, a few at a time and within disruption budgets
     #[arg(long)]
     rebalance: bool,
     /// Seconds a pod must have run before `--rebalance` may move it
     #[arg(long, value_name = "SECONDS", default_value_t = REBALANCE_AFTER, value_parser = seconds::<1, 86_400>)]
     rebalance_after: u64,
-    /// Seconds without a heartbeat until a node counts as unreachable
+    /// Seconds without a heartbeat before a node is considered unreachable
     #[arg(long, value_name = "SECONDS", default_value_t = 50, value_parser = seconds::<1, 3600>)]
     node_monitor_grace_period: u64,
-    /// Seconds until pods leave a node that is not ready, unless they set `tolerationSeconds`
+    /// Seconds before pods are evicted from a node that is not ready, unless they set `tolerationSeconds`
     #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = seconds::<0, 86_400>)]
     default_not_ready_toleration_seconds: u64,
-    /// Seconds until pods leave an unreachable node, unless they set `tolerationSeconds`
+    /// Seconds before pods are evicted from an unreachable node, unless they set `tolerationSeconds`
     #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = seconds::<0, 86_400>)]
     default_unreachable_toleration_seconds: u64,
-    /// Seconds for which past changes are kept, for `--at`, `steer history` and `steer diff`
+    /// Seconds of change history to keep for `--at`, `steer history` and `steer diff`
     #[arg(long, value_name = "SECONDS", default_value_t = 3600, value_parser = seconds::<60, 31_536_000>)]
     history_retention: u64,
     /// Keep at most this many past changes
     #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1_000..))]
     history_revisions: u64,
-    /// Size of the past changes as JSON, above which the oldest are dropped; it also allows one Event
-    /// per KiB. Default: 1/32 of the memory, with at most 128Mi of changes
+    /// Maximum size of the change history, measured as JSON. The oldest changes are dropped first. Also limits Events
+    /// to one per KiB of this size. Default: 1/32 of memory, with changes capped at 128Mi
     #[arg(long, value_name = "SIZE", value_parser = size)]
     history_size: Option<u64>,
-    /// Seconds for which an Event is kept after its last occurrence
+    /// Seconds to keep an Event after it last occurred
     #[arg(long, value_name = "SECONDS", default_value_t = 3600, value_parser = seconds::<1, 31_536_000>)]
     event_ttl: u64,
-    /// Schedule of backups: a cron line in UTC, or `off`
+    /// Backup schedule, as a cron expression in UTC, or `off`
     #[arg(long, value_name = "CRON", default_value = "0 */12 * * *", value_parser = cron_line)]
     backup_schedule_cron: String,
     /// Number of scheduled backups to keep
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     backup_retention: u16,
-    /// Directory of backups. Default: `backups` in the data directory
+    /// Backup directory. Default: `backups` in the data directory
     #[arg(long, value_name = "DIR")]
     backup_dir: Option<PathBuf>,
     #[command(flatten)]
     repository: RepositoryFlags,
-    /// Backups to keep in the repository: the last ones, and one for each of the last days, weeks and months
+    /// Repository retention policy: how many of the latest backups to keep, and how many daily, weekly and monthly ones
     #[arg(long, value_name = "COUNTS", default_value = "last=5,daily=7,weekly=4,monthly=6")]
     backup_keep: BackupRetention,
-    /// Whether backups in the repository have the writable bind mounts of Compose projects. Default: true, but a
-    /// schedule that began with an earlier release only warns of them
+    /// Whether repository backups include Compose projects' writable bind mounts. Default: true, but a schedule started
+    /// by an older release only warns about them
     #[arg(long, value_name = "BOOL")]
     backup_bind_mounts: Option<bool>,
-    /// Start from this backup in the repository, or from `latest`, unless the data directory has a cluster
+    /// Start from this repository backup, or from `latest`, unless the data directory already contains a cluster
     #[arg(long, value_name = "BACKUP")]
     restore: Option<String>,
 }

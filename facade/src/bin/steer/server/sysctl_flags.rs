@@ -7,7 +7,7 @@ use steersman::AllowedSysctl;
 /// The flag.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SysctlFlags {
-    /// Unsafe sysctls that pods may set, separated by commas, such as `net.ipv4.ip_forward,kernel.msg*`
+    /// Comma-separated unsafe sysctls that pods are allowed to set, such as `net.ipv4.ip_forward,kernel.msg*`
     #[arg(long, value_name = "PATTERNS", value_delimiter = ',')]
     pub(crate) allowed_unsafe_sysctls: Vec<AllowedSysctl>,
 }

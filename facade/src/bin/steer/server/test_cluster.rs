@@ -25,29 +25,30 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("background").args(["detach", "stop"]).conflicts_with("command")))]
 pub(crate) struct TestCluster {
-    /// Number of simulated nodes, whose pods become ready without running anything
+    /// Number of simulated nodes. Their pods become ready without running anything
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(..=1000))]
     nodes: u16,
-    /// Also simulate the pods of RuntimeClasses with this handler. Repeatable
+    /// Also simulate pods whose RuntimeClass uses this handler; can be repeated
     #[arg(long, value_name = "NAME", conflicts_with = "api_only")]
     runtime_handler: Vec<String>,
     /// Run only the API server, as envtest does: no nodes, controllers or garbage collection
     #[arg(long, conflicts_with = "nodes")]
     api_only: bool,
-    /// Serve the API of this version of Kubernetes, such as 1.35. Default: the latest
+    /// Kubernetes API version to serve, such as 1.35. Default: the latest
     #[arg(long, value_name = "VERSION")]
     kubernetes_version: Option<KubernetesVersion>,
-    /// Run in the background, beyond the end of the parent process: print the kubeconfig and return
+    /// Print the kubeconfig and return, leaving the cluster running in the background even after the parent process
+    /// exits
     #[arg(long)]
     detach: bool,
-    /// Stop the cluster that `--detach` has started
+    /// Stop a cluster that was started with `--detach`
     #[arg(long, conflicts_with_all = ["nodes", "runtime_handler", "api_only", "kubernetes_version"])]
     stop: bool,
-    /// Name for `--detach` and `--stop`, so that one user can run several clusters. Default: `default`
+    /// Cluster name for `--detach` and `--stop`, so that one user can run several clusters. Default: `default`
     #[arg(long, value_name = "NAME", requires = "background", value_parser = detached::name)]
     name: Option<String>,
-    /// Run this command with KUBECONFIG set, and exit with its status. Without one, the kubeconfig
-    /// is printed and the cluster runs until its parent process ends
+    /// Run this command with KUBECONFIG set, and exit with its status. If you omit the command, the kubeconfig is
+    /// printed and the cluster runs until its parent process exits
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 }

@@ -35,48 +35,45 @@ use steersman_serving::{dashboard, notify};
 /// The arguments of `up`.
 #[derive(Debug, Args)]
 pub(crate) struct Up {
-    /// Manifest or Compose file, directory, or `-` for standard input to apply; can be repeated. Default: the Compose
-    /// file of the current directory
+    /// Manifest, Compose file or directory to apply, or `-` for standard input; can be repeated. Default: the Compose
+    /// file in the current directory
     #[arg(short, long = "filename", value_name = "FILE|DIR|-")]
     files: Vec<PathBuf>,
-    /// Without `--filename`, do not apply the Compose file of the current directory
+    /// Do not apply the Compose file in the current directory when `--filename` is omitted
     #[arg(long)]
     no_compose: bool,
     #[command(flatten)]
     compose: ComposeFlags,
-    /// Sync, restart or rebuild services by their `develop` sections, and show their logs
+    /// Sync, restart or rebuild services according to their `develop` sections, and stream their logs
     #[arg(long, conflicts_with = "detach")]
     watch: bool,
-    /// Number of nodes on this machine. The first runs inside `steer`, the others as
-    /// `--provisioner` says
+    /// Number of nodes on this machine. The first runs inside `steer`, and `--provisioner` controls how the others run
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(0..=32))]
     nodes: u16,
-    /// How additional nodes run: `processes`, one supervised process each, or `none`, inside this
+    /// How additional nodes run: `processes` gives each its own supervised process, and `none` runs them inside this
     /// process
     #[arg(long, value_name = "NAME", default_value = "processes", value_parser = ["processes", "none"])]
     provisioner: String,
     /// Give up on a node and move its pods after this many failed restarts in a row
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(0..=100))]
     node_restarts: u32,
-    /// Number of additional simulated nodes, for pods with the runtime `simulated`
+    /// Number of additional simulated nodes, for pods that use the `simulated` runtime
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u16).range(0..=10_000))]
     simulated_nodes: u16,
-    /// Print `all ready` once all workloads are ready (jobs: complete), and exit with an error if
-    /// one cannot become ready
+    /// Print `all ready` once all workloads are ready and all jobs are complete. Exits with an error if a workload
+    /// cannot become ready
     #[arg(long)]
     wait: bool,
-    /// Exit if a manifest is rejected. Default: print the error and continue without it. `--wait`
-    /// implies this
+    /// Exit if a manifest is rejected; implied by `--wait`. Default: print the error and skip that manifest
     #[arg(long)]
     strict: bool,
-    /// Leave pods running when the cluster stops; the next start adopts them, `steer down` ends
-    /// them
+    /// Leave pods running when the cluster stops. The next start adopts them, or you can stop them with `steer down`
     #[arg(long)]
     leave_pods: bool,
-    /// Run in the background: return when the cluster is ready. `steer down` stops it
+    /// Run in the background, and return once the cluster is ready. Use `steer down` to stop it
     #[arg(long)]
     detach: bool,
-    /// Runtimes of these nodes, separated by commas. NAME=container gives that runtime a further handler name
+    /// Comma-separated runtimes for these nodes. NAME=container adds NAME as another handler for the container runtime
     #[arg(long, value_name = "NAMES", value_delimiter = ',', default_values = ["container", "process", "task"],
           value_parser = super::settings::runtime::<true>)]
     runtimes: Vec<String>,
@@ -86,15 +83,16 @@ pub(crate) struct Up {
     /// Maximum number of pods per node
     #[arg(long, value_name = "N", default_value_t = MAX_PODS, value_parser = clap::value_parser!(u16).range(1..=254))]
     max_pods: u16,
-    /// Maximum number of processes and threads in each container; 0 for no limit
+    /// Maximum number of processes and threads per container; 0 means no limit
     #[arg(long, value_name = "N", default_value_t = POD_MAX_PIDS, value_parser = clap::value_parser!(u32).range(..=1 << 22))]
     pod_max_pids: u32,
     #[command(flatten)]
     network: NetworkFlags,
-    /// Port on the host's address for traffic from other nodes to pods; 0 takes 6450, or a free one if that is in use
+    /// Port on the host's address for pod traffic from other nodes; 0 uses 6450, or a free port if 6450 is taken
     #[arg(long, value_name = "PORT", default_value_t = 0)]
     tunnel_port: u16,
-    /// Name of the first node, and prefix of the other names; a new name renames the node. Default: the host name
+    /// Name of the first node, also used as the prefix for the other nodes' names. Changing it renames the node.
+    /// Default: the hostname
     #[arg(long, value_name = "NAME")]
     node_name: Option<String>,
     #[command(flatten)]

@@ -11,13 +11,14 @@ use steersman_domain::backups::{Fill, FillStage};
 /// The flags of such a restore.
 #[derive(Debug, Default, Args)]
 pub(super) struct RestoreChoices {
-    /// Only show the plan
+    /// Show the plan without changing anything
     #[arg(long)]
     pub(super) dry_run: bool,
-    /// Also put back the volumes that nodes still have; their present files are kept aside. Bind mounts stay
+    /// Also restore volumes that still exist on their nodes, keeping a copy of their current files. Bind mounts are not
+    /// replaced
     #[arg(long, conflicts_with = "without_volumes")]
     replace: bool,
-    /// Restore only the objects, and leave the files of volumes as they are
+    /// Restore only the objects, and leave volume data untouched
     #[arg(long)]
     without_volumes: bool,
 }

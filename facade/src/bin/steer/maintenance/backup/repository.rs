@@ -20,27 +20,27 @@ use steersman_cli::{local, out};
 /// Subcommands of `backup repository`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Create the repository, and its key unless that file exists
+    /// Create the repository, and generate a key if the key file does not exist
     Init(RepositoryFlags),
-    /// Let the server write a backup of all objects and volumes now
+    /// Tell the server to back up all objects and volumes now
     Save(Save),
-    /// List the backups in the server's repository or, with --backup-repository, in that one
+    /// List the backups in the server's repository, or in the one given with --backup-repository
     #[command(visible_alias = "ls")]
     List(List),
-    /// Let the server remove the expired backups of each series, and free their space
+    /// Tell the server to remove expired backups from each series and reclaim their space
     Prune(ClientFlags),
-    /// Let the server read all data of the repository, and report what is missing or altered
+    /// Tell the server to read all data in the repository and report anything missing or altered
     Check(ClientFlags),
     /// Restore a claim, a bind mount or a whole namespace into the running cluster
     Restore(Restore),
-    /// Restore a stopped or a new cluster; the old state is kept aside
+    /// Restore a stopped or new cluster. A copy of the old state is kept
     RestoreCluster(RestoreCluster),
 }
 
 /// Arguments of `backup repository save`.
 #[derive(Debug, Args)]
 pub(crate) struct Save {
-    /// Prefix of the backup's name
+    /// Prefix for the backup name
     #[arg(long, value_name = "NAME", default_value = "on-demand", value_parser = NonEmptyStringValueParser::new())]
     name: String,
     #[command(flatten)]
@@ -50,7 +50,7 @@ pub(crate) struct Save {
 /// Arguments of `backup repository list`.
 #[derive(Debug, Args)]
 pub(crate) struct List {
-    /// List the volumes of each backup, with their restic snapshots
+    /// List the volumes in each backup, with their restic snapshots
     #[arg(long)]
     volumes: bool,
     #[command(flatten)]
@@ -62,28 +62,28 @@ pub(crate) struct List {
 /// Arguments of `backup repository restore`.
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
-    /// Name of the backup; `latest` is the last one with files of the claim or the namespace
+    /// Backup name. `latest` means the most recent backup that contains files from the claim or namespace
     #[arg(value_name = "BACKUP", default_value = "latest")]
     backup: String,
     /// Namespace in the backup
     #[arg(short, long, value_name = "NAME")]
     namespace: String,
-    /// Restore only this claim. Default: all claims, and the objects that the namespace lacks
+    /// Restore only this claim. Default: all claims, plus any objects that are missing from the namespace
     #[arg(long, value_name = "NAME")]
     claim: Option<String>,
-    /// Restore only the bind mount that has this path on its host
+    /// Restore only the bind mount with this host path
     #[arg(long, value_name = "PATH", conflicts_with = "claim")]
     path: Option<PathBuf>,
     /// Restore the claim or the namespace under this name, or the bind mount to this path
     #[arg(long = "as", value_name = "NAME")]
     new_name: Option<String>,
-    /// Node for new volumes. Default: their former node, or the only one that is ready
+    /// Node to create new volumes on. Default: their original node, or the only ready node
     #[arg(long, value_name = "NAME")]
     node: Option<String>,
-    /// Replace the files of claims that exist, or of --path, and restart their pods; the former files are kept aside
+    /// Replace the files in existing claims, or at --path, and restart their pods. A copy of the old files is kept
     #[arg(long)]
     replace: bool,
-    /// Only show the plan
+    /// Show the plan without changing anything
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

@@ -16,17 +16,16 @@ use steersman_cli::out::{self, Colour};
 /// The arguments of `state diff`.
 #[derive(Debug, Args)]
 pub(crate) struct Diff {
-    /// Saved state
+    /// Saved state to compare from
     #[arg(value_name = "FILE")]
     from: PathBuf,
-    /// Second saved state. Default: the running cluster
+    /// Saved state to compare to. Default: the running cluster
     #[arg(value_name = "FILE")]
     to: Option<PathBuf>,
-    /// Include events, leases and internal objects of the cluster
+    /// Include events, leases and the cluster's internal objects
     #[arg(long)]
     all: bool,
-    /// Key file for encrypted Secrets, to compare their contents. Default: only show that they
-    /// differ
+    /// Key file for decrypting Secrets so that their contents can be compared. Default: show only that they differ
     #[arg(long, value_name = "FILE")]
     encryption_keys: Option<PathBuf>,
     #[command(flatten)]

@@ -12,13 +12,13 @@ use steersman_cli::{local, out};
 /// The arguments of `state recover`.
 #[derive(Debug, Args)]
 pub(crate) struct Recover {
-    /// Only show what this server has
+    /// Show what data this server has, without changing anything
     #[arg(long)]
     dry_run: bool,
-    /// Data directory of the server. Default: as in the settings
+    /// The server's data directory. Default: the configured directory
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Key file for encrypted Secrets. Default: as in the settings, or in the data directory
+    /// Key file for encrypted Secrets. Default: the configured file, or the one in the data directory
     #[arg(long, value_name = "FILE")]
     encryption_keys: Option<PathBuf>,
 }
