@@ -40,31 +40,33 @@ const imageOf = ({spec}) => spec.containers.map(({image, command}) => image || c
 
 /** Describes what a new pod template does to the pods of a workload. */
 function rollout({paused, onDelete, pods}) {
-  if (paused) return 'The Deployment is paused: no pod is replaced until it is resumed.';
-  if (onDelete) return 'Its update strategy is OnDelete: no pod is replaced until you delete it.';
+  if (paused) return 'The Deployment is paused, so pods will not be replaced until you resume it.';
+  if (onDelete) return 'Its update strategy is OnDelete, so pods will not be replaced until you delete them.';
   return `${own(alive(pods).length, 'is', 'are')} replaced according to its update strategy.`;
 }
 
 /** Describes what follows the deletion of a pod. */
 function afterPod({owner, workload, phase}) {
-  if (!owner) return 'It has no controller and is not recreated.';
+  if (!owner) return 'It has no controller, so it will not be recreated.';
   if (/^(Replica|Stateful|Daemon)Set$/.test(owner.kind)) return `${workload.kind} ${workload.name} creates a replacement.`;
   if (owner.kind !== 'Job') return `${owner.kind} ${owner.name} decides whether it is replaced.`;
-  return /Succeeded|Failed/.test(phase) ? 'It has finished, and its log is lost.' : `Job ${owner.name} may count it as failed.`;
+  return /Succeeded|Failed/.test(phase)
+    ? 'It has already finished. Its logs will be lost.'
+    : `Job ${owner.name} may count it as failed.`;
 }
 
 /** Describes whether a node gets pods once it is no longer cordoned or out of service. */
 const prospect = ({lost, closed, off}) =>
   lost
-    ? 'It is not ready, and gets no pods until its agent reports again.'
+    ? 'It is not ready, so no pods will be scheduled on it until its agent reports in again.'
     : closed || off
-      ? `It gets no pods while it is ${closed ? 'cordoned' : 'out of service'}.`
+      ? `No pods will be scheduled on it while it is ${closed ? 'cordoned' : 'out of service'}.`
       : 'Pods can be scheduled on it again.';
 
 const LOSSES = {
-  Namespace: 'Everything in the namespace is deleted, too.',
-  'CustomResourceDefinition.apiextensions.k8s.io': 'All objects of this kind are deleted, too.',
-  PersistentVolumeClaim: 'Its data is deleted, too, unless its volume has the reclaim policy Retain.',
+  Namespace: 'This also deletes everything in the namespace.',
+  'CustomResourceDefinition.apiextensions.k8s.io': 'This also deletes all objects of this kind.',
+  PersistentVolumeClaim: 'This also deletes its data, unless the reclaim policy of its volume is Retain.',
 };
 
 const deletion = (path, name, text, after) => ({
@@ -84,11 +86,11 @@ const recreation = ({name, uid, told}) => ({
   done: `Ready again: ${name}`,
   text: () =>
     `${sentence(`It has failed permanently: ${told}`)} The Node is deleted with its labels and taints, ` +
-    'and its provisioner creates a new one. Correct the cause first, or it fails again.',
+    'and its provisioner creates a new one. Fix the cause first, or it will fail again.',
   send: async (dry, _, __, say) => {
     await remove(pathOf('Node', '', name), dry);
     if (dry) return;
-    say('The Node is deleted. Waiting for the new one…');
+    say('The Node was deleted. Waiting for its replacement…');
     const isBack = node => node && node.uid !== uid && !node.lost;
     for (const until = Date.now() + RECREATION; !isBack(nodeOf(name)); await wait(200)) {
       if (Date.now() > until) throw Error(`The Node was deleted, but no new one is ready. Run: steer why node/${name}`);
@@ -136,7 +138,9 @@ const ACTIONS = {
       text: (_, {revision, template, now}) => {
         const [from, to] = [now, template].map(imageOf);
         const images = from === to ? '' : `: ${from} → ${to}`;
-        return `It gets the pod template of revision ${revision}${images}. ${rollout(workload(kind, ns, name))}`;
+        return (
+          `This restores the pod template from revision ${revision}${images}. ` + rollout(workload(kind, ns, name))
+        );
       },
       send: (dry, _, {template, cause}) =>
         patch(
@@ -154,12 +158,13 @@ const ACTIONS = {
   rollBack,
   delete(kind, ns, name) {
     const path = pathOf(kind, ns, name);
-    if (kind === 'Service') return deletion(path, name, 'Its address and DNS name stop working. Its pods stay.', '#/services');
+    if (kind === 'Service')
+      return deletion(path, name, 'Its address and DNS name will stop working. Its pods are kept.', '#/services');
     if (kind === 'Pod') return deletion(path, name, afterPod(now().pods.find(pod => pod.ns === ns && pod.name === name)));
     return deletion(path, name, `${own(workload(kind, ns, name).pods.length, 'is', 'are')} deleted, too.`, '#/workloads');
   },
   deleteObject: (id, path, name) =>
-    deletion(path, name, LOSSES[id] ?? 'Objects that it owns are deleted, too.', address('kind', id)),
+    deletion(path, name, LOSSES[id] ?? 'This also deletes any objects it owns.', address('kind', id)),
   addNode: () => ({
     title: 'Add a node',
     yes: 'Add',
@@ -167,7 +172,7 @@ const ACTIONS = {
     value: 4,
     unit: 'Cores',
     noDryRun: true,
-    text: value => `It is a process on this machine, and offers ${plural(value, 'core')}.`,
+    text: value => `The node runs as a process on this machine, with ${plural(value, 'core')}.`,
     send: (_, value) => send(`/machines/${value}`, {method: 'POST'}),
   }),
   deleteNode: name => ({
@@ -175,7 +180,7 @@ const ACTIONS = {
     yes: 'Delete',
     done: `Deleted: ${name}`,
     noDryRun: true,
-    text: () => 'Its process ends. It must have no pods, unless it has failed permanently.',
+    text: () => 'This stops its process. The node must be empty, unless it has failed permanently.',
     send: () => send(`/machines/${encodeURIComponent(name)}`, {method: 'DELETE'}),
     after: '#/map',
   }),
@@ -201,7 +206,7 @@ const ACTIONS = {
     const words = [
       `It is cordoned, and ${plural(go.length, 'pod')} ${go.length === 1 ? 'is' : 'are'} evicted as disruption budgets allow.`,
       alone.length && `Pods without a controller are not recreated: ${alone.map(({name}) => name).join(', ')}.`,
-      stay.length && `Pods of DaemonSets stay: ${stay.length}.`,
+      stay.length && `DaemonSet pods that will stay: ${stay.length}.`,
     ];
     return {
       title: `Drain ${name}`,
@@ -220,7 +225,8 @@ const ACTIONS = {
       yes: 'Mark as out of service',
       done: `Out of service: ${name}`,
       text: () =>
-        `It gets the taint ${OFF.key}, which evicts all pods that do not tolerate it. "Return to service" removes the taint.`,
+        `This adds the ${OFF.key} taint, which evicts all pods that do not tolerate it. ` +
+        '"Return to service" removes the taint.',
       send: dry =>
         patch(
           pathOf('Node', '', name),

@@ -108,7 +108,7 @@ function show() {
     : past
       ? then
         ? `As it was ${span(time - past)} ago`
-        : 'Reading the past…'
+        : 'Loading history…'
       : user?.mirror
         ? user.mirror.stale
           ? 'Not live'
@@ -324,6 +324,10 @@ try {
   else signIn(refusal ?? '');
 } catch ({message}) {
   $('main').replaceChildren(
-    h('div.page', h('h1', 'The server does not respond.'), h('p', `${message}. Is it running? Reload this page to try again.`)),
+    h(
+      'div.page',
+      h('h1', 'The server is not responding.'),
+      h('p', `${message}. Is it running? Reload this page to try again.`),
+    ),
   );
 }

@@ -63,7 +63,7 @@ export function applications(world) {
     section(
       'Applications',
       rows(['URL', 'Ingress or route', 'Namespace'], all.slice(0, MOST).map(line)),
-      all.length > MOST && h('p.empty', 'There are more: Resources lists all Ingresses and routes.'),
+      all.length > MOST && h('p.empty', 'See Resources for the full list of Ingresses and routes.'),
     )
   );
 }

@@ -143,7 +143,7 @@ export async function past(time, signal) {
   const text = new Date(time).toISOString().replace(/\.\d+/, '');
   const {at} = await get(`/apis/steersman.io/v1/revisions?at=${text}`, {signal});
   const revision = at.resourceVersion;
-  if (revision === '0') throw new Refused(410, 'There was nothing yet.');
+  if (revision === '0') throw new Refused(410, 'Nothing existed yet at that time.');
   let then = snapshots.get(revision);
   if (!then) {
     then = new Objects();

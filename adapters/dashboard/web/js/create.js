@@ -170,7 +170,11 @@ customElements.define(
           this.button.disabled = document.documentElement.dataset.when !== 'now';
         } catch ({message}) {
           if (text === this.text.value)
-            this.say('fails', link.lost ? 'The server does not respond' : 'The server would refuse this', reasons(message));
+            this.say(
+              'fails',
+              link.lost ? 'The server is not responding' : 'The server would refuse this',
+              reasons(message),
+            );
         }
       }, PAUSE);
     }

@@ -105,7 +105,7 @@ customElements.define(
       try {
         this.answer = await this[step]();
       } catch ({code, message}) {
-        const title = code ? 'The server refused this' : 'The server does not respond';
+        const title = code ? 'The server refused this' : 'The server is not responding';
         this.answer = {state: 'fails', title, lines: reasons(message)};
         if (code === 409 && this.draft) {
           const lines = [message, 'Your edit is kept. Merge it with the current version, then review the result.'];
@@ -133,7 +133,7 @@ customElements.define(
       const response = await this.put(this.draft.text, true);
       const changes = diff(before, await response.text());
       const lines = warningsOf(response);
-      if (!changes.length) return {state: 'done', title: 'Saving would change nothing', lines};
+      if (!changes.length) return {state: 'done', title: 'No changes to save', lines};
       return {state: 'ready', title: 'The dry run succeeded. Saving makes these changes', lines, changes, next: 'save'};
     }
 
@@ -143,7 +143,7 @@ customElements.define(
       this.input.value = text.replace(VERSION, line => VERSION.exec(current)?.[0] ?? line);
       drafts.set(this.key, {base: current, text: this.input.value});
       const answer = await this.review();
-      if (collides) answer.lines.push('Some lines were changed on both sides. Your version replaces the other.');
+      if (collides) answer.lines.push('Some lines were changed on both sides. Your version of those lines was kept.');
       return answer;
     }
 

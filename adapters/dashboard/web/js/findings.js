@@ -21,7 +21,7 @@ function closest({nodes}, pod) {
 /** Explains in plain language why a pod is unschedulable. */
 export function unplaced(message, world, pod) {
   const [, all, rest] = /^0\/(\d+) nodes are available: (.*)$/s.exec(message) ?? [];
-  if (!rest) return message || 'The scheduler has not looked at it yet.';
+  if (!rest) return message || 'The scheduler has not tried to schedule it yet.';
   const reasons = rest
     .replace(/\. .*$/s, '')
     .replace(/\.$/, '')
@@ -71,21 +71,21 @@ function ofNode(node, time) {
       title: `${name} is out of service`,
       text: stay.length
         ? `${own(stay.length, 'is', 'are')} replaced on other nodes.`
-        : 'It gets no pods until it returns to service.',
+        : 'No pods will be scheduled on it until it returns to service.',
       help: [['Return to service', ['recover', name]]],
     };
   }
   const wait = Math.min(...stay.map(pod => pod.leaves ?? Infinity)) * 1e3 - (time - since);
   const text =
     life === 'PermanentlyFailed'
-      ? told || 'It was started again too often.'
+      ? told || 'It was restarted too many times.'
       : !stay.length
-        ? 'No pods are on it. Check its power and network.'
+        ? 'It has no pods. Check its power and network.'
         : wait === Infinity
           ? `${own(stay.length, 'waits', 'wait')} for it to return. Check its power and network.`
           : wait > 0
             ? `${own(stay.length, 'moves', 'move')} to other nodes in ${span(wait)}, unless it returns.`
-            : `Its pods move to other nodes: ${stay.length} to go.`;
+            : `Its pods are moving to other nodes: ${stay.length} to go.`;
   return {
     state: 'lost',
     heals: stay.length > 0 && wait !== Infinity,

@@ -96,9 +96,11 @@ export function graph(world, [wanted, kind, name], filter) {
   const rows = place(shown);
   const tab = one => h('a', {href: address('graph', one), 'aria-current': one === ns && 'page'}, one);
   return page(
-    head('Graph', name ? `What is related to ${kind} ${name} in ${ns}.` : `Routes, owners and what pods use in ${ns}.`, [
-      name && ['Whole namespace', address('graph', ns)],
-    ]),
+    head(
+      'Graph',
+      name ? `Objects related to ${kind} ${name} in ${ns}.` : `Routes, owners and pod dependencies in ${ns}.`,
+      [name && ['Whole namespace', address('graph', ns)]],
+    ),
     !name && [h('nav.tabs', {'aria-label': 'Namespace'}, namespaces.map(tab)), filterBox(filter, 'Filter by name or kind')],
     rows.size ? drawing(rows) : h('p.empty', 'No routes, Services or workloads match.'),
     rows.size < shown.length && h('p.empty', `Showing ${rows.size} of ${shown.length} objects: filter to see the others.`),

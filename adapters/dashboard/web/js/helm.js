@@ -80,7 +80,8 @@ export function release(world, [ns = '', name = '']) {
     head(name, problem || text, [['Graph', address('graph', ns)]]),
     own.length > 0 && [
       rows(['Revision', ...TITLES, 'Description'], lines),
-      h('p.empty', 'Values can hold passwords and are not shown. To see them: ', h('code', `helm get values ${name} -n ${ns}`)),
+      h('p.empty', 'Values are hidden because they can contain passwords. To see them: ',
+        h('code', `helm get values ${name} -n ${ns}`)),
     ],
   );
 }

@@ -45,7 +45,7 @@ customElements.define(
   'steer-map',
   class extends HTMLElement {
     connectedCallback() {
-      const help = 'Pods on their nodes. Arrow keys go from pod to pod, Enter opens one.';
+      const help = 'Pods on their nodes. Use the arrow keys to move between pods, and Enter to open one.';
       this.canvas = h('canvas', {tabindex: 0, role: 'application', 'aria-label': help});
       this.tip = h('output', {hidden: ''});
       this.append(this.canvas, this.tip);
@@ -123,7 +123,8 @@ customElements.define(
       );
       this.canvas.setAttribute(
         'aria-label',
-        `${plural(pods.length, 'pod')} on ${plural(world.nodes.length, 'node')}. Arrow keys go from pod to pod, Enter opens one.`,
+        `${plural(pods.length, 'pod')} on ${plural(world.nodes.length, 'node')}. ` +
+          'Use the arrow keys to move between pods, and Enter to open one.',
       );
       this.draw();
     }

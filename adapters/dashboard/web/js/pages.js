@@ -58,7 +58,7 @@ function title(world, found) {
   if (!world.nodes.length && !connection.ready && !world.revision) return 'Reading the cluster…';
   if (!world.nodes.length && !world.hidesNodes) return 'No node has joined yet.';
   const {data, error} = diagnosis(world);
-  if (!found.length && !data) return error ? `The diagnosis has failed: ${error.message}` : 'Looking for problems…';
+  if (!found.length && !data) return error ? `Diagnosis failed: ${error.message}` : 'Looking for problems…';
   if (!found.length) return world.pods.length ? 'No problems found.' : 'No pods yet.';
   const heals = found.filter(finding => finding.heals).length;
   const needs = found.length - heals;
@@ -91,7 +91,8 @@ export function overview(world) {
         !pods.length && nodes.length ? [['Create a workload', '#/create']] : [],
       ),
       findingList(found.slice(0, 20), time),
-      found.length > 20 && h('p.empty', `${plural(found.length - 20, 'more finding')}: those of each workload are on its page.`),
+      found.length > 20 &&
+        h('p.empty', `${plural(found.length - 20, 'more finding')}. Open a workload to see its findings.`),
       applications(world),
       world.workloads.length > 0 && section('Workloads', workloadRows(world.workloads, time)),
     ),
@@ -113,7 +114,7 @@ export function overview(world) {
 
 export const map = world =>
   page(
-    head('Map', 'Each box is a pod, as large as its CPU request. The empty part of a node is free.', [
+    head('Map', 'Each box is a pod, sized by its CPU request. Empty space on a node is free capacity.', [
       user?.hasMachines && ['Add a node', ['addNode']],
     ]),
     h('steer-map'),
@@ -222,7 +223,7 @@ export function pod(world, [ns, name]) {
 
 export function node(world, [name]) {
   const node = world.nodes.find(node => node.name === name);
-  if (world.hidesNodes) return page(head(name, 'Your role shows no nodes.', [['Overview', '#/']]));
+  if (world.hidesNodes) return page(head(name, 'Your role does not allow you to view nodes.', [['Overview', '#/']]));
   if (!node) return missing(world, 'Node', undefined, name);
   const {pods, lost, closed, off, since, message, runtimes, told} = node;
   const failed = node.life === 'PermanentlyFailed';
@@ -337,7 +338,7 @@ export function events(world, [tab = ''], filter) {
       ),
     filterBox(filter, 'Filter events'),
     tab === 'all' && world.pods.length >= MANY
-      ? h('p.empty', 'There are too many to show at once: open a pod, a node or a workload to see its own.')
+      ? h('p.empty', 'There are too many to show at once. Open a pod, node or workload to narrow the list.')
       : feed(all.error?.message ?? TABS[tab] ?? 'Events', list.filter(matches), 200),
   );
 }

@@ -7,7 +7,7 @@ import {exact, filterBox, head, mark, page, rows, section} from './parts.js';
 const RELEASES = {root: '/apis/steersman.io/v1', resource: 'releases', namespaced: true};
 const FINAL = {Succeeded: 'done', Undone: 'fails', Failed: 'fails'};
 const TITLES = ['Release', 'Status', 'Age', 'Author', 'Commit', 'Images', 'Action'];
-const NONE = 'None yet: steer deploy makes one.';
+const NONE = 'No releases yet. Run steer deploy to create one.';
 const MOST_PROJECTS = 50;
 const MOST_RELEASES = 30; // rows of one project
 
@@ -27,7 +27,7 @@ function project(list, time) {
     const button = {
       'data-do': JSON.stringify(['rollBack', metadata.namespace, spec.project, spec.number]),
       disabled: running && '',
-      title: running && `Release ${running.spec.number} has not ended`,
+      title: running && `Release ${running.spec.number} is still in progress`,
     };
     return [
       [spec.number, spec.rollbackTo && h('small', ` back to ${spec.rollbackTo}`)],
@@ -71,7 +71,7 @@ export function releases(world, _, filter) {
 /** The action that returns a project to a release. The new release takes the next number, so that two cannot begin at once. */
 export function rollBack(ns, name, target) {
   const path = pathIn(RELEASES, ns);
-  const busy = () => new Refused(409, `Another release of ${name} has begun. Look at its result first.`);
+  const busy = () => new Refused(409, `Another release of ${name} has started. Check its result first.`);
   return {
     title: `Roll back ${name} to release ${target}`,
     yes: 'Roll back',
@@ -83,8 +83,8 @@ export function rollBack(ns, name, target) {
       return {number: list[0].spec.number + 1};
     },
     text: (_, {number}) =>
-      `The whole project gets the images and the configuration of release ${target} again, as release ${number}. ` +
-      'Data is not rolled back: volumes and databases stay as they are, with all that later migrations have changed.',
+      `This restores the whole project to the images and configuration of release ${target}, as release ${number}. ` +
+      'Data is not rolled back: volumes and databases stay as they are, including changes made by later migrations.',
     async send(dry, _, {number}) {
       const body = {
         apiVersion: 'steersman.io/v1',

@@ -25,7 +25,8 @@ const KEYS = {
   Delete: '\x1b[3~',
 };
 const HELP =
-  'A plain terminal: no colours, and no full-screen programs such as vi or top. For those, use kubectl exec -it. ' +
+  'This basic terminal does not support colours or full-screen programs such as vi or top. ' +
+  'For those, use kubectl exec -it. ' +
   'Shift+Tab leaves the terminal. Leaving the page ends the shell.';
 
 export const shell = (_, [ns = '', name = '']) =>
@@ -40,8 +41,8 @@ function sequence({key, ctrlKey, shiftKey, altKey, metaKey, isComposing}) {
 
 /** Describes the end of a command from its Status. */
 function ending({status, reason, message, details}) {
-  if (status === 'Success') return 'The shell has exited.';
-  if (reason === 'NonZeroExitCode') return `The shell has exited with code ${details?.causes?.[0]?.message}.`;
+  if (status === 'Success') return 'The shell exited.';
+  if (reason === 'NonZeroExitCode') return `The shell exited with code ${details?.causes?.[0]?.message}.`;
   return `${message}. The container must be running and have sh. Otherwise use kubectl debug.`;
 }
 
@@ -50,8 +51,9 @@ async function refusal(namespace, name) {
   const spec = {resourceAttributes: {verb: 'create', resource: 'pods', subresource: 'exec', namespace, name}};
   const review = await get('/apis/authorization.k8s.io/v1/selfsubjectaccessreviews', {method: 'POST', body: {spec}});
   return review.status.allowed
-    ? 'The server refused the connection. The pod may not be running, or an admission policy denies it: kubectl exec shows the reason.'
-    : `You may not open a shell: it needs the permission to create pods/exec in ${namespace}.`;
+    ? 'The server refused the connection. The pod may not be running, or an admission policy may have denied it. ' +
+        'Run kubectl exec to see why.'
+    : `To open a shell, you need permission to create pods/exec in ${namespace}.`;
 }
 
 customElements.define(

@@ -10,7 +10,8 @@ export function slider(root, go) {
   const label = h('b');
   const bars = h('div.bars', {'aria-hidden': 'true'});
   const back = h('button.button', {type: 'button'}, 'Back to now');
-  const range = h('input', {type: 'range', min: -1000, max: 0, step: 1, value: 0, 'aria-label': 'Show the cluster as it was'});
+  const range = h('input', {type: 'range', min: -1000, max: 0, step: 1, value: 0,
+    'aria-label': 'Show the cluster at an earlier time'});
   root.append(label, h('div.strip', bars, range), back);
   let length = HOUR;
   range.addEventListener('input', () => go(+range.value ? Date.now() + (range.value / 1000) * length : null));

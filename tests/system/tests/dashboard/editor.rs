@@ -31,7 +31,7 @@ pub(crate) async fn check_edits(page: &mut Page, k: &Kubectl) {
     page.wait_text("markup: <img src=x onerror=alert(1)>").await;
     assert!(!page.contains("<img src=\"x\"").await && !page.contains("managedFields").await);
     page.click("Edit").await;
-    review(page, "Saving would change nothing").await;
+    review(page, "No changes to save").await;
     page.click("Discard").await;
 
     page.navigate(WIDGET).await;

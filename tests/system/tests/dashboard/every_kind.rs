@@ -43,7 +43,7 @@ async fn every_kind_is_found_read_and_edited() {
     viewer.navigate("#/helm").await;
     viewer.wait_text("Helm keeps its releases in Secrets").await;
     viewer.navigate("#/shell/default/box").await;
-    viewer.wait_text("You may not open a shell").await;
+    viewer.wait_text("To open a shell, you need permission").await;
 }
 
 fn create_objects(k: &Kubectl) {

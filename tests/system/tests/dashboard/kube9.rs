@@ -17,7 +17,7 @@ async fn nodes_are_added_and_deleted() {
     page.until("!document.querySelector('dialog[open]') && document.querySelector('.nodes li')").await;
     page.navigate("#/node/node-00001").await;
     page.click("Delete").await;
-    page.wait_text("Its process ends.").await;
+    page.wait_text("This stops its process.").await;
     page.click("Delete").await;
     page.until("location.hash === '#/map'").await;
     assert_eq!(up.kubectl().ok(&["get", "nodes", "--output=name"]), "");

@@ -85,7 +85,7 @@ fn deploy(steer: &Kubectl, password: &str) {
 async fn check_releases(page: &mut Page, steer: &Kubectl, k: &Kubectl) {
     // The server lacks the kind until the first release.
     page.navigate("#/releases").await;
-    page.wait_text("None yet").await;
+    page.wait_text("No releases yet").await;
     deploy(steer, "first-password");
     deploy(steer, "second-password");
     page.wait_text("2 releases of 1 project.").await;
@@ -103,12 +103,12 @@ async fn check_releases(page: &mut Page, steer: &Kubectl, k: &Kubectl) {
     page.wait_text("The dry run succeeded.").await;
     deploy(steer, "third-password");
     page.click("Roll back").await;
-    page.wait_text("Another release of shop has begun.").await;
+    page.wait_text("Another release of shop has started.").await;
     page.click("Close").await;
 
     page.until(&format!("{ROWS}.length === 3 && !{ROWS}[2].querySelector('button').disabled")).await;
     page.eval(&format!("{ROWS}[2].querySelector('button').click()")).await;
-    page.wait_text("of release 1 again, as release 4").await;
+    page.wait_text("of release 1, as release 4").await;
     page.click("Roll back").await;
     page.until(&format!("/back to 1.*current/.test({ROWS}[0].textContent)")).await;
     k.wait_for(TIMEOUT, "secret/db", "{.data.password}", FIRST_PASSWORD);

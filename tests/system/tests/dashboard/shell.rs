@@ -38,7 +38,7 @@ pub(crate) async fn check_shell(page: &mut Page, k: &Kubectl) {
     page.press_with_control("c").await;
     page.until("/\\^C\\n.*[#$] +$/s.test(document.querySelector('.terminal pre').textContent)").await;
     page.type_text("exit 3\n").await;
-    page.wait_text("The shell has exited with code 3.").await;
+    page.wait_text("The shell exited with code 3.").await;
 
     // Leaving the page ends what runs in the shell.
     page.click("Connect").await;
