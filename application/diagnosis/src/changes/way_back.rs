@@ -1,4 +1,4 @@
-//! The remedy that undoes a change. It is a question where others may depend on that change.
+//! The remedy that undoes a change. It is conditional where others may depend on that change.
 
 use super::rank::{Change, Verb};
 use super::related::Relation;
@@ -32,11 +32,11 @@ pub(super) fn remedy(view: &View<'_>, finding: &Finding, change: &Change) -> Opt
         Verb::Deleted => format!("restore {}", named(&change.key)),
         // Room for a second replica of a database would put an empty one behind its Service.
         Verb::Changed { path, .. } if is_scaled_by_user(change, path) && finding.reason != "Stopped" => {
-            return Some(format!("Is that number of replicas meant? If not, set it back. Otherwise: {remedy}"));
+            return Some(format!("If the replica count was changed by mistake, set it back. Otherwise: {remedy}"));
         }
         // Without a failing program, the check knows the exact field.
         _ if finding.witness.is_none() => return None,
-        Verb::Changed { is_removal: true, .. } => "put back what it has removed".to_owned(),
+        Verb::Changed { is_removal: true, .. } => "put back what it removed".to_owned(),
         Verb::Changed { .. } | Verb::Modified => format!("undo it{}", command(view, change)),
     };
     // A Service that follows a changed program to its port may send its requests to a wrong program.
@@ -46,16 +46,16 @@ pub(super) fn remedy(view: &View<'_>, finding: &Finding, change: &Change) -> Opt
         || has_left_port
         || matches!(change.verb, Verb::Deleted)
     {
-        return Some(format!("Was that change a mistake? Then {step}. If not: {remedy}"));
+        return Some(format!("If that change was a mistake, {step}. Otherwise: {remedy}"));
     }
     Some(match &change.verb {
         // Without its setting, a program asks for any name, and no such object should be created.
-        Verb::Changed { is_removal: true, .. } if is_missing => "Put back what that change has removed.".to_owned(),
+        Verb::Changed { is_removal: true, .. } if is_missing => "Put back what that change removed.".to_owned(),
         Verb::Changed { is_removal: true, .. } => {
-            format!("Put back what that change has removed, unless it was meant to go. {remedy}")
+            format!("Put back what that change removed, unless the removal was intentional. {remedy}")
         }
-        _ => match remedy.strip_prefix("Correct what") {
-            Some(rest) => format!("Undo that change{}, or correct what{rest}", command(view, change)),
+        _ => match remedy.strip_prefix("Fix the problem") {
+            Some(rest) => format!("Undo that change{}, or fix the problem{rest}", command(view, change)),
             None => format!("{remedy} Or undo that change{}.", command(view, change)),
         },
     })

@@ -64,21 +64,21 @@ impl<'l> ForbiddenRequest<'l> {
         let ForbiddenRequest { account, verb, resource, .. } = self;
         let Key { namespace: home, name, .. } = account;
         match self.namespace {
-            None => "Is it meant to have this right in the whole cluster? Then an administrator can grant it by a \
-                     ClusterRole and a ClusterRoleBinding. Otherwise limit the program to its own namespace."
+            None => "If it should have this permission cluster-wide, ask an administrator to grant it with a \
+                 ClusterRole and a ClusterRoleBinding. Otherwise, limit the program to its own namespace."
                 .to_owned(),
             Some(other) if *home != other => format!(
-                "Is it meant to work in {other}? Then the owner of that namespace can grant it by a Role and a \
-                 RoleBinding. Otherwise correct the namespace that the program uses."
+                "If it should have access to {other}, ask that namespace's owner to grant it with a Role and a \
+                 RoleBinding. Otherwise, point the program at the right namespace."
             ),
             Some(_) if name == "default" => {
-                "Is it meant to have this right? Then give it a ServiceAccount of its own, \
-                with a Role and a RoleBinding. All other pods would share a right of the account default."
+                "If it should have this permission, give it its own ServiceAccount, with a Role and a RoleBinding. A \
+                 permission granted to the default account would be shared with all other pods."
                     .to_owned()
             }
             Some(_) => format!(
-                "If it is meant to have this right: `kubectl create role NAME -n {home} --verb={verb} \
-                 --resource={resource}`, and `kubectl create rolebinding NAME -n {home} --role=NAME \
+                "If it should have this permission, run `kubectl create role NAME -n {home} --verb={verb} \
+                 --resource={resource}` and `kubectl create rolebinding NAME -n {home} --role=NAME \
                  --serviceaccount={home}:{name}`."
             ),
         }

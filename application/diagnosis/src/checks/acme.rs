@@ -8,13 +8,13 @@ use steersman_application::cluster_settings::{Record, Setting, record_key};
 use steersman_domain::{ConfigMap, Event, Kind, Object, Str};
 
 const FAILED: &str = "CertificateFailed";
-const FAILED_REMEDY: &str = "Resolve that. The cluster orders the certificate again by itself.";
-const WAIT_REMEDY: &str = "The cluster orders it by ACME. If this lasts, check that each name leads to port 80 of a \
-    node, and see `steer cluster status`.";
-const WILDCARD_REMEDY: &str =
-    "The cluster orders it by ACME, but a wildcard only if --acme-dns-names gives that name to this namespace.";
-const UNKNOWN_REMEDY: &str = "Ask an administrator whether the cluster orders certificates by ACME: it then writes \
-    this Secret itself. Otherwise it needs one from you.";
+const FAILED_REMEDY: &str = "Fix that problem. The cluster retries the certificate order automatically.";
+const WAIT_REMEDY: &str = "The cluster orders it through ACME. If this persists, check that each name leads to port \
+     80 on a node, and see `steer cluster status`.";
+const WILDCARD_REMEDY: &str = "The cluster orders it through ACME, but orders a wildcard only if --acme-dns-names \
+     assigns that name to this namespace.";
+const UNKNOWN_REMEDY: &str = "Ask an administrator whether the cluster orders certificates through ACME. If so, it \
+     writes this Secret itself. Otherwise, you need to provide one.";
 
 /// The knowledge about the issuer of an object's certificates.
 enum Issuer<'a> {

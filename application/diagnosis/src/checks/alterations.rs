@@ -191,14 +191,15 @@ fn authors_and_remedy(view: &View<'_>, pod: &Pod, alteration: &Alteration, remed
     mutators.truncate(MAX_NAMED);
     let names = Vec::from_iter(mutators.iter().map(named)).join(" or ");
     let remedy = match (names.as_str(), alteration.is_container) {
-        ("", true) => format!("{remedy} Does a mutating webhook add this container? Then its settings are there."),
-        (_, true) => format!("{remedy} Does {names} add this container? Then its settings are there."),
+        ("", true) => format!("{remedy} If a mutating webhook injects this container, change its settings there."),
+        (_, true) => format!("{remedy} If {names} injects this container, change its settings there."),
         ("", false) => {
-            format!("Has a mutating webhook or policy set {field}, or was the pod edited? A new pod will tell which.")
+            format!(
+                "Either a mutating webhook or policy set {field}, or the pod was edited. A new pod will show which."
+            )
         }
         (_, false) => format!(
-            "Does {names} set {field}? Then correct that, or exempt this workload from it. An edit of the template may \
-             have no effect."
+            "If {names} sets {field}, fix it there or exempt this workload. Editing the template may have no effect."
         ),
     };
     (mutators, remedy)

@@ -9,12 +9,13 @@ use steersman_application::backups::health::{
 use steersman_domain::meta::condition;
 use steersman_domain::{ConfigMap, Key, Node, PersistentVolumeClaim, Resource as _};
 
-const ASIDE_REMEDY: &str = "Take what you need of it, and then delete it.";
+const ASIDE_REMEDY: &str = "Copy out anything you need, then delete it.";
 
 /// Returns the finding for the directories that a node keeps without a volume.
 pub(super) fn kept_aside(node: &Node) -> Option<Finding> {
     let kept = condition(&node.status.conditions, KEPT_ASIDE).filter(|kept| kept.is_true())?;
-    let remedy = "They may have data that no volume and no backup has. Take what you need of it, and then delete them.";
+    let remedy =
+        "They may hold data that is not in any volume or backup. Copy out anything you need, then delete them.";
     Some(Finding::warning(&node.key(), KEPT_ASIDE, &kept.message).remedy(remedy).since(kept.last_transition_time))
 }
 
@@ -38,7 +39,7 @@ pub(super) fn check_backup_record(view: &View<'_>, map: &ConfigMap) -> Vec<Findi
         let finding = match trouble.reason.as_str() {
             KEPT_ASIDE => Finding::warning(&key, KEPT_ASIDE, &trouble.message).remedy(ASIDE_REMEDY),
             reason => Finding::error(&key, reason, &trouble.message)
-                .remedy("Resolve that, or set another backup-dir. The server tries again by itself."),
+                .remedy("Fix that problem, or choose another backup-dir. The server retries automatically."),
         };
         findings.push(finding.part(name));
     }
@@ -47,14 +48,15 @@ pub(super) fn check_backup_record(view: &View<'_>, map: &ConfigMap) -> Vec<Findi
 
 fn check_repository(view: &View<'_>, key: &Key, health: &RepositoryHealth) -> Vec<Finding> {
     let last = match health.last_whole {
-        Some(time) => format!("the last whole backup is {} old", view.age(Some(time))),
-        None => "there is no whole backup".to_owned(),
+        Some(time) => format!("the last complete backup is {} old", view.age(Some(time))),
+        None => "there is no complete backup".to_owned(),
     };
-    let save = "Resolve that, and then run `steer backup repository save`.";
+    let save = "Fix that problem, then run `steer backup repository save`.";
     let mut findings = Vec::new();
     if let Some(damage) = &health.damage {
-        let remedy = "Backups may not restore. Move the packs that `restic check --read-data` finds altered out of the \
-            repository, and keep them. Then run `restic rebuild-index` and `steer backup repository save`.";
+        let remedy = "Backups may fail to restore. Move the packs that `restic check --read-data` reports as altered \
+             out of the repository, and keep them. Then run `restic rebuild-index` and `steer backup repository \
+             save`.";
         findings.push(Finding::error(key, DAMAGED, &damage.message).remedy(remedy));
     }
     if let Some(failure) = &health.failure {
@@ -66,8 +68,8 @@ fn check_repository(view: &View<'_>, key: &Key, health: &RepositoryHealth) -> Ve
     }
     // Any of the others is the cause of this one.
     if findings.is_empty() && health.overdue_at.is_some() && view.is_older(health.overdue_at, LONG_GRACE) {
-        let remedy = "Check that `steer cluster status` shows the repository, and see the log of the leader. If \
-            the cluster no longer has a repository, delete this ConfigMap.";
+        let remedy = "Check that `steer cluster status` shows the repository, and read the leader's log. If the \
+             cluster no longer has a repository, delete this ConfigMap.";
         let cause = format!("{last}, and two more were due");
         findings.push(Finding::error(key, OVERDUE, cause).remedy(remedy).since(health.overdue_at));
     }
@@ -84,6 +86,6 @@ pub(super) fn failed_restore(view: &View<'_>, claim: &PersistentVolumeClaim) -> 
     let mut events = view.events_about("PersistentVolumeClaim", &claim.metadata).into_iter();
     let last = events.find(|event| [RESTORED, RESTORE_SKIPPED, RESTORE_FAILED].contains(&event.reason.as_str()))?;
     let finding = Finding::warning(&claim.key(), RESTORE_FAILED, &last.message);
-    let remedy = "Resolve that and restore it again, or restore another backup. If it was only a copy, delete it.";
+    let remedy = "Fix that problem and retry the restore, or restore another backup. If it was only a copy, delete it.";
     (last.reason == RESTORE_FAILED).then(|| finding.remedy(remedy).since(Some(last_seen(last))))
 }

@@ -45,7 +45,7 @@ fn failed_job(view: &View<'_>, job: &Job, failure: &Condition, of_pods: Vec<Find
     let deadline = if is_timed_out { job.spec.active_deadline_seconds } else { None };
     let cause = match deadline {
         Some(seconds) => format!("it was stopped at its activeDeadlineSeconds of {seconds}"),
-        None => format!("it has failed: {}", failure.message),
+        None => format!("it failed: {}", failure.message),
     };
     // At a deadline the pods are killed, so the way in which they have ended is not the cause.
     if !of_pods.is_empty() && !is_timed_out {
@@ -66,7 +66,7 @@ fn suspended(view: &View<'_>, key: &Key) -> Vec<Finding> {
         return Vec::new();
     }
     let finding = Finding::warning(key, "Stopped", "it is suspended");
-    vec![finding.remedy("Is it meant to run? Then set spec.suspend to false.").suspect(key)]
+    vec![finding.remedy("If it should be running, set spec.suspend to false.").suspect(key)]
 }
 
 pub(super) fn check_cron_job(view: &View<'_>, cron_job: &CronJob) -> Vec<Finding> {
@@ -111,8 +111,8 @@ fn missed_run(view: &View<'_>, cron_job: &CronJob, due: Time) -> Finding {
     if let Some(active) = cron_job.status.active.first()
         && cron_job.spec.concurrency_policy == "Forbid"
     {
-        why = format!("the Job {} still runs, and concurrencyPolicy is Forbid", active.name);
-        remedy = "Delete that Job if it hangs, and set activeDeadlineSeconds.".to_owned();
+        why = format!("the Job {} is still running, and concurrencyPolicy is Forbid", active.name);
+        remedy = "If that Job is stuck, delete it and set activeDeadlineSeconds.".to_owned();
     } else if let Some(seconds) = cron_job.spec.starting_deadline_seconds {
         why = format!("no Job was started within its startingDeadlineSeconds of {seconds}");
         remedy = "Raise that deadline.".to_owned();

@@ -39,8 +39,8 @@ fn allows_no_eviction(view: &View<'_>, budget: &PodDisruptionBudget, pods: &[&Po
     let mut nodes = pods.iter().filter_map(|pod| view.get::<Node>("", &pod.spec.node_name));
     let drained = nodes.find(|node| node.spec.unschedulable);
     let effect = match drained {
-        Some(node) => format!("the drain of node {} cannot end", node.metadata.name),
-        None => "no node with one can be drained".to_owned(),
+        Some(node) => format!("the drain of node {} cannot finish", node.metadata.name),
+        None => "no node that runs one can be drained".to_owned(),
     };
     Finding::error(&key, "EvictionBlocked", format!("it allows none of its pods to be unavailable, so {effect}"))
         .warning_if(drained.is_none())

@@ -192,8 +192,8 @@ fn calls_absent_port(view: &View<'_>, pod: &Pod, call: Call<'_>) -> Option<Findi
     let mut others = view.all::<Service>(&pod.metadata.namespace).into_iter().filter(has_port);
     let remedy = match (others.next(), others.next(), &numbers[..]) {
         (Some(other), None, _) => format!("Did you mean {}:{called}? Otherwise correct the port.", other.metadata.name),
-        (_, _, [only]) => format!("Call port {only}, or add the port {called} to the Service."),
-        _ => format!("Call one of those ports, or add the port {called} to the Service."),
+        (_, _, [only]) => format!("Call port {only}, or add port {called} to the Service."),
+        _ => format!("Call one of those ports, or add port {called} to the Service."),
     };
     Some(finding.remedy(remedy).suspect(&call.service.key()))
 }

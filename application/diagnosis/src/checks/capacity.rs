@@ -53,14 +53,14 @@ pub(super) fn shortage(view: &View<'_>, pod: &Pod, nodes: &[&Node], room: Room) 
     let why;
     let remedy;
     if resource == "pods" {
-        why = "every suitable node runs as many pods as it may".to_owned();
+        why = "every suitable node has reached its pod limit".to_owned();
         remedy = "Add a node.";
     } else if room == Room::Free {
-        why = format!("it requests {requested} {resource}, and the most that is free is {free}, on node {node}");
+        why = format!("it requests {requested} {resource}, but the most available is {free}, on node {node}");
         remedy = "Lower the requests, run fewer pods, or add a node.";
     } else if shortage.free == 0 {
         why = format!("it requests {requested} {resource}, which no suitable node offers");
-        remedy = "Add a node with that resource, or correct its name. `--devices` offers a device of a host.";
+        remedy = "Add a node with that resource, or fix the resource name. Use `--devices` to offer a host device.";
     } else {
         why = format!("it requests {requested} {resource}, and the largest suitable node, {node}, has {free}");
         remedy = "Lower the request, or add a larger node.";

@@ -37,15 +37,16 @@ fn not_issued(view: &View<'_>, pod: &Pod, request: &PodRequest) -> Finding {
             let detail = if verdict.message.is_empty() { &verdict.reason } else { &verdict.message };
             let cause = format!("{lack}: the signer {signer} answered {}: {detail}", verdict.kind);
             blame::of_pod(view, pod, "CertificateRefused", cause).remedy(
-                "Correct the podCertificate source, or the signer. The node asks again after 15 minutes, or when \
-                 you delete the PodCertificateRequest.",
+                "Fix the podCertificate source or the signer. The node retries after 15 minutes, or when you delete \
+                 the PodCertificateRequest.",
             )
         }
         None => {
             let remedy = if *signer == CLUSTER_SIGNER {
-                "The leader of the servers signs. Check that it runs, and that all servers are updated.".to_owned()
+                "The leader signs these certificates. Check that it is running, and that all servers are up to date."
+                    .to_owned()
             } else {
-                format!("Check the name and the controller of this signer, or use the cluster's: {CLUSTER_SIGNER}.")
+                format!("Check this signer's name and controller, or use the cluster's signer, {CLUSTER_SIGNER}.")
             };
             let cause = format!("{lack}: the signer {signer} has not answered its PodCertificateRequest");
             blame::of_pod(view, pod, "CertificatePending", cause).remedy(remedy)

@@ -39,12 +39,13 @@ fn unfinished_copy(view: &View<'_>, claim: &PersistentVolumeClaim, volume: &Pers
     let warnings = view.warnings("PersistentVolumeClaim", &claim.metadata);
     if let Some(failure) = warnings.iter().find(|event| event.reason == CLONE_FAILED) {
         let finding = Finding::error(&key, CLONE_FAILED, &failure.message);
-        return Some(finding.remedy("Remove that obstacle. The node tries again within five minutes."));
+        return Some(finding.remedy("Fix that problem. The node retries within five minutes."));
     }
     let node = volume.made_by()?;
     let age = view.age(volume.metadata.creation_timestamp);
     let cause = format!("it has waited {age} for node {node} to copy volume {original}");
-    let remedy = "Large data takes a while. Agents up to 0.1.2 copy nothing: update steer on such a node.";
+    let remedy = "Copying a large volume takes a while. Agents up to 0.1.2 cannot copy volumes, so update steer if \
+         the node runs one.";
     let events = view.events_about("PersistentVolumeClaim", &claim.metadata);
     let queue = events.iter().find(|event| event.reason == CLONE_WAITING).map_or("", |event| &event.message);
     Some(Finding::warning(&key, "Cloning", cause).evidence(queue).remedy(remedy))

@@ -159,20 +159,20 @@ fn calls_localhost<'a>(view: &View<'a>, pod: &Pod, own: ComposeService<'a>, line
     let of_host = if field.is_none() { field_with(own, |text| LOCALHOST.contains(&text)) } else { None };
     let is_port_apart = of_host.is_some();
     let field = field.or(of_host);
-    let setting = field.map_or_else(|| "in the settings of the program".to_owned(), |field| format!("in {field}"));
+    let setting = field.map_or_else(|| "in the program's settings".to_owned(), |field| format!("in {field}"));
     let mut cause = format!("it is refused at localhost:{port}: localhost is the container itself");
     let remedy = match &addresses[..] {
         [] => return None,
         [(server, address)] => {
             cause = format!("{cause}, and service {}{} has that port", server.name(), server.cite(view, "ports"));
             match address.split_once(':') {
-                Some((name, inner)) if is_port_apart => format!("Use {name} {setting}, and the port {inner}."),
-                _ => format!("Use {address} in place of localhost:{port} {setting}."),
+                Some((name, inner)) if is_port_apart => format!("Use {name} {setting}, with port {inner}."),
+                _ => format!("Use {address} instead of localhost:{port} {setting}."),
             }
         }
         several => {
             let addresses = Vec::from_iter(several.iter().map(|(_, address)| address.as_str())).join(" or ");
-            format!("Is {addresses} meant? Use that in place of localhost:{port} {setting}.")
+            format!("If you meant {addresses}, use that instead of localhost:{port} {setting}.")
         }
     };
     Some(blame::of_pod(view, pod, "CallsLocalhost", cause).remedy(remedy))
@@ -187,7 +187,7 @@ fn calls_published_port<'a>(view: &View<'a>, pod: &Pod, peer: Peer<'a>) -> Optio
     }
     let name = peer.service.name();
     let line = peer.service.cite(view, &format!("ports.{called}"));
-    let cause = format!("it calls {name}:{called}, but that is the port which {name} publishes on the host{line}");
+    let cause = format!("it calls {name}:{called}, but that is the port that {name} publishes on the host{line}");
     let own = ComposeService::of(view, &pod.metadata)?;
     let setting = field_with(own, |text| text.contains(&called.to_string())).map(|field| format!(" in {field}"));
     let finding = blame::of_pod(view, pod, "PortNotFound", cause);
@@ -224,8 +224,11 @@ fn shares_no_network<'a>(view: &View<'a>, pod: &Pod, own: ComposeService<'a>, pe
         client = own.name(),
         name = server.name(),
     );
-    let remedy =
-        format!("Is it meant to connect? Then list {missing} beside {} in `networks` of {}.", keys(&ours), own.name());
+    let remedy = format!(
+        "If they should be able to connect, list {missing} next to {} in `networks` of {}.",
+        keys(&ours),
+        own.name()
+    );
     let finding = blame::of_pod(view, pod, "ConnectionDenied", cause).suspect(&server.workload());
     Some(finding.remedy(remedy).part(server.name()))
 }
@@ -265,8 +268,8 @@ fn started_too_early<'a>(
     let name = server.name();
     let wait = match awaited_of(server) {
         Some(Awaited::Started) => format!("`depends_on` waits only until {name} has started, not until it is ready"),
-        Some(_) => format!("the file gives {name} no healthcheck for which `depends_on` could wait"),
-        None => format!("it has started beside {name}, and does not wait for it"),
+        Some(_) => format!("{name} has no healthcheck for `depends_on` to wait for"),
+        None => format!("it started at the same time as {name}, and does not wait for it"),
     };
     let check = if has_check(server) {
         String::new()
@@ -288,8 +291,8 @@ fn only_localhost<'a>(view: &View<'a>, pod: &Pod, own: ComposeService<'a>, line:
     }
     let field = field_with(own, |text| mentions(text, LOCALHOST))?;
     let remedy = format!(
-        "Is another service meant? Use its name in {field}. For a program of the host, use host.docker.internal, and add \
-         host.docker.internal:host-gateway to `extra_hosts`."
+        "To reach another service, use its name in {field}. To reach a program on the host, use \
+         host.docker.internal, and add host.docker.internal:host-gateway to `extra_hosts`."
     );
     Some(Explanation { why: "localhost is the container itself".to_owned(), remedy })
 }

@@ -106,7 +106,7 @@ fn paused(view: &View<'_>, object: &Object, sign: &str, reported: Option<Finding
         return None;
     }
     let finding = Finding::warning(&key, "Stopped", format!("it is paused: {sign}"))
-        .remedy("Resume it, unless that is intended.")
+        .remedy("Resume it, unless it was paused on purpose.")
         .suspect(&key);
     match reported {
         Some(failure) if failure.cause != sign => Some(finding.evidence(failure.cause)),
@@ -152,7 +152,7 @@ fn failed_state(view: &View<'_>, object: &Object, part: &Part) -> Option<Finding
     let key = object.key();
     let is_mild = failed.is_some_and(|state| mentions(&state.value, &["warn"]));
     let finding = Finding::error(&key, "Failed", cause).warning_if(is_mild);
-    Some(finding.remedy("See the log of its controller.").suspect(&key))
+    Some(finding.remedy("Check its controller's log.").suspect(&key))
 }
 
 /// Checks the objects that do the work of an object.
@@ -184,7 +184,7 @@ pub(super) fn failed_condition(view: &View<'_>, object: &Object, conditions: &[C
     let telling = *failures.iter().max_by_key(|failure| (!failure.message.is_empty(), failure.kind != "Ready"))?;
     let reason = telling.reason.as_ref().unwrap_or(&telling.kind);
     let mut finding = Finding::error(&key, reason, format!("its condition {}", describe(telling)))
-        .remedy("Resolve what the message names, or see the log of its controller.")
+        .remedy("Resolve the problem described in the message, or check its controller's log.")
         .since(since(object, telling))
         .suspect(&key);
     for failure in failures {
@@ -217,5 +217,5 @@ fn unattended(view: &View<'_>, object: &Object, status: &Status) -> Option<Findi
     }
     let key = object.key();
     let finding = Finding::error(&key, "NoController", "no controller has acted on it");
-    Some(finding.remedy("Check its class, and that its controller runs.").suspect(&key))
+    Some(finding.remedy("Check its class, and that its controller is running.").suspect(&key))
 }

@@ -196,7 +196,7 @@ fn restart(view: &View<'_>, pod: &Pod) -> String {
         Kind::Deployment | Kind::StatefulSet | Kind::DaemonSet => {
             format!("`kubectl rollout restart {}`", argument(&workload))
         }
-        _ => "create the pod again".to_owned(),
+        _ => "recreate the pod".to_owned(),
     }
 }
 

@@ -170,7 +170,7 @@ fn foreign_resolver(view: &View<'_>, pod: &Pod) -> Option<Finding> {
     let on_host = pod.spec.host_network();
     let setting = match pod.spec.dns_policy.as_str() {
         policy @ ("Default" | "None") => format!("its dnsPolicy is {policy}"),
-        "" | "ClusterFirst" if on_host => "it has hostNetwork, and so asks the name server of its node".to_owned(),
+        "" | "ClusterFirst" if on_host => "it has hostNetwork, so it uses its node's name server".to_owned(),
         _ => return None,
     };
     let policy = if on_host { "ClusterFirstWithHostNet" } else { "ClusterFirst" };
@@ -187,7 +187,9 @@ fn missing_service(view: &View<'_>, pod: &Pod, host: &str) -> Option<Finding> {
     let key = calls::service_key(view, &pod.metadata.namespace, host)?;
     let finding = blame::template(view, view.missing(&key, &need)?, pod);
     if UNSET_VALUES.contains(&host) {
-        return Some(finding.remedy("This is no name, but the value of a setting that is missing. Set the address."));
+        return Some(
+            finding.remedy("This is not a host name: it is the placeholder for a missing setting. Set the address."),
+        );
     }
     // A Service of that name elsewhere may be another stage of the same application, with other data.
     let is_namesake = |service: &&Service| service.metadata.name == key.name && !is_of_project(&service.metadata);
@@ -203,7 +205,8 @@ fn missing_service(view: &View<'_>, pod: &Pod, host: &str) -> Option<Finding> {
     if view.peek(&Collection::of(&caller).within(&namesake.metadata.namespace).key_of(caller.object_name())).is_some() {
         return Some(finding);
     }
-    let question = format!("Is the Service of that name in the namespace {} meant?", namesake.metadata.namespace);
+    let question =
+        format!("Or did you mean the Service of that name in the namespace {}?", namesake.metadata.namespace);
     Some(finding.remedy(format!("Create {} in the namespace {}. {question}", named(&key), key.namespace)))
 }
 

@@ -38,12 +38,12 @@ impl Explanation {
                 remedy: ROUTER_REMEDY,
             },
             _ if waiting.message.contains("runAsNonRoot") => Explanation {
-                cause: format!("must not run as root, but the image {image} names no other user by number"),
-                remedy: "Set securityContext.runAsUser to the number of a user.",
+                cause: format!("must not run as root, but the image {image} does not specify a numeric non-root user"),
+                remedy: "Set securityContext.runAsUser to a numeric user ID.",
             },
             _ => Explanation {
                 cause: format!("cannot start: {}", waiting.message),
-                remedy: "Correct what the message names.",
+                remedy: "Fix the problem described in the message.",
             },
         }
     }

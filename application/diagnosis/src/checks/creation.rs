@@ -14,15 +14,15 @@ struct Refusal {
     remedy: &'static str,
 }
 
-pub(super) const SYSCTL_REMEDY: &str = "Remove the sysctl from securityContext.sysctls. May all pods of the node set \
-    it? Then --allowed-unsafe-sysctls allows it, if it belongs to a namespace of the pod.";
+pub(super) const SYSCTL_REMEDY: &str = "Remove the sysctl from securityContext.sysctls. If all pods on the node may \
+     set it, allow it with --allowed-unsafe-sysctls, which works only for namespaced sysctls.";
 
 const REFUSALS: &[Refusal] = &[
     Refusal {
         phrases: &["violates podsecurity"],
         reason: "PodSecurity",
-        remedy: "Set the fields that the message names. Does the program need these rights? Then ask the owner of the \
-                 namespace: its label pod-security.kubernetes.io/enforce protects all of its pods.",
+        remedy: "Set the fields listed in the message. If the program needs these privileges, ask the namespace's \
+             owner: its label pod-security.kubernetes.io/enforce protects all of its pods.",
     },
     Refusal { phrases: &["forbidden sysctl"], reason: "SysctlForbidden", remedy: SYSCTL_REMEDY },
     Refusal {
@@ -43,13 +43,13 @@ const REFUSALS: &[Refusal] = &[
     Refusal {
         phrases: &["denied the request", "denied request"],
         reason: "AdmissionDenied",
-        remedy: "Meet that policy, or ask its owner for an exception.",
+        remedy: "Comply with that policy, or ask its owner for an exception.",
     },
-    Refusal { phrases: &["is invalid"], reason: "InvalidTemplate", remedy: "Correct that field of the template." },
+    Refusal { phrases: &["is invalid"], reason: "InvalidTemplate", remedy: "Fix that field in the template." },
 ];
 
 const UNKNOWN_REFUSAL: Refusal =
-    Refusal { phrases: &[], reason: "FailedCreate", remedy: "Resolve what the message names." };
+    Refusal { phrases: &[], reason: "FailedCreate", remedy: "Resolve the problem described in the message." };
 
 /// Reports the resources of a quota that are used up.
 pub(super) fn exhausted(quota: &ResourceQuota) -> Vec<Finding> {

@@ -61,9 +61,9 @@ fn node_ends_no_pods(view: &View<'_>, pod: &Pod) -> Option<Finding> {
     view.load(Kind::Pod, &pod.metadata.namespace);
     let node = pod.spec.node_name.as_str();
     let count = view.overdue.get_or_init(|| count_overdue_pods(view)).get(node).filter(|count| **count > 1)?;
-    let cause = format!("it has not ended {count} deleted pods, although their grace periods are over");
+    let cause = format!("it has not stopped {count} deleted pods, although their grace periods have expired");
     let finding = Finding::error(&Key::cluster(Kind::Node, node), "NotTerminated", cause)
-        .remedy("See the log of its agent, or of the kubelet and the container runtime, and check its load.");
+        .remedy("Check the node's load, and the log of its agent (or of the kubelet and the container runtime).");
     let failure = view.warnings("Pod", &pod.metadata).into_iter().find(|event| event.reason == "FailedKillPod");
     Some(finding.evidence(failure.map_or("", |event| &event.message)).since(pod.metadata.deletion_timestamp))
 }
@@ -92,15 +92,15 @@ fn still_in_use(view: &View<'_>, object: &Object) -> Option<Finding> {
             view.load(Kind::Pod, &meta.namespace);
             let pod = view.scene.snapshot.pods_with(&meta.namespace, &meta.name).next()?;
             let why = format!("{} uses it", named(&pod.key()));
-            let remedy = "Is its data still needed? Then copy it first, since the claim goes when that pod ends. \
-                          Otherwise stop the pod's workload.";
+            let remedy = "If you still need its data, copy it first, because the claim is deleted when that pod \
+                 ends. Otherwise, stop the pod's workload.";
             Some(stuck(view, object, "InUse", &why).remedy(remedy))
         }
         Object::PersistentVolume(volume) if meta.has_finalizer(VOLUME_PROTECTION) && volume.status.phase == "Bound" => {
             let claim = volume.spec.claim_ref.as_ref()?;
             let why = format!("the claim {}/{} is bound to it", claim.namespace, claim.name);
-            let remedy =
-                "It works until that claim is deleted. Does the claim's owner still need its data? Then leave it.";
+            let remedy = "It keeps working until that claim is deleted. If the claim's owner still needs the data, \
+                 leave it in place.";
             Some(stuck(view, object, "InUse", &why).remedy(remedy))
         }
         Object::PersistentVolume(volume) if meta.has_finalizer(COPIES) => {
@@ -121,13 +121,14 @@ fn remedy_for_finalizers(object: &Object) -> String {
     };
     let mut others: Vec<&str> = object.meta().finalizers.iter().map(|name| name.as_str()).collect();
     let Some(position) = others.iter().position(|name| !is_of_cluster(name)) else {
-        return "A controller of the cluster removes it: check that this runs, and see its log.".to_owned();
+        return "One of the cluster's controllers removes it. Check that the controller is running, and read its log."
+            .to_owned();
     };
     let foreign = others.remove(position);
     let others = if others.is_empty() { "null".to_owned() } else { format!("[\"{}\"]", others.join("\",\"")) };
     format!(
-        "Start the controller that owns {foreign}. If that is gone for good, skip its clean-up: \
-         `kubectl patch {} --type=merge -p '{{\"metadata\":{{\"finalizers\":{others}}}}}'`.",
+        "Start the controller that owns {foreign}. If it is gone for good, skip its cleanup: `kubectl patch {} \
+         --type=merge -p '{{\"metadata\":{{\"finalizers\":{others}}}}}'`.",
         argument(&object.key())
     )
 }
@@ -142,8 +143,8 @@ fn not_finalized(view: &View<'_>, object: &Object) -> Finding {
         stuck(view, object, "ContentRemains", &remains(namespace))
             .remedy("Remove what remains, or restore the API that is unavailable.")
     } else {
-        stuck(view, object, "NotTerminated", "its node has not reported its end")
-            .remedy("See the log of the node's agent, or kubelet.")
+        stuck(view, object, "NotTerminated", "its node has not reported that it stopped")
+            .remedy("Check the log of the node's agent or kubelet.")
     }
 }
 

@@ -58,5 +58,5 @@ fn unchecked_dependencies(view: &View<'_>, pod: &Pod) -> Option<Finding> {
     }
     let cause = "no server has checked the dependencies of a pod".to_owned();
     let finding = blame::of_pod(view, pod, WAITING_FOR_DEPENDENCY, cause);
-    Some(finding.remedy("Update the servers: releases up to 0.1.2 do not know dependencies."))
+    Some(finding.remedy("Update the servers: releases up to 0.1.2 do not support dependencies."))
 }

@@ -110,7 +110,7 @@ fn known_crash(container: Observed<'_>, end: &ContainerStateTerminated, detail: 
         return Some(Crash {
             reason: "CommandFailed",
             what: "cannot run its command, whose first item has spaces".into(),
-            remedy: "Write the program and each argument as an item of its own, or give the text to `sh -c`.".into(),
+            remedy: "List the program and each argument as separate items, or pass the whole string to `sh -c`.".into(),
         });
     }
     if has_not_started || matches!(code, NOT_EXECUTABLE | COMMAND_NOT_FOUND) {
@@ -118,7 +118,7 @@ fn known_crash(container: Observed<'_>, end: &ContainerStateTerminated, detail: 
             reason: "CommandFailed",
             what: "cannot run its command".into(),
             remedy: format!(
-                "Check that the program of `command` is in the image {} and is executable.",
+                "Check that the program in `command` exists in the image {} and is executable.",
                 container.spec.image
             ),
         });
@@ -139,7 +139,7 @@ fn known_crash(container: Observed<'_>, end: &ContainerStateTerminated, detail: 
     if code == 0 && detail.is_empty() {
         return Some(Crash {
             reason: "Completed",
-            what: format!("ends without an error, and is started again and again{default}"),
+            what: format!("exits without an error, and keeps being restarted{default}"),
             remedy: "Keep its program in the foreground. Work that ends belongs in a Job.".into(),
         });
     }
@@ -148,7 +148,7 @@ fn known_crash(container: Observed<'_>, end: &ContainerStateTerminated, detail: 
     Some(Crash {
         reason: "Killed",
         what: format!("was killed by signal {signal}{meaning}"),
-        remedy: "Look for a crash of the program, or for a lack of memory on the node.".into(),
+        remedy: "Check whether the program crashed or the node ran out of memory.".into(),
     })
 }
 
@@ -156,7 +156,7 @@ fn remedy_for_crash(log: &[&str]) -> &'static str {
     if log.is_empty() {
         "Check its command, its arguments and its configuration."
     } else {
-        "Correct what its log reports."
+        "Fix the problem shown in its log."
     }
 }
 
@@ -234,7 +234,7 @@ fn failed_hook(view: &View<'_>, container: Observed<'_>, end: &ContainerStateTer
     let command = hook.exec.as_ref().map(|exec| format!(", `{}`,", exec.command.join(" "))).unwrap_or_default();
     let cause = format!("is restarted because its postStart hook{command} fails");
     let finding = observed::of_container(view, container, &event.reason, &cause);
-    Some(finding.remedy("Correct the hook. It runs beside the start of the program.").evidence(&event.message))
+    Some(finding.remedy("Fix the hook. It runs while the program is still starting.").evidence(&event.message))
 }
 
 fn causes_of_exit(

@@ -89,9 +89,10 @@ fn meant_webhooks<'a>(view: &View<'a>, workload: &Key, name: &str, message: &str
 
 fn remedy_for_call(message: &str) -> &'static str {
     if mentions(message, &["x509", "certificate", "unknownissuer"]) {
-        "Put the authority of its server's certificate into its caBundle, or renew that certificate."
+        "Add the CA that signed its server certificate to its caBundle, or renew that certificate."
     } else if mentions(message, &["timeout", "timed out", "deadline"]) {
-        "Check that its program responds, and that no NetworkPolicy or firewall keeps the API servers from it."
+        "Check that its program responds, and that no NetworkPolicy or firewall blocks the API servers from reaching \
+         it."
     } else {
         "Check its address, its port and its caBundle."
     }
@@ -114,7 +115,7 @@ pub(super) fn failed_webhook(view: &View<'_>, workload: &Key, message: &str) -> 
             let cause = format!("its pods are refused, since a webhook {name} cannot be called");
             let names = Vec::from_iter(keys.iter().map(named)).join(" or ");
             let finding = Finding::error(workload, "WebhookFailed", cause)
-                .remedy(format!("Is it that of {names}? {}", remedy_for_call(message)));
+                .remedy(format!("The webhook may belong to {names}. {}", remedy_for_call(message)));
             findings.push(keys.iter().fold(finding, Finding::suspect));
         }
     }
@@ -127,7 +128,7 @@ fn extension_service(view: &View<'_>, config: &ClientConfigSpec, need: &str) -> 
     let service = config.service.as_ref().filter(|service| !service.name.is_empty());
     let Some(ServiceReference { namespace, name, .. }) = service else { return Vec::new() };
     if let Some(missing) = view.missing(&Key::new(Kind::Service, namespace, name), need) {
-        let remedy = "Install its program again. Was that removed for good? Only then remove what refers to it.";
+        let remedy = "Reinstall its program. Remove the references to it only if the program was removed for good.";
         return vec![missing.remedy(remedy)];
     }
     match view.get::<Service>(namespace, name) {

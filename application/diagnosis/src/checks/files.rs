@@ -81,7 +81,7 @@ fn full_shared_memory(container: Observed<'_>) -> Option<Explanation> {
     (!container.pod.spec.host_ipc()).then(|| Explanation {
         why: format!("{SHARED_MEMORY} has only {SHARED_MEMORY_SIZE}"),
         remedy: format!(
-            "Mount an emptyDir with medium: Memory at {SHARED_MEMORY}. Its files count for the memory limit."
+            "Mount an emptyDir with medium: Memory at {SHARED_MEMORY}. Its files count toward the memory limit."
         ),
     })
 }
@@ -101,7 +101,7 @@ fn without_token(view: &View<'_>, pod: &Pod) -> Option<Explanation> {
     }
     Some(Explanation {
         why: format!("it gets no token, because of automountServiceAccountToken of {place}"),
-        remedy: "Is the program meant to use the API? Then set that field to true in the pod.".to_owned(),
+        remedy: "If the program should use the API, set that field to true in the pod.".to_owned(),
     })
 }
 
@@ -132,15 +132,16 @@ fn read_only(container: Observed<'_>, path: &str) -> Option<Explanation> {
             format!("Mount an emptyDir at {directory}.")
         } else {
             format!(
-                "Must these files last? Then mount a claim at {directory}, and otherwise an emptyDir. Either hides the image's files there."
+                "If these files must persist, mount a claim at {directory}. Otherwise, mount an emptyDir. Either \
+                 hides the image's files there."
             )
         };
         return Some(Explanation { why: format!("readOnlyRootFilesystem is set, and {path} is on no volume"), remedy });
     };
     let remedy = if volume.config_map.is_some() || volume.secret.is_some() || volume.projected.is_some() {
-        "A volume of this type cannot be written: copy its files to an emptyDir, or write elsewhere."
+        "This type of volume is read-only: copy its files to an emptyDir, or write elsewhere."
     } else if mount.read_only {
-        "Is it meant to change that data? Then remove readOnly from the mount. Otherwise write elsewhere."
+        "If it should be able to change that data, remove readOnly from the mount. Otherwise, write elsewhere."
     } else {
         return None;
     };
@@ -154,7 +155,7 @@ fn other_owner(container: Observed<'_>, path: &str) -> Option<Explanation> {
     let trouble = match Mounted::at(container, path) {
         Some(mounted) => Explanation {
             why: format!("it runs as user {user}, and {path} is on the volume {}", mounted.volume.name),
-            remedy: "Set securityContext.fsGroup of the pod, or correct the owner and the mode of the file.".to_owned(),
+            remedy: "Set securityContext.fsGroup on the pod, or fix the file's owner and mode.".to_owned(),
         },
         None => Explanation {
             why: format!("it runs as user {user}, and {path} is on no volume"),

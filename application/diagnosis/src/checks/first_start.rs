@@ -166,10 +166,13 @@ pub(super) fn explain<'a>(view: &View<'a>, client: &Pod, own: ComposeService<'a>
         let name = server.name();
         let place = server.cite(view, &format!("environment.{variable}"));
         Some(Explanation {
-            why: format!("{name} reads {variable}{place} only at its first start, and {} keeps the first value", data.title),
+            why: format!(
+                "{name} reads {variable}{place} only at its first start, and {} keeps the first value",
+                data.title
+            ),
             remedy: format!(
-                "Put the first value back, for {name} and its clients. Or make the same change in the running server, with \
-                 its own tools in `{} sh`.",
+                "Restore the original value for {name} and its clients. Or make the same change in the running \
+                 server, using its own tools in `{} sh`.",
                 server.command("exec")
             ),
         })

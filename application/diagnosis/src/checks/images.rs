@@ -25,19 +25,20 @@ const PULL_FAILURES: &[KnownFailure] = &[
         phrases: &["no space left", "disk quota exceeded"],
         reason: "NoSpaceForImage",
         cause: "the disk of the node has no room for it",
-        remedy: "Free disk space on the node, or enlarge its disk. `steer image list` there shows the images.",
+        remedy: "Free up disk space on the node, or enlarge its disk. Run `steer image list` there to see the images.",
     },
     KnownFailure {
         phrases: &["cannot copy it from node"],
         reason: "ImageCopy",
         cause: "another node has it, but the copy from there fails",
-        remedy: "Check the node that the error names, and load or pull the image there again.",
+        remedy: "Check the node mentioned in the error, and load or pull the image there again.",
     },
     KnownFailure {
         phrases: &["closed to this pod"],
         reason: "RegistryOnHost",
         cause: "the pull leads to the node itself, which is closed to this pod",
-        remedy: "Use a registry on another host. May all pods of the node use this one? Then name it in --insecure-registry.",
+        remedy: "Use a registry on another host. If all pods on the node may use this one, add it to \
+             --insecure-registry.",
     },
     KnownFailure {
         phrases: &["toomanyrequests", "too many requests", "rate limit"],
@@ -61,7 +62,7 @@ const PULL_FAILURES: &[KnownFailure] = &[
         phrases: &["x509", "certificate", "http response to https"],
         reason: "RegistryCertificate",
         cause: "the registry's TLS is not trusted",
-        remedy: "Give the registry a valid certificate, or make the nodes trust its authority.",
+        remedy: "Give the registry a valid certificate, or make the nodes trust its CA.",
     },
     KnownFailure {
         phrases: &[
@@ -78,13 +79,13 @@ const PULL_FAILURES: &[KnownFailure] = &[
         ],
         reason: UNREACHABLE,
         cause: "the registry cannot be reached",
-        remedy: "Check the image's name, that its registry runs, and that the node can reach it.",
+        remedy: "Check the image's name, that its registry is running, and that the node can reach it.",
     },
     KnownFailure {
         phrases: &["not found", "notfound", "manifest unknown", "name unknown", "does not exist", "404"],
         reason: NOT_FOUND,
         cause: "the registry does not have it",
-        remedy: "Correct the name or the tag, or push the image.",
+        remedy: "Fix the name or tag, or push the image.",
     },
 ];
 

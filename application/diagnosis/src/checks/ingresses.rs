@@ -18,7 +18,7 @@ fn of_problem(ingress: &Key, problem: &Problem) -> Finding {
     let remedy = match problem.reason.as_str() {
         "AnnotationIgnored" => "Correct or remove the annotation.",
         "RouteDisabled" => {
-            "Does it restrict access? Then correct the annotation, or use a supported one: its removal opens the site."
+            "If the annotation restricts access, fix it or use a supported one: removing it would open up the site."
         }
         "HostConflict" => "Use another host, or have its owner share it.",
         "InvalidCertificate" => "Put a valid certificate and its key into the Secret.",
@@ -146,7 +146,7 @@ fn unserved(view: &View<'_>, ingress: &Object, class: Option<&str>) -> Option<Fi
     let classes: Vec<&str> =
         view.dynamic(&INGRESS_CLASS, "").into_iter().map(|class| class.meta().name.as_str()).collect();
     let remedy = match class {
-        Some(class) => format!("Check that the controller of the class {class} runs."),
+        Some(class) => format!("Check that the controller for the class {class} is running."),
         None if classes.is_empty() => "Install an ingress controller.".to_owned(),
         None => format!("Set ingressClassName to one of these: {}.", classes.join(", ")),
     };

@@ -63,7 +63,7 @@ pub(super) fn stopped_server<'a>(view: &View<'a>, client: &Pod, server: ComposeS
         return None;
     }
     let cause = format!("it is stopped, but {} calls it", named(&view.workload(client)));
-    let remedy = format!("Is it meant to run? Then use `{}`.", server.command("start"));
+    let remedy = format!("If it should be running, start it with `{}`.", server.command("start"));
     Some(Finding::error(&server.workload(), "Stopped", cause).remedy(remedy))
 }
 

@@ -73,8 +73,8 @@ pub(super) fn lingering_container(view: &View<'_>, pod: &Pod) -> Option<Finding>
         view.note(None, &format!("{workload} waits for {}, while {} has completed", left.title(), done.title()));
         return None;
     }
-    let remedy = "Does it only serve the other container? Then make it a sidecar: move it to initContainers, with \
-                  restartPolicy: Always.";
+    let remedy = "If it only supports the other container, make it a sidecar: move it to initContainers, with \
+         restartPolicy: Always.";
     let finding = observed::of_container(view, left, "JobNotEnding", &cause);
     Some(finding.remedy(remedy).since(end.finished_at).warning_if(!are_helpers))
 }

@@ -161,7 +161,7 @@ fn logs_errors(view: &View<'_>, container: Observed<'_>, failures: &[&Failure]) 
     let (first, others) = failures.split_first()?;
     let times = if first.count == 1 { String::new() } else { format!(" {} times", first.count) };
     let mut cause = format!("is ready, but has logged{times}: {}", first.line);
-    let mut remedy = "Correct what the line reports.".to_owned();
+    let mut remedy = "Fix the problem shown in that line.".to_owned();
     let explanation = others.iter().find_map(|it| explanations::of_line(view, container, &it.line));
     let explanation = explanations::of_line(view, container, &first.line).or(explanation);
     if let Some(explanation) = explanation.or_else(|| explanations::leads(view, container, &first.line, &remedy)) {

@@ -48,7 +48,7 @@ pub(super) fn lost_directory(
             let age = view.age(Some(backup.time));
             match backup.place {
                 BackupPlace::Archive(file) => {
-                    format!("Its last backup is {age} old: unpack {file} beside that path, and then rename it.")
+                    format!("Its last backup is {age} old: unpack {file} next to that path, then rename it.")
                 }
                 BackupPlace::Repository(name) => {
                     format!("Restore its last backup, which is {age} old: `{}`.", restore_command(claim, &name))
@@ -57,8 +57,8 @@ pub(super) fn lost_directory(
             }
         }
         None => format!(
-            "No backup of it is recorded. Is its disk mounted? If the files are gone for good, begin empty: `{delete}`, \
-             and then its pod."
+            "It has no recorded backup. Check that its disk is mounted. If the files are gone for good, start over \
+             with an empty volume: run `{delete}`, then delete its pod."
         ),
     };
     let cause = format!("its directory {path} is missing on node {node}");
@@ -78,20 +78,24 @@ pub(super) fn unreachable_data(
     let node = lost.map(|node| format!("node/{} ", node.metadata.name)).unwrap_or_default();
     let bring_back = if lost.is_some_and(has_failed_disk) { "Repair that disk" } else { "Start that node" };
     let delete = format!("kubectl delete {node}{}", argument(&key));
-    let mut remedy = format!("{bring_back}. If the data is gone for good, begin empty: `{delete}`, and then its pod.");
+    let mut remedy = format!(
+        "{bring_back}. If the data is gone for good, start over with an empty volume: run \
+         `{delete}`, then delete its pod."
+    );
     if let Some(backup) = LastBackup::of(volume) {
         let age = view.age(Some(backup.time));
         match backup.place {
             BackupPlace::Archive(file) => remedy = format!("{remedy} Its last backup, {age} old, is {file}."),
             BackupPlace::Repository(name) => {
                 let (gone, first) = if lost.is_some() {
-                    ("all data of that node", format!("`kubectl delete {}`, and then ", node.trim_end()))
+                    ("all data on that node", format!("`kubectl delete {}`, and then ", node.trim_end()))
                 } else {
                     ("the data", String::new())
                 };
                 let restore = restore_command(claim, &name);
                 remedy = format!(
-                    "{bring_back}. If {gone} is gone for good, give up the writes of the last {age}: {first}`{restore}`."
+                    "{bring_back}. If {gone} is gone for good, restore the backup, which loses the last {age} of \
+                     writes: {first}`{restore}`."
                 );
             }
             _ => {}

@@ -91,7 +91,7 @@ fn lasting_labels(pod: &Pod) -> String {
 
 fn selector_mismatch(policy: &Key, holder: &str, unmatched: &Unmatched) -> Finding {
     Finding::warning(policy, "SelectorMismatch", unmatched.cause(holder))
-        .remedy("Which pods are meant? Correct the podSelector, once the rules allow all that they need.")
+        .remedy("Make sure that the rules allow everything the intended pods need, then fix the podSelector.")
         .part(&unmatched.selector)
         .suspect(policy)
 }
@@ -156,7 +156,7 @@ fn blocked_dns(view: &View<'_>, client: &Pod) -> Option<Finding> {
     let finding = Finding::warning(&policy, CONNECTION_DENIED, cause).part(format!("{workload} DNS"));
     Some(
         finding
-            .remedy("Add an egress rule for the namespace kube-system and port 53, with UDP and TCP.")
+            .remedy("Add an egress rule that allows UDP and TCP port 53 to the namespace kube-system.")
             .suspect(&policy),
     )
 }
@@ -183,7 +183,8 @@ pub(super) fn blocked_gateway(view: &View<'_>, key: &Key, port: Option<&IntOrStr
     let (_, name) = denial.policies.first()?.split_once('/')?;
     let policy = NETWORK_POLICY.key(namespace, name);
     let remedy = format!(
-        "Is it meant to be reached? Then add an ingress rule for that port, with the peer `podSelector: {{matchLabels: {{{SERVICE_LABEL}: \"true\"}}}}`."
+        "If it should be reachable, add an ingress rule for that port, with the peer `podSelector: {{matchLabels: \
+         {{{SERVICE_LABEL}: \"true\"}}}}`."
     );
     let finding = Finding::error(&policy, "GatewayDenied", &denial.message);
     Some(finding.remedy(remedy).part(&key.name).suspect(&policy))
@@ -228,7 +229,10 @@ fn denied(view: &View<'_>, service: &Service, denial: &Denial<'_>) -> Finding {
     let labels = lasting_labels(peer);
     let namespace = &peer.metadata.namespace;
     Finding::warning(policy, CONNECTION_DENIED, cause)
-        .remedy(format!("Is it meant to connect? Then add an {direction} rule for port {port} and pods with {labels} in {namespace}."))
+        .remedy(format!(
+            "If this connection should be allowed, add an {direction} rule for port {port} and pods with \
+             {labels} in {namespace}."
+        ))
         .part(format!("{workload} {service}"))
         .suspect(policy)
         .suspect(&view.workload(client))

@@ -14,15 +14,19 @@ use steersman_domain::ports::DEVICES_CONDITION;
 use steersman_domain::{Condition, EndpointSlice, Key, Kind, Node, Pod, Resource as _};
 
 /// The remedy for every finding about a node that cannot enforce NetworkPolicies.
-pub(super) const ROUTER_REMEDY: &str = "Correct what the node's condition PodNetwork names, and restart it.";
+pub(super) const ROUTER_REMEDY: &str =
+    "Fix the problem reported in the node's PodNetwork condition, then restart the node.";
 
 const NOT_READY: &str = "NodeNotReady";
 const DISK_REMEDY: &str =
-    "See `dmesg` on its host, and repair the disk. The node is ready again once it can write there.";
+    "Check `dmesg` on its host, and repair the disk. The node becomes ready again once it can write to the disk.";
 
 pub(super) fn cordoned(node: &Node) -> Finding {
     Finding::error(&node.key(), "Cordoned", "it is cordoned, so it takes no new pods")
-        .remedy(format!("If its maintenance is over: `kubectl uncordon {}`. Otherwise add a node.", node.metadata.name))
+        .remedy(format!(
+            "If its maintenance is over, run `kubectl uncordon {}`. Otherwise, add a node.",
+            node.metadata.name
+        ))
         .suspect(&node.key())
 }
 
@@ -33,26 +37,30 @@ pub(super) fn missing_device(node: &Node, resource: &str) -> Option<Finding> {
     let (_, problems) = devices.message.split_once(&format!(" {resource}: "))?;
     let problem = problems.split_once("; ").map_or(problems, |(first, _)| first);
     let finding = Finding::error(&node.key(), "DeviceMissing", format!("it lacks a device for {resource}: {problem}"));
-    Some(finding.remedy("Plug the device in, or correct `--devices` of that node. It is offered within a heartbeat."))
+    Some(finding.remedy(
+        "Plug the device in, or fix `--devices` on that node. The device becomes available within one heartbeat.",
+    ))
 }
 
 /// Returns the remedy for a type of condition that means trouble when it is true, and `None` for other types.
 fn remedy_for(condition: &Condition) -> Option<&'static str> {
     let remedy = match condition.kind.as_str() {
-        "MemoryPressure" => "Give its pods memory limits and fitting requests, or move some away.",
-        "DiskPressure" => "Free disk space on it: images, logs and emptyDir volumes take most.",
+        "MemoryPressure" => "Give its pods memory limits and realistic requests, or move some of them to other nodes.",
+        "DiskPressure" => "Free up disk space on it. Images, logs and emptyDir volumes usually take the most.",
         "PIDPressure" => "Find the pod that starts too many processes.",
         "NetworkUnavailable" => "Check its network plugin.",
         ROUTE_CONFLICT => {
-            "Is that route still needed, as for a VPN? Then renumber its network, or move to a new cluster whose \
-             --cluster-cidr no host uses. Otherwise remove it."
+            "If that route is still needed, for example for a VPN, renumber its network, or move to a new cluster \
+             whose --cluster-cidr no host uses. Otherwise, remove the route."
         }
         LINK_DOWN => {
-            "Does steer run on that host? Then open that TCP port in its firewall, and check the address. --tunnel-port sets the port."
+            "If steer is running on that host, open that TCP port in its firewall, and check the address. Use \
+             --tunnel-port to change the port."
         }
-        Node::PART_DOWN => "See the log of steer on its host. If this lasts, restart steer there.",
+        Node::PART_DOWN => "Check the steer log on its host. If this persists, restart steer there.",
         "LoopbackAddress" => {
-            "Restart it with an address that the other hosts reach. `ip address` on its host lists them."
+            "Restart it with an address that the other hosts can reach. Run `ip address` on its host to list its \
+             addresses."
         }
         // Kubernetes' node problem detector sets conditions such as KernelDeadlock and ReadonlyFilesystem.
         kind if kind.ends_with("Deadlock") || kind.ends_with("Filesystem") || kind.starts_with("Frequent") => {
@@ -123,7 +131,7 @@ fn unready_node(view: &View<'_>, node: &Node) -> Option<Finding> {
     let age = view.age(since);
     let message = ready.map_or("its agent has never reported", |ready| &ready.message);
     let mut finding = if status == "False" {
-        let remedy = if has_failed_disk { DISK_REMEDY } else { "See the log of its agent, or kubelet." };
+        let remedy = if has_failed_disk { DISK_REMEDY } else { "Check the log of its agent or kubelet." };
         Finding::error(&node.key(), NOT_READY, format!("it has not been ready for {age}: {message}")).remedy(remedy)
     } else {
         Finding::error(&node.key(), NOT_READY, format!("it has been unreachable for {age}: {message}"))
@@ -159,8 +167,8 @@ pub(super) fn cut_off(view: &View<'_>, node: &Node) -> Option<Finding> {
          cannot reach"
     );
     let remedy = format!(
-        "Is the node still wanted? Then restart the server, which interrupts its pods, on the address that the node has \
-         joined: `steer down`, then `steer up --listen IP:{port}`."
+        "If you still need the node, restart the server on the address that the node joined: `steer down`, then \
+         `steer up --listen IP:{port}`. This interrupts the server's pods."
     );
     Some(Finding::error(&node.key(), NOT_READY, cause).remedy(remedy).since(ready.last_transition_time))
 }
@@ -198,8 +206,8 @@ fn not_replaced(view: &View<'_>, pod: &Pod) -> Vec<Finding> {
     }
     let cause = format!("a pod is not replaced, because it may still run on node {name}");
     let remedy = format!(
-        "If that machine is off: `kubectl taint node {name} node.kubernetes.io/out-of-service=off:NoExecute`, or \
-         delete the node."
+        "If that machine is powered off, run `kubectl taint node {name} \
+         node.kubernetes.io/out-of-service=off:NoExecute`, or delete the node."
     );
     vec![blame::of_pod(view, pod, "NotReplaced", cause).remedy(remedy)]
 }

@@ -116,7 +116,7 @@ fn absent_key(given: &Configuration<'_>, line: &str) -> Option<String> {
     for file in &files {
         let mut lines = file.text.lines().enumerate();
         if let Some((index, text)) = lines.find(|(_, text)| near::is_typo(key, key_of(text))) {
-            return Some(format!("line {} of {} has {} in place of {key}", index + 1, file.title(), key_of(text)));
+            return Some(format!("line {} of {} has {} instead of {key}", index + 1, file.title(), key_of(text)));
         }
     }
     // The settings may ask for a key of something else.
@@ -139,7 +139,7 @@ fn similar_path(given: &Configuration<'_>, line: &str) -> Option<String> {
     let wanted =
         requested(line).filter(|wanted| given.find(|text| first_parts(text).any(|it| it == *wanted)).is_none())?;
     let Setting { place, text, .. } = public(given.find(|text| first_parts(text).any(|it| near::is_typo(wanted, it))))?;
-    Some(format!("{place} has /{} in place of /{wanted}", first_parts(text).find(|it| near::is_typo(wanted, it))?))
+    Some(format!("{place} has /{} instead of /{wanted}", first_parts(text).find(|it| near::is_typo(wanted, it))?))
 }
 
 /// Returns the first parts of the absolute paths in a setting.
@@ -163,7 +163,7 @@ fn foreign_address(container: Observed<'_>, given: &Configuration<'_>, line: &st
         None => given.find(|text| foreign(text).is_some()),
     };
     let Setting { place, text, .. } = public(setting)?;
-    Some(format!("{place} has {}, which is no address of its pod", foreign(text)?))
+    Some(format!("{place} has {}, which is not an address of its pod", foreign(text)?))
 }
 
 fn needless_tls(given: &Configuration<'_>, line: &str) -> Option<String> {
@@ -185,7 +185,7 @@ fn invalid_json(given: &Configuration<'_>, line: &str) -> Option<String> {
     }
     given.files.iter().filter(|file| file.path.ends_with(".json")).find_map(|file| {
         let error = serde_json::from_str::<IgnoredAny>(file.text).err()?;
-        Some(format!("{} is no valid JSON at line {}", file.title(), error.line()))
+        Some(format!("{} is not valid JSON at line {}", file.title(), error.line()))
     })
 }
 

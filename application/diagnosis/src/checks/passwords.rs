@@ -157,9 +157,10 @@ fn encoded_twice(variable: &Variable<'_>) -> Option<Explanation> {
     let value = variable.value.filter(|value| value.len() >= MIN_ENCODED && variable.is_from_secret())?;
     let decoded = STANDARD.decode(value).ok()?;
     decoded.trim_ascii_end().iter().all(u8::is_ascii_graphic).then(|| Explanation {
-        why: format!("the value of {} is still base64 of a text after it is decoded", variable.title()),
-        remedy: "Was it encoded twice? Then store the text itself: `stringData` and --from-literal encode it."
-            .to_owned(),
+        why: format!("the value of {} is still base64-encoded text after it is decoded", variable.title()),
+        remedy:
+            "If it was encoded twice, store the plain text instead: `stringData` and --from-literal encode it for you."
+                .to_owned(),
     })
 }
 
@@ -176,7 +177,7 @@ fn other_password(view: &View<'_>, server: &Server<'_>, given: &Configuration<'_
     };
     // A new password of the server would lock out its other clients.
     let remedy = format!(
-        "Give it the password that {} accepts. A database may still have that of its first start.",
+        "Give it the password that {} accepts. A database may still use the password from its first start.",
         named(&server.service.key())
     );
     Explanation { why, remedy }
@@ -202,7 +203,7 @@ fn unshared(view: &View<'_>, client: &Pod, given: &Configuration<'_>, line: &str
         [only] => format!("the value of {} is in none of the settings of {server}, which it calls", only.title),
         _ => return None,
     };
-    Some(Explanation { why, remedy: format!("Does {server} refuse it? Then give it the value that {server} accepts.") })
+    Some(Explanation { why, remedy: format!("If {server} is rejecting it, give it the value that {server} accepts.") })
 }
 
 /// Explains a refusal of a user that the server's settings do not have.
@@ -224,7 +225,7 @@ fn other_user(view: &View<'_>, server: &Server<'_>, given: &Configuration<'_>, l
             "{origin}, and {} is given the same password, but no such user",
             named(&view.workload(server.pod))
         ),
-        remedy: "Is that the right user? If not, set one that the server has.".to_owned(),
+        remedy: "If that is the wrong user, set one that exists on the server.".to_owned(),
     })
 }
 
@@ -261,7 +262,7 @@ pub(super) fn explain(view: &View<'_>, container: Observed<'_>, line: &str) -> O
             let place = server.passwords.iter().find_map(|password| given.with_word(password.value))?.place;
             Some(Explanation {
                 why: format!("it sends no password, although the right one is in {place}"),
-                remedy: "Does the program read it from there? Correct the name or the option.".to_owned(),
+                remedy: "Check that the program reads it from there, and fix the name or the option.".to_owned(),
             })
         }
         [server] => other_user(view, server, given, line).or_else(|| first_password(view, server)),
@@ -272,8 +273,8 @@ pub(super) fn explain(view: &View<'_>, container: Observed<'_>, line: &str) -> O
 fn first_password(view: &View<'_>, server: &Server<'_>) -> Option<Explanation> {
     let (_, claim) = server.pod.claims().next()?;
     let workload = named(&view.workload(server.pod));
-    let remedy = "Was the password changed after its first start? Then change it inside the database too, or put the old \
-                  one back.";
+    let remedy =
+        "If the password was changed after its first start, change it inside the database too, or restore the old one.";
     Some(Explanation {
         why: format!("{workload} is given the same password, but keeps its users in the claim {claim}"),
         remedy: remedy.to_owned(),

@@ -39,7 +39,7 @@ fn ignored_by_scheduler(view: &View<'_>, pod: &Pod) -> Vec<Finding> {
     let scheduler = pod.scheduler_name();
     let cause = format!("the scheduler {scheduler} has not looked at a pod for {}", view.age(created));
     let remedy = if scheduler == "default-scheduler" {
-        "Check that a server leads, and read its /livez and its log."
+        "Check that there is a leader, and read its /livez and its log."
     } else {
         "Start that scheduler, or correct schedulerName."
     };
@@ -52,7 +52,7 @@ fn not_scheduled(view: &View<'_>, pod: &Pod, refusal: &Condition) -> Vec<Finding
     if refusal.reason == "SchedulerError" {
         let cause = format!("a pod could not be scheduled: {}", refusal.message);
         let finding = blame::of_pod(view, pod, "SchedulerError", cause)
-            .remedy("Read the log of the scheduler, and correct it or what refuses its choice.");
+            .remedy("Read the scheduler's log, and fix the scheduler or whatever rejects its choice.");
         return vec![finding.since(since)];
     }
     // After the reasons, kube-scheduler goes on to report its attempts to make room. That part names no cause.
@@ -80,7 +80,7 @@ fn awaits_provisioner(view: &View<'_>, pod: &Pod, message: &str, since: Option<T
         return None;
     }
     let finding = blame::of_pod(view, pod, "NoProvisioner", format!("a pod is {message}"))
-        .remedy("If that takes longer than usual, check that this provisioner is installed and runs.");
+        .remedy("If that takes longer than usual, check that this provisioner is installed and running.");
     Some(finding.since(since).warning_if(!view.is_older(since, GRACE * 2)))
 }
 

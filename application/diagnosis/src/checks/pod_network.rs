@@ -27,8 +27,9 @@ fn shared_port(container: Observed<'_>) -> Option<Explanation> {
     if pod.spec.host_network() {
         return Some(Explanation {
             why: format!("it has hostNetwork, so it shares the ports of node {}", pod.spec.node_name),
-            remedy: "Choose a port that is free there, or declare it in ports, which keeps two such pods apart."
-                .to_owned(),
+            remedy:
+                "Choose a port that is free there, or declare it in ports so that two such pods never share a node."
+                    .to_owned(),
         });
     }
     let mut others = Observed::all(pod);
@@ -58,7 +59,7 @@ fn aliased_service(view: &View<'_>, pod: &Pod, line: &str) -> Option<Explanation
             if view.peek(&key).and_then(Service::from_object).is_some_and(|it| it.spec.cluster_ip != alias.ip) {
                 return Some(Explanation {
                     why: format!("hostAliases leads {host} to {}, and not to {}", alias.ip, named(&key)),
-                    remedy: "Is the Service meant? Then remove that entry of hostAliases.".to_owned(),
+                    remedy: "If it should reach the Service, remove that entry from hostAliases.".to_owned(),
                 });
             }
         }
@@ -77,8 +78,8 @@ fn shared_service(view: &View<'_>, pod: &Pod) -> Option<Explanation> {
         let other = others.find(|other| *other != own && own.name != key.name && is_meant(other))?;
         let service = named(&key);
         Some(Explanation {
-            why: format!("{service} selects its pods beside those of {}", named(&other)),
-            remedy: format!("Is it meant to get the requests of {service}? If not, give its pods other labels."),
+            why: format!("{service} selects its pods as well as those of {}", named(&other)),
+            remedy: format!("If it should not receive requests for {service}, give its pods different labels."),
         })
     })
 }
@@ -98,7 +99,7 @@ pub(super) fn no_local_pod(view: &View<'_>, client: &Pod, service: &Service) -> 
     let workload = named(&view.workload(client));
     let cause = format!("its internalTrafficPolicy is Local, and it has no pod on node {node}, where {workload} runs");
     let finding = Finding::warning(&key, "NoLocalEndpoint", cause).remedy(
-        "May its pods serve other nodes? Then set internalTrafficPolicy: Cluster. Otherwise run one on each node.",
+        "If its pods may serve other nodes, set internalTrafficPolicy: Cluster. Otherwise, run one on each node.",
     );
     Some(finding.suspect(&key))
 }

@@ -23,17 +23,18 @@ impl FailedStep {
         match warning.reason.as_str() {
             "FailedMount" | "FailedAttachVolume" if warning.message.contains("Multi-Attach") => FailedStep {
                 action: "attach its volume",
-                remedy: "Only one node can use the volume. Run one replica with strategy.type: Recreate. \
-                         May each replica begin empty? Then give each its own claim.",
+                remedy: "Only one node can use the volume. Run one replica with strategy.type: Recreate. If each \
+                     replica can start with an empty volume, give each its own claim.",
             },
             // These are the words of agents up to 0.1.2.
             "FailedMount" if warning.message.contains("has the unsupported type image") => FailedStep {
                 action: "mount an image",
-                remedy: "Update steer on the pod's node: its release is too old for volumes of the type image.",
+                remedy: "Update steer on the pod's node: its release is too old for image volumes.",
             },
             "FailedMount" if warning.message.contains("mounts volumes of the type image") => FailedStep {
                 action: "mount an image",
-                remedy: "Processes and functions have no such volumes: run the pod in containers, or use another type.",
+                remedy: "Processes and functions do not support such volumes: run the pod in containers, or use \
+                     another volume type.",
             },
             "FailedMount" if warning.message.contains("is not registered on node") => FailedStep {
                 action: "reach the CSI driver of its volume",
@@ -49,7 +50,7 @@ impl FailedStep {
             "FailedCreatePodSandBox" => {
                 FailedStep { action: "get its sandbox", remedy: "Check the network and the runtime of the node." }
             }
-            _ => FailedStep { action: "start", remedy: "Check the log of the node's agent." },
+            _ => FailedStep { action: "start", remedy: "Check the node agent's log." },
         }
     }
 }
@@ -143,13 +144,11 @@ fn ended_pod(view: &View<'_>, pod: &Pod) -> Finding {
         "Evicted" => {
             blame::of_pod(view, pod, reason, format!("a pod was evicted: {detail}")).remedy(remedy_for_eviction(detail))
         }
-        "SysctlForbidden" => {
-            blame::of_pod(view, pod, reason, format!("a pod has failed: {detail}")).remedy(SYSCTL_REMEDY)
-        }
-        "DeadlineExceeded" => blame::of_pod(view, pod, reason, format!("a pod has failed: {detail}"))
+        "SysctlForbidden" => blame::of_pod(view, pod, reason, format!("a pod failed: {detail}")).remedy(SYSCTL_REMEDY),
+        "DeadlineExceeded" => blame::of_pod(view, pod, reason, format!("a pod failed: {detail}"))
             .remedy("Raise activeDeadlineSeconds, or find out why it takes so long."),
-        _ => blame::of_pod(view, pod, reason, format!("a pod has failed: {detail}"))
-            .remedy("Create the pod again once that is resolved."),
+        _ => blame::of_pod(view, pod, reason, format!("a pod failed: {detail}"))
+            .remedy("Recreate the pod once that is resolved."),
     }
 }
 

@@ -52,7 +52,7 @@ pub(super) fn with_preemption(view: &View<'_>, pod: &Pod, mut finding: Finding) 
         let name = ObjectRef::from(&workload).with_namespace();
         let correction = if workload.namespace == pod.metadata.namespace { "correct" } else { "ask its owner about" };
         rival = format!("{name} (priority {} against {})", preemptor.priority(), pod.priority());
-        remedy = format!("Is {name} meant to come first? Then add a node. If not, {correction} its priorityClassName.");
+        remedy = format!("If {name} should take priority, add a node. If not, {correction} its priorityClassName.");
         finding = finding.suspect(&workload);
     }
     let replacement = finding.cause.trim_start_matches("a pod ");

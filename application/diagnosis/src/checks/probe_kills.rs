@@ -109,7 +109,7 @@ fn verdict(
         cause = format!("{cause}: {line}");
     }
     let finding = observed::of_container(view, container, "ProbeOrExit", &cause).since(end.finished_at);
-    Some(Verdict::Possible(finding.remedy("No Event covers that run. Those of a new pod will tell which it is.")))
+    Some(Verdict::Possible(finding.remedy("No Event covers that run. Events from a new pod will show which it is.")))
 }
 
 /// Returns whether a probe has stopped a container, and has failed again in the run that began at a time.

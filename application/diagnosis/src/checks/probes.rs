@@ -67,11 +67,11 @@ fn remedy_for(container: &Container, kind: ProbeKind, probe: &Probe, error: &str
          exempt its path from the redirect."
             .to_owned()
     } else if error.starts_with(REDIRECTED) {
-        "The probe follows the redirect: give it a path that the program answers itself.".to_owned()
+        "The probe follows the redirect: give it a path that the program serves directly.".to_owned()
     } else if mentions(error, &["refused"]) {
         remedy_for_closed_port(container, kind, probe)
     } else if mentions(error, &[": 404", "status 404"]) {
-        "The program does not serve this path: correct the probe, or the settings of the program.".to_owned()
+        "The program does not serve this path: fix the probe or the program's settings.".to_owned()
     } else if mentions(error, WRONG_COMMAND) {
         "The command of the probe does not run: correct it.".to_owned()
     } else if container.probe(kind).is_some() && mentions(error, &["timeout", "timed out", "deadline"]) {
@@ -137,9 +137,9 @@ fn remedy_for_other_port(view: &View<'_>, pod: &Pod, miss: &Miss, probed: u16) -
     match miss.only_port() {
         Some(used) => match way_to(view, pod, used) {
             Some(way) => format!("Set the port of the probe to {used}, to which {way} leads."),
-            None => format!("Do its clients call port {used}? Then set the port of the probe to it. {otherwise}"),
+            None => format!("If its clients call port {used}, point the probe at that port. {otherwise}"),
         },
-        None => format!("Do its clients call one of those ports? Then set the port of the probe to it. {otherwise}"),
+        None => format!("If its clients call one of those ports, point the probe at that port. {otherwise}"),
     }
 }
 
@@ -331,7 +331,7 @@ fn overdue(view: &View<'_>, container: Observed<'_>, since: Option<Time>) -> Opt
     let age = view.age(since);
     let finding = if container.is_init {
         observed::of_container(view, container, "InitRunning", &format!("has not completed in {age}"))
-            .remedy("The other containers wait for it: see in its log what it waits for.")
+            .remedy("The other containers are waiting for it. Check its log to see what it is waiting for.")
             .into_warning()
     } else {
         observed::of_container(view, container, "NotReady", &format!("has not been ready for {age}"))

@@ -18,7 +18,7 @@ use steersman_domain::{Key, Kind, Object, Pod, Resource as _, Service, Str, Time
 
 /// The number of hosts that a sentence names.
 const MAX_HOSTS: usize = 2;
-const ACCESS_LOG: &str = "With --gateway-access-log, a node records the path and the error of each request.";
+const ACCESS_LOG: &str = "With --gateway-access-log, a node logs each request's path and error.";
 
 /// The objects on the way of some requests.
 struct Way<'a> {
@@ -285,7 +285,7 @@ fn requests_fail(view: &View<'_>, way: &Way<'_>, failures: &Failures, cause: &st
         let workload = view.workload(pod);
         let remedy = if has_empty_log(view, pod) {
             format!(
-                "The log of {} has no recent line: see the body of a response, or make it log its errors.",
+                "The log of {} has no recent lines: look at a response body, or make it log its errors.",
                 named(&workload)
             )
         } else {

@@ -25,7 +25,7 @@ const SCHEDULER_RULES: &[KnownFailure] = &[
     KnownFailure {
         phrases: &["anti-affinity"],
         reason: "PodAntiAffinity",
-        cause: "every suitable node has a pod that anti-affinity keeps it from",
+        cause: "every suitable node runs a pod that conflicts with its anti-affinity",
         remedy: "Add nodes, run fewer replicas, or make the rule preferred. A rollout needs maxUnavailable above 0.",
     },
     KnownFailure {
@@ -38,7 +38,8 @@ const SCHEDULER_RULES: &[KnownFailure] = &[
         phrases: &["topology spread"],
         reason: "TopologySpread",
         cause: "every suitable node would break its topologySpreadConstraints",
-        remedy: "Add nodes with the topology's label where few pods are, raise maxSkew, or use ScheduleAnyway.",
+        remedy: "Add nodes with the topology label in the domains that have few pods, raise maxSkew, or use \
+             ScheduleAnyway.",
     },
     KnownFailure {
         phrases: &["volume node affinity", "persistent volumes to bind"],
@@ -96,7 +97,7 @@ pub(super) fn unmet_requirement(view: &View<'_>, pod: &Pod, message: &str) -> Ve
     let Some(first_selected) = selected.first() else {
         let why = unselected(&pod.spec, &all);
         let finding = fits_nowhere(view, pod, "NodeSelector", &why);
-        return vec![finding.remedy("Correct the selector, or label a node.")];
+        return vec![finding.remedy("Fix the selector, or label a node.")];
     };
 
     let tolerated: Vec<&Node> = selected.iter().copied().filter(|node| repelling_taint(pod, node).is_none()).collect();
@@ -145,7 +146,7 @@ pub(super) fn fits_nowhere(view: &View<'_>, pod: &Pod, reason: &str, why: &str) 
 fn tainted(view: &View<'_>, pod: &Pod, node: &Node, taint: &Taint) -> Finding {
     let taint = if taint.value.is_empty() { taint.key.to_string() } else { format!("{}={}", taint.key, taint.value) };
     let why = format!("node {} has the taint {taint}, which it does not tolerate", node.metadata.name);
-    let remedy = "Is it meant to run on that node? Then add a toleration. Without the taint, all pods could run there.";
+    let remedy = "If it should run on that node, add a toleration. Removing the taint would let all pods run there.";
     fits_nowhere(view, pod, "Tainted", &why).suspect(&node.key()).remedy(remedy)
 }
 
@@ -161,7 +162,7 @@ fn cordoned_volume(view: &View<'_>, pod: &Pod, nodes: &[&Node]) -> Option<Findin
             && near.iter().all(|node| node.spec.unschedulable)
         {
             let cause = format!("it is cordoned, but has the data of {}", named(&claim.key()));
-            let mut remedy = format!("If its maintenance is over: `kubectl uncordon {}`.", node.metadata.name);
+            let mut remedy = format!("If its maintenance is over, run `kubectl uncordon {}`.", node.metadata.name);
             // Only the volumes that a node has created itself can move.
             if volume.made_by().is_some()
                 && let Some(target) = nodes.iter().find(|node| is_open(pod, node))

@@ -106,7 +106,7 @@ pub(super) fn rising_restarts(view: &View<'_>, container: Observed<'_>) -> Optio
     let cause = format!("is restarted about every {}, but {earlier}", in_words(after.period()));
     let finding = observed::of_container(view, container, "RestartsRise", &cause).into_warning().began(Some(from));
     let remedy = format!(
-        "See why it ends: `steer logs {} -n {} -p`.",
+        "Find out why it exits: `steer logs {} -n {} -p`.",
         container.pod.metadata.name, container.pod.metadata.namespace
     );
     Some(finding.remedy(remedy).evidence(format!("it last ended with code {}", end.exit_code.0)))

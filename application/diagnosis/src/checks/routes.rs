@@ -48,7 +48,7 @@ fn port_not_found(route: &Key, service: &Service, wanted: &IntOrString) -> Findi
     let wanted = json!(wanted);
     let cause = format!("it sends requests to port {wanted} of {}, which has only {}", named(&key), ports.join(", "));
     Finding::error(route, "PortNotFound", cause)
-        .remedy("Use the port of the Service, not that of its pods.")
+        .remedy("Use the Service's port, not the port of its pods.")
         .part(&key.name)
         .suspect(route)
         .suspect(&key)

@@ -28,7 +28,8 @@ fn at_maximum(scaler: &HorizontalPodAutoscaler) -> Option<Finding> {
     }
     let key = scaler.key();
     let cause = format!("the load needs more than its maxReplicas of {}", scaler.spec.max_replicas);
-    let finding = Finding::warning(&key, "MaxReplicas", cause).remedy("Raise maxReplicas, or give each pod more.");
+    let finding =
+        Finding::warning(&key, "MaxReplicas", cause).remedy("Raise maxReplicas, or give each pod more resources.");
     Some(finding.since(limited.last_transition_time).suspect(&key))
 }
 
@@ -71,7 +72,7 @@ fn second_autoscaler(view: &View<'_>, scaler: &HorizontalPodAutoscaler, target: 
     let second = name.max(&rival.metadata.name);
     let cause = format!("the autoscalers {first} and {second} both scale it");
     let finding = Finding::error(target, "TwoAutoscalers", cause);
-    Some(finding.remedy("Keep one, with the metrics of both.").suspect(&scaler.key()))
+    Some(finding.remedy("Keep only one autoscaler, and give it the metrics of both.").suspect(&scaler.key()))
 }
 
 /// Finds a container that lacks the request of which an autoscaler wants a percentage.
@@ -125,6 +126,6 @@ fn inactive(view: &View<'_>, scaler: &HorizontalPodAutoscaler) -> Option<Finding
     if !view.is_older(since, GRACE * 4) {
         return None;
     }
-    let remedy = "Check its target, and that the source of the metric, such as metrics-server, runs.";
+    let remedy = "Check its target, and that the metric source, such as metrics-server, is running.";
     Some(finding.remedy(remedy).suspect(&key))
 }

@@ -18,13 +18,13 @@ fn key_of(name: &str) -> Key {
 /// Returns the finding for the problems that `/livez` of a server names.
 pub fn server_not_live(name: &str, problems: &str) -> Finding {
     Finding::error(&key_of(name), "ServerNotLive", format!("it is not live: {problems}"))
-        .remedy("See its log. If this lasts, restart it.")
+        .remedy("Check its log. If this persists, restart it.")
 }
 
 /// Returns the finding for an error of the repositories of a host program.
 pub fn repository_failure(name: &str, error: &str) -> Finding {
     Finding::error(&key_of(name), "RepositoryFailed", error)
-        .remedy("Repair that repository, or its database. The controllers repeat their writes.")
+        .remedy("Repair that repository or its database. The controllers retry their writes.")
 }
 
 /// Returns the finding for the message that the list of servers has for one of them. Returns `None` for a state that

@@ -87,7 +87,7 @@ fn stopped_workloads(view: &View<'_>, service: &Service) -> Vec<Finding> {
     for workload in view.workloads_with(&service.metadata.namespace, selector) {
         if has_no_replicas(view, &workload) {
             let finding = Finding::warning(&workload, "Stopped", &cause);
-            findings.push(finding.remedy("Is it meant to run? Then raise replicas.").suspect(&workload));
+            findings.push(finding.remedy("If it should be running, raise replicas.").suspect(&workload));
         }
     }
     findings
@@ -111,11 +111,11 @@ fn selector_mismatch(view: &View<'_>, service: &Service, unmatched: &Unmatched) 
     let key = service.key();
     let finding = Finding::error(&key, "SelectorMismatch", unmatched.cause("it")).suspect(&key);
     if unmatched.near_miss.is_some() {
-        Some(finding.remedy("Are those pods meant? Then correct the selector, or their labels."))
+        Some(finding.remedy("If the Service should target these pods, fix its selector or their labels."))
     } else if may_be_incomplete(view, service) {
         None
     } else {
-        Some(finding.remedy("Start its pods, or correct the selector.").into_warning())
+        Some(finding.remedy("Start its pods, or fix the selector.").into_warning())
     }
 }
 
@@ -161,8 +161,8 @@ fn unexposed(view: &View<'_>, service: &Service) -> Option<Finding> {
     let why = warnings.first().map_or("no controller has given it one", |event| &event.message);
     let finding = Finding::error(&key, "NoLoadBalancer", format!("it has no external address: {why}"))
         .remedy(
-            "Check the cloud's controller, or install one for load balancers. May all nodes open its port? Then use \
-             the type NodePort.",
+            "Check the cloud controller, or install a load balancer controller. If its port may be opened on all \
+             nodes, use the type NodePort.",
         )
         .since(since);
     Some(finding.suspect(&key))

@@ -74,7 +74,7 @@ fn lost_volume(
     let remedy = if !view.get::<Node>("", standby).is_some_and(Node::is_ready) {
         format!("{first_remedy}. A promotion would need node {standby}, which is not ready.")
     } else if volume.metadata.annotations.contains_key(PROMOTE) {
-        format!("A promotion is requested. `steer volume promote {} --cancel` withdraws that.", argument(&key))
+        format!("A promotion has been requested. To cancel it, run `steer volume promote {} --cancel`.", argument(&key))
     } else {
         format!("{first_remedy}, or give up these writes: `steer volume promote {}`.", argument(&key))
     };
@@ -85,7 +85,7 @@ fn lost_volume(
     if copies.stage == Stage::Promoting
         && let Some(failure) = copies.failure()
     {
-        finding = finding.evidence(format!("the promotion has failed: {failure}"));
+        finding = finding.evidence(format!("the promotion failed: {failure}"));
     }
     Some(finding)
 }
@@ -97,15 +97,15 @@ fn unfinished_move(view: &View<'_>, claim: &PersistentVolumeClaim, copies: &Copi
     let (cause, remedy) = match (copies.stage, &copies.obstacle, copies.failure()) {
         (Stage::Settled, None, _) => return None,
         (Stage::Settled, Some(obstacle), _) => {
-            (format!("its volume cannot leave its node: {obstacle}"), "Resolve that, or uncordon its node.")
+            (format!("its volume cannot leave its node: {obstacle}"), "Fix that problem, or uncordon its node.")
         }
         (_, Some(obstacle), _) => (
             format!("the move of its volume to node {target} waits: {obstacle}"),
-            "Resolve that, or end the move with `steer volume move --cancel`.",
+            "Fix that problem, or cancel the move with `steer volume move --cancel`.",
         ),
         (_, None, Some(failure)) => (
             format!("the move of its volume to node {target} has failed so far: {failure}"),
-            "Resolve that. The volume stays complete on its node meanwhile.",
+            "Fix that problem. In the meantime, the volume stays intact on its node.",
         ),
         (_, None, None) => {
             let cause = format!("its volume is moving to node {target}");
@@ -130,7 +130,7 @@ pub(super) fn standby_behind(view: &View<'_>, claim: &PersistentVolumeClaim) -> 
     let key = claim.key();
     let Some(standby) = &copies.standby else {
         let cause = format!("it asks for a standby, but {}", copies.obstacle.as_ref()?);
-        let remedy = "Add a node, or set the annotation steersman.io/standby of the claim to off.";
+        let remedy = "Add a node, or set the claim's steersman.io/standby annotation to off.";
         return Some(Finding::warning(&key, BEHIND, cause).remedy(remedy));
     };
     let node = &standby.node;
@@ -141,14 +141,16 @@ pub(super) fn standby_behind(view: &View<'_>, claim: &PersistentVolumeClaim) -> 
     let finding = match &standby.failure {
         Some(failure) => {
             let remedy = match failure.kind {
-                FailureKind::Pause => "Resolve that. A database that is too busy for it needs its own replication.",
-                _ => "Resolve that. The next round begins within a minute.",
+                FailureKind::Pause => {
+                    "Fix that problem. A database that is too busy for a standby needs its own replication."
+                }
+                _ => "Fix that problem. The next round starts within a minute.",
             };
-            Finding::warning(&key, BEHIND, format!("{state}, and the last round has failed: {failure}")).remedy(remedy)
+            Finding::warning(&key, BEHIND, format!("{state}, and the last round failed: {failure}")).remedy(remedy)
         }
         None if view.is_older(standby.taken_at, copies.interval()?.saturating_mul(2) + LONG_GRACE) => {
             Finding::warning(&key, BEHIND, format!("{state}, which is far more than its interval"))
-                .remedy("Check that all servers run this release, and how fast the disks and the network are.")
+                .remedy("Check that all servers run this release, and check disk and network speed.")
         }
         None => return None,
     };
@@ -172,8 +174,8 @@ pub(super) fn misplaced_standby(view: &View<'_>, claim: &PersistentVolumeClaim) 
         node.metadata.name, pod.metadata.name
     );
     let remedy = format!(
-        "If its data may lie there, annotate the claim with {ANY_NODE_ANNOTATION}=true. If not, set its annotation \
-         steersman.io/standby to off, and then on again."
+        "If its data may be stored there, annotate the claim with {ANY_NODE_ANNOTATION}=true. If not, set its \
+         steersman.io/standby annotation to off, then back on."
     );
     Some(Finding::warning(&key, MISPLACED, cause).remedy(remedy))
 }

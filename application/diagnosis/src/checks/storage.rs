@@ -19,8 +19,7 @@ fn volume_mismatch(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> 
     let mut remedy = "Make both agree.";
     let obstacle = match &volume.spec.claim_ref {
         Some(other) if !volume.is_for(claim) => {
-            remedy =
-                "Name another volume, or none. Is this claim meant to get that data? Only then remove the claimRef.";
+            remedy = "Specify another volume, or none. Remove the claimRef only if this claim should get that data.";
             format!("is reserved for the claim {}/{}", other.namespace, other.name)
         }
         _ => volume.lacks(claim)?,
@@ -49,13 +48,12 @@ pub(super) fn check_volume(view: &View<'_>, volume: &PersistentVolume) -> Option
     let finding = match volume.status.phase.as_str() {
         "Failed" => {
             Finding::warning(&key, "VolumeFailed", format!("it could not be reclaimed: {}", volume.status.message))
-                .remedy("If its data is no longer needed, remove that by hand, and delete the volume.")
+                .remedy("If its data is no longer needed, remove the data by hand, then delete the volume.")
         }
         // The policy Retain keeps a volume in this phase on purpose, so only a user who asks for the volume gets a finding.
         "Released" if view.is_subject(&key) => {
-            Finding::warning(&key, "VolumeReleased", "its claim was deleted, and no other can bind to it").remedy(
-                "To use its data again, name the new claim in spec.claimRef, without a uid. Or delete the volume.",
-            )
+            Finding::warning(&key, "VolumeReleased", "its claim was deleted, and no other can bind to it")
+                .remedy("To reuse its data, put the new claim in spec.claimRef, without a uid. Or delete the volume.")
         }
         _ => return None,
     };
@@ -167,7 +165,7 @@ fn unprovisioned(
     if let Some(event) = warnings.iter().find(|event| event.reason == "ProvisioningFailed") {
         let cause = format!("its volume cannot be created: {}", event.message);
         let finding = Finding::error(&key, "ProvisioningFailed", cause);
-        return Some(finding.remedy("Correct the claim or its StorageClass, or see the log of the provisioner."));
+        return Some(finding.remedy("Fix the claim or its StorageClass, or check the provisioner's log."));
     }
     // Until the scheduler has chosen a node, the provisioner has nothing to do. The check of the pod finds out why.
     let waits_for_scheduler = class.waits_for_consumer() && !claim.metadata.annotations.contains_key(SELECTED_NODE);
@@ -176,11 +174,12 @@ fn unprovisioned(
     }
     if claim.spec.source().is_some_and(|source| source.has_populator()) {
         let cause = format!("{} has not created its volume in {}", creator(claim, class), view.age(since));
-        let remedy = "Check that the source exists, and that its controller runs. Large data takes a while.";
+        let remedy =
+            "Check that the source exists and that its controller is running. Copying a lot of data takes a while.";
         return Some(Finding::error(&key, "NoPopulator", cause).remedy(remedy));
     }
     let cause = format!("the provisioner {} has not created its volume in {}", class.provisioner, view.age(since));
-    Some(Finding::error(&key, "NoProvisioner", cause).remedy("Check that this provisioner is installed and runs."))
+    Some(Finding::error(&key, "NoProvisioner", cause).remedy("Check that this provisioner is installed and running."))
 }
 
 /// Explains a claim that has to take one of the existing volumes, if none of them fits.
@@ -199,7 +198,7 @@ fn no_free_volume(view: &View<'_>, claim: &PersistentVolumeClaim) -> Option<Find
         return None;
     }
     if free.is_empty() && claim.spec.storage_class_name.is_none() {
-        let cause = "it names no StorageClass, and the cluster has no default one";
+        let cause = "it does not specify a StorageClass, and the cluster has no default class";
         let finding = Finding::error(&key, "NoStorageClass", cause);
         return Some(finding.remedy("Set storageClassName, or make a class the default."));
     }

@@ -172,7 +172,8 @@ fn wrong_pods(view: &View<'_>, service: &Service, pod: &Pod) -> Option<Finding> 
         named(&view.workload(pod)),
         named(&namesake)
     );
-    let remedy = format!("Is {} meant? Then correct the selector. Otherwise correct targetPort.", named(&namesake));
+    let remedy =
+        format!("If the Service should target {}, fix the selector. Otherwise, fix targetPort.", named(&namesake));
     Some(Finding::error(&key, "TargetPort", cause).remedy(remedy))
 }
 

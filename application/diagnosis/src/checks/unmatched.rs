@@ -108,20 +108,18 @@ fn requests_unmatched(view: &View<'_>, key: &Key, route: Option<&Object>, site: 
     let (reason, remedy) = if site.state == Doubt::Lost {
         let (reason, remedy) = match (view.missing(key, "").is_some(), is_service) {
             (true, true) => {
-                ("it no longer has a host", "Put `x-steersman.host` back, unless the site was meant to go.")
+                ("it no longer has a host", "Put `x-steersman.host` back, unless you meant to remove the site.")
             }
-            (true, false) => ("it was deleted", "Apply its manifest again, unless the site was meant to go."),
-            (false, true) => {
-                ("it now has another host", "Correct `x-steersman.host`, unless the site was meant to move.")
-            }
+            (true, false) => ("it was deleted", "Apply its manifest again, unless you meant to remove the site."),
+            (false, true) => ("it now has another host", "Fix `x-steersman.host`, unless you meant to move the site."),
             (false, false) => {
-                ("it no longer serves that host", "Give it that host again, unless the site was meant to move.")
+                ("it no longer serves that host", "Give it that host again, unless you meant to move the site.")
             }
         };
         (reason.to_owned(), remedy)
     } else {
         let paths = route.map(|route| paths_of(route, &site.host)).unwrap_or_default();
-        (offered(&paths), "Are those requests meant for this site? Then correct the path, or its type.")
+        (offered(&paths), "If those requests are for this site, fix the path or its type.")
     };
     Finding::error(key, "RequestsUnmatched", format!("{}; {reason}", symptom(site)))
         .warning_if(site.state != Doubt::Broken)

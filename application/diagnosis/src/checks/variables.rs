@@ -97,13 +97,13 @@ fn stray_characters(variable: &Variable<'_>, line: &str) -> Option<Explanation> 
     let has_break = value.ends_with(['\n', '\r']);
     let is_quoted = bare.len() > 2 && ['"', '\''].iter().any(|it| bare.starts_with(*it) && bare.ends_with(*it));
     let (flaw, remedy) = if value.contains('\r') {
-        ("ends with a carriage return", "Store it without that. Its file has the line ends of Windows.")
+        ("ends with a carriage return", "Store it without the carriage return. Its file has Windows line endings.")
     } else if has_break {
         ("ends with a newline", "Store it without the newline: `echo` adds one, and `printf %s` does not.")
     } else if bare != value {
-        ("begins or ends with white space", "Is that meant? If not, store it without the white space.")
+        ("begins or ends with white space", "Unless that is intentional, store it without the white space.")
     } else if is_quoted {
-        ("has quotes around it", "Are they part of the value? If not, store it without them.")
+        ("has quotes around it", "Unless the quotes are part of the value, store it without them.")
     } else {
         return None;
     };
@@ -159,7 +159,8 @@ fn unencoded_password(environment: &Environment<'_>, variable: &Variable<'_>, li
         || (mentions(line, MALFORMED) && mentions(line, &["url", "uri", "port", "host"]));
     (password.contains(URL_DELIMITERS) && is_misread).then(|| Explanation {
         why: format!("the password in the URL of {} has one of the characters @ / # ?", variable.title()),
-        remedy: "Percent-encode it there, as %40 for @, or give the program the password apart from the URL."
+        remedy: "Percent-encode it there (for example, %40 for @), or pass the password to the program separately \
+             from the URL."
             .to_owned(),
     })
 }
@@ -172,8 +173,8 @@ fn set_twice(environment: &Environment<'_>, variable: &Variable<'_>, line: &str)
     let hidden =
         environment.hidden_by(variable).filter(|hidden| hidden.source.is_some() == variable.source.is_some())?;
     Some(Explanation {
-        why: format!("{} is set again, and the later value counts", hidden.title()),
-        remedy: "Which value is meant? Keep only that one.".to_owned(),
+        why: format!("{} is set more than once, and the last value wins", hidden.title()),
+        remedy: "Keep only the value that you want.".to_owned(),
     })
 }
 
@@ -207,12 +208,12 @@ fn unset(view: &View<'_>, container: Observed<'_>, environment: &Environment<'_>
         Some(similar) => Explanation {
             why: format!("the container has no variable {name}, but has {similar}"),
             remedy: format!(
-                "Add {name}, or correct the name where it is read. Does nothing read {similar}? Then rename that."
+                "Add {name}, or fix the name where it is read. If nothing reads {similar}, rename that variable."
             ),
         },
         None => Explanation {
             why: format!("the container has no variable {name}"),
-            remedy: format!("Does the program read {name} from its environment? Then add it."),
+            remedy: format!("If the program reads {name} from its environment, add it."),
         },
     })
 }

@@ -20,7 +20,7 @@ fn blocks_rollout(set: &StatefulSet, pod: &Pod) -> bool {
 fn blocked_rollout(set: &Key, pod: &Pod) -> Finding {
     let cause = format!("its new template is not rolled out while the pod {} of the old one fails", pod.metadata.name);
     Finding::error(set, "RolloutBlocked", cause)
-        .remedy(format!("If the new template corrects that: `kubectl delete {}`.", argument(&pod.key())))
+        .remedy(format!("If the new template fixes that, run `kubectl delete {}`.", argument(&pod.key())))
         .suspect(set)
 }
 
@@ -35,7 +35,7 @@ fn scaled_to_zero(view: &View<'_>, key: &Key, replicas: i32) -> Option<Finding> 
         return None;
     }
     let finding = Finding::warning(key, "Stopped", "it is scaled to 0 replicas");
-    Some(finding.remedy("Is it meant to run? Then raise replicas.").suspect(key))
+    Some(finding.remedy("If it should be running, raise replicas.").suspect(key))
 }
 
 pub(super) fn check_deployment(view: &View<'_>, deployment: &Deployment) -> Vec<Finding> {
@@ -63,7 +63,7 @@ pub(super) fn check_deployment(view: &View<'_>, deployment: &Deployment) -> Vec<
     }
     if deployment.spec.paused && status.updated_replicas < desired {
         let cause = "its rollout is paused, so its last change has not reached all pods";
-        let remedy = format!("If that change is ready to go out: `kubectl rollout resume {}`.", argument(&key));
+        let remedy = format!("If that change is ready to go out, run `kubectl rollout resume {}`.", argument(&key));
         findings.push(Finding::warning(&key, "RolloutPaused", cause).remedy(remedy).suspect(&key));
     }
     findings.extend(scaled_to_zero(view, &key, desired));
@@ -79,7 +79,7 @@ fn unobserved(view: &View<'_>, deployment: &Deployment) -> Option<Finding> {
     }
     let cause = format!("no controller has acted on it for {}", view.age(created));
     let finding = Finding::error(&deployment.key(), "NoController", cause);
-    Some(finding.remedy("Check that the controller manager runs and has a leader."))
+    Some(finding.remedy("Check that the controller manager is running and has a leader."))
 }
 
 pub(super) fn check_replica_set(view: &View<'_>, set: &ReplicaSet) -> Vec<Finding> {
@@ -163,5 +163,5 @@ fn selects_no_node(view: &View<'_>, set: &DaemonSet) -> Option<Finding> {
         return None;
     }
     let finding = Finding::warning(&key, "NodeSelector", format!("it has no pods: {why}"));
-    Some(finding.remedy("Correct the selector, or label a node.").suspect(&key))
+    Some(finding.remedy("Fix the selector, or label a node.").suspect(&key))
 }

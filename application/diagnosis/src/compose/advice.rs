@@ -68,7 +68,8 @@ fn for_reason(finding: &Finding) -> Option<&'static str> {
     let lacks_program = ["not found in", ": not found", "command not found", "no such file", "code 127", "with 127"];
     Some(match finding.reason.as_str() {
         "ReadinessProbe" if mentions(&finding.cause, &lacks_program) => {
-            "Does the image have the program that `healthcheck.test` runs? Use one that it has, or add it to the image."
+            "Check that the image includes the program that `healthcheck.test` runs. If not, use one that it has, or \
+             add it to the image."
         }
         "NotReady" => {
             "See its log. Check `healthcheck`, and that the program listens on the container's side of `ports`."
@@ -77,11 +78,11 @@ fn for_reason(finding: &Finding) -> Option<&'static str> {
             "Its host has no certificate. Start the server with `--acme-directory`, which orders one, or create that Secret."
         }
         "NotFound" if finding.object.kind == "PersistentVolumeClaim" => {
-            "Has it had data? Then restore its backup, or correct its name. Otherwise apply the file again, without \
-             `external`, which creates it empty."
+            "If it held data, restore its backup or fix its name. Otherwise, apply the file again without \
+             `external`, which creates an empty volume."
         }
         "NotFound" if !finding.remedy.starts_with("Restore ") => {
-            "Is it `external`? Then correct its name, or remove that key so that the project creates it. Otherwise apply \
+            "If it is `external`, fix its name, or remove that key so that the project creates it. Otherwise, apply \
              the file again."
         }
         "MemoryLimitTooLow" => "Give the limit a unit, as in `mem_limit: 512m`.",
@@ -91,12 +92,12 @@ fn for_reason(finding: &Finding) -> Option<&'static str> {
             "Its ports or paths tie it to the host on which the file was applied: bring that node back. On another host, \
              it would start without its data."
         }
-        "Tainted" => "May all containers run on that node again? Then remove its taint.",
+        "Tainted" => "If all containers may run on that node again, remove its taint.",
         "DNSPolicy" => "Remove `network_mode` and `dns`, or reach the other services by their published ports.",
         "RolloutStalled" => "See the log of its new container. Check `healthcheck` if the program needs that long.",
-        "BackoffLimitExceeded" => "Its containers are gone. Is a second run safe? Then apply the file again.",
-        "PodSecurity" => "Remove the keys that ask for these rights, or ask for a namespace that allows them.",
-        "QuotaNeedsRequests" => "Set `mem_limit` and `cpus`, as the quota demands.",
+        "BackoffLimitExceeded" => "Its containers are gone. If it is safe to run again, reapply the file.",
+        "PodSecurity" => "Remove the keys that request these privileges, or ask for a namespace that allows them.",
+        "QuotaNeedsRequests" => "Set `mem_limit` and `cpus`, which the quota requires.",
         "LimitRange" => "Bring `mem_limit`, `cpus` and the reservations into that range.",
         _ if finding.remedy.contains("/dev/shm") && finding.remedy.contains("emptyDir") => "Raise `shm_size`.",
         _ => return None,

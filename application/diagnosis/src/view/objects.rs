@@ -120,8 +120,8 @@ impl<'a> View<'a> {
         }
         match missing.kind {
             Kind::PersistentVolumeClaim => format!(
-                "Has it had data? Then restore its backup, or bind its retained volume. Otherwise create {object}, or \
-                 correct the name."
+                "If it held data, restore its backup or bind its retained volume. Otherwise, create {object} or fix \
+                 the name."
             ),
             Kind::Node => "Join that node again, or correct the name.".to_owned(),
             _ => format!("Create {object}, or correct the name."),

@@ -167,7 +167,7 @@ impl<'a> Look<'a> {
         };
         Some(Explanation {
             why: format!(
-                "the host path {} is an empty directory and no file: a missing host path is created as a directory",
+                "the host path {} is an empty directory, not a file: a missing host path is created as a directory",
                 host.path
             ),
             remedy: format!("Remove the empty directory {} and create the file, or correct the path.", host.path),
@@ -186,8 +186,9 @@ impl<'a> Look<'a> {
             let FileFacts { path, missing_interpreter: interpreter, .. } = facts;
             if facts.has_carriage_return {
                 Some(Explanation {
-                    why: format!("the first line of {path} ends in CR: the file has the line ends of Windows (CRLF)"),
-                    remedy: "Convert it to LF, as dos2unix does. `*.sh text eol=lf` in .gitattributes keeps it so."
+                    why: format!("the first line of {path} ends in CR: the file has Windows line endings (CRLF)"),
+                    remedy: "Convert it to LF, for example with dos2unix. Add `*.sh text eol=lf` to .gitattributes \
+                         to keep it that way."
                         .to_owned(),
                 })
             } else if interpreter.starts_with("/lib") {
@@ -201,7 +202,7 @@ impl<'a> Look<'a> {
             } else {
                 Some(Explanation {
                     why: format!("{path} exists, but its first line names {interpreter}, which the image lacks"),
-                    remedy: "Install that interpreter in the image, or name one that the image has.".to_owned(),
+                    remedy: "Install that interpreter in the image, or use one that the image already has.".to_owned(),
                 })
             }
         })
@@ -240,7 +241,7 @@ impl<'a> Look<'a> {
         if facts.file_type == FileType::File && mode & 0o111 == 0 && is_run {
             return Some(Explanation {
                 why: format!("{} has the mode {mode:04o}, and is not executable", facts.path),
-                remedy: "Make it executable: by chmod +x, or by defaultMode for a ConfigMap or a Secret.".to_owned(),
+                remedy: "Make it executable with chmod +x, or with defaultMode for a ConfigMap or a Secret.".to_owned(),
             });
         }
         let user = self.inspection.user.as_ref().filter(|user| user.id != 0)?;
@@ -255,7 +256,7 @@ impl<'a> Look<'a> {
             Some(Volume { host_path: Some(host), .. }) => {
                 format!("Give user {id} access to {} on the host.", host.path)
             }
-            Some(_) => "Set securityContext.fsGroup of the pod, or correct the owner and the mode of the file.".into(),
+            Some(_) => "Set securityContext.fsGroup on the pod, or fix the file's owner and mode.".into(),
             None => format!("Give user {id} access to it in the image, or run it as the user that the image expects."),
         };
         let why =
@@ -285,7 +286,7 @@ impl<'a> Look<'a> {
         if let Some(similar) = facts.names.iter().find(|name| near::is_typo(missing, name)) {
             return Some(Explanation {
                 why: format!("{found} has no {missing}, but {similar}"),
-                remedy: format!("Did you mean {similar}? Correct the path, or the name of the file."),
+                remedy: format!("Did you mean {similar}? Fix the path or the file name."),
             });
         }
         // Tables and keys can have names like files, and a runtime names the paths of its host.
@@ -314,7 +315,10 @@ impl<'a> Look<'a> {
             && is_same_path(found, &facts.mount)
         {
             return Some(Explanation {
-                why: format!("the host path {} at {found} is empty: a missing host path is created so", host.path),
+                why: format!(
+                    "the host path {} at {found} is empty: a missing host path is created as an empty directory",
+                    host.path
+                ),
                 remedy: "Correct the host path, or put the files there.".to_owned(),
             });
         }
@@ -346,7 +350,7 @@ fn hidden(directory: &FileFacts, volume: &Volume, name: &str) -> Explanation {
     let (source, remedy) = match &volume.host_path {
         Some(host) if directory.names.is_empty() => (
             format!("the empty host path {}", host.path),
-            "Correct the host path: a missing one is created as an empty directory.".to_owned(),
+            "Fix the host path. A missing host path is created as an empty directory.".to_owned(),
         ),
         Some(host) => (
             format!("the host path {}", host.path),

@@ -105,7 +105,7 @@ impl Miss {
             _ if self.is_only_on_localhost() => format!("Make the program listen on 0.0.0.0:{wanted}."),
             Miss::Elsewhere(_) => {
                 format!(
-                    "{correction}. Or, if no client uses its present port, make the program listen on 0.0.0.0:{wanted}."
+                    "{correction}. Or, if no client uses its current port, make the program listen on 0.0.0.0:{wanted}."
                 )
             }
             _ => format!("{correction}, or make the program listen on 0.0.0.0:{wanted}."),

@@ -18,7 +18,7 @@ pub(in crate::checks) fn only_local(view: &View<'_>, pod: &Pod, port: Port, miss
     let cause = format!("its program {miss}, which only its own pod reaches, but {way} leads to port {port}");
     let finding = blame::of_pod(view, pod, NOT_LISTENING, cause).part(port);
     // A debugger or a port for administrators is on the loopback on purpose.
-    finding.remedy(format!("Are others meant to reach it? Then make the program listen on 0.0.0.0:{}.", port.number))
+    finding.remedy(format!("If others should be able to reach it, make the program listen on 0.0.0.0:{}.", port.number))
 }
 
 /// Checks the ports with a `hostPort`.

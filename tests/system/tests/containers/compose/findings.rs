@@ -28,7 +28,7 @@ fn a_finding_names_the_line_also_after_that_has_moved() {
     };
     project.ok("apply -f .");
     await_output("why web", "Error compose.yaml:11: service web: it is refused at localhost:5432");
-    await_output("why web", "Use my_db:5432 in place of localhost:5432 in `environment.DATABASE_URL`.");
+    await_output("why web", "Use my_db:5432 instead of localhost:5432 in `environment.DATABASE_URL`.");
     await_output("why -A -l app.kubernetes.io/name=web", "Error compose.yaml:11: service web in shop: ");
     await_output("logs web", "Connection refused");
     has(&project.error("why wbe"), "no service or workload \"wbe\" was found in the namespace shop or default");
