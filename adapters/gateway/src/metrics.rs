@@ -96,7 +96,7 @@ fn write_unmatched(reports: &[Report], now: Instant, page: &mut dyn Page) {
     page.family(&UNMATCHED, &mut |series| {
         for report in reports {
             // The path comes from a client. It is that of the first request, so a site has one series at a time.
-            let details = [("state", report.doubt.label()), ("path", report.misses.path.as_str())];
+            let details = [("state", report.reason.label()), ("path", report.misses.path.as_str())];
             series.put(&[&labels_of(report)[..], &details].concat(), Value::Count(report.misses.requests));
         }
     });

@@ -41,7 +41,7 @@ impl Call<'_> {
                 if let Some(reason) = coverage.refusal(&collection) {
                     return Err(Failure::forbidden(format!("{} are not mirrored: {reason}", address.wire.plural)));
                 }
-                self.warnings.extend(coverage.doubts(&collection, address.wire.namespaced));
+                self.warnings.extend(coverage.caveats(&collection, address.wire.namespaced));
             }
             let times = ["at", "from", "to"].into_iter().filter_map(|name| Time::parse(self.query.get(name)).ok());
             self.warnings.extend(times.map(Some).chain([None]).filter_map(|at| coverage.staleness(at)));

@@ -1,7 +1,7 @@
-//! Feeds the book with the past of workloads, and keeps it in a file of this server (ADR 0066).
+//! Samples the cluster into the metrics history, and saves the history to a file on this server (ADR 0066).
 //!
-//! Every server records the whole cluster for itself. So nothing is written to the store, and a new leader has the
-//! past already.
+//! Every server records the whole cluster independently. Nothing is written to the store, and a new leader already has
+//! the history.
 
 use crate::node::request_counts::RequestCounts;
 use crate::service::ApiService;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Selection};
 use steersman_application::gateway::all_entries;
-use steersman_diagnosis::trends::{Census, KINDS};
+use steersman_diagnosis::trends::{ClusterSample, KINDS};
 use steersman_domain::ports::Scope;
 use steersman_domain::usage::NodeUsage;
 use steersman_domain::{Kind, Lease, Stored, Str, Uid};
@@ -22,16 +22,17 @@ use tokio::task::spawn_blocking;
 
 /// The time between two samples of the gateways. It bounds how long a diagnosis takes to see that errors have stopped.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
-/// The time between two censuses grows by one sample with so many objects, up to a limit that leaves no minute empty.
+/// The interval between workload samples grows by one `SAMPLE_INTERVAL` for this many objects. Its upper limit ensures
+/// that every minute gets a sample.
 const OBJECTS_PER_SAMPLE: usize = 1000;
-const MAX_CENSUS_INTERVAL: Duration = Duration::from_secs(50);
-/// The age up to which the usage of a node counts. It allows for clocks that differ.
+const MAX_WORKLOAD_INTERVAL: Duration = Duration::from_secs(50);
+/// Maximum age of a node's usage report. It allows for clock skew.
 const MAX_USAGE_AGE: Duration = Duration::from_secs(300);
-/// The time between two writes of the file. It grows by the same time with so many records, to 11 minutes.
+/// The interval between saves. It grows by the same amount for every `RECORDS_PER_SAVE` records, up to 11 minutes.
 const SAVE_INTERVAL: Duration = Duration::from_secs(60);
 const RECORDS_PER_SAVE: usize = 300;
 
-/// Writes the past of workloads to the data directory, if the server has one.
+/// Writes the metrics history to the data directory, if the server has one.
 #[doc(hidden)]
 pub async fn save_trends(service: &ApiService) {
     let recorder = service.trends().clone();
@@ -42,7 +43,7 @@ pub async fn save_trends(service: &ApiService) {
     }
 }
 
-/// Lists from the copy of this server, which asks no leader.
+/// Lists objects from this server's cache, without contacting the leader.
 async fn list(service: &ApiService, selection: &Selection) -> Result<Vec<Arc<Stored>>, ApiError> {
     Ok(service.api().list_page(selection, &PageQuery { cached: true, ..PageQuery::default() }).await?.items)
 }
@@ -67,14 +68,14 @@ async fn sample_gateways(service: &ApiService) -> Result<(), ApiError> {
         readings = own.with_other_servers(service).await.0.readings();
     }
     let now = service.api().now();
-    let mut book = service.trends().book();
-    book.turn(now, &namespaces);
-    book.add_readings(now, &readings);
+    let mut history = service.trends().history();
+    history.begin_sample(now, &namespaces);
+    history.add_readings(now, &readings);
     Ok(())
 }
 
-/// Records the workloads as they have been for some time. Returns the time until the next census.
-async fn take_census(service: &ApiService, elapsed: Duration) -> Result<Duration, ApiError> {
+/// Records a workload sample that covers `elapsed`. Returns the time until the next one.
+async fn sample_workloads(service: &ApiService, elapsed: Duration) -> Result<Duration, ApiError> {
     let mut stored = Vec::new();
     for kind in KINDS {
         stored.extend(list(service, &all_of(Scope::kind(kind))).await?);
@@ -87,15 +88,15 @@ async fn take_census(service: &ApiService, elapsed: Duration) -> Result<Duration
         let mut usages: Vec<_> = leases.iter().filter_map(|lease| NodeUsage::of(lease.typed::<Lease>()?)).collect();
         // A lost node leaves its last measurement behind.
         usages.retain(|usage| now.since(usage.at.0) < MAX_USAGE_AGE);
-        let census = Census::of(&Vec::from_iter(stored.iter().map(|stored| &stored.object)), &usages);
-        let seconds = elapsed.min(MAX_CENSUS_INTERVAL * 2).as_secs_f32().round() as u32;
-        recorder.book().add_census(now, &census, seconds.max(1));
+        let sample = ClusterSample::of(&Vec::from_iter(stored.iter().map(|stored| &stored.object)), &usages);
+        let seconds = elapsed.min(MAX_WORKLOAD_INTERVAL * 2).as_secs_f32().round() as u32;
+        recorder.history().add_sample(now, &sample, seconds.max(1));
     };
     let _stopped = spawn_blocking(count).await;
-    Ok(SAMPLE_INTERVAL.saturating_mul(samples).min(MAX_CENSUS_INTERVAL))
+    Ok(SAMPLE_INTERVAL.saturating_mul(samples).min(MAX_WORKLOAD_INTERVAL))
 }
 
-/// Returns the loop that records the past of workloads.
+/// Returns the loop that records the metrics history.
 #[doc(hidden)]
 pub fn record_trends(service: ApiService, data_dir: Option<PathBuf>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
@@ -106,16 +107,16 @@ pub fn record_trends(service: ApiService, data_dir: Option<PathBuf>) -> BoxFutur
         let clock = service.api().clock().clone();
         let mut counted = clock.monotonic();
         let mut saved = counted;
-        let mut census_interval = Duration::ZERO;
+        let mut workload_interval = Duration::ZERO;
         loop {
             clock.sleep(SAMPLE_INTERVAL).await;
             let now = clock.monotonic();
             // A failed list leaves a gap.
-            if sample_gateways(&service).await.is_ok() && now - counted >= census_interval {
-                census_interval = take_census(&service, now - counted).await.unwrap_or(census_interval);
+            if sample_gateways(&service).await.is_ok() && now - counted >= workload_interval {
+                workload_interval = sample_workloads(&service, now - counted).await.unwrap_or(workload_interval);
                 counted = now;
             }
-            let saves = 1 + service.trends().book().size() / RECORDS_PER_SAVE;
+            let saves = 1 + service.trends().history().size() / RECORDS_PER_SAVE;
             if now - saved >= SAVE_INTERVAL.saturating_mul(u32::try_from(saves).unwrap_or(u32::MAX)) {
                 save_trends(&service).await;
                 saved = now;

@@ -52,18 +52,18 @@ impl Coverage {
         format!("the mirror has only the namespaces {}", self.namespaces.join(", "))
     }
 
-    /// Returns the reasons to doubt the mirror's objects of a kind with or without namespaces.
-    pub fn doubts(&self, collection: &Collection, is_namespaced: bool) -> Vec<String> {
-        let mut doubts = Vec::new();
+    /// Returns the reasons why the mirror's objects in a collection may be incomplete or out of date.
+    pub fn caveats(&self, collection: &Collection, is_namespaced: bool) -> Vec<String> {
+        let mut caveats = Vec::new();
         for (flawed, reason) in self.flaws.iter().chain(&self.unseen) {
             if overlap(collection, flawed) {
-                doubts.push(format!("{}: {reason}", flawed.key().qualified_plural()));
+                caveats.push(format!("{}: {reason}", flawed.key().qualified_plural()));
             }
         }
         if is_namespaced && collection.namespace().is_empty() && !self.namespaces.is_empty() {
-            doubts.push(self.confinement());
+            caveats.push(self.confinement());
         }
-        doubts
+        caveats
     }
 
     /// Returns why the mirror's state of a time, or of the present, is older than that.
@@ -104,10 +104,10 @@ mod tests {
         coverage.unseen.insert(secrets("a"), "forbidden".into());
         assert_eq!(refusals(&coverage), [false, true, false, true]);
         assert_eq!(
-            coverage.doubts(&secrets(""), true),
+            coverage.caveats(&secrets(""), true),
             ["secrets: forbidden", "the mirror has only the namespaces a, b"]
         );
-        assert_eq!(coverage.doubts(&secrets("b"), true), [""; 0]);
+        assert_eq!(coverage.caveats(&secrets("b"), true), [""; 0]);
         coverage.unseen.insert(secrets("b"), "forbidden".into());
         assert_eq!(refusals(&coverage), [true; 4]);
     }

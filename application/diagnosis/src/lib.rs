@@ -49,5 +49,5 @@ pub use scene::Subject;
 pub use survey::Survey;
 pub use tracker::{Changes, FindingId, Tracker, in_turns};
 #[doc(hidden)]
-pub use traffic::{Backend, Doubt, Slice, Unmatched};
+pub use traffic::{Backend, Slice, Unmatched, UnmatchedReason};
 pub use traffic::{RouteTraffic, Traffic};

@@ -1,15 +1,15 @@
 //! The requests of routes. Only the gateways know that they fail: all objects and pods may look healthy.
 
-mod course;
+mod error_rate;
 mod unmatched;
 
-pub(crate) use course::{Course, Failures, LASTING, course_of};
+pub(crate) use error_rate::{ErrorRate, Failures, LASTING, error_rate_of};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use steersman_application::gateway::{ServiceRef, Source};
 use steersman_domain::Time;
-pub use unmatched::{Doubt, Unmatched};
+pub use unmatched::{Unmatched, UnmatchedReason};
 
 /// The time for which a failed request matters to a diagnosis.
 pub(crate) const RECENT: Duration = Duration::from_secs(600);

@@ -33,16 +33,16 @@ impl Suppliers {
         suppliers
     }
 
-    /// Returns the nodes that keep the images of namespaces.
-    pub fn keepers(&self) -> &[Arc<Node>] {
+    /// Returns the trusted nodes that store uploaded images.
+    pub fn trusted_nodes(&self) -> &[Arc<Node>] {
         &self.trusted[..self.trusted.len().min(MAX_ASKED_NODES)]
     }
 
-    /// Returns the keepers, and some nodes that may have copies. Successive rounds reach all of those.
+    /// Returns the trusted nodes, plus some of the nodes that may have copies. Successive rounds cover all of them.
     pub fn to_visit(&self, round: usize) -> Vec<Arc<Node>> {
         let start = round.wrapping_mul(MAX_ASKED_NODES).checked_rem(self.others.len()).unwrap_or(0);
         let (wrapped, others) = self.others.split_at(start);
-        self.keepers().iter().chain(others.iter().chain(wrapped).take(MAX_ASKED_NODES)).cloned().collect()
+        self.trusted_nodes().iter().chain(others.iter().chain(wrapped).take(MAX_ASKED_NODES)).cloned().collect()
     }
 
     /// Returns the architecture of the nodes, if all have the same.

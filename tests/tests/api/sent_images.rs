@@ -18,8 +18,8 @@ use steersman_driver::api::streams::OtherServers;
 use tokio::sync::Notify;
 
 const PREFIX: &str = "default.sent.invalid/docker.io/library/";
-const KEEPER: &str = "keeper";
-const NODES: [&str; 2] = [KEEPER, "other"];
+const TRUSTED_NODE: &str = "keeper";
+const NODES: [&str; 2] = [TRUSTED_NODE, "other"];
 const MINUTE: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
@@ -38,7 +38,7 @@ impl Nodes {
     fn run(&self, node: &str, command: &Value) -> Value {
         let mut images = self.images.lock().expect("no holder has panicked");
         if command == "Namespaces" {
-            if node == KEEPER {
+            if node == TRUSTED_NODE {
                 self.has_been_asked.notify_one();
             }
             return json!(["default"]);
@@ -102,7 +102,7 @@ async fn an_image_leaves_all_nodes_when_it_is_an_hour_old_and_unused() {
     let nodes = Arc::new(Nodes::default());
     env.api.set_other_servers(nodes.clone());
     for node in NODES {
-        let labels = if node == KEEPER { json!({TRUST_LABEL: TRUSTED}) } else { json!({}) };
+        let labels = if node == TRUSTED_NODE { json!({TRUST_LABEL: TRUSTED}) } else { json!({}) };
         let status =
             json!({"conditions": [{"type": "Ready", "status": "True"}], "runtimeHandlers": [{"name": "container"}]});
         env.create(Kind::Node, json!({"metadata": {"name": node, "labels": labels}, "status": status})).await;

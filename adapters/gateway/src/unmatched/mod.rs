@@ -8,7 +8,7 @@ mod site;
 mod tests;
 
 use crate::gateway::RouteState;
-use site::{Doubt, Misses, Site};
+use site::{Misses, Site, UnmatchedReason};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -101,7 +101,7 @@ pub(crate) struct Report {
     pub(crate) route: Source,
     pub(crate) listener: Str,
     pub(crate) host: Str,
-    pub(crate) doubt: Doubt,
+    pub(crate) reason: UnmatchedReason,
     pub(crate) misses: Misses,
 }
 
@@ -189,7 +189,7 @@ impl Sites {
         for (listener, sites) in &self.by_listener {
             for site in sites.values() {
                 let (Some(misses), Some(route)) = (&site.misses, &site.suspect) else { continue };
-                let Some(doubt) = site.doubt(now) else { continue };
+                let Some(reason) = site.unmatched_reason(now) else { continue };
                 let of_namespace = by_namespace.entry(&route.namespace).or_default();
                 if *of_namespace < MAX_REPORTED_OF_NAMESPACE && reports.len() < MAX_REPORTED {
                     *of_namespace += 1;
@@ -197,7 +197,7 @@ impl Sites {
                         route: route.clone(),
                         listener: listener.clone(),
                         host: site.host.clone(),
-                        doubt,
+                        reason,
                         misses: misses.clone(),
                     });
                 }

@@ -1,4 +1,4 @@
-//! One host name of one listener: when a request has last matched a rule, and the requests without a rule since then.
+//! Tracks one hostname on one listener: when a request last matched a rule, and the unmatched requests since then.
 
 use crate::paths::printable;
 use std::collections::BTreeSet;
@@ -6,52 +6,52 @@ use std::time::{Duration, Instant};
 use steersman_application::gateway::Source;
 use steersman_domain::Str;
 
-/// The time for which a request, or the loss of a rule, says something about a site.
+/// How long a request or a removed rule remains relevant to a site.
 const RECENT: Duration = Duration::from_secs(600);
 
-/// The reason to doubt the rules of a site.
+/// Why the gateway suspects that a site's rules are wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Doubt {
+pub(crate) enum UnmatchedReason {
     /// No request has ever matched on this gateway.
     Unused,
-    /// A rule was changed or removed, but the site was idle then, or some requests have matched since.
+    /// A rule was changed or removed, but the site was idle at the time or some requests have matched since.
     Edited,
-    /// Requests have matched until a rule was changed or removed, and none since.
+    /// Requests matched until a rule was changed or removed, and none have matched since.
     Broken,
-    /// The same for a route that was deleted, or no longer has the host name.
+    /// Like `Broken`, but the route was deleted or no longer lists the hostname.
     Lost,
 }
 
-impl Doubt {
+impl UnmatchedReason {
     pub(crate) fn label(self) -> &'static str {
         match self {
-            Doubt::Unused => "unused",
-            Doubt::Edited => "edited",
-            Doubt::Broken => "broken",
-            Doubt::Lost => "lost",
+            UnmatchedReason::Unused => "unused",
+            UnmatchedReason::Edited => "edited",
+            UnmatchedReason::Broken => "broken",
+            UnmatchedReason::Lost => "lost",
         }
     }
 }
 
-/// Requests without a rule, between which no request has matched.
+/// A run of consecutive requests that matched no rule.
 #[derive(Clone, Debug)]
 pub(crate) struct Misses {
     pub(crate) requests: u64,
     pub(crate) first: Instant,
     pub(crate) last: Instant,
-    /// The path of the first one. It is empty if the gateway has refused the handshake.
+    /// The first request's path. Empty if the gateway refused the TLS handshake.
     pub(crate) path: String,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Site {
-    /// The host name as the rules have it, which may be a wildcard or empty.
+    /// The hostname as written in the rules. It may be a wildcard or empty.
     pub(super) host: Str,
     pub(super) routes: BTreeSet<Source>,
-    /// The route that has last lost a rule, or else the first one.
+    /// The route that most recently lost a rule or, if none has, the first route.
     pub(super) suspect: Option<Source>,
     matched: Option<Instant>,
-    /// The time at which a route has last lost a rule. A rule that is only added cannot break a site.
+    /// When a route last lost a rule. Adding a rule cannot break a site.
     narrowed: Option<Instant>,
     pub(super) misses: Option<Misses>,
 }
@@ -65,19 +65,19 @@ impl Site {
         self.suspect.as_ref().is_some_and(|suspect| !self.routes.contains(suspect))
     }
 
-    /// Returns `None` if requests have shown that the rules work. Those without a rule then come from scanners.
-    pub(super) fn doubt(&self, now: Instant) -> Option<Doubt> {
+    /// Returns `None` if requests have shown that the rules work. Any unmatched requests then come from scanners.
+    pub(super) fn unmatched_reason(&self, now: Instant) -> Option<UnmatchedReason> {
         let Some(narrowed) = self.narrowed else {
-            return if self.matched.is_none() { Some(Doubt::Unused) } else { None };
+            return if self.matched.is_none() { Some(UnmatchedReason::Unused) } else { None };
         };
         let is_fresh = now - narrowed < RECENT;
         let has_stopped = self.matched.is_some_and(|matched| matched <= narrowed && narrowed - matched < RECENT);
         if self.is_lost() {
-            (has_stopped && is_fresh).then_some(Doubt::Lost)
+            (has_stopped && is_fresh).then_some(UnmatchedReason::Lost)
         } else if has_stopped {
-            Some(Doubt::Broken)
+            Some(UnmatchedReason::Broken)
         } else {
-            (is_fresh || self.matched <= Some(narrowed)).then_some(Doubt::Edited)
+            (is_fresh || self.matched <= Some(narrowed)).then_some(UnmatchedReason::Edited)
         }
     }
 
@@ -87,8 +87,8 @@ impl Site {
     }
 
     pub(super) fn note_miss(&mut self, path: Option<&str>, now: Instant) {
-        // A site with a route can also refuse a handshake for want of a certificate, which has a finding of its own.
-        if self.doubt(now).is_none() || (path.is_none() && !self.is_lost()) {
+        // A site with a route can also refuse a handshake because it lacks a certificate. That has its own finding.
+        if self.unmatched_reason(now).is_none() || (path.is_none() && !self.is_lost()) {
             return;
         }
         let misses = self.misses.get_or_insert_with(|| Misses {
@@ -101,13 +101,13 @@ impl Site {
         misses.last = now;
     }
 
-    /// Notes that a route has other rules for the site than before.
+    /// Records that a route's rules for this site have changed.
     pub(super) fn note_change(&mut self, route: &Source, has_lost_a_rule: bool, now: Instant) {
         self.misses = None;
         if has_lost_a_rule {
             self.narrowed = Some(now);
         } else if self.is_lost() {
-            // The past of a host name does not pass to another tenant.
+            // A hostname's history must not pass to another tenant.
             if self.suspect.as_ref().is_some_and(|earlier| earlier.namespace != route.namespace) {
                 self.matched = None;
                 self.narrowed = None;
@@ -118,13 +118,15 @@ impl Site {
         self.suspect = Some(route.clone());
     }
 
-    /// Drops all that is too old. Returns whether the site is still needed.
+    /// Drops expired data. Returns whether the site is still needed.
     pub(super) fn expire(&mut self, now: Instant) -> bool {
-        if self.is_lost() && self.doubt(now).is_none() {
+        if self.is_lost() && self.unmatched_reason(now).is_none() {
             self.suspect = self.routes.first().cloned();
             self.narrowed = None;
         }
-        if self.doubt(now).is_none() || self.misses.as_ref().is_some_and(|misses| now - misses.last >= RECENT) {
+        if self.unmatched_reason(now).is_none()
+            || self.misses.as_ref().is_some_and(|misses| now - misses.last >= RECENT)
+        {
             self.misses = None;
         }
         self.suspect.is_some() || !self.routes.is_empty()

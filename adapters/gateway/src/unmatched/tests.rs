@@ -48,8 +48,8 @@ impl World {
     fn miss(&mut self, host: &str, path: &str) -> Vec<String> {
         let listener = Listener { id: Listener::INGRESS.into(), ..Listener::default() };
         self.sites.note_miss(&listener, host, Some(path), self.now);
-        let line = |Report { route, host, doubt, misses, .. }| {
-            format!("{} {host} {} {} {}", route.namespace, doubt.label(), misses.requests, misses.path)
+        let line = |Report { route, host, reason, misses, .. }| {
+            format!("{} {host} {} {} {}", route.namespace, reason.label(), misses.requests, misses.path)
         };
         self.sites.reports(self.now).into_iter().map(line).collect()
     }

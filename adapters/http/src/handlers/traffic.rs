@@ -17,7 +17,7 @@ use steersman_apiserver::access::user::User;
 use steersman_apiserver::reader::ServerReader;
 use steersman_apiserver::status::Failure;
 use steersman_application::gateway::{Entry, ServiceRef, Source, all_entries};
-use steersman_diagnosis::{Doubt, RouteTraffic, Traffic, Unmatched};
+use steersman_diagnosis::{RouteTraffic, Traffic, Unmatched, UnmatchedReason};
 use steersman_domain::{Key, Kind, Secret, Str, Uid};
 use steersman_driver::api::PageQuery;
 
@@ -40,7 +40,7 @@ fn without_counts(route: Source, backends: BTreeSet<ServiceRef>) -> RouteTraffic
 
 /// Returns whether a route that has lost a host is named like a Service. It may have no backends left to go by.
 fn is_namesake(traffic: &RouteTraffic, object: &Source) -> bool {
-    let is_lost = traffic.unmatched.iter().any(|site| site.state == Doubt::Lost);
+    let is_lost = traffic.unmatched.iter().any(|site| site.state == UnmatchedReason::Lost);
     is_lost
         && object.kind == SERVICE
         && object.namespace == traffic.route.namespace
@@ -203,7 +203,8 @@ impl Inquiry<'_> {
             if let Some(namespace) = namespaces.get(&route.route.namespace)
                 && *sent < MAX_SLICES_OF_NAMESPACE
             {
-                route.failing = self.service.trends().book().failing_backends(&route.route, namespace, &readings, now);
+                route.failing =
+                    self.service.trends().history().failing_backends(&route.route, namespace, &readings, now);
                 for backend in &mut route.failing {
                     backend.status = by_node.values().flatten().find_map(|it| it.outage_status(&backend.service));
                 }

@@ -22,7 +22,7 @@ const MAX_STEPS: u64 = 7 * 24;
 
 async fn read(service: &ApiService, query: &Query) -> Result<Trends, ApiError> {
     let namespaces = namespaces(service).await?;
-    Ok(service.trends().book().trends(query, &namespaces, service.api().now()))
+    Ok(service.trends().history().trends(query, &namespaces, service.api().now()))
 }
 
 /// Returns the week of a workload for a diagnosis, as far as its reader may see it.

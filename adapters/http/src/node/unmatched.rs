@@ -3,7 +3,7 @@
 use super::request_counts::ByNode;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use steersman_diagnosis::{Doubt, Unmatched};
+use steersman_diagnosis::{Unmatched, UnmatchedReason};
 use steersman_domain::Time;
 use steersman_domain::ports::{Labels, Series, Value};
 
@@ -25,7 +25,7 @@ struct Place {
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Streak {
     place: Place,
-    state: Doubt,
+    state: UnmatchedReason,
     path: String,
     requests: u64,
     /// The ages of the first and of the last request in seconds, since the clocks of nodes differ.
@@ -92,11 +92,11 @@ fn join_host(streaks: &[&Streak], busy: &BTreeSet<&String>, now: Time) -> Option
     let worst = streaks.iter().max_by_key(|it| (it.state, !it.path.is_empty(), it.requests))?;
     // A busy node without a streak may be serving the host, and one of an earlier release does not say.
     let has_streak = |node: &&String| streaks.iter().any(|it| it.place.node == **node);
-    if worst.state != Doubt::Lost && !busy.iter().all(has_streak) {
+    if worst.state != UnmatchedReason::Lost && !busy.iter().all(has_streak) {
         return None;
     }
     // A busy node may have matched a request just before its own streak.
-    let of_busy = streaks.iter().filter(|it| busy.contains(&it.place.node) && it.state < Doubt::Broken);
+    let of_busy = streaks.iter().filter(|it| busy.contains(&it.place.node) && it.state < UnmatchedReason::Broken);
     let first_age = of_busy.map(|it| it.first_age).min().or_else(|| streaks.iter().map(|it| it.first_age).max())?;
     let last_age = streaks.iter().map(|it| it.last_age).min()?;
     let time = |age: u32| Time::from_secs(now.secs() - i64::from(age));
@@ -116,7 +116,7 @@ mod tests {
     use crate::node::request_counts::RequestCounts;
     use serde_json::json;
 
-    fn streak(node: &str, state: Doubt, first_age: u32) -> Streak {
+    fn streak(node: &str, state: UnmatchedReason, first_age: u32) -> Streak {
         let place = Place { route: "Ingress/default/shop".into(), node: node.into(), ..Place::default() };
         Streak { place, state, requests: 10, first_age, ..Streak::default() }
     }
@@ -131,20 +131,26 @@ mod tests {
     #[test]
     fn a_node_that_may_serve_the_host_outweighs_the_others() {
         let served = |requests: u64| json!({"requests": requests, "failures": 0});
-        let one = [streak("a", Doubt::Unused, 60), streak("a", Doubt::Unused, 60)];
+        let one = [streak("a", UnmatchedReason::Unused, 60), streak("a", UnmatchedReason::Unused, 60)];
         assert_eq!(joined(&one, served(0)), Some((10, 60)));
         assert_eq!(joined(&one, served(1)), None);
         assert_eq!(joined(&one, json!(null)), None, "a node of an earlier release");
-        assert_eq!(joined(&[streak("a", Doubt::Unused, 60), streak("b", Doubt::Edited, 2)], served(1)), Some((20, 2)));
-        assert_eq!(joined(&[streak("a", Doubt::Broken, 60), streak("b", Doubt::Broken, 2)], served(1)), Some((20, 60)));
-        assert_eq!(joined(&[streak("a", Doubt::Lost, 60)], served(1)), Some((10, 60)));
+        assert_eq!(
+            joined(&[streak("a", UnmatchedReason::Unused, 60), streak("b", UnmatchedReason::Edited, 2)], served(1)),
+            Some((20, 2))
+        );
+        assert_eq!(
+            joined(&[streak("a", UnmatchedReason::Broken, 60), streak("b", UnmatchedReason::Broken, 2)], served(1)),
+            Some((20, 60))
+        );
+        assert_eq!(joined(&[streak("a", UnmatchedReason::Lost, 60)], served(1)), Some((10, 60)));
     }
 
     #[test]
     fn the_counts_keep_the_form_of_earlier_servers_unless_the_streaks_are_asked_for() {
         let mut text = json!({"Ingress/default/shop": {"a": null}});
         let earlier = text.clone();
-        text["unmatched"] = json!([streak("a", Doubt::Lost, 60)]);
+        text["unmatched"] = json!([streak("a", UnmatchedReason::Lost, 60)]);
         let counts: RequestCounts = serde_json::from_value(text.clone()).unwrap();
         assert_eq!(json!(counts), text);
         assert_eq!(json!(counts.without_unmatched()), earlier);

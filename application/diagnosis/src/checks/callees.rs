@@ -4,7 +4,7 @@ use super::calls;
 use super::configured::Configuration;
 use crate::finding::named;
 use crate::logs::lines::{is_passed_on, is_rejected};
-use crate::logs::{Course, Failure};
+use crate::logs::{Failure, FailureState};
 use crate::messages::mentions;
 use crate::view::{GRACE, View};
 use std::time::Duration;
@@ -44,7 +44,7 @@ fn callees<'a>(view: &View<'a>, pod: &Pod, line: &str) -> Vec<&'a Pod> {
 fn complaint(view: &View<'_>, callee: &Pod) -> Option<String> {
     let failures = &view.recent_log(callee, &callee.spec.containers.first()?.name)?.failures;
     let goes_on = |it: &&Failure| it.count > 1 && it.last.is_some() && !view.is_older(it.last, SAME_TIME);
-    let failure = failures.iter().filter(goes_on).find(|it| it.course(view.scene.now) != Course::Recovered)?;
+    let failure = failures.iter().filter(goes_on).find(|it| it.state(view.scene.now) != FailureState::Recovered)?;
     Some(format!("meanwhile {} logs: {}", named(&view.workload(callee)), view.mask_of(callee).apply(&failure.line)))
 }
 

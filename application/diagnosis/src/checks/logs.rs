@@ -4,7 +4,7 @@ use super::observed::{self, Observed};
 use super::{access, compose_projects, connections, explanations};
 use crate::finding::{Finding, ObjectRef, named};
 use crate::logs::lines::{last_lines, telling_line};
-use crate::logs::{Course, Digest, Failure, Weight};
+use crate::logs::{Digest, Failure, FailureState, Weight};
 use crate::reader::Log;
 use crate::view::{GRACE, View};
 use steersman_domain::{Pod, Time};
@@ -59,25 +59,26 @@ pub(super) fn logged_failures(view: &View<'_>, container: Observed<'_>) -> Vec<F
     let mut findings = Vec::new();
     let mut failing = Vec::new();
     let mut noted = None;
-    let failures = digest.failures.iter().filter(|failure| failure.weight != Weight::Doubt);
+    let failures = digest.failures.iter().filter(|failure| failure.weight != Weight::Suspicious);
     let failures = failures.filter(|failure| !access::is_granted_by_now(view, &failure.line));
-    let courses = Vec::from_iter(failures.map(|failure| (failure, course_of(view, container, digest, failure))));
-    let works = courses.iter().all(|(_, course)| *course != Course::Failing);
-    for (failure, course) in courses {
+    let states = Vec::from_iter(failures.map(|failure| (failure, state_of(view, container, digest, failure))));
+    let works = states.iter().all(|(_, failure_state)| *failure_state != FailureState::Failing);
+    for (failure, failure_state) in states {
         // The objects may show why something is missing, but the program has always done without it.
-        let is_tolerated = course == Course::Mixed && (failure.is_harmless() || (works && failure.is_outweighed()));
-        if course != Course::Recovered && !is_tolerated && failure.weight != Weight::Rejection {
+        let is_tolerated =
+            failure_state == FailureState::Mixed && (failure.is_harmless() || (works && failure.is_outweighed()));
+        if failure_state != FailureState::Recovered && !is_tolerated && failure.weight != Weight::Rejection {
             let quote = format!("log of {}: {}", container.title(), failure.line);
             // A program may try something once, and do without it.
-            let is_minor = course != Course::Failing && failure.count == 1;
+            let is_minor = failure_state != FailureState::Failing && failure.count == 1;
             for cause in cause_in_line(view, pod, &failure.line) {
                 findings.push(cause.evidence(&quote).quoting(pod).began(failure.first).warning_if(is_minor));
             }
         }
-        if course == Course::Failing {
+        if failure_state == FailureState::Failing {
             failing.push(failure);
         } else if failure.weight < Weight::Warning && failure.count > 1 {
-            noted = noted.or(Some((failure, course)));
+            noted = noted.or(Some((failure, failure_state)));
         }
     }
     // Beside a known cause, the other errors are mostly its consequences.
@@ -89,67 +90,70 @@ pub(super) fn logged_failures(view: &View<'_>, container: Observed<'_>) -> Vec<F
     for finding in &mut findings {
         finding.is_onset_cut = is_cut && !failing.iter().any(|failure| failure.is_new());
     }
-    if let Some((failure, course)) = noted
+    if let Some((failure, failure_state)) = noted
         && findings.is_empty()
     {
-        note(view, container, failure, course);
+        note(view, container, failure, failure_state);
     }
     findings
 }
 
-/// Returns the course of a failure in the light of the requests that it comes with, and of the workload's past.
-fn course_of(view: &View<'_>, container: Observed<'_>, digest: &Digest, failure: &Failure) -> Course {
+/// Returns a failure's state, taking into account the requests logged with it and the workload's history.
+fn state_of(view: &View<'_>, container: Observed<'_>, digest: &Digest, failure: &Failure) -> FailureState {
     let now = view.scene.now;
     if let Some(requests) = digest.requests_beside(failure)
-        && requests.course(now) == Course::Failing
+        && requests.state(now) == FailureState::Failing
         && !failure.is_harmless()
     {
-        return Course::Failing;
+        return FailureState::Failing;
     }
     let started = container.status.state.running.as_ref().and_then(|running| running.started_at);
     let earlier = || view.earlier_log(container.pod, &container.spec.name, started);
-    let course = failure.course(now);
+    let failure_state = failure.state(now);
     if failure.weight == Weight::Rejection {
         // Scanners ask for many paths.
         let paths = digest.failures.iter().filter(|other| other.weight == Weight::Rejection).count();
         let is_of_clients = paths <= MAX_REJECTED_PATHS && failure.count >= REPEATED_REJECTION && !failure.is_stray();
         let is_all_it_gets = is_of_clients && !digest.has_served_any();
         let was_served = || digest.has_served(failure) || earlier().is_some_and(|it| it.has_served(failure));
-        let is_failing = course == Course::Mixed && failure.is_steady() && (is_all_it_gets || was_served());
-        return if is_failing { Course::Failing } else { course };
+        let is_failing =
+            failure_state == FailureState::Mixed && failure.is_steady() && (is_all_it_gets || was_served());
+        return if is_failing { FailureState::Failing } else { failure_state };
     }
     // A site without visitors logs only the files that scanners miss.
-    if course == Course::Failing && failure.is_about_client() && digest.is_only_scanned() {
-        return Course::Mixed;
+    if failure_state == FailureState::Failing && failure.is_about_client() && digest.is_only_scanned() {
+        return FailureState::Mixed;
     }
     // A burst of errors in the first 30 seconds (`GRACE`) is only a note if the program is now listening, even if it
     // has logged nothing since.
-    if course == Course::Failing
+    if failure_state == FailureState::Failing
         && failure.weight != Weight::Request
         && failure.is_burst(now)
         && started.is_some_and(|started| failure.last <= Some(started.after(GRACE)))
         && view.sockets(container.pod).is_some_and(|sockets| !sockets.listeners.is_empty())
     {
-        return Course::Silent;
+        return FailureState::Silent;
     }
     let is_minor = failure.is_harmless() || (failure.weight == Weight::Warning && failure.count < REPEATED_WARNING);
     let is_absent_from = |earlier: &Digest| earlier.find(failure).is_none() && failure.would_show_in(earlier.routine);
     // A program that has logged work beside the same error all along has lived with it.
     let was_routine = |earlier: &Digest| earlier.routine > 0 && earlier.find(failure).is_some_and(|it| !it.is_new());
-    match course {
-        Course::Mixed if is_minor => course,
-        Course::Mixed if failure.is_new() || earlier().is_some_and(is_absent_from) => Course::Failing,
-        Course::Failing if failure.weight == Weight::Request || failure.is_new() || digest.routine == 0 => course,
-        Course::Failing if earlier().is_some_and(was_routine) => Course::Mixed,
-        _ => course,
+    match failure_state {
+        FailureState::Mixed if is_minor => failure_state,
+        FailureState::Mixed if failure.is_new() || earlier().is_some_and(is_absent_from) => FailureState::Failing,
+        FailureState::Failing if failure.weight == Weight::Request || failure.is_new() || digest.routine == 0 => {
+            failure_state
+        }
+        FailureState::Failing if earlier().is_some_and(was_routine) => FailureState::Mixed,
+        _ => failure_state,
     }
 }
 
-fn note(view: &View<'_>, container: Observed<'_>, failure: &Failure, course: Course) {
+fn note(view: &View<'_>, container: Observed<'_>, failure: &Failure, failure_state: FailureState) {
     let workload = ObjectRef::from(&view.workload(container.pod)).with_namespace();
-    let state = match (course, failure.last) {
-        (Course::Recovered, _) => "and has worked since".to_owned(),
-        (Course::Silent, last) => format!("but not in the last {}", view.age(last)),
+    let state = match (failure_state, failure.last) {
+        (FailureState::Recovered, _) => "and has worked since".to_owned(),
+        (FailureState::Silent, last) => format!("but not in the last {}", view.age(last)),
         _ if failure.is_about_client() => "about a client".to_owned(),
         _ => "which may do no harm".to_owned(),
     };
@@ -185,7 +189,7 @@ fn began_in_earlier_run(view: &View<'_>, container: Observed<'_>, failure: &Fail
     let ended = container.status.last_state.terminated.as_ref()?.finished_at?;
     let started = container.status.state.running.as_ref()?.started_at;
     let same = view.earlier_log(container.pod, &container.spec.name, started)?.find(failure)?;
-    if matches!(same.course(ended), Course::Recovered | Course::Silent) { None } else { same.first }
+    if matches!(same.state(ended), FailureState::Recovered | FailureState::Silent) { None } else { same.first }
 }
 
 /// Returns when the pod before began to log the same failure, if it did so until its end. A later change has only
@@ -197,7 +201,7 @@ pub(super) fn began_in_earlier_pod(view: &View<'_>, container: Observed<'_>, lin
         return None;
     }
     let failure = view.earlier_log(container.pod, &container.spec.name, Some(created))?.find_line(line)?;
-    if failure.course(created) == Course::Recovered { None } else { failure.first }
+    if failure.state(created) == FailureState::Recovered { None } else { failure.first }
 }
 
 fn cause_in_line(view: &View<'_>, pod: &Pod, line: &str) -> Vec<Finding> {

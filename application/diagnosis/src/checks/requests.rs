@@ -4,7 +4,7 @@ use super::{blame, intended, unmatched};
 use crate::compose::ComposeService;
 use crate::finding::{Finding, ObjectRef, Severity, argument, named};
 use crate::scene::{Subject, Want};
-use crate::traffic::{Backend, Course, DELAY, Failures, LASTING, RouteTraffic, Slice, course_of};
+use crate::traffic::{Backend, DELAY, ErrorRate, Failures, LASTING, RouteTraffic, Slice, error_rate_of};
 use crate::view::{View, has_labels};
 use std::collections::BTreeSet;
 use steersman_application::gateway::GATEWAY_GROUP;
@@ -202,20 +202,20 @@ fn is_on_the_way(entrances: &[Key], backend: &Backend) -> bool {
 }
 
 fn add_backend(view: &View<'_>, traffic: &RouteTraffic, backend: &Backend, findings: &mut Vec<Finding>) {
-    let course = course_of(&backend.slices, view.scene.now);
-    if course == Course::Healthy {
+    let error_rate = error_rate_of(&backend.slices, view.scene.now);
+    if error_rate == ErrorRate::Healthy {
         return;
     }
     let way = Way::of(view, traffic, backend);
     let requests = way.requests(view);
     let result = &way.result;
-    let note = match course {
-        Course::Healthy => return,
+    let note = match error_rate {
+        ErrorRate::Healthy => return,
         _ if way.is_stopped() => format!("the {requests} get {result}, since the service is stopped"),
-        Course::Usual(percent) => {
+        ErrorRate::Usual(percent) => {
             format!("{percent} % of the {requests} get {result}, which is not clearly more than before")
         }
-        Course::Failing(failures) if !way.is_renewed_since(failures.last) => {
+        ErrorRate::Failing(failures) if !way.is_renewed_since(failures.last) => {
             if let Some(repaired) = way.recent_repair(view, &failures) {
                 let age = view.age(Some(repaired));
                 format!("some {requests} got {result}, perhaps only before the update of {age} ago")
@@ -225,7 +225,7 @@ fn add_backend(view: &View<'_>, traffic: &RouteTraffic, backend: &Backend, findi
                 format!("{} {requests} have just got {result}", failures.failures)
             }
         }
-        Course::Stopped(last) | Course::Failing(Failures { last, .. }) => {
+        ErrorRate::Stopped(last) | ErrorRate::Failing(Failures { last, .. }) => {
             format!("some {requests} got {result}, but none in the last {}", view.age(Some(last)))
         }
     };

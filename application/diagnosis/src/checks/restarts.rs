@@ -1,4 +1,4 @@
-//! Containers that end now and then and work in between, weighed against the past of their workload.
+//! Compares the restart rate of a container that exits occasionally with its workload's history.
 
 use super::ends::{ENDED_BY_NODE, length_of_run};
 use super::observed::{self, Observed};
@@ -9,54 +9,55 @@ use std::time::Duration;
 use steersman_domain::{ContainerStateTerminated, RestartPolicy, Time};
 use steersman_kubernetes::human_duration;
 
-/// The run after which a node restarts a container without a growing delay, so that it works nearly all the time.
-const SLOW: Duration = Duration::from_secs(600);
-/// The time in which a node restarts such a container.
-const RESTART: Duration = Duration::from_secs(60);
+/// After running for this long, a container is restarted without a growing backoff, so it is up nearly all the time.
+const MIN_STABLE_UPTIME: Duration = Duration::from_secs(600);
+/// The time that a node may take to restart such a container.
+const MAX_RESTART_DELAY: Duration = Duration::from_secs(60);
 /// The minimum number of restarts needed to estimate a restart rate, both for a note and for `RestartsRise`.
 const MIN_RESTARTS: u64 = 3;
 /// The factor by which two restart rates must differ. `RestartsRise` requires this multiple of the earlier rate, and a
 /// restart is no longer routine if the last run was this many times shorter than usual.
-const CLEAR: u64 = 4;
-/// The time whose restarts are compared with those of the week before.
-const LATELY: Duration = Duration::from_secs(6 * 3600);
+const MIN_RATE_FACTOR: u64 = 4;
+/// The recent period whose restarts are compared with the preceding week.
+const RECENT_WINDOW: Duration = Duration::from_secs(6 * 3600);
 
-/// The restarts of a workload, and the time for which its pods have run.
+/// A workload's restart count and the total running time of its pods.
 #[derive(Clone, Copy, Default)]
-struct Pace {
+struct RestartRate {
     restarts: u64,
     pod_seconds: u64,
 }
 
-impl Pace {
+impl RestartRate {
     fn of(points: &[Point]) -> Self {
-        points.iter().fold(Pace::default(), |sum, point| Pace {
+        points.iter().fold(RestartRate::default(), |sum, point| RestartRate {
             restarts: sum.restarts.saturating_add(point.restarts),
             pod_seconds: sum.pod_seconds.saturating_add(point.pod_seconds),
         })
     }
 
-    /// Returns the mean time of a pod between two restarts. Without a restart, it is at least the time that was seen.
+    /// Returns a pod's mean time between restarts, in seconds. If there were no restarts, the observed time is a lower
+    /// bound.
     fn period(self) -> u64 {
         self.pod_seconds / self.restarts.max(1)
     }
 
     fn is_clearly_slower_than(self, period: u64) -> bool {
-        self.period() >= period.saturating_mul(CLEAR)
+        self.period() >= period.saturating_mul(MIN_RATE_FACTOR)
     }
 }
 
-/// Returns the pace of the steps that have begun before a time, and that of the others.
-fn paces(points: &[Point], time: Time) -> [Pace; 2] {
+/// Returns the restart rate of the steps that began before `time`, and the rate of the remaining steps.
+fn rates_around(points: &[Point], time: Time) -> [RestartRate; 2] {
     let (before, after) = points.split_at(points.partition_point(|point| point.time < time));
-    [Pace::of(before), Pace::of(after)]
+    [RestartRate::of(before), RestartRate::of(after)]
 }
 
 fn in_words(seconds: u64) -> String {
     human_duration(seconds.try_into().unwrap_or(i64::MAX))
 }
 
-/// Returns the restarts of a container that is meant to keep running, if they show a pace.
+/// Returns the restart count of a long-running container, if it is high enough to estimate a rate.
 fn restarts_of(container: Observed<'_>, end: &ContainerStateTerminated) -> Option<u64> {
     let restarts = u64::try_from(container.status.restart_count.0).ok()?;
     let keeps_running = !container.is_init && container.pod.spec.restart_policy == RestartPolicy::Always;
@@ -64,18 +65,18 @@ fn restarts_of(container: Observed<'_>, end: &ContainerStateTerminated) -> Optio
     (keeps_running && restarts >= MIN_RESTARTS && is_own_end).then_some(restarts)
 }
 
-/// Returns whether an end is one of those that the container has always had, at the same slow pace. That is a note.
+/// Returns whether an exit fits the container's usual low restart rate. If it does, adds a note to the diagnosis.
 pub(super) fn is_routine(view: &View<'_>, container: Observed<'_>, end: &ContainerStateTerminated) -> bool {
     let Some(restarts) = restarts_of(container, end) else { return false };
     let Some(created) = container.pod.metadata.creation_timestamp else { return false };
     let run = length_of_run(end);
-    let is_back = container.status.state.running.is_some() || !view.is_older(end.finished_at, RESTART);
-    if run < SLOW || !is_back || end.reason == "OOMKilled" {
+    let is_back = container.status.state.running.is_some() || !view.is_older(end.finished_at, MAX_RESTART_DELAY);
+    if run < MIN_STABLE_UPTIME || !is_back || end.reason == "OOMKilled" {
         return false;
     }
-    let of_pod = Pace { restarts, pod_seconds: view.scene.now.since(created).as_secs() };
-    // The pods of the release before may not have ended at all.
-    let [before, _] = view.trend(container.pod).map(|trend| paces(&trend.points, created)).unwrap_or_default();
+    let of_pod = RestartRate { restarts, pod_seconds: view.scene.now.since(created).as_secs() };
+    // The previous release's pods may never have restarted.
+    let [before, _] = view.trend(container.pod).map(|trend| rates_around(&trend.points, created)).unwrap_or_default();
     if of_pod.is_clearly_slower_than(run.as_secs()) || before.is_clearly_slower_than(run.as_secs()) {
         return false;
     }
@@ -85,17 +86,17 @@ pub(super) fn is_routine(view: &View<'_>, container: Observed<'_>, end: &Contain
     true
 }
 
-/// Reports a ready container whose workload has lately been restarted much more often than before.
+/// Reports a ready container whose workload has recently restarted much more often than before.
 pub(super) fn rising_restarts(view: &View<'_>, container: Observed<'_>) -> Option<Finding> {
     let end = container.status.last_state.terminated.as_ref()?;
     restarts_of(container, end)?;
-    if view.is_older(end.finished_at, LATELY) {
+    if view.is_older(end.finished_at, RECENT_WINDOW) {
         return None;
     }
     let points = &view.trend(container.pod)?.points;
-    let lately = Time::from_secs(view.scene.now.secs() - LATELY.as_secs().cast_signed());
-    let (from, [before, after]) = rise(points, lately)?;
-    // A burst that is over is no pace.
+    let window_start = Time::from_secs(view.scene.now.secs() - RECENT_WINDOW.as_secs().cast_signed());
+    let (from, [before, after]) = rise(points, window_start)?;
+    // If the container has stayed up for twice as long as its last run, the burst of restarts is over.
     if view.is_older(end.finished_at, length_of_run(end) * 2) {
         return None;
     }
@@ -112,10 +113,11 @@ pub(super) fn rising_restarts(view: &View<'_>, container: Observed<'_>) -> Optio
     Some(finding.remedy(remedy).evidence(format!("it last ended with code {}", end.exit_code.0)))
 }
 
-/// Returns the first step with a restart since a time, and the paces before and from it, if the pace has clearly risen.
-fn rise(points: &[Point], since: Time) -> Option<(Time, [Pace; 2])> {
+/// If the restart rate has clearly risen, returns the time of the first step with a restart since `since`, and the
+/// rates before and from that step.
+fn rise(points: &[Point], since: Time) -> Option<(Time, [RestartRate; 2])> {
     let from = points.iter().find(|point| point.time >= since && point.restarts > 0)?.time;
-    let [before, after] = paces(points, from);
+    let [before, after] = rates_around(points, from);
     (after.restarts >= MIN_RESTARTS && before.is_clearly_slower_than(after.period())).then_some((from, [before, after]))
 }
 
@@ -123,7 +125,7 @@ fn rise(points: &[Point], since: Time) -> Option<(Time, [Pace; 2])> {
 mod tests {
     use super::*;
 
-    /// Returns the hour at which the restarts of one pod have risen, among the last six.
+    /// Takes one pod's hourly restart counts, and returns the hour in which they rose, if it is one of the last six.
     fn hour_of_rise(restarts: &[&[u64]]) -> Option<i64> {
         let hours = (0..).zip(restarts.concat());
         let points: Vec<Point> = hours

@@ -3,7 +3,7 @@
 use crate::compose::ComposeService;
 use crate::finding::{Finding, ObjectRef};
 use crate::history;
-use crate::traffic::{Doubt, LASTING, RouteTraffic, Unmatched};
+use crate::traffic::{LASTING, RouteTraffic, Unmatched, UnmatchedReason};
 use crate::view::View;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -78,7 +78,8 @@ pub(super) fn add_unmatched(view: &View<'_>, traffic: &RouteTraffic, findings: &
 /// no longer reach it: the ports close after the last Ingress.
 fn is_idle(view: &View<'_>, site: &Unmatched, route: Option<&Object>) -> bool {
     let is_old = view.is_older(route.and_then(|route| route.meta().creation_timestamp), NEW_ROUTE);
-    site.state != Doubt::Lost && (view.is_older(Some(site.last), PAUSE) || (site.state == Doubt::Unused && is_old))
+    site.state != UnmatchedReason::Lost
+        && (view.is_older(Some(site.last), PAUSE) || (site.state == UnmatchedReason::Unused && is_old))
 }
 
 /// Returns whether the application has gone with its route, as after `steer compose down`.
@@ -94,7 +95,7 @@ fn explains(finding: &Finding, route: &Key, site: &Unmatched) -> bool {
     let route = ObjectRef::from(route);
     let is_own = finding.object == route && matches!(finding.reason.as_str(), NO_PATHS | "HostConflict");
     let is_of_parent = finding.object.kind == "Gateway" && finding.affected.contains(&route);
-    site.state == Doubt::Lost && (is_own || is_of_parent)
+    site.state == UnmatchedReason::Lost && (is_own || is_of_parent)
 }
 
 fn symptom(site: &Unmatched) -> String {
@@ -105,7 +106,7 @@ fn symptom(site: &Unmatched) -> String {
 
 fn requests_unmatched(view: &View<'_>, key: &Key, route: Option<&Object>, site: &Unmatched) -> Finding {
     let is_service = ComposeService::of_ingress(view, key).is_some();
-    let (reason, remedy) = if site.state == Doubt::Lost {
+    let (reason, remedy) = if site.state == UnmatchedReason::Lost {
         let (reason, remedy) = match (view.missing(key, "").is_some(), is_service) {
             (true, true) => {
                 ("it no longer has a host", "Put `x-steersman.host` back, unless the site was meant to go.")
@@ -124,7 +125,7 @@ fn requests_unmatched(view: &View<'_>, key: &Key, route: Option<&Object>, site: 
         (offered(&paths), "Are those requests meant for this site? Then correct the path, or its type.")
     };
     Finding::error(key, "RequestsUnmatched", format!("{}; {reason}", symptom(site)))
-        .warning_if(site.state != Doubt::Broken)
+        .warning_if(site.state != UnmatchedReason::Broken)
         .remedy(remedy)
         .part(&site.host)
         .began(Some(site.first))

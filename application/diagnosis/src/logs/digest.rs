@@ -1,7 +1,7 @@
 //! Counts the failures in the log of a running program, and the work between them. This is done once for each log.
 
 use super::failure::{Failure, Stretch};
-use super::lines::{is_doubtful, pattern};
+use super::lines::{is_suspicious, pattern};
 use super::meaning::{Meaning, Request, Weight, without_colours};
 use crate::finding::shortened;
 use std::cmp::Reverse;
@@ -11,7 +11,7 @@ use steersman_domain::Time;
 
 /// The number of different failures that are kept of one log.
 const MAX_FAILURES: usize = 20;
-/// The same for rejected requests and doubtful lines, of which a healthy program may have many.
+/// The same for rejected requests and suspicious lines, of which a healthy program may have many.
 const MAX_MINOR: usize = 5;
 /// The number of paths that are remembered as served.
 const MAX_SERVED: usize = 50;
@@ -152,12 +152,12 @@ impl Digest {
                 _ => {}
             }
         }
-        let mut doubts: BTreeMap<&str, bool> = BTreeMap::new();
+        let mut suspicious: BTreeMap<&str, bool> = BTreeMap::new();
         let mut served = BTreeSet::new();
         for (index, line) in all.iter().enumerate().filter(|(_, line)| line.meaning == Meaning::Ordinary) {
             let is_repeated = lines.repetitions.get(line.pattern.as_str()) > Some(&1);
-            if is_repeated && *doubts.entry(&line.pattern).or_insert_with(|| is_doubtful(&line.text)) {
-                places.entry((Weight::Doubt, &line.pattern)).or_default().push(index);
+            if is_repeated && *suspicious.entry(&line.pattern).or_insert_with(|| is_suspicious(&line.text)) {
+                places.entry((Weight::Suspicious, &line.pattern)).or_default().push(index);
             }
         }
         for line in all.iter().rev().filter(|line| line.status.is_some() && line.meaning == Meaning::Success) {
@@ -225,7 +225,7 @@ impl Digest {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::logs::Course;
+    use crate::logs::FailureState;
 
     const OK: &str = r#"10.0.0.1 - - "GET /cart HTTP/1.1" 200 -"#;
     const FAILED: &str = r#"10.0.0.1 - - "GET /cart HTTP/1.1" 500 -"#;
@@ -243,9 +243,9 @@ mod tests {
         (Digest::of(&log), Time::from_secs(second))
     }
 
-    fn course(parts: &[(usize, &[&str])]) -> Course {
+    fn failure_state(parts: &[(usize, &[&str])]) -> FailureState {
         let (digest, now) = digest(parts);
-        digest.failures[0].course(now)
+        digest.failures[0].state(now)
     }
 
     #[test]
@@ -259,20 +259,29 @@ mod tests {
 
     #[test]
     fn a_failure_goes_on_until_work_follows_it() {
-        assert_eq!(course(&[(30, &["INFO job 1 begins", "ERROR no price"])]), Course::Failing);
-        assert_eq!(course(&[(30, &["ERROR no price"]), (600, &["tick 1"])]), Course::Recovered);
-        assert_eq!(course(&[(30, &["ERROR no price"]), (1, &["Connected to db"])]), Course::Recovered);
-        assert_eq!(course(&[(30, &["Connected to db", "ERROR no table"]), (1, &["Connected to db"])]), Course::Failing);
-        assert_eq!(course(&[(30, &["ERROR no price"]), (120, &[])]), Course::Silent);
-        assert_eq!(course(&[(5, &[FAILED]), (9, &[r#""GET /other HTTP/1.1" 200 -"#])]), Course::Failing);
-        assert_eq!(course(&[(5, &[FAILED]), (9, &[OK])]), Course::Recovered);
+        assert_eq!(failure_state(&[(30, &["INFO job 1 begins", "ERROR no price"])]), FailureState::Failing);
+        assert_eq!(failure_state(&[(30, &["ERROR no price"]), (600, &["tick 1"])]), FailureState::Recovered);
+        assert_eq!(failure_state(&[(30, &["ERROR no price"]), (1, &["Connected to db"])]), FailureState::Recovered);
+        assert_eq!(
+            failure_state(&[(30, &["Connected to db", "ERROR no table"]), (1, &["Connected to db"])]),
+            FailureState::Failing
+        );
+        assert_eq!(failure_state(&[(30, &["ERROR no price"]), (120, &[])]), FailureState::Silent);
+        assert_eq!(failure_state(&[(5, &[FAILED]), (9, &[r#""GET /other HTTP/1.1" 200 -"#])]), FailureState::Failing);
+        assert_eq!(failure_state(&[(5, &[FAILED]), (9, &[OK])]), FailureState::Recovered);
     }
 
     #[test]
     fn errors_between_work_and_errors_of_clients_are_no_failure() {
-        assert_eq!(course(&[(30, &["ERROR timeout, retrying", "job 1 done"])]), Course::Mixed);
-        assert_eq!(course(&[(30, &[r#"2030 UTC [7] FATAL:  role "root" does not exist"#])]), Course::Mixed);
-        assert_eq!(course(&[(30, &["2030 UTC [7] FATAL:  sorry, too many clients already"])]), Course::Failing);
+        assert_eq!(failure_state(&[(30, &["ERROR timeout, retrying", "job 1 done"])]), FailureState::Mixed);
+        assert_eq!(
+            failure_state(&[(30, &[r#"2030 UTC [7] FATAL:  role "root" does not exist"#])]),
+            FailureState::Mixed
+        );
+        assert_eq!(
+            failure_state(&[(30, &["2030 UTC [7] FATAL:  sorry, too many clients already"])]),
+            FailureState::Failing
+        );
         assert!(digest(&[(30, &[r#"[error] 7#7: open() "/html/favicon.ico" failed"#])]).0.failures.is_empty());
     }
 

@@ -1,11 +1,12 @@
-//! A failure that a running program logs, weighed against the work that the program logs before, between and after.
+//! An error that a running program logs, compared with the normal work that it logs before, between and after the
+//! repetitions.
 
 use super::meaning::{Request, Weight};
 use crate::messages::mentions;
 use std::time::Duration;
 use steersman_domain::Time;
 
-/// The number of repetitions from which an error is more than an accident.
+/// An error that is repeated this many times no longer counts as a one-off.
 const REPEATED: usize = 3;
 /// The number of ordinary lines that show a program at work. It is also the number of 400 to 405 responses after which
 /// a path that no longer succeeds counts as failing.
@@ -15,17 +16,17 @@ const WORK: usize = 5;
 const UNUSUAL: u32 = 4;
 /// A gap between two repetitions ends their series if it is this many times as long as the median gap.
 const BREAK: usize = 10;
-/// The least time without a failure before the failure counts as new.
+/// The minimum time without a failure before the failure counts as new.
 const CALM: Duration = Duration::from_secs(15);
 /// The length of a burst of errors.
 const MOMENT: Duration = Duration::from_secs(5);
-/// The time after a regular failure from which it counts as over, if nothing else was logged. A short series is over
-/// after twice its length, but not before [`CALM`].
+/// How long a regular failure must be absent to count as over, if nothing else was logged. A short series is over after
+/// twice its duration, but not before [`CALM`].
 const SILENCE: Duration = Duration::from_secs(45);
-/// The same for failed requests and for last words, which no further line may follow for a long time.
+/// Like [`SILENCE`], for failed requests and final messages, after which a program may log nothing for a long time.
 const LONG_SILENCE: Duration = Duration::from_secs(600);
 
-/// The phrases by which a program says that it can do without something.
+/// Phrases that show that a program can continue despite the error.
 const TOLERATED: &[&str] = &[
     "optional",
     "ignoring",
@@ -39,7 +40,7 @@ const TOLERATED: &[&str] = &[
     "non-fatal",
 ];
 
-/// The phrases by which a server reports the mistake of a client. If that matters, the log of the client shows it.
+/// Phrases that a server logs for a client's mistake. If the mistake matters, the client's own log shows it.
 const ABOUT_CLIENTS: &[&str] = &[
     "] error:  ",
     "] fatal:  ",
@@ -61,15 +62,15 @@ const ABOUT_CLIENTS: &[&str] = &[
     "context canceled",
 ];
 
-/// The phrases of a server's own trouble, which it reports in the same form.
+/// Phrases that indicate a problem in the server itself, even though it is logged like a client's mistake.
 const OWN_TROUBLE: &[&str] = &["no space left", "out of memory", "too many", "permission denied", "read-only"];
 
 /// A part of a log in which one failure does not occur.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Stretch {
-    /// It is zero if the lines have no times.
+    /// Zero if the lines have no timestamps.
     pub(super) time: Duration,
-    /// All lines that are no failures, frames or probes.
+    /// The number of lines that are not failures, stack frames or probes.
     pub(crate) ordinary: usize,
     /// The successes, and the ordinary lines that recur.
     pub(crate) routine: usize,
@@ -102,16 +103,16 @@ impl Stretch {
     }
 }
 
-/// The present state of a failure.
+/// The current state of a logged failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Course {
-    /// It goes on, and the program does little else.
+pub(crate) enum FailureState {
+    /// The failure continues, and the program does little else.
     Failing,
-    /// It goes on beside work that succeeds, or says itself that it does no harm.
+    /// The failure continues alongside successful work, or its message says that it is harmless.
     Mixed,
-    /// It is overdue, and nothing has followed it.
+    /// The failure has not recurred when expected, and the program has logged nothing since.
     Silent,
-    /// The program has worked since.
+    /// The program has worked normally since the failure.
     Recovered,
 }
 
@@ -142,16 +143,16 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    pub(crate) fn course(&self, now: Time) -> Course {
+    pub(crate) fn state(&self, now: Time) -> FailureState {
         let silence = self.last.map(|last| now.since(last));
         if self.has_recovered(silence) {
-            Course::Recovered
-        } else if silence.is_some_and(|silence| silence > self.patience()) {
-            Course::Silent
+            FailureState::Recovered
+        } else if silence.is_some_and(|silence| silence > self.recurrence_timeout()) {
+            FailureState::Silent
         } else if self.dominates(silence) {
-            Course::Failing
+            FailureState::Failing
         } else {
-            Course::Mixed
+            FailureState::Mixed
         }
     }
 
@@ -172,7 +173,7 @@ impl Failure {
         self.successes * 2 >= self.count || self.other_work > self.count * 3 / 2 + 1
     }
 
-    /// Returns whether rejected requests have met no success for their path, and have come several times.
+    /// Returns whether requests for a path were rejected repeatedly and never succeeded.
     pub(crate) fn is_steady(&self) -> bool {
         self.count >= WORK && self.successes == 0
     }
@@ -191,17 +192,17 @@ impl Failure {
         mentions(&self.line, &[" /.", ".php", "/wp-"])
     }
 
-    /// Returns whether a server reports the mistake of a client.
+    /// Returns whether a server is reporting a client's mistake.
     pub(crate) fn is_about_client(&self) -> bool {
         mentions(&self.line, ABOUT_CLIENTS) && !mentions(&self.line, OWN_TROUBLE)
     }
 
-    /// Returns whether its lines came within a moment, and none has come for a while.
+    /// Returns whether all repetitions came in one short burst that has since ended.
     pub(crate) fn is_burst(&self, now: Time) -> bool {
         self.first.zip(self.last).is_some_and(|(first, last)| last.since(first) < MOMENT && now.since(last) >= MOMENT)
     }
 
-    /// Returns whether the line itself says that the program is not at fault, or gets over it.
+    /// Returns whether the message says that the program is not at fault or can recover.
     pub(crate) fn is_harmless(&self) -> bool {
         let is_retried = mentions(&self.line, &["retry", "retrie"]) && self.successes * REPEATED >= self.count;
         // A server whose every request fails is at fault, whatever it says about its clients.
@@ -217,8 +218,8 @@ impl Failure {
         after.recoveries > longest.recoveries || (has_worked && is_overdue)
     }
 
-    /// Returns the silence after which the failure would have come again, if it still went on.
-    fn patience(&self) -> Duration {
+    /// Returns how long it would take for the failure to recur if it were still ongoing.
+    fn recurrence_timeout(&self) -> Duration {
         let is_regular =
             self.weight != Weight::Request && self.count >= REPEATED && self.longest.time.as_millis() > 100;
         let length = self.first.zip(self.last).map(|(first, last)| last.since(first)).unwrap_or_default();

@@ -257,7 +257,7 @@ pub(crate) fn is_error(line: &str) -> bool {
 }
 
 /// Returns whether a line without a level has a word that may report a failure.
-pub(super) fn is_doubtful(line: &str) -> bool {
+pub(super) fn is_suspicious(line: &str) -> bool {
     [ERROR_WORDS, COMPLAINTS, &["bad ", "wrong"]].iter().any(|words| complains(line, words))
         && Level::of(line).is_none()
 }

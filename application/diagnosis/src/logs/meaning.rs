@@ -54,7 +54,7 @@ pub(crate) enum Weight {
     /// A request with a status 4xx, which is mostly the mistake of its client.
     Rejection,
     /// An ordinary line with a word of complaint. It matters only beside the failure of a client.
-    Doubt,
+    Suspicious,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,5 +9,5 @@ pub(crate) mod lines;
 mod meaning;
 
 pub(crate) use digest::Digest;
-pub(crate) use failure::{Course, Failure};
+pub(crate) use failure::{Failure, FailureState};
 pub(crate) use meaning::Weight;

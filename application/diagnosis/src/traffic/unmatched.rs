@@ -1,37 +1,37 @@
-//! The requests that a gateway has answered with 404 itself, because they match no rule.
+//! Requests that a gateway answered with 404 because they matched no rule.
 
 use serde::{Deserialize, Serialize};
 use steersman_domain::{Str, Time};
 
-/// The reason why a gateway doubts the rules for a host, the weakest first. It reports no other host, since the requests
-/// without a rule of a working site come from scanners and browsers.
+/// Why a gateway suspects that a host's rules are wrong, ordered from the weakest evidence to the strongest. Other
+/// hosts are not reported, because unmatched requests to a working site come from scanners and browsers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Doubt {
-    /// No request has matched since the gateway has started.
+pub enum UnmatchedReason {
+    /// No request has matched since the gateway started.
     #[default]
     Unused,
-    /// A rule was changed or removed, but the site was idle then, or some requests have matched since.
+    /// A rule was changed or removed, but the site was idle at the time or some requests have matched since.
     Edited,
-    /// Requests have matched until a rule was changed or removed, and none since.
+    /// Requests matched until a rule was changed or removed, and none have matched since.
     Broken,
-    /// The same for a route that was deleted, or no longer has the host.
+    /// Like `Broken`, but the route was deleted or no longer lists the host.
     Lost,
 }
 
-/// The latest requests for a host, if no gateway has matched one of them.
+/// A host's most recent requests, none of which matched a rule on any gateway.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Unmatched {
-    /// The host as the rules have it, which may be a wildcard or empty.
+    /// The host as written in the rules. It may be a wildcard or empty.
     pub host: Str,
-    /// The reason to doubt its rules.
-    pub state: Doubt,
-    /// The number of the requests.
+    /// Why the host's rules are suspect.
+    pub state: UnmatchedReason,
+    /// The number of requests.
     pub requests: u64,
-    /// The start of the path of one of them. It is empty if the gateways have only refused handshakes.
+    /// The start of one request's path. Empty if the gateways only refused TLS handshakes.
     pub path: String,
-    /// The time of the first one.
+    /// The time of the first request.
     pub first: Time,
-    /// The time of the last one.
+    /// The time of the last request.
     pub last: Time,
 }

@@ -1,18 +1,18 @@
-//! A week of requests, errors, restarts, CPU and memory for each workload (ADR 0066).
+//! Metrics history: a week of requests, errors, restarts, CPU and memory for each workload (ADR 0066).
 //!
-//! A server gives its [`Book`] the counters of the gateways and the objects of the cluster every few seconds. The book
-//! does no I/O. `steer top`, the dashboard and the diagnosis read [`Trends`] from it.
+//! Every few seconds, a server adds the gateway counters and a [`ClusterSample`] to its [`MetricsHistory`], which does
+//! no I/O. `steer top`, the dashboard and the diagnosis query the history for [`Trends`].
 
-mod book;
-mod census;
 mod counters;
+mod history;
 mod record;
 mod report;
+mod sample;
 mod series;
 #[cfg(test)]
 mod tests;
 
-pub use book::Book;
-pub use census::{Census, KINDS};
 pub use counters::Reading;
+pub use history::MetricsHistory;
 pub use report::{Mark, Point, Query, Trend, Trends, WEEK};
+pub use sample::{ClusterSample, KINDS};

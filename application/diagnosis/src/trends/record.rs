@@ -1,7 +1,7 @@
-//! The past of one workload, or of the requests that one route sends to one Service.
+//! The metrics history of one workload, or of the requests that one route sends to one Service.
 
-use super::census::Present;
 use super::report::{Mark, WEEK};
+use super::sample::WorkloadSample;
 use super::series::{Bucket, Series, minute_of, saturated, start_of};
 use crate::traffic::{RECENT, Slice};
 use serde::{Deserialize, Serialize};
@@ -9,24 +9,24 @@ use std::time::Duration;
 use steersman_application::releases::Count;
 use steersman_domain::Time;
 
-/// The rollouts and releases that are kept of a workload.
+/// Maximum number of rollouts and releases kept for a workload.
 const MAX_MARKS: usize = 50;
-/// The samples that are kept of a route: those of [`RECENT`], at one in five seconds.
+/// Maximum number of samples kept for a route: enough to cover [`RECENT`] at one sample every five seconds.
 const MAX_SLICES: usize = 128;
-/// A release writes a workload, and its new revision follows within this time.
-const ONE_CHANGE: Duration = Duration::from_secs(90);
+/// A new revision that follows a release within this time is treated as part of the same change.
+const CHANGE_WINDOW: Duration = Duration::from_secs(90);
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Record {
     pub(super) series: Series,
-    /// The time of its last figures.
+    /// When the record was last updated.
     pub(super) updated: Time,
     pub(super) marks: Vec<Mark>,
-    /// The revision and the release that a workload had at the last sample.
+    /// The workload's revision and release in the previous sample.
     revision: String,
     release: String,
-    /// The last samples of a route, which its series has too.
+    /// A route's most recent samples. They are also counted in `series`.
     slices: Vec<Slice>,
 }
 
@@ -36,7 +36,7 @@ impl Record {
         self.add(now, Bucket { requests: saturated(requests), failures: saturated(failures), ..Bucket::default() });
     }
 
-    /// Adds the requests of a route since its last sample.
+    /// Adds a route's requests since the previous sample.
     pub(super) fn add_slice(&mut self, now: Time, count: Count) {
         self.add_requests(now, count);
         self.slices.retain(|slice| slice.end <= now);
@@ -46,18 +46,18 @@ impl Record {
         self.slices.push(Slice { end: now, requests: count.requests, failures: count.failures });
     }
 
-    /// Adds a sample of a workload, which stands for some seconds.
-    pub(super) fn add_usage(&mut self, now: Time, present: &Present<'_>, seconds: u32, restarts: u32) {
+    /// Adds a workload sample that covers `seconds`.
+    pub(super) fn add_usage(&mut self, now: Time, workload: &WorkloadSample<'_>, seconds: u32, restarts: u32) {
         let figures = Bucket {
             restarts,
             seconds,
-            pod_seconds: present.pods.saturating_mul(seconds),
-            memory_kib: saturated(present.memory_bytes / 1024),
-            cpu_micros: (present.cpu_nano_cores / 1000).saturating_mul(seconds.into()),
+            pod_seconds: workload.pods.saturating_mul(seconds),
+            memory_kib: saturated(workload.memory_bytes / 1024),
+            cpu_micros: (workload.cpu_nano_cores / 1000).saturating_mul(seconds.into()),
             ..Bucket::default()
         };
         self.add(now, figures);
-        self.mark_change(now, present);
+        self.mark_change(now, workload);
     }
 
     fn add(&mut self, now: Time, figures: Bucket) {
@@ -65,19 +65,22 @@ impl Record {
         self.updated = now;
     }
 
-    fn mark_change(&mut self, now: Time, present: &Present<'_>) {
-        // An old workload that is seen for the first time has not changed now.
-        let is_known = !self.revision.is_empty() || present.created.is_some_and(|time| now.since(time) < ONE_CHANGE);
+    fn mark_change(&mut self, now: Time, workload: &WorkloadSample<'_>) {
+        // Seeing an old workload for the first time does not count as a change.
+        let is_known =
+            !self.revision.is_empty() || workload.created.is_some_and(|time| now.since(time) < CHANGE_WINDOW);
         let mark = Mark {
             time: now,
-            revision: news(&mut self.revision, &present.revision),
-            release: news(&mut self.release, &present.release),
+            revision: update_if_changed(&mut self.revision, &workload.revision),
+            release: update_if_changed(&mut self.release, &workload.release),
         };
         if !is_known || (mark.revision.is_empty() && mark.release.is_empty()) {
             return;
         }
         match self.marks.last_mut() {
-            Some(last) if last.revision.is_empty() && mark.release.is_empty() && now.since(last.time) < ONE_CHANGE => {
+            Some(last)
+                if last.revision.is_empty() && mark.release.is_empty() && now.since(last.time) < CHANGE_WINDOW =>
+            {
                 last.revision = mark.revision;
             }
             _ => self.marks.push(mark),
@@ -87,7 +90,7 @@ impl Record {
         }
     }
 
-    /// Drops what has grown too old, and returns whether anything is left.
+    /// Drops expired data, and returns whether any data remains.
     pub(super) fn age(&mut self, now: Time) -> bool {
         self.series.age(now);
         self.marks.retain(|mark| now.since(mark.time) < WEEK);
@@ -99,7 +102,8 @@ impl Record {
         self.slices.iter().any(|slice| slice.failures > 0)
     }
 
-    /// Returns all requests of a route, oldest first: the last minutes by samples, and the time before by buckets.
+    /// Returns a route's request history, oldest first. The last few minutes come from samples, and the rest from
+    /// buckets.
     pub(super) fn slices(&self, now: Time) -> Vec<Slice> {
         let first_minute = minute_of(now).saturating_sub(saturated(RECENT.as_secs() / 60) - 1);
         let sampled = self.slices.iter().filter(|slice| slice.end >= start_of(first_minute));
@@ -107,11 +111,11 @@ impl Record {
     }
 }
 
-/// Remembers the present text. Returns it if it is new, and otherwise an empty text.
-fn news(known: &mut String, present: &str) -> String {
-    if present.is_empty() || known == present {
+/// Stores `current` and returns it if it is non-empty and differs from `known`. Otherwise, returns an empty string.
+fn update_if_changed(known: &mut String, current: &str) -> String {
+    if current.is_empty() || known == current {
         return String::new();
     }
-    present.clone_into(known);
-    present.to_owned()
+    current.clone_into(known);
+    current.to_owned()
 }

@@ -1,4 +1,4 @@
-use super::book::{MAX_RECORDS, MAX_RECORDS_OF_NAMESPACE};
+use super::history::{MAX_RECORDS, MAX_RECORDS_OF_NAMESPACE};
 use super::*;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -57,18 +57,18 @@ fn reading(requests: u64, failures: u64) -> Reading {
     Reading { route: ROUTE.into(), service: "shop/web".into(), node: "n".into(), total, recent: total }
 }
 
-fn sample(book: &mut Book, second: i64, objects: &[Object], reading: Reading) {
-    book.turn(at(second), &namespaces(&["shop"], "first"));
-    book.add_readings(at(second), &[reading]);
-    book.add_census(at(second), &Census::of(&Vec::from_iter(objects), &[usage("web-1"), usage("web-2")]), 60);
+fn sample(history: &mut MetricsHistory, second: i64, objects: &[Object], reading: Reading) {
+    history.begin_sample(at(second), &namespaces(&["shop"], "first"));
+    history.add_readings(at(second), &[reading]);
+    history.add_sample(at(second), &ClusterSample::of(&Vec::from_iter(objects), &[usage("web-1"), usage("web-2")]), 60);
 }
 
 fn query(span: Duration) -> Query {
     Query { namespace: Str::default(), name: Str::default(), span, steps: 200 }
 }
 
-fn read(book: &Book, second: i64, span: Duration) -> Trends {
-    book.trends(&query(span), &namespaces(&["shop"], "first"), at(second))
+fn read(history: &MetricsHistory, second: i64, span: Duration) -> Trends {
+    history.trends(&query(span), &namespaces(&["shop"], "first"), at(second))
 }
 
 fn sum(trend: &Trend, figure: fn(&Point) -> u64) -> u64 {
@@ -77,13 +77,13 @@ fn sum(trend: &Trend, figure: fn(&Point) -> u64) -> u64 {
 
 #[test]
 fn figures_outlast_a_release_and_the_restarts_of_server_and_gateway() {
-    let mut book = Book::default();
-    sample(&mut book, 0, &web(1, 7), reading(10, 0));
-    sample(&mut book, 60, &web(1, 8), reading(30, 1));
-    let mut book: Book = serde_json::from_str(&serde_json::to_string(&book).unwrap()).unwrap();
-    sample(&mut book, 120, &web(1, 8), reading(40, 1));
-    sample(&mut book, 180, &web(2, 2), reading(5, 5));
-    let [trend] = &read(&book, 200, Duration::from_secs(3600)).workloads[..] else { panic!("one workload") };
+    let mut history = MetricsHistory::default();
+    sample(&mut history, 0, &web(1, 7), reading(10, 0));
+    sample(&mut history, 60, &web(1, 8), reading(30, 1));
+    let mut history: MetricsHistory = serde_json::from_str(&serde_json::to_string(&history).unwrap()).unwrap();
+    sample(&mut history, 120, &web(1, 8), reading(40, 1));
+    sample(&mut history, 180, &web(2, 2), reading(5, 5));
+    let [trend] = &read(&history, 200, Duration::from_secs(3600)).workloads[..] else { panic!("one workload") };
     assert_eq!(format!("{}/{}", trend.kind, trend.name), "Deployment/web");
     let figures = Vec::from_iter(trend.points.iter().map(|point| [point.requests, point.errors, point.restarts]));
     assert_eq!(figures, [[10, 0, 0], [20, 1, 1], [10, 0, 0], [5, 5, 2]]);
@@ -93,69 +93,69 @@ fn figures_outlast_a_release_and_the_restarts_of_server_and_gateway() {
 
 #[test]
 fn a_week_is_kept_in_a_bounded_size_and_no_request_is_counted_twice() {
-    let mut book = Book::default();
+    let mut history = MetricsHistory::default();
     let objects = web(1, 0);
     let last = 8 * 24 * 12 - 1;
     for step in 0..=last {
-        sample(&mut book, step * 300, &objects, reading(step.cast_unsigned() + 1, 0));
+        sample(&mut history, step * 300, &objects, reading(step.cast_unsigned() + 1, 0));
     }
     let now = last * 300;
     for (hours, step_seconds) in [(1, 60), (24, 900), (7 * 24, 3600)] {
-        let trends = read(&book, now, Duration::from_secs(hours * 3600));
+        let trends = read(&history, now, Duration::from_secs(hours * 3600));
         assert_eq!((trends.step_seconds, sum(&trends.workloads[0], |it| it.requests)), (step_seconds, hours * 12));
     }
-    assert!(serde_json::to_string(&book).unwrap().len() < 2 * 20_000);
+    assert!(serde_json::to_string(&history).unwrap().len() < 2 * 20_000);
 
     let fresh = [reading(last.cast_unsigned() + 2, 1)];
-    let backends = book.failing_backends(&Source::parse(ROUTE).unwrap(), &Uid("first".into()), &fresh, at(now + 1));
+    let backends = history.failing_backends(&Source::parse(ROUTE).unwrap(), &Uid("first".into()), &fresh, at(now + 1));
     let requests: u64 = backends[0].slices.iter().map(|slice| slice.requests).sum();
     assert_eq!(requests, (7 * 24 + 1) * 12 + 1);
 
-    book.turn(at(now + 8 * 86_400), &namespaces(&["shop"], "first"));
-    assert_eq!(book.size(), 0);
+    history.begin_sample(at(now + 8 * 86_400), &namespaces(&["shop"], "first"));
+    assert_eq!(history.size(), 0);
 }
 
 #[test]
 fn the_pod_of_a_deleted_deployment_makes_no_workload_of_its_replica_set() {
-    let mut book = Book::default();
+    let mut history = MetricsHistory::default();
     let objects = web(1, 0);
-    sample(&mut book, 0, &objects, reading(0, 0));
+    sample(&mut history, 0, &objects, reading(0, 0));
     // The garbage collector deletes the objects in this order.
     for deleted in [1, 2] {
-        sample(&mut book, 5 * deleted, &objects[deleted as usize..], reading(0, 0));
+        sample(&mut history, 5 * deleted, &objects[deleted as usize..], reading(0, 0));
     }
-    let trends = read(&book, 20, WEEK);
+    let trends = read(&history, 20, WEEK);
     assert_eq!(Vec::from_iter(trends.workloads.iter().map(|trend| trend.kind.as_str())), ["Deployment"]);
 }
 
 #[test]
 fn a_later_namespace_of_the_same_name_gets_nothing() {
-    let mut book = Book::default();
-    sample(&mut book, 0, &web(1, 0), reading(10, 10));
+    let mut history = MetricsHistory::default();
+    sample(&mut history, 0, &web(1, 0), reading(10, 10));
     let later = namespaces(&["shop"], "second");
     let route = Source::parse(ROUTE).unwrap();
-    assert!(book.trends(&query(WEEK), &later, at(1)).workloads.is_empty());
-    assert!(book.failing_backends(&route, &later["shop"], &[reading(10, 10)], at(1)).is_empty());
+    assert!(history.trends(&query(WEEK), &later, at(1)).workloads.is_empty());
+    assert!(history.failing_backends(&route, &later["shop"], &[reading(10, 10)], at(1)).is_empty());
     // A joined node still reports the counter of the deleted route.
-    book.turn(at(5), &later);
-    book.add_readings(at(5), &[reading(10, 10)]);
-    assert_eq!(book.size(), 0);
+    history.begin_sample(at(5), &later);
+    history.add_readings(at(5), &[reading(10, 10)]);
+    assert_eq!(history.size(), 0);
 }
 
 #[test]
-fn a_full_book_takes_room_from_the_largest_namespace_only() {
+fn a_full_history_evicts_from_the_largest_namespace_only() {
     let names = ["a", "b", "c", "d", "e", "f", "small"];
     let all = namespaces(&names, "first");
     let pods = |namespace, count| (0..count).map(move |index| pod(namespace, &format!("p{index}"), json!([]), 0));
     let mut objects = Vec::from_iter(names[..6].iter().flat_map(|name| pods(*name, MAX_RECORDS_OF_NAMESPACE + 1)));
-    let mut book = Book::default();
+    let mut history = MetricsHistory::default();
     for second in [0, 5, 10] {
-        book.turn(at(second), &all);
-        book.add_census(at(second), &Census::of(&Vec::from_iter(&objects), &[]), 5);
-        assert_eq!(book.size(), MAX_RECORDS);
+        history.begin_sample(at(second), &all);
+        history.add_sample(at(second), &ClusterSample::of(&Vec::from_iter(&objects), &[]), 5);
+        assert_eq!(history.size(), MAX_RECORDS);
         objects.extend(pods("small", 12));
     }
-    let trends = book.trends(&query(WEEK), &all, at(10));
+    let trends = history.trends(&query(WEEK), &all, at(10));
     let counts = names.map(|name| trends.workloads.iter().filter(|trend| trend.namespace == name).count());
     assert_eq!(counts, [498, 498, 498, 498, 498, 498, 12]);
     assert_eq!(trends.full_namespaces.len(), 6);

@@ -146,10 +146,10 @@ impl Api {
         }
         let mut asked = suppliers.to_ask(asker, &search, self.entropy.random());
         if is_sent {
-            // A keeper has the image that was sent, whatever its own architecture.
+            // A trusted node stores uploaded images regardless of its own architecture.
             let architecture = &asker.status.node_info.architecture;
-            let keepers = suppliers.keepers().iter().map(|keeper| &**keeper);
-            asked.extend(keepers.filter(|keeper| keeper.status.node_info.architecture != *architecture));
+            let trusted = suppliers.trusted_nodes().iter().map(|node| &**node);
+            asked.extend(trusted.filter(|node| node.status.node_info.architecture != *architecture));
         }
         let mut pending = Vec::new();
         for node in asked {

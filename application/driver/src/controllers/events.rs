@@ -207,8 +207,8 @@ mod tests {
 
     #[test]
     fn equal_notes_are_counted_for_ten_minutes() {
-        let mut book = EventCorrelator::default();
-        let mut record = |message, secs| event(&book.record("rs", note(message), Time::from_secs(secs)));
+        let mut correlator = EventCorrelator::default();
+        let mut record = |message, secs| event(&correlator.record("rs", note(message), Time::from_secs(secs)));
         let (created, first) = record("a", 0);
         assert!(created && first.metadata.name.starts_with("web.") && first.kind == "Warning");
         let (created, second) = record("a", 600);
@@ -221,17 +221,17 @@ mod tests {
 
     #[test]
     fn memory_is_bounded_and_lost_events_are_recreated() {
-        let mut book = EventCorrelator::default();
-        let write = book.record("rs", note("a"), Time::from_secs(0));
-        let again = book.record("rs", note("a"), Time::from_secs(1));
+        let mut correlator = EventCorrelator::default();
+        let write = correlator.record("rs", note("a"), Time::from_secs(0));
+        let again = correlator.record("rs", note("a"), Time::from_secs(1));
         assert!(!event(&again).0);
-        book.apply_results(&[write], &[Err(ApiError::Unavailable("gone".into()))]);
-        assert!(event(&book.record("rs", note("a"), Time::from_secs(2))).0);
+        correlator.apply_results(&[write], &[Err(ApiError::Unavailable("gone".into()))]);
+        assert!(event(&correlator.record("rs", note("a"), Time::from_secs(2))).0);
         for n in 0..MAX_CACHED_NOTES + 10 {
-            book.record("rs", note(&n.to_string()), Time::from_secs(3));
+            correlator.record("rs", note(&n.to_string()), Time::from_secs(3));
         }
-        assert_eq!((book.cached.len(), book.order.len()), (MAX_CACHED_NOTES, MAX_CACHED_NOTES));
-        book.record("rs", note("later"), Time::from_secs(604));
-        assert_eq!((book.cached.len(), book.order.len()), (1, 1), "the others have expired");
+        assert_eq!((correlator.cached.len(), correlator.order.len()), (MAX_CACHED_NOTES, MAX_CACHED_NOTES));
+        correlator.record("rs", note("later"), Time::from_secs(604));
+        assert_eq!((correlator.cached.len(), correlator.order.len()), (1, 1), "the others have expired");
     }
 }

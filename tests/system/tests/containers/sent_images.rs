@@ -157,7 +157,7 @@ fn check_quota(other: &Laptop, up: &SteerUp) {
     has(&other.run("image remove next:1", false), "not found");
 }
 
-fn check_second_keeper(pipeline: &Laptop, k: &Kubectl, agent: &Agent) {
+fn check_second_trusted_node(pipeline: &Laptop, k: &Kubectl, agent: &Agent) {
     k.ok(&["label", "node", "b", TRUSTED]);
     // The server notices the label within a second.
     eventually(TIMEOUT, "a copy on the second trusted node", || {
@@ -184,7 +184,7 @@ fn builds_and_archives_reach_only_their_namespace() {
         let pipeline = check_builds(&administrator, &k);
         check_loads(&pipeline, &k);
         check_quota(&check_other_namespace(&administrator, &up), &up);
-        check_second_keeper(&pipeline, &k, &agent);
+        check_second_trusted_node(&pipeline, &k, &agent);
     });
 }
 

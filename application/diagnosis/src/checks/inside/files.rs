@@ -1,4 +1,4 @@
-//! Joins an error about a file with the facts that the container's node has of that file.
+//! Explains a file error by inspecting the container's files on its node.
 
 use crate::checks::observed::{Explanation, Observed};
 use crate::checks::origins::LOCAL_SOCKET;
@@ -23,65 +23,66 @@ const ABSENT: &[&str] = &[
     "unable to access",
     "nonexistent",
 ];
-/// Those of them that can only be about a file.
+/// The phrases in [`ABSENT`] that can only refer to a file.
 const NO_FILE: &[&str] = &["no such file", "enoent", "filenotfound", "can't open", "cannot find module", "nonexistent"];
 const WRONG_TYPE: &[&str] = &["is a directory", "eisdir", "not a directory", "enotdir", "not a file", "not a regular"];
 const DENIED: &[&str] = &["permission denied", "eacces", "not writable"];
 const FULL: &[&str] = &["no space left", "enospc"];
-/// The phrases of web servers for a directory without a page of its own.
+/// What web servers log for a directory without an index page.
 const NO_INDEX: &[&str] = &["directory index of", "no matching directoryindex"];
-/// The words of shells for a line that ends with a carriage return, beside those for a missing file.
+/// What shells print for a line that ends with a carriage return, in addition to the phrases for a missing file.
 const BAD_SCRIPT: &[&str] = &["bad interpreter", "illegal option", "invalid option", "syntax error", "\\r", "^m"];
-/// The directories into which package managers install, beside the code of a project.
+/// The directories that package managers create next to a project's code.
 const PACKAGE_DIRECTORIES: &[&str] = &["node_modules", "vendor", ".venv", "venv", "site-packages", "deps"];
-/// The words of a failure to load a package, or to start a program of one.
+/// Phrases that indicate a failure to load a package or to start one of its programs.
 const NO_PACKAGE: &[&str] = &["module", "package", "autoload", "gem", ": not found", "executable file not found"];
 
-/// The paths that are taken from a message.
+/// Maximum number of paths taken from a message.
 const MAX_PATHS_OF_LINE: usize = 4;
-/// The number of names that are listed for a directory.
+/// Maximum number of entries listed for a directory.
 const MAX_NAMES: usize = 5;
 /// The free space below which a file system counts as full.
 const NEARLY_FULL: u64 = 1 << 20;
 
-/// The facts that may explain a message.
-struct Look<'a> {
+/// An error message about a file, with the container inspection that may explain it.
+struct FileError<'a> {
     container: Observed<'a>,
     line: &'a str,
     inspection: &'a Inspection,
-    /// The paths of the message. The last one comes first, since an earlier one is mostly the program that reports it.
+    /// The paths in the message, last one first. An earlier path is usually the program that reports the error.
     paths: Vec<&'a str>,
 }
 
-/// Returns the explanation of a message that is more exact than any which the spec of the pod gives.
+/// Returns an explanation that is more precise than any based on the pod spec alone.
 pub(in crate::checks) fn explain(view: &View<'_>, container: Observed<'_>, line: &str) -> Option<Explanation> {
-    let look = Look::at(view, container, line)?;
-    look.directory_for_file()
-        .or_else(|| look.broken_script())
-        .or_else(|| look.hidden_file())
-        .or_else(|| look.hidden_packages())
-        .or_else(|| look.denied())
+    let error = FileError::inspect(view, container, line)?;
+    error
+        .directory_for_file()
+        .or_else(|| error.broken_script())
+        .or_else(|| error.hidden_file())
+        .or_else(|| error.hidden_packages())
+        .or_else(|| error.denied())
 }
 
-/// Returns an explanation for a message that the spec of the pod does not explain.
+/// Returns an explanation for a message that the pod spec does not explain.
 pub(in crate::checks) fn explain_further(view: &View<'_>, container: Observed<'_>, line: &str) -> Option<Explanation> {
-    let look = Look::at(view, container, line)?;
+    let error = FileError::inspect(view, container, line)?;
     if mentions(line, NO_INDEX) {
-        return look.without_index();
+        return error.without_index();
     }
-    let facts = look.of_line().next()?;
+    let facts = error.of_line().next()?;
     view.spend(&container.pod.metadata.namespace, facts.names.len() * COMPARISON);
     if mentions(line, FULL) {
         let free = facts.free_bytes.filter(|free| *free < NEARLY_FULL)?;
         let why = format!("the file system of {} has {free} bytes left", facts.found);
         return Some(Explanation { why, remedy: "Remove data there, or give it a larger volume.".to_owned() });
     }
-    if mentions(line, ABSENT) { look.absent(facts) } else { None }
+    if mentions(line, ABSENT) { error.absent(facts) } else { None }
 }
 
-/// Completes the sentence "the directory …", if it has few files.
+/// Completes the sentence "the directory …" if the directory contains only a few files.
 fn content(directory: &FileFacts) -> Option<String> {
-    // The node keeps the versions of a ConfigMap or a Secret under such names.
+    // The node stores ConfigMap and Secret versions under names that start with `..`.
     let names = Vec::from_iter(directory.names.iter().map(String::as_str).filter(|name| !name.starts_with("..")));
     match names.len() {
         0 => Some("is empty".to_owned()),
@@ -90,7 +91,7 @@ fn content(directory: &FileFacts) -> Option<String> {
     }
 }
 
-/// Returns the words of a text that may be paths, the last one first, and absolute ones before the others.
+/// Returns the words that may be paths: absolute paths first, and each group in reverse order.
 fn paths_in(text: &str) -> Vec<&str> {
     let words = text.split(|letter: char| letter.is_whitespace() || "'\"`‘’:,;=()[]\\".contains(letter));
     let has_extension = |word: &str| {
@@ -98,7 +99,7 @@ fn paths_in(text: &str) -> Vec<&str> {
         (2..=4).contains(&extension.len()) && extension.bytes().all(|letter| letter.is_ascii_lowercase())
     };
     let mut paths: Vec<&str> = words.rev().map(|word| word.trim_end_matches('.')).collect();
-    // The parts of a URL may have a password, which must not get into the query of a request.
+    // Parts of a URL may contain a password, which must not end up in a request's query string.
     paths.retain(|word| !word.starts_with("//") && !word.contains(['@', '?']) && word.len() <= MAX_PATH_BYTES);
     paths.retain(|word| word.starts_with('/') || word.starts_with("./") || has_extension(word));
     paths.sort_by_key(|path| !path.starts_with('/'));
@@ -106,8 +107,8 @@ fn paths_in(text: &str) -> Vec<&str> {
     paths
 }
 
-impl<'a> Look<'a> {
-    fn at<'v: 'a>(view: &View<'v>, container: Observed<'a>, line: &'a str) -> Option<Self> {
+impl<'a> FileError<'a> {
+    fn inspect<'v: 'a>(view: &View<'v>, container: Observed<'a>, line: &'a str) -> Option<Self> {
         if ![ABSENT, WRONG_TYPE, DENIED, FULL, BAD_SCRIPT, NO_INDEX].iter().any(|words| mentions(line, words)) {
             return None;
         }
@@ -123,29 +124,29 @@ impl<'a> Look<'a> {
         if inspection.are_files_withheld {
             view.skip_detail("files", &named(&view.workload(container.pod)), "you may not create pods/exec");
         }
-        Some(Look { container, line, inspection, paths })
+        Some(FileError { container, line, inspection, paths })
     }
 
-    /// Returns the facts of the paths that the message names.
+    /// Returns the inspection results for the paths in the message.
     fn of_line(&self) -> impl Iterator<Item = &'a FileFacts> {
         let Inspection { files, program, .. } = self.inspection;
         self.paths.iter().filter_map(move |path| files.iter().chain(program).find(|facts| facts.path == *path))
     }
 
-    /// Returns the facts of the mounts themselves, each with its volume.
+    /// Returns the inspection result and the volume for each mount point.
     fn mounts(&self) -> impl Iterator<Item = (&'a FileFacts, &'a Volume)> {
         let is_mount = |facts: &&FileFacts| facts.exists() && is_same_path(&facts.path, &facts.mount);
         self.inspection.files.iter().filter(is_mount).filter_map(move |facts| Some((facts, self.volume(facts)?)))
     }
 
-    /// Returns the volume on which a file lies.
+    /// Returns the volume that contains a file.
     fn volume(&self, facts: &FileFacts) -> Option<&'a Volume> {
         let Observed { pod, spec, .. } = self.container;
         let mount = spec.volume_mounts.iter().find(|mount| is_same_path(&mount.mount_path, &facts.mount))?;
         pod.spec.volumes.iter().find(|volume| volume.name == mount.name).map(|volume| &**volume)
     }
 
-    /// Explains a mount that is an empty directory where a file belongs.
+    /// Explains a mount that is an empty directory where a file was expected.
     fn directory_for_file(&self) -> Option<Explanation> {
         let is_about_type = mentions(self.line, WRONG_TYPE);
         let (facts, volume) = self.mounts().find(|(facts, _)| {
@@ -174,12 +175,12 @@ impl<'a> Look<'a> {
         })
     }
 
-    /// Explains a script or a program that exists, and that the kernel or a shell cannot run.
+    /// Explains a script or program that exists but that the kernel or shell cannot run.
     fn broken_script(&self) -> Option<Explanation> {
         if !mentions(self.line, ABSENT) && !mentions(self.line, BAD_SCRIPT) {
             return None;
         }
-        // A container that is ready has got past the scripts that start it.
+        // A ready container has already run its startup scripts successfully.
         let Inspection { files, program, .. } = self.inspection;
         let starting = if self.container.status.ready.0 { Vec::new() } else { program.iter().chain(files).collect() };
         self.of_line().chain(starting).find_map(|facts| {
@@ -207,7 +208,7 @@ impl<'a> Look<'a> {
         })
     }
 
-    /// Explains a missing file that the image has below a mount.
+    /// Explains a missing file that exists in the image but is hidden by a mount.
     fn hidden_file(&self) -> Option<Explanation> {
         if !mentions(self.line, ABSENT) {
             return None;
@@ -216,7 +217,7 @@ impl<'a> Look<'a> {
         Some(hidden(facts, self.volume(facts)?, &facts.missing))
     }
 
-    /// Explains a missing package, whose message names no path.
+    /// Explains a missing package when the message does not include a path.
     fn hidden_packages(&self) -> Option<Explanation> {
         if !mentions(self.line, ABSENT) || !mentions(self.line, NO_PACKAGE) {
             return None;
@@ -228,7 +229,7 @@ impl<'a> Look<'a> {
         self.mounts().find_map(|(facts, volume)| Some(hidden(facts, volume, facts.hidden.iter().find(is_wanted)?)))
     }
 
-    /// Explains a file or a directory whose mode keeps the container's user out.
+    /// Explains a file or directory whose mode denies access to the container's user.
     fn denied(&self) -> Option<Explanation> {
         if !mentions(self.line, DENIED) {
             return None;
@@ -263,7 +264,7 @@ impl<'a> Look<'a> {
         Some(Explanation { why, remedy })
     }
 
-    /// Explains a mounted site without an index page. The message also has the path of the request, which is no file.
+    /// Explains a mounted site without an index page. The message also includes the request path, which is not a file.
     fn without_index(&self) -> Option<Explanation> {
         let (facts, volume) = self.of_line().find_map(|facts| Some((facts, self.volume(facts)?)))?;
         let source = match &volume.host_path {
@@ -276,7 +277,7 @@ impl<'a> Look<'a> {
         })
     }
 
-    /// Explains a missing file by the directory that should have it.
+    /// Explains a missing file by describing the directory that should contain it.
     fn absent(&self, facts: &FileFacts) -> Option<Explanation> {
         if facts.exists() || facts.file_type != FileType::Directory {
             return None;
@@ -288,13 +289,14 @@ impl<'a> Look<'a> {
                 remedy: format!("Did you mean {similar}? Correct the path, or the name of the file."),
             });
         }
-        // Tables and keys can have names like files, and a runtime names the paths of its host.
+        // Table and key names can look like file names, and a runtime error refers to paths on the host.
         let waiting = self.container.status.state.waiting.as_ref();
         if !mentions(self.line, NO_FILE) || waiting.is_some_and(|waiting| waiting.message == self.line) {
             return None;
         }
         let Some(volume) = self.volume(facts) else {
-            // A web server looks for a file if no rule has the path of a request, and a client if it has no host.
+            // A web server falls back to a file when no rule matches the request, and a client falls back to a local
+            // socket when it has no host.
             if self.line.contains("request: ") || mentions(self.line, LOCAL_SOCKET) {
                 return None;
             }
@@ -340,7 +342,7 @@ fn permissions(facts: &FileFacts, user: &Account) -> u32 {
     }
 }
 
-/// Explains the entry `name` that the image has in a directory, and that a volume hides.
+/// Explains that a volume hides the image's directory entry `name`.
 fn hidden(directory: &FileFacts, volume: &Volume, name: &str) -> Explanation {
     let path = format!("{}/{name}", directory.found.trim_end_matches('/'));
     let (source, remedy) = match &volume.host_path {

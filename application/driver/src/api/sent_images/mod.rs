@@ -1,18 +1,18 @@
-//! The server's part in the images that users send through the API (ADR 0063).
+//! The server side of image uploads through the API (ADR 0063).
 //!
-//! The server stores nothing. The trusted nodes are the keepers: one of them receives an image, and the others get it
-//! from there before the upload ends. `holdings` has what the nodes report by a `command`, and `upkeep` removes the
-//! images that are not `in_use`.
+//! The server stores nothing itself. One trusted node receives the image, and the other trusted nodes copy it from
+//! there before the upload completes. `command` defines the requests to nodes, `inventory` collects their image lists,
+//! and `upkeep` removes the images that are not `in_use`.
 
 pub(crate) mod command;
-mod holdings;
 mod in_use;
+mod inventory;
 mod upkeep;
 
 use super::Api;
 use bytes::Bytes;
 use command::{Reply, SentCommand, WORK_TIMEOUT, read_reply, within};
-use holdings::Holdings;
+use inventory::ImageInventory;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,7 +49,7 @@ impl NamespaceImages {
     /// Returns the images under the names that pods write.
     pub async fn list(&self) -> Reply<SentImages> {
         let mut images = Vec::new();
-        for (_, held) in self.on_keepers().await?.latest().into_values() {
+        for (_, held) in self.trusted_inventory().await?.latest().into_values() {
             let Some(name) = held.image.name.parse().ok().and_then(|stored| written_name(&stored)) else { continue };
             let mut held = held.clone();
             held.image.name = name.to_string().into();
@@ -65,8 +65,8 @@ impl NamespaceImages {
 
     /// Returns the details of the image with an ID.
     pub async fn details(&self, id: &str) -> Reply<ImageDetails> {
-        let holdings = self.on_keepers().await?;
-        let found = holdings.latest().into_values().find(|(_, held)| held.image.id == id);
+        let inventory = self.trusted_inventory().await?;
+        let found = inventory.latest().into_values().find(|(_, held)| held.image.id == id);
         let (node, image) = found.ok_or_else(|| UploadError::Refused(format!("the namespace has no image {id}")))?;
         SentCommand::Details { image: image.clone() }.run(&self.api, node).await
     }
@@ -75,14 +75,14 @@ impl NamespaceImages {
     pub async fn begin(&self, upload: &Upload) -> Reply<Begun> {
         self.check(upload)?;
         let quota = self.quota_for_uploads().await?;
-        let mut holdings = self.on_keepers().await?;
-        // Of equal nodes it is always the same one, so that a repeated upload finds what the first has left.
-        let best = holdings.holders.iter().max_by_key(|holder| holder.bytes_of(&upload.blobs));
-        let node = best.map(|holder| holder.node.clone()).unwrap_or_default();
+        let mut inventory = self.trusted_inventory().await?;
+        // Ties always go to the same node, so that a retried upload finds the blobs from the first attempt.
+        let best = inventory.nodes.iter().max_by_key(|entry| entry.bytes_of(&upload.blobs));
+        let node = best.map(|entry| entry.node.clone()).unwrap_or_default();
         let begin = SentCommand::Begin { namespace: self.namespace.clone(), blobs: upload.blobs.clone(), quota };
         let mut missing = begin.run(&self.api, &node).await;
         if matches!(missing, Err(UploadError::Quota { .. }))
-            && self.remove_unused(&mut holdings, GRACE_WITHOUT_ROOM).await?
+            && self.remove_unused(&mut inventory, GRACE_WITHOUT_ROOM).await?
         {
             missing = begin.run(&self.api, &node).await;
         }
@@ -91,7 +91,7 @@ impl NamespaceImages {
 
     /// Passes a part of a blob to the node of its upload.
     pub async fn write(&self, node: &str, blob: ImageBlob, offset: u64, bytes: Bytes) -> Reply<()> {
-        self.check_keeper(node).await?;
+        self.check_trusted_node(node).await?;
         let command = SentCommand::Write { namespace: self.namespace.clone(), blob, offset };
         let writing = async {
             let mut stream = command.open(&self.api, node).await?;
@@ -102,15 +102,14 @@ impl NamespaceImages {
         within(&self.api, node, WORK_TIMEOUT, writing).await
     }
 
-    /// Has the node of an upload verify and add the image, and copies it to the other keepers.
+    /// Tells the upload's node to verify and add the image, then copies the image to the other trusted nodes.
     pub async fn finish(&self, node: &str, upload: Upload) -> Reply<Finished> {
         let name: Str = self.check(&upload)?.to_string().into();
-        self.check_keeper(node).await?;
+        self.check_trusted_node(node).await?;
         let quota = self.quota_for_uploads().await?;
-        let holdings = self.on_keepers().await?;
-        // The clock of the server that has taken the earlier image may be ahead.
-        let same_name =
-            holdings.holders.iter().flat_map(|holder| &holder.images).filter(|held| held.image.name == name);
+        let inventory = self.trusted_inventory().await?;
+        // The server that accepted the earlier image may have a clock that runs ahead.
+        let same_name = inventory.nodes.iter().flat_map(|entry| &entry.images).filter(|held| held.image.name == name);
         let earlier = same_name.filter_map(|held| held.origin.loaded_at).max().unwrap_or_default();
         let mut origin = ImageOrigin::loaded(MicroTime(self.api.now().max(earlier.0.after(Duration::from_micros(1)))));
         origin.audience = audience(&self.namespace);
@@ -119,51 +118,51 @@ impl NamespaceImages {
         let image = Image { name, id, digest: upload.digest, size_bytes, is_loaded: true };
         let image = HeldImage::new(image, upload.blobs, origin);
         SentCommand::Finish { image: image.clone() }.run::<()>(&self.api, node).await?;
-        let failed_copies = holdings.spread(node, &image, quota).await;
-        Ok(Finished { warnings: holdings.failures.iter().chain(&failed_copies).map(ToString::to_string).collect() })
+        let failed_copies = inventory.replicate(node, &image, quota).await;
+        Ok(Finished { warnings: inventory.failures.iter().chain(&failed_copies).map(ToString::to_string).collect() })
     }
 
     /// Removes a name, and returns whether it existed.
     pub async fn remove(&self, name: &str) -> Reply<bool> {
         let name = self.stored_name(name)?.to_string();
         let suppliers = self.suppliers().await?;
-        // A keeper that keeps the image would give it back to the others.
-        if let Some(error) = self.on_keepers().await?.failures.pop() {
+        // An unreachable trusted node would keep the image and later copy it back to the others.
+        if let Some(error) = self.trusted_inventory().await?.failures.pop() {
             return Err(error);
         }
-        let mut holdings = Holdings::ask(&self.api, &self.namespace, &suppliers.to_visit(0)).await;
-        holdings.remove(|held| held.image.name == name).await
+        let mut inventory = ImageInventory::query(&self.api, &self.namespace, &suppliers.to_visit(0)).await;
+        inventory.remove(|held| held.image.name == name).await
     }
 
     /// Removes the images that no object refers to, and returns whether there were any. The objects are read after the
     /// images, so that an image and its first pod cannot both be missed.
-    async fn remove_unused(&self, holdings: &mut Holdings<'_>, grace: Duration) -> Reply<bool> {
+    async fn remove_unused(&self, inventory: &mut ImageInventory<'_>, grace: Duration) -> Reply<bool> {
         let in_use = self.in_use().await?;
         let now = self.api.now();
-        holdings.remove(|held| is_garbage(held, &in_use, now, grace)).await
+        inventory.remove(|held| is_garbage(held, &in_use, now, grace)).await
     }
 
     async fn suppliers(&self) -> Reply<Arc<Suppliers>> {
         self.api.suppliers().await.map_err(unavailable)
     }
 
-    /// Returns the images on the keepers, of which at least one has replied.
-    async fn on_keepers(&self) -> Reply<Holdings<'_>> {
+    /// Returns the images on the trusted nodes. Fails unless at least one of them replies.
+    async fn trusted_inventory(&self) -> Reply<ImageInventory<'_>> {
         let suppliers = self.suppliers().await?;
-        let mut holdings = Holdings::ask(&self.api, &self.namespace, suppliers.keepers()).await;
-        if holdings.holders.is_empty() {
-            return Err(holdings.failures.pop().unwrap_or_else(|| {
+        let mut inventory = ImageInventory::query(&self.api, &self.namespace, suppliers.trusted_nodes()).await;
+        if inventory.nodes.is_empty() {
+            return Err(inventory.failures.pop().unwrap_or_else(|| {
                 UploadError::Refused(format!(
                     "no trusted node that runs containers is ready to keep images: start the node of a server, or have \
                      an administrator give a node the label {TRUST_LABEL}={TRUSTED}"
                 ))
             }));
         }
-        Ok(holdings)
+        Ok(inventory)
     }
 
-    async fn check_keeper(&self, node: &str) -> Reply<()> {
-        if self.suppliers().await?.keepers().iter().any(|keeper| keeper.metadata.name == node) {
+    async fn check_trusted_node(&self, node: &str) -> Reply<()> {
+        if self.suppliers().await?.trusted_nodes().iter().any(|trusted| trusted.metadata.name == node) {
             return Ok(());
         }
         Err(UploadError::Refused(format!("node {node:?} keeps no images now: send the image again")))

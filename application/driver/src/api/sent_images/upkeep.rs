@@ -1,9 +1,9 @@
-//! The leader's periodic visit to the sent images. It removes the unused ones, and gives the others to the keepers that
-//! lack them, such as the node of a server that has joined later or was down.
+//! The leader's periodic maintenance of uploaded images. It removes unused images and copies the rest to any trusted
+//! node that lacks them, such as the node of a server that joined later or was down.
 
 use super::NamespaceImages;
 use super::command::{Reply, SentCommand};
-use super::holdings::{Holdings, join_all};
+use super::inventory::{ImageInventory, join_all};
 use crate::api::Api;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use steersman_application::image_sharing::sent::GRACE;
 use steersman_domain::ports::Task;
 use steersman_domain::{Node, Str};
 
-/// The pause between two visits, each of which costs a stream to every keeper and to some other nodes.
+/// The interval between rounds. Each round opens a stream to every trusted node and to some other nodes.
 const INTERVAL: Duration = Duration::from_secs(60);
 
 /// Returns the task, which runs until it is dropped.
@@ -42,12 +42,12 @@ async fn namespaces_on(api: &Api, nodes: &[Arc<Node>]) -> BTreeSet<Str> {
 }
 
 async fn visit(images: &NamespaceImages, nodes: &[Arc<Node>]) -> Reply<()> {
-    let mut holdings = Holdings::ask(&images.api, &images.namespace, nodes).await;
-    images.remove_unused(&mut holdings, GRACE).await?;
+    let mut inventory = ImageInventory::query(&images.api, &images.namespace, nodes).await;
+    images.remove_unused(&mut inventory, GRACE).await?;
     let quota = images.quota().await?;
     let mut errors = Vec::new();
-    for (source, image) in holdings.latest().into_values() {
-        errors.extend(holdings.spread(source, image, quota).await);
+    for (source, image) in inventory.latest().into_values() {
+        errors.extend(inventory.replicate(source, image, quota).await);
     }
     errors.pop().map_or(Ok(()), Err)
 }

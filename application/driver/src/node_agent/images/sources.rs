@@ -40,12 +40,12 @@ pub(super) async fn find(
     let mut sources = sources_on_node(context, store, wanted.reference, wanted.policy).await?;
     let sent = sent_on_node(context, store, wanted).await?;
     if sent.as_ref().is_some_and(|sent| sent.present.is_some()) {
-        return Ok(with_offers_of_keepers(context, sent, wanted.start).await.unwrap_or(sources));
+        return Ok(with_trusted_offers(context, sent, wanted.start).await.unwrap_or(sources));
     }
     let Some(search) = sources.search(wanted.start, failures, context.core.clock.monotonic()) else {
         return Ok(sources);
     };
-    let (offers, sent) = tokio::join!(biased; peers::offers(context, wanted.reference, search), with_offers_of_keepers(context, sent, wanted.start));
+    let (offers, sent) = tokio::join!(biased; peers::offers(context, wanted.reference, search), with_trusted_offers(context, sent, wanted.start));
     sources.offers = offers;
     Ok(sent.unwrap_or(sources))
 }
@@ -83,10 +83,10 @@ async fn sent_on_node(
     }
 }
 
-/// Adds the offers of the keepers. Returns `None` if the namespace has no such image.
-async fn with_offers_of_keepers(context: &Context, sources: Option<Sources>, start: Start) -> Option<Sources> {
+/// Adds the offers from trusted nodes. Returns `None` if the namespace has no such image.
+async fn with_trusted_offers(context: &Context, sources: Option<Sources>, start: Start) -> Option<Sources> {
     let mut sources = sources?;
-    // Also a keeper asks for a new pod, since it may have been down when the image was sent again.
+    // Even a trusted node asks before starting a new pod, since it may have been down when the image was sent again.
     if sources.present.is_none() || start != Start::Restart {
         sources.offers = peers::offers(context, &sources.reference, Search::Trusted).await;
         sources.offers.retain(|offer| offer.is_trusted);

@@ -1,4 +1,4 @@
-//! The workloads of a cluster at one time, with what their pods use.
+//! A point-in-time sample of a cluster's workloads and their resource usage.
 
 use std::collections::BTreeMap;
 use steersman_application::releases::WRITTEN_BY;
@@ -6,43 +6,44 @@ use steersman_application::rollout;
 use steersman_domain::usage::NodeUsage;
 use steersman_domain::{Kind, Map, Object, ObjectMeta, Pod, Str, Time, Uid};
 
-/// The kinds that a census needs, besides the Leases of nodes.
+/// The kinds that a sample is built from, in addition to node Leases.
 pub const KINDS: [Kind; 7] =
     [Kind::Pod, Kind::ReplicaSet, Kind::Job, Kind::Deployment, Kind::StatefulSet, Kind::DaemonSet, Kind::Service];
 
-/// The characters of a revision or a release that are kept. Tenants can write both annotations.
+/// Maximum stored length of a revision or release name, in characters. Both come from annotations that tenants can
+/// write.
 const MAX_LABEL: usize = 80;
-/// The length of the longest `KIND/NAME`. An owner reference can have any text.
+/// Maximum length of a `KIND/NAME`. An owner reference can contain arbitrary text.
 const MAX_NAME: usize = 320;
 
-/// A workload as it is now.
+/// The current state of one workload.
 #[derive(Debug, Default)]
-pub(super) struct Present<'a> {
+pub(super) struct WorkloadSample<'a> {
     pub(super) pods: u32,
     pub(super) cpu_nano_cores: u64,
     pub(super) memory_bytes: u64,
-    /// The number of restarts of each pod so far.
+    /// Each pod's total restart count.
     pub(super) restarts: Vec<(&'a Uid, u32)>,
-    /// The labels of its template, or else those of one of its pods.
+    /// The pod template's labels or, if there is no template, the labels of one of the pods.
     pub(super) labels: Option<&'a Map<Str>>,
     pub(super) created: Option<Time>,
-    /// A text that changes with each rollout; empty for a kind without rollouts.
+    /// An identifier that changes with each rollout. Empty for kinds without rollouts.
     pub(super) revision: String,
     pub(super) release: String,
 }
 
-/// The workloads of a namespace by `KIND/NAME`, and the selectors of its Services.
+/// A namespace's workloads, keyed by `KIND/NAME`, and its Service selectors.
 #[derive(Debug, Default)]
-pub(super) struct Inhabitants<'a> {
-    pub(super) workloads: BTreeMap<String, Present<'a>>,
+pub(super) struct NamespaceSample<'a> {
+    pub(super) workloads: BTreeMap<String, WorkloadSample<'a>>,
     pub(super) selectors: BTreeMap<&'a str, &'a Map<Str>>,
 }
 
-/// The workloads of all namespaces.
+/// A sample of every workload in the cluster, grouped by namespace.
 #[derive(Debug, Default)]
-pub struct Census<'a>(pub(super) BTreeMap<&'a str, Inhabitants<'a>>);
+pub struct ClusterSample<'a>(pub(super) BTreeMap<&'a str, NamespaceSample<'a>>);
 
-/// Returns the workload of a pod as `KIND/NAME`. `managers` has the ReplicaSets and Jobs.
+/// Returns a pod's workload as `KIND/NAME`. `managers` contains the ReplicaSets and Jobs.
 fn workload_of(pod: &Pod, managers: &BTreeMap<&Uid, &ObjectMeta>) -> String {
     let Some(owner) = pod.metadata.controller().filter(|owner| owner.kind != "Node") else {
         return format!("Pod/{}", pod.metadata.name);
@@ -52,8 +53,8 @@ fn workload_of(pod: &Pod, managers: &BTreeMap<&Uid, &ObjectMeta>) -> String {
     format!("{}/{}", top.kind, top.name)
 }
 
-/// Returns whether the ReplicaSet or the Job of a pod is gone, so that its workload is no longer known. The deletion of
-/// the pod begins only a moment later.
+/// Returns whether a pod's ReplicaSet or Job has been deleted, which leaves its workload unknown. The garbage collector
+/// only starts deleting the pod a moment later.
 fn has_lost_manager(pod: &Pod, managers: &BTreeMap<&Uid, &ObjectMeta>) -> bool {
     let Some(owner) = pod.metadata.controller() else { return false };
     let has_manager =
@@ -67,14 +68,14 @@ fn fingerprint(bytes: &[u8]) -> String {
     format!("{hash:08x}")
 }
 
-impl<'a> Census<'a> {
-    /// Takes the objects of [`KINDS`], and the usage that the nodes report.
+impl<'a> ClusterSample<'a> {
+    /// Builds a sample from the objects of [`KINDS`] and the usage that the nodes report.
     pub fn of(objects: &[&'a Object], usages: &[NodeUsage]) -> Self {
         let used: BTreeMap<&Uid, _> =
             usages.iter().flat_map(|node| &node.pods).map(|pod| (&pod.uid, pod.sum())).collect();
         let managers = objects.iter().filter(|object| matches!(object, Object::ReplicaSet(_) | Object::Job(_)));
         let managers: BTreeMap<_, _> = managers.map(|object| (&object.meta().uid, object.meta())).collect();
-        let mut census = Census::default();
+        let mut sample = ClusterSample::default();
         for &object in objects {
             let meta = object.meta();
             match object {
@@ -83,47 +84,47 @@ impl<'a> Census<'a> {
                     let workload = workload_of(pod, &managers);
                     if workload.len() <= MAX_NAME {
                         let (cpu, memory) = used.get(&meta.uid).copied().unwrap_or_default();
-                        census.workload(meta, workload).add_pod(pod, cpu, memory);
+                        sample.workload(meta, workload).add_pod(pod, cpu, memory);
                     }
                 }
                 Object::Deployment(deployment) => {
                     let revision = meta.annotations.get(rollout::REVISION).map_or("", |revision| revision.as_str());
-                    census.add_template("Deployment", meta, &deployment.spec.template.metadata.labels, revision);
+                    sample.add_template("Deployment", meta, &deployment.spec.template.metadata.labels, revision);
                 }
                 Object::StatefulSet(set) => {
                     let hash = set.status.update_revision.rsplit('-').next().unwrap_or_default();
-                    census.add_template("StatefulSet", meta, &set.spec.template.metadata.labels, hash);
+                    sample.add_template("StatefulSet", meta, &set.spec.template.metadata.labels, hash);
                 }
                 Object::DaemonSet(set) => {
-                    // A DaemonSet names its revision nowhere.
+                    // A DaemonSet does not record its current revision, so hash the template instead.
                     let hash = fingerprint(&serde_json::to_vec(&set.spec.template).unwrap_or_default());
-                    census.add_template("DaemonSet", meta, &set.spec.template.metadata.labels, &hash);
+                    sample.add_template("DaemonSet", meta, &set.spec.template.metadata.labels, &hash);
                 }
                 Object::Service(service) if !service.spec.selector.is_empty() => {
-                    let inhabitants = census.0.entry(meta.namespace.as_str()).or_default();
-                    inhabitants.selectors.insert(meta.name.as_str(), &service.spec.selector);
+                    let namespace_sample = sample.0.entry(meta.namespace.as_str()).or_default();
+                    namespace_sample.selectors.insert(meta.name.as_str(), &service.spec.selector);
                 }
                 _ => {}
             }
         }
-        census
+        sample
     }
 
-    fn workload(&mut self, meta: &'a ObjectMeta, name: String) -> &mut Present<'a> {
+    fn workload(&mut self, meta: &'a ObjectMeta, name: String) -> &mut WorkloadSample<'a> {
         self.0.entry(meta.namespace.as_str()).or_default().workloads.entry(name).or_default()
     }
 
     fn add_template(&mut self, kind: &str, meta: &'a ObjectMeta, labels: &'a Map<Str>, revision: &str) {
-        let present = self.workload(meta, format!("{kind}/{}", meta.name));
+        let workload = self.workload(meta, format!("{kind}/{}", meta.name));
         let release = meta.annotations.get(WRITTEN_BY).and_then(|mark| mark.split('/').next());
-        present.labels = Some(labels);
-        present.created = meta.creation_timestamp;
-        present.revision = revision.chars().take(MAX_LABEL).collect();
-        present.release = release.unwrap_or_default().chars().take(MAX_LABEL).collect();
+        workload.labels = Some(labels);
+        workload.created = meta.creation_timestamp;
+        workload.revision = revision.chars().take(MAX_LABEL).collect();
+        workload.release = release.unwrap_or_default().chars().take(MAX_LABEL).collect();
     }
 }
 
-impl<'a> Present<'a> {
+impl<'a> WorkloadSample<'a> {
     fn add_pod(&mut self, pod: &'a Pod, cpu_nano_cores: u64, memory_bytes: u64) {
         let statuses = pod.status.init_container_statuses.iter().chain(&pod.status.container_statuses);
         let restarts = statuses.map(|status| status.restart_count.0.unsigned_abs()).fold(0, u32::saturating_add);

@@ -1,4 +1,4 @@
-//! The images that some nodes have of one namespace, and the steps that bring those nodes into agreement.
+//! Lists a namespace's images on a set of nodes, and removes or replicates images to keep those nodes in sync.
 
 use super::command::{Reply, SentCommand, WORK_TIMEOUT, read_reply, unreachable, within};
 use crate::api::Api;
@@ -11,28 +11,28 @@ use steersman_domain::ports::{HeldImage, ImageBlob, StreamInput, StreamOutput};
 use steersman_domain::sent_images::{MissingBlob, UploadError, namespace_secret};
 use steersman_domain::{Node, Str};
 
-/// The images of a namespace on one node.
-pub(super) struct Holder {
+/// A namespace's images on one node.
+pub(super) struct NodeInventory {
     pub(super) node: Str,
-    /// True for a trusted node. It keeps every image of the namespace, while other nodes have only copies for their pods.
-    pub(super) is_keeper: bool,
+    /// A trusted node stores every image in the namespace. Other nodes only have copies for their own pods.
+    pub(super) is_trusted: bool,
     pub(super) images: Vec<HeldImage>,
 }
 
-impl Holder {
-    /// Returns the bytes of some blobs that the node has.
+impl NodeInventory {
+    /// Returns the total size of the given blobs that the node already has.
     pub(super) fn bytes_of(&self, blobs: &[ImageBlob]) -> u64 {
         let present = blobs.iter().filter(|blob| self.images.iter().any(|image| image.blobs.contains(blob)));
         present.fold(0, |sum, blob| sum.saturating_add(blob.size))
     }
 }
 
-/// The replies of some nodes for a namespace.
-pub(super) struct Holdings<'a> {
+/// A namespace's images on each node that was queried.
+pub(super) struct ImageInventory<'a> {
     api: &'a Api,
     namespace: &'a str,
-    pub(super) holders: Vec<Holder>,
-    /// The errors of the nodes that have not replied.
+    pub(super) nodes: Vec<NodeInventory>,
+    /// The errors for the nodes that did not reply.
     pub(super) failures: Vec<UploadError>,
 }
 
@@ -51,61 +51,61 @@ pub(super) async fn join_all<F: Future>(futures: impl IntoIterator<Item = F>) ->
     slots.into_iter().filter_map(|(_, result)| result).collect()
 }
 
-impl<'a> Holdings<'a> {
-    pub(super) async fn ask(api: &'a Api, namespace: &'a str, nodes: &[Arc<Node>]) -> Self {
+impl<'a> ImageInventory<'a> {
+    pub(super) async fn query(api: &'a Api, namespace: &'a str, nodes: &[Arc<Node>]) -> Self {
         let command = SentCommand::List { namespace: namespace.into() };
         let mut asking = Vec::new();
         for node in nodes {
             asking.push(command.run::<Vec<HeldImage>>(api, &node.metadata.name));
         }
-        let mut holdings = Holdings { api, namespace, holders: Vec::new(), failures: Vec::new() };
+        let mut inventory = ImageInventory { api, namespace, nodes: Vec::new(), failures: Vec::new() };
         for (node, reply) in nodes.iter().zip(join_all(asking).await) {
             let name = node.metadata.name.clone();
             match reply {
-                Ok(images) => holdings.holders.push(Holder { node: name, is_keeper: is_trusted(node), images }),
-                Err(error) => holdings.failures.push(error),
+                Ok(images) => inventory.nodes.push(NodeInventory { node: name, is_trusted: is_trusted(node), images }),
+                Err(error) => inventory.failures.push(error),
             }
         }
-        holdings
+        inventory
     }
 
-    /// Returns the latest image of each name on the keepers, with a node that has it.
+    /// Returns the latest image for each name on the trusted nodes, along with a node that has it.
     pub(super) fn latest(&self) -> BTreeMap<&str, (&str, &HeldImage)> {
         let mut latest: BTreeMap<&str, (&str, &HeldImage)> = BTreeMap::new();
-        for holder in self.holders.iter().filter(|holder| holder.is_keeper) {
-            // A copy has its name from another node, which may not be trusted.
-            for image in holder.images.iter().filter(|image| image.origin.copied_from.is_none()) {
+        for entry in self.nodes.iter().filter(|entry| entry.is_trusted) {
+            // A copy got its name from another node, which may not be trusted.
+            for image in entry.images.iter().filter(|image| image.origin.copied_from.is_none()) {
                 let name = image.image.name.as_str();
                 if latest.get(name).is_none_or(|(_, earlier)| earlier.origin.loaded_at < image.origin.loaded_at) {
-                    latest.insert(name, (&holder.node, image));
+                    latest.insert(name, (&entry.node, image));
                 }
             }
         }
         latest
     }
 
-    /// Removes some images from all nodes, and returns whether there were any.
+    /// Removes the matching images from every node, and returns whether there were any.
     pub(super) async fn remove(&mut self, is_unwanted: impl Fn(&HeldImage) -> bool) -> Reply<bool> {
         let mut result = Ok(false);
-        for holder in &mut self.holders {
-            for image in std::mem::take(&mut holder.images) {
+        for entry in &mut self.nodes {
+            for image in std::mem::take(&mut entry.images) {
                 if is_unwanted(&image) {
-                    let removed = SentCommand::Remove { image }.run::<()>(self.api, &holder.node).await;
+                    let removed = SentCommand::Remove { image }.run::<()>(self.api, &entry.node).await;
                     result = result.and(removed).map(|()| true);
                 } else {
-                    holder.images.push(image);
+                    entry.images.push(image);
                 }
             }
         }
         result
     }
 
-    /// Copies an image from the node `source` to the keepers that lack it. Returns the errors.
-    pub(super) async fn spread(&self, source: &str, image: &HeldImage, quota: u64) -> Vec<UploadError> {
+    /// Copies an image from the node `source` to the trusted nodes that lack it. Returns the errors.
+    pub(super) async fn replicate(&self, source: &str, image: &HeldImage, quota: u64) -> Vec<UploadError> {
         let mut copies = Vec::new();
-        for holder in &self.holders {
-            if holder.is_keeper && holder.node != source && !holder.images.contains(image) {
-                copies.push(self.copy(source, &holder.node, image, quota));
+        for entry in &self.nodes {
+            if entry.is_trusted && entry.node != source && !entry.images.contains(image) {
+                copies.push(self.copy(source, &entry.node, image, quota));
             }
         }
         join_all(copies).await.into_iter().filter_map(Result::err).collect()
