@@ -135,7 +135,7 @@ pub fn is_removal(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(StartError::Group(GroupError::Dismissed)))
 }
 
-/// Fate of the pods when the command stops.
+/// What happens to the pods when the command stops.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PodShutdown {
     /// They end within their grace period, and the next start runs them again.

@@ -13,9 +13,9 @@ const HEAD: &str = "\
 
 # Settings
 
-Each setting of `steer up`, `steer server` and `steer agent` is a flag `--KEY`, a variable, and a key of
-`steersman.toml`, where those of `agent` are in the table `[agent]`. A flag overrides a variable, and a variable
-overrides the file. [Configuration](../guides/configuration.md) has examples.
+You can give each setting of `steer up`, `steer server` and `steer agent` as a `--KEY` flag, an environment variable, or a
+key in `steersman.toml`. Agent settings go in that file's `[agent]` table. A flag overrides a variable, and a variable
+overrides the file. See [Configuration](../guides/configuration.md) for examples.
 ";
 
 const OLD_NAMES_HEAD: &str = "

@@ -129,7 +129,7 @@ pub(crate) struct AgentOptions {
     pub(crate) sysctls: SysctlFlags,
     pub(crate) pod_logs: LogFlags,
     pub(crate) devices: DeviceFlags,
-    /// Fate of the pods when the agent stops.
+    /// What happens to the pods when the agent stops.
     pub(crate) pods: PodShutdown,
     /// True to run in the background.
     pub(crate) detach: bool,

@@ -144,7 +144,7 @@ pub(crate) struct UpOptions {
     pub(crate) wait: bool,
     /// True to exit if a manifest is rejected.
     pub(crate) strict: bool,
-    /// Fate of the pods when the cluster stops.
+    /// What happens to the pods when the cluster stops.
     pub(crate) pods: PodShutdown,
     /// True to run in the background.
     pub(crate) detach: bool,
