@@ -59,7 +59,7 @@ impl Server {
     async fn serve_stdio(self) -> anyhow::Result<()> {
         let session = match Box::pin(self.serve(rmcp::transport::stdio())).await {
             Err(ServerInitializeError::ConnectionClosed(_)) => return Ok(()),
-            session => session.context("standard input is not from a client of the Model Context Protocol")?,
+            session => session.context("standard input is not from a Model Context Protocol client")?,
         };
         session.waiting().await?;
         Ok(())

@@ -90,13 +90,13 @@ impl DeployOptions {
     fn project_name(&self, host: &Host, sources: &Sources) -> anyhow::Result<String> {
         match (&sources.compose, &self.project) {
             (Some(_), Some(_)) => {
-                bail!("--project names manifests: set `name` or COMPOSE_PROJECT_NAME for a Compose file")
+                bail!("--project applies only to manifests: set `name` or COMPOSE_PROJECT_NAME for a Compose file")
             }
             (Some(compose), None) => Ok(namespace_of(&compose.project.name)),
             (None, Some(name)) => Ok(namespace_of(name)),
             (None, None) => match project_of_folder(host, self.folder(host)) {
                 Some(name) => Ok(name),
-                None => bail!("the folder has no name that the project could take: name it with --project"),
+                None => bail!("cannot derive a project name from the folder: name it with --project"),
             },
         }
     }

@@ -29,10 +29,10 @@ pub fn gaps(list: &RunList) -> Vec<String> {
         gaps.push(format!("{} did not answer, so lines from there are missing", named(&list.silent_nodes)));
     }
     if !list.outdated_nodes.is_empty() {
-        gaps.push(format!("steer on {} is too old to keep the logs of ended pods", named(&list.outdated_nodes)));
+        gaps.push(format!("steer on {} is too old to keep the logs of terminated pods", named(&list.outdated_nodes)));
     }
     if list.omitted > 0 {
-        gaps.push(format!("the {} oldest runs of containers are left out: ask for a shorter time", list.omitted));
+        gaps.push(format!("the {} oldest container runs are left out: use a shorter time range", list.omitted));
     }
     gaps
 }

@@ -131,7 +131,8 @@ fn explain_tls_error(error: &std::io::Error, host: &str) -> anyhow::Error {
         Some(Error::InvalidCertificate(
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
         )) => format!(
-            "the server's certificate does not name {host}: start the server with --tls-san {host}, or use an address that it names"
+            "the server's certificate is not valid for {host}: start the server with --tls-san {host}, or use an \
+             address listed in the certificate"
         ),
         Some(Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. })) => {
             "the server's certificate has expired, or the clock of this machine is wrong".into()

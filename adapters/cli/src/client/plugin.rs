@@ -70,7 +70,7 @@ impl Plugin {
         let text = |field: &str| credential["status"][field].as_str().filter(|text| !text.is_empty());
         match (text("token"), text("clientCertificateData").zip(text("clientKeyData"))) {
             (None, None) => {
-                bail!("the credential plugin {name} has printed no ExecCredential with a token or a certificate")
+                bail!("the credential plugin {name} did not print an ExecCredential with a token or a certificate")
             }
             (token, pair) => {
                 access.expiry = text("expirationTimestamp").and_then(|text| Time::parse(text).ok());

@@ -144,7 +144,7 @@ impl Grant {
             names::subdomain(namespace).map_err(|reason| anyhow!("{namespace:?} is no namespace: {reason}"))?;
             ensure!(
                 namespace != NAMESPACE,
-                "a role in {NAMESPACE} would reach the other grants: choose another namespace"
+                "a role in {NAMESPACE} would give access to the other grants: choose another namespace"
             );
         }
         let addresses = Addresses::of(&api, self.server.clone()).await;
@@ -192,7 +192,8 @@ impl Grant {
         if let Err(error) = check_certificate(&self.scope.target.client, url).await {
             return if self.remote { Err(error) } else { Ok(Some(format!("warning: {error:#}"))) };
         }
-        let note = "note: that is a private address: for a machine outside of its network, name another with --server";
+        let note =
+            "note: that is a private address: for a machine outside its network, set another address with --server";
         Ok((self.remote && self.server.is_none() && addresses.is_private()).then(|| note.to_owned()))
     }
 
@@ -221,8 +222,8 @@ impl Grant {
             Some(namespace) => {
                 if role == CLUSTER_ADMIN {
                     warnings.push(format!(
-                        "warning: {role} holds only in the namespace {namespace}: for the whole cluster, run `steer \
-                         access revoke {name}`, and grant it with --all-namespaces"
+                        "warning: {role} applies only to the namespace {namespace}: for cluster-wide access, run \
+                         `steer access revoke {name}`, and grant it with --all-namespaces"
                     ));
                 }
                 if role != "view" && !enforces_pod_security {
@@ -252,7 +253,7 @@ async fn create_account(api: &Api, name: &str, namespace: Option<&str>, role: &s
         annotations.insert(IN_NAMESPACE, namespace.into());
     }
     let is_new = create(api, ACCOUNTS, &json!({"metadata": {"name": name, "annotations": annotations}})).await?;
-    ensure!(is_new, "{name} has a grant: choose another name, or run `steer access revoke {name}` first");
+    ensure!(is_new, "{name} already has a grant: choose another name, or run `steer access revoke {name}` first");
     Ok(())
 }
 

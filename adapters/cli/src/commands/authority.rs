@@ -94,7 +94,8 @@ fn summary(status: &AuthorityStatus, now: i64) -> String {
         text.extend(status.dependents.iter().map(|dependent| format!("  {dependent}\n")));
     } else if let Some(next) = next {
         text += &format!(
-            "\nNothing that the cluster knows holds up `{next}`. It does not know of kubeconfigs that are not in use.\n"
+            "\nNothing known to the cluster blocks `{next}`. The cluster cannot detect kubeconfigs that are not in \
+             use.\n"
         );
     }
     text
@@ -117,6 +118,6 @@ mod tests {
         assert!(lines[2].contains("old, trusted") && lines[2].contains("(expired)"), "{text}");
         assert!(text.ends_with("Not ready for `steer authority retire`:\n  node n1: is away\n"), "{text}");
         status.dependents.clear();
-        assert!(summary(&status, 0).contains("Nothing that the cluster knows holds up `steer authority retire`"));
+        assert!(summary(&status, 0).contains("Nothing known to the cluster blocks `steer authority retire`"));
     }
 }

@@ -102,7 +102,7 @@ async fn remove_server(Remove { server: ServerArg { name, client }, force }: Rem
         if is_only_voter && servers(&group).count() > 1 && !force {
             anyhow::bail!("{problem}: move them with `steer volume move` first, or leave them there with --force");
         }
-        out::eprintln(format!("warning: {problem}; they are out of reach once the server's node has ended"));
+        out::eprintln(format!("warning: {problem}; they become unreachable once the server's node stops"));
     }
     api.json(ApiRequest::delete(format!("{SERVERS}/{name}?force={force}"), &json!({}))).await?;
     out::println(format!("server {name} was removed from the cluster"))

@@ -62,13 +62,15 @@ pub fn run(convert: &Convert) -> anyhow::Result<()> {
         if service.build.is_some() {
             let place = service.keys.of("build");
             let image = steersman_compose::image_name(&compose.project, name);
-            out::eprintln(format!("note: {place}: manifests build nothing: push or load the image {image} yourself"));
+            out::eprintln(format!(
+                "note: {place}: manifests cannot build images: push or load the image {image} yourself"
+            ));
         }
     }
     if let Some(place) = &compose.translation.host_path {
         out::eprintln(format!(
-            "note: {place}: the manifests name paths of this machine: in a cluster with several hosts, give those pods \
-             a nodeSelector"
+            "note: {place}: the manifests use paths on this machine: in a cluster with several hosts, give those \
+             pods a nodeSelector"
         ));
     }
     compose.note_devices();

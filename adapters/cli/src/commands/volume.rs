@@ -85,7 +85,7 @@ async fn ask(request: &Request, annotation: &str, value: Option<&str>) -> anyhow
     if request.no_wait {
         return out::println(format!("requested; `steer volume list` shows the progress of claim {}", request.claim));
     }
-    out::eprintln("requested; the cluster goes on if this command ends, and --cancel withdraws the request");
+    out::eprintln("requested; the move continues even if this command exits, and --cancel withdraws the request");
     out::println(follow(&api, name, annotation, copies.generation).await?)
 }
 
@@ -105,7 +105,7 @@ async fn volume_of(api: &Api, namespace: &str, claim: &str) -> anyhow::Result<Pe
     }
     let volume = read(api, &claim.spec.volume_name).await?;
     if volume.made_by().is_none() {
-        bail!("claim {name} has the volume {}, which steersman.io/local has not provisioned", volume.metadata.name);
+        bail!("claim {name} uses the volume {}, which was not provisioned by steersman.io/local", volume.metadata.name);
     }
     Ok(volume)
 }
@@ -122,7 +122,7 @@ async fn cancel(api: &Api, volume: &PersistentVolume, copies: &Copies) -> anyhow
     for name in std::iter::once(own).chain(copies.group.iter().filter(|name| *name != own)) {
         annotate(api, name, json!({MOVE_TO: null, PROMOTE: null})).await?;
     }
-    out::println("withdrawn; a volume that is changing its node at this moment still does so")
+    out::println("withdrawn; a volume that is already switching nodes will finish doing so")
 }
 
 /// Prints the progress of a request until it ends, and returns the description of its success.

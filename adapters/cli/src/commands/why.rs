@@ -92,7 +92,7 @@ pub async fn run(args: Why) -> anyhow::Result<()> {
     if let Some(url) = args.url() {
         ensure!(
             args.at.is_none() && !args.connection.is_set() && !args.scores,
-            "a URL takes neither --at, --to nor --scores"
+            "a URL cannot be combined with --at, --to or --scores"
         );
         return args.exit_status(&route::explain_url(&api, url, args.output.is_some()).await?);
     }
@@ -166,7 +166,7 @@ impl Why {
             Err(error) if self.all_namespaces => return Err(error),
             Err(_) if namespace.is_none() => {
                 let own = own_namespace(api, &self.target).await;
-                out::eprintln(format!("note: you may not list all pods, so this is the namespace {own} only"));
+                out::eprintln(format!("note: you may not list all pods, so only the namespace {own} is shown"));
                 namespace = Some(own);
             }
             _ => {}

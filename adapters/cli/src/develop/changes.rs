@@ -75,7 +75,8 @@ impl Changes {
         let mebibytes = sizes.map(|meta| meta.len()).sum::<u64>() >> 20;
         ensure!(
             mebibytes <= MAX_MEBIBYTES,
-            "the changed files have {mebibytes} MiB, and a sync takes {MAX_MEBIBYTES}: list the large ones in `ignore`"
+            "the changed files total {mebibytes} MiB, but the sync limit is {MAX_MEBIBYTES}: list the large ones in \
+             `ignore`"
         );
         let mut archive = Builder::new(Vec::new());
         for (target, source) in &self.written {

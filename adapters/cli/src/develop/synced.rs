@@ -107,11 +107,11 @@ impl Synced {
             return None;
         }
         if ids.as_ref().is_none_or(BTreeSet::is_empty) {
-            return Some("files have changed while its container does not run".to_owned());
+            return Some("files changed while its container was not running".to_owned());
         }
         for container in containers {
             if let Err(error) = container.copy(api, &plan.for_image).await {
-                return Some(format!("the running container does not take the files: {error:#}"));
+                return Some(format!("cannot copy the files into the running container: {error:#}"));
             }
         }
         self.holders = ids;

@@ -262,7 +262,7 @@ fn add_secrets(command: &mut Command, project: &Project, build: &Build) -> anyho
         };
         ensure!(
             !source.contains(','),
-            "{place}: builders take no comma in the path of the secret {name}: move the file"
+            "{place}: builders do not allow a comma in the path of the secret {name}: move the file"
         );
         command.arg(format!("--secret=id={},{source}", mount.target));
     }

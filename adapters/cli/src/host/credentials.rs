@@ -63,7 +63,7 @@ fn ask_helper(helper: &str, registry: &str) -> anyhow::Result<Option<RegistryCre
     // The error of the parser could quote the password.
     let response = serde_json::from_slice::<Response>(&output.stdout).ok();
     let Response { username, secret } =
-        response.with_context(|| format!("the output of {program} is not an account"))?;
+        response.with_context(|| format!("the output of {program} is not valid credentials"))?;
     Ok((!secret.is_empty()).then_some(RegistryCredential { username, password: secret }))
 }
 

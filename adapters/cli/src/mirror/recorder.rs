@@ -87,7 +87,7 @@ impl Recorder {
         let dir = times.parent().unwrap_or(&times).display();
         ensure!(
             namespaces.is_empty() || namespaces == recorded,
-            "the recording is of other namespaces: leave out --namespace, or delete {dir}"
+            "the recording covers other namespaces: leave out --namespace, or delete {dir}"
         );
         let mut namespaces: Vec<Str> = recorded;
         if is_first {

@@ -22,14 +22,14 @@ pub enum LoadError {
     Unreadable { file: Arc<str>, error: io::Error },
     #[error("{place}: cannot read {file}: {error}: create the file, or correct the path")]
     UnreadableReference { place: Place, file: Arc<str>, error: io::Error },
-    #[error("{place}: only local files are read: download {url:?}, and name the copy")]
+    #[error("{place}: only local files are read: download {url:?}, and use the local copy")]
     Remote { place: Place, url: String },
 
     #[error("{place}: not valid YAML: {message}")]
     Syntax { place: Place, message: String },
     #[error("{place}: the line is indented with a tab, which YAML forbids: indent with spaces")]
     Tab { place: Place },
-    #[error("{place}: the key {key:?} is also in line {first}: keep one, or join their values")]
+    #[error("{place}: the key {key:?} is also on line {first}: keep one, or merge their values")]
     DuplicateKey { place: Place, key: String, first: usize },
     #[error("{place}: the tag {tag:?} is unknown: use !reset or !override, or put the value in quotes")]
     UnknownTag { place: Place, tag: String },
@@ -47,7 +47,7 @@ pub enum LoadError {
     Interpolation { place: Place },
     #[error("{place}: the variable {name:?} has no value{}: set it in .env or in the shell", in_brackets(.reason))]
     RequiredVariable { place: Place, name: String, reason: Option<String> },
-    #[error("{place}: the line is no assignment: write NAME=VALUE, or begin a comment with #")]
+    #[error("{place}: the line is not an assignment: write NAME=VALUE, or begin a comment with #")]
     Assignment { place: Place },
     #[error("{place}: a quote is not closed: close it, or write a backslash before it")]
     OpenQuote { place: Place },
@@ -60,7 +60,7 @@ pub enum LoadError {
     MissingKey { place: Place, key: String, missing: &'static str },
     #[error("{place}: `{key}` contradicts `{other}`: remove one of them")]
     Conflict { place: Place, key: &'static str, other: &'static str },
-    #[error("{name:?} is no name for a project: choose one of a-z, 0-9, - and _ in `name` or COMPOSE_PROJECT_NAME")]
+    #[error("{name:?} is not a valid project name: use only a-z, 0-9, - and _ in `name` or COMPOSE_PROJECT_NAME")]
     ProjectName { name: String },
 
     #[error("{place}: there are no services: list them below the key `services`")]

@@ -42,7 +42,7 @@ pub(super) enum Obstacle {
     TooLarge,
     #[error("leads out of the project's folder by the link {}", .0.display())]
     LinkOutside(PathBuf),
-    #[error("has {}, which is no plain file with a name in UTF-8", .0.display())]
+    #[error("contains {}, which is not a regular file with a UTF-8 name", .0.display())]
     Special(PathBuf),
     #[error("cannot be read at {}: {error}", path.display())]
     Unreadable { path: PathBuf, error: io::Error },

@@ -14,18 +14,18 @@ const REFUSED: [(&str, &str); 5] = [
     ("pre_start", "make the step a service, and wait for it with `condition: service_completed_successfully`"),
     ("volumes.image", "remove it, and mount the whole image"),
     ("template_driver", "write the final text, with variables of the Compose file if needed"),
-    ("provider models", "it needs a plugin of Docker: run that program as a service with an image"),
+    ("provider models", "it needs a Docker plugin: run that program as a service with an image"),
     ("credential_spec", "it is for Windows containers: use an image for Linux"),
 ];
 
 /// The remedies by the beginnings of keys. The first match counts.
 const IGNORED: [(&str, &str); 16] = [
-    ("attachable", "every pod with the label of the network is part of it: remove this key"),
+    ("attachable", "every pod with the network's label joins the network: remove this key"),
     ("version", "it is obsolete: remove it"),
     ("logging attach", "the node keeps and rotates the logs: read them with `steer logs`, and remove this key"),
     ("cpu_ cpuset", "limit the CPU with `cpus`, or reserve it with `deploy.resources.reservations.cpus`"),
     ("mem oom_", "limit the memory with `mem_limit`, or reserve it with `mem_reservation`"),
-    ("runtime", "there is one runtime for containers: remove this key. For a GPU, write `gpus: all`"),
+    ("runtime", "there is only one container runtime: remove this key. For a GPU, write `gpus: all`"),
     ("device_cgroup_rules", "list the files in `devices`"),
     (
         "networks.ipv networks.link_local networks.mac_address mac_address ipam",
@@ -36,7 +36,7 @@ const IGNORED: [(&str, &str); 16] = [
     ("deploy.placement", "print the manifests with `steer convert`, and give the pod a nodeSelector"),
     (
         "deploy.rollback_config deploy.update_config",
-        "a rollout goes on when its new pods are ready, and `steer rollout undo` reverts it: remove this key",
+        "a rollout continues once its new pods are ready, and `steer rollout undo` reverts it: remove this key",
     ),
     ("volumes.consistency", "it is for Docker on macOS: remove it"),
     ("storage_opt blkio_config", "all containers of a node share its disk: remove this key"),

@@ -64,8 +64,10 @@ pub(super) fn of_networks(project: &Project, report: &mut Report) -> Vec<Object>
         }
         if network.external && network.name.ends_with("_default") {
             let remedy = format!("give it `networks: {{default: {{name: {}}}}}`", names::label_value(&network.name));
-            let message =
-                format!("a project shares only the networks that have a `name`: if this is another's, {remedy}");
+            let message = format!(
+                "a project shares only the networks that have a `name`: if this one belongs to another project, \
+                 {remedy}"
+            );
             report.warn(network.keys.of("external"), message);
         }
         if has_policies(project) {

@@ -88,7 +88,7 @@ pub(super) fn claims(project: &Project, report: &mut Report) -> Vec<Object> {
             Backing::Claim(name) if volume.external => report.warn(
                 volume.keys.of("external"),
                 format!(
-                    "Docker's volumes are out of reach: create the claim {name} in the namespace, or remove `external`"
+                    "Docker volumes are not accessible: create the claim {name} in the namespace, or remove `external`"
                 ),
             ),
             Backing::Claim(name) => {
@@ -178,7 +178,7 @@ pub(super) fn file_objects(project: &Project, files: &dyn Files, report: &mut Re
                 let kind = kind.object_kind();
                 let need = format!("create the {kind} {name} with the key {key} in the namespace, or name a `file`");
                 report
-                    .warn(entry.keys.of("external"), format!("Docker's secrets and configs are out of reach: {need}"));
+                    .warn(entry.keys.of("external"), format!("Docker secrets and configs are not accessible: {need}"));
             } else if let Some(content) = content(entry, files, report) {
                 let mut object = kind.object(&entry.keys.place, &name, key, &content);
                 object.add_labels(&entry.labels, entry.keys.of("labels"), report);

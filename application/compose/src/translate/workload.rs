@@ -95,7 +95,7 @@ fn add_dependencies(pod: &mut Pod<'_>, earlier: &BTreeMap<&str, DependencyTarget
         }
         if !dependency.required && dependency.condition != Condition::Started {
             let message =
-                format!("the service waits for {key} even if that fails: remove the dependency to start without");
+                format!("the service waits for {key} even if that fails: remove the dependency to start without it");
             report.warn(dependency.keys.of("required"), message);
         }
     }

@@ -37,8 +37,8 @@ impl Preview {
         let namespace = preview_namespace(production, name);
         ensure!(
             names::label(name).is_ok() && names::label(&namespace).is_ok(),
-            "the preview would get the namespace {namespace:?}: name it with lower-case letters, digits and hyphens, so \
-             that this has at most 63 of them"
+            "the preview would get the namespace {namespace:?}: use lower-case letters, digits and hyphens, and keep \
+             the namespace within 63 characters"
         );
         Ok(Preview { name: name.to_owned(), production: production.to_owned(), namespace })
     }

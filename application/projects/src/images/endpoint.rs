@@ -30,8 +30,9 @@ impl ImageEndpoint<'_> {
     pub async fn list(self) -> anyhow::Result<SentImages> {
         match self.call(ApiRequest::get(self.path(""))).await {
             Err(error) if has_status(&error, 404) => bail!(
-                "the cluster at {} has no node on this machine, and takes no images through its API: update steer on its \
-                 servers. Or push the image to a registry, and give a service that `image` and `pull_policy: always`",
+                "the cluster at {} has no node on this machine, and does not accept images through its API: update \
+                 steer on its servers. Or push the image to a registry, and set the service's `image` and \
+                 `pull_policy: always`",
                 self.api.server()
             ),
             listed => listed.with_context(|| format!("cannot list the images of the namespace {}", self.namespace)),

@@ -20,8 +20,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The containers of some services have not stopped in time.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the nodes of the pods {} have not reported their stop: they may be unreachable, or of an earlier release. See \
-     `steer why`",
+    "the nodes of the pods {} have not confirmed that they stopped: the nodes may be unreachable, or run an earlier \
+     release. See `steer why`",
     .0.join(", ")
 )]
 pub struct NotStopped(Vec<String>);

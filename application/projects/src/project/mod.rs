@@ -88,7 +88,7 @@ impl Project {
         let own = &self.api.namespace;
         let mut context = format!("listing the project in the namespace {}", self.namespace);
         if has_status(&error, 403) && *own != self.namespace {
-            context.push_str(&format!("; to use that of your kubeconfig, add --namespace {own}"));
+            context.push_str(&format!("; to use your kubeconfig's namespace, add --namespace {own}"));
         }
         error.context(context)
     }

@@ -227,7 +227,7 @@ impl Wait {
         if service.former_pods.is_empty()
             && service.pods.iter().filter(lacks_port).any(|pod| durations.of(pod) > SCHEDULING_TIME)
         {
-            return failure("another container has its published port: publish another one in `ports`");
+            return failure("another container is using its published port: publish another one in `ports`");
         }
         if self.until == Until::Ready {
             return Ok(());

@@ -52,7 +52,7 @@ pub(crate) async fn follow(
 
 fn detached_message(release: &Release) -> String {
     let hint = if release.spec.rollback_to.is_some() { "" } else { ", and `steer rollback` aborts it" };
-    format!("release {} goes on without this command: `steer releases` shows its result{hint}", release.metadata.name)
+    format!("release {} continues without this command: `steer releases` shows its result{hint}", release.metadata.name)
 }
 
 /// Returns the filter for the messages and logs of a release. Its record keeps the passwords that an undo removes.
@@ -72,7 +72,7 @@ async fn show_progress(history: History<'_>, release: &Release) -> anyhow::Resul
     let mut has_shown_cause = false;
     loop {
         let Some(mut status) = poll.next().await? else {
-            bail!("release {name} was deleted before it had ended, so the project may have a part of it");
+            bail!("release {name} was deleted before it finished, so it may be only partly applied");
         };
         status.message = filter.text(&status.message);
         match status.phase {

@@ -113,7 +113,7 @@ async fn last_good<'a>(history: History<'_>, all: &'a [Release]) -> anyhow::Resu
             "release {bad} was already rolled back, and no earlier good release is kept: to return to it anyway, run \
              `steer rollback {bad}`"
         ),
-        None => bail!("release {number} runs, and no good release with other objects is kept"),
+        None => bail!("release {number} is running, and no good release with different objects is kept"),
     }
 }
 

@@ -38,7 +38,8 @@ impl Compose {
         }
         if accounts.auths.is_empty() {
             self.host().note(
-                "Warning: --with-registry-auth finds no account for the images of the project: run `docker login REGISTRY`",
+                "Warning: --with-registry-auth found no credentials for the project's images: run `docker login \
+                 REGISTRY`",
             );
             return Ok(());
         }

@@ -193,7 +193,7 @@ fn no_tool_gives_a_password_to_an_administrator_or_a_viewer() {
         answers("why", json!({"resource": "pod/probed", "namespace": ns}), "denied ***"),
     ];
     let of_viewer = session(viewer.path(), &calls).texts;
-    has(&of_viewer[6], &format!("this is the namespace {ns} only"));
+    has(&of_viewer[6], &format!("only the namespace {ns} is shown"));
     has(&of_viewer[6], "- secrets");
     for text in of_viewer.iter().chain(&session(cluster().kubeconfig(), &calls).texts) {
         assert!(!text.contains("sesame"), "{text}");

@@ -200,7 +200,7 @@ fn the_account_of_a_laptop_reaches_the_nodes_and_stays() {
     let k = up.kubectl().in_namespace("shop");
     let laptop = Laptop::of_administrator(&up);
     laptop.save("compose.yaml", format!("name: shop\nservices: {{web: {{image: '{name}', stop_grace_period: 0s}}}}\n"));
-    has(&laptop.run("apply -f . --with-registry-auth", true), "finds no account");
+    has(&laptop.run("apply -f . --with-registry-auth", true), "found no credentials");
     eventually(TIMEOUT, "the remedy", || {
         let why = String::from_utf8(laptop.command("why -n shop").output().unwrap().stdout).unwrap();
         if why.contains("--with-registry-auth") { Ok(()) } else { Err(why) }

@@ -91,7 +91,7 @@ fn a_recording_outlasts_its_source_and_its_mirror() {
         has(&user.sees(line, "the last state in its mirror"), "Error pod/large: a pod fits on no node");
     }
     drop(mirror);
-    user.sees("mirror -n default", "the recording is of other namespaces");
+    user.sees("mirror -n default", "the recording covers other namespaces");
     // A recording of 0.1.2 does not name its user.
     std::fs::remove_file(own.with_file_name("user")).expect("removed");
     let (_mirror, _) = user.mirror("");

@@ -118,7 +118,7 @@ fn a_granted_kubeconfig_has_one_role_in_one_namespace_until_it_is_revoked() {
     ann.fails(&["get", "configmaps", "--namespace=default"], &["Forbidden"]);
     ann.fails(&["get", "serviceaccount", "ann", "--namespace=steersman-access"], &["forbidden"]);
 
-    steer.fails(&grant, &["ann has a grant"]);
+    steer.fails(&grant, &["ann already has a grant"]);
     steer.fails(&["access", "grant", "Ann@example.com", "--role=view"], &["lower-case", "such as ann-example-com"]);
     steer.fails(&["access", "grant", "bob", "--role=edit/../view"], &["there is no role"]);
     steer.fails(&["access", "grant", "bob", "--role=edit", "--remote"], &["cannot reach", "--listen 0.0.0.0:6443"]);

@@ -75,7 +75,7 @@ fn an_administrator_has_the_whole_cluster_also_when_the_first_server_is_down() {
     Backend::Raft.wait_for_voters(&first.kubectl());
     let dir = tempfile::tempdir().expect("a folder");
     let (confined, messages) = grant(&first, dir.path(), "ann --role=cluster-admin");
-    has(&messages, "cluster-admin holds only in the namespace default");
+    has(&messages, "cluster-admin applies only to the namespace default");
     confined.fails(&["get", "nodes"], &["Forbidden"]);
     let (me, messages) = grant(&first, dir.path(), "me --role=cluster-admin --all-namespaces");
     has(&messages, &format!("at {}", first.url()));
@@ -109,6 +109,6 @@ fn a_remote_grant_works_on_another_host_and_names_only_what_the_certificate_has(
         let unnamed = "unnamed --role=view --server=https://other.example.com:6443";
         let refused = format!("access grant {unnamed} --remote");
         me.fails(&refused.split(' ').collect::<Vec<_>>(), &["--tls-san other.example.com"]);
-        has(&grant(&up, dir.path(), unnamed).1, "warning: the server's certificate does not name other.example.com");
+        has(&grant(&up, dir.path(), unnamed).1, "warning: the server's certificate is not valid for other.example.com");
     });
 }

@@ -28,7 +28,7 @@ fn the_past_of_a_workload_outlasts_its_pods_and_the_server_but_not_its_namespace
     apply(&k, "exec sleep 601");
     steer.wait_for_output(TIMEOUT, &["top", "workloads", "deploy/web", "--since=1h"], &["revision 2"]);
     k.ok(&["delete", "deployment", "web"]);
-    steer.fails(&["top", "workloads", "--since=8d"], &["up to 7d"]);
+    steer.fails(&["top", "workloads", "--since=8d"], &["at most 7d"]);
     k.fails(&["get", "--raw", "/apis/steersman.io/v1/trends?namespace=shop", "--as=guest"], &["Forbidden"]);
 
     let data = Some(up.data());

@@ -38,7 +38,7 @@ fn lines(record: &Record, servers: &[&str]) -> Vec<String> {
         lines.push(format!("  {}", problem.remedy));
     }
     for server in servers.iter().filter(|server| !record.has_server(server)) {
-        lines.push(format!("server {server} has not taken over the settings"));
+        lines.push(format!("server {server} has not applied the settings"));
         lines.push("  Start it if it is stopped. A release before 0.1.4 needs an update, or the flags.".to_owned());
     }
     lines

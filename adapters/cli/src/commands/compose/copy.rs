@@ -118,7 +118,7 @@ impl Copy {
     pub(super) async fn run(self, flags: &ProjectFlags) -> anyhow::Result<()> {
         ensure!(
             self.source != "-" && self.destination != "-",
-            "cp takes no archive: pipe it through `steer compose exec -T SERVICE tar …`"
+            "cp does not accept archives: pipe the archive through `steer compose exec -T SERVICE tar …`"
         );
         // As in Docker, a path in a container begins at its root.
         let absolute = |path: &str| format!("/{}", path.trim_start_matches('/'));

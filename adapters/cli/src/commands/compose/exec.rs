@@ -70,7 +70,7 @@ fn parse_user(text: &str) -> Result<String, &'static str> {
     match text.split_once(':') {
         None => Ok(text.to_owned()),
         Some((user, group)) if user == group => Ok(user.to_owned()),
-        Some(_) => Err("the command gets the groups of its user: name only the user"),
+        Some(_) => Err("the command runs with its user's groups: specify only the user"),
     }
 }
 

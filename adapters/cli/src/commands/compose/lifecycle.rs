@@ -47,8 +47,8 @@ fn warn_of_lost_files(services: &[&Service]) {
     let mut pods = services.iter().filter(|service| service.kind != Kind::Job).flat_map(|service| &service.pods);
     if pods.any(|pod| is_running(pod) && !keeps_containers(pod)) {
         crate::out::eprintln(
-            "Warning: an earlier release has created this project, so its containers keep only the files in volumes: \
-             `steer compose up -d --force-recreate` changes that",
+            "Warning: an earlier release created this project, so its containers keep only the files in volumes: to \
+             change that, run `steer compose up -d --force-recreate`",
         );
     }
 }

@@ -254,7 +254,7 @@ impl Ls {
             let workloads = match Workloads::list(&api, namespace, PROJECT_LABEL).await {
                 Err(error) if has_status(&error, 403) => {
                     let own = api.namespace.as_str();
-                    out::eprintln(format!("note: you may not list all projects, so this is the namespace {own} only"));
+                    out::eprintln(format!("note: you may not list all projects, so only the namespace {own} is shown"));
                     namespace = Some(own);
                     Workloads::list(&api, namespace, PROJECT_LABEL).await?
                 }

@@ -7,9 +7,9 @@ const VERBS: [(&str, &str); 10] = [
     ("events", "`steer events -n PROJECT --watch` follows the events"),
     ("images", "`steer compose config --images` names the images, and `steer image list` shows those of the node"),
     ("pause unpause", "`steer compose stop` and `start` keep the files of a container"),
-    ("push publish", "push the image with the builder that has made it, such as `docker push`"),
+    ("push publish", "push the image with the tool that built it, such as `docker push`"),
     ("stats top", "`steer top pods -n PROJECT` shows the usage, and `steer compose exec SERVICE ps` the processes"),
-    ("wait", "`steer compose up --exit-code-from SERVICE` waits for the end of a service"),
+    ("wait", "`steer compose up --exit-code-from SERVICE` waits for a service to exit"),
     ("volumes", "`steer get pvc -n PROJECT` lists the volumes"),
     ("bridge", "`steer convert` prints the manifests"),
 ];
@@ -17,7 +17,7 @@ const VERBS: [(&str, &str); 10] = [
 /// The first word of a row lists the flags.
 const FLAGS: [(&str, &str); 13] = [
     ("--ansi --no-ansi --progress --menu", "the output is plain text: leave the flag out"),
-    ("--compatibility", "`deploy` has its effect without it: leave the flag out"),
+    ("--compatibility", "`deploy` takes effect without it: leave the flag out"),
     ("--parallel", "pulls run together, and builds one after the other: leave the flag out"),
     ("--dry-run", "`steer apply -f . --dry-run` shows what would change"),
     ("--no-start", "run `steer compose up -d`, and then `steer compose stop`"),
@@ -31,7 +31,7 @@ const FLAGS: [(&str, &str); 13] = [
     ("--use-aliases", "the container of `run` has no names: start the service with `steer compose up -d SERVICE`"),
     ("--until", "add --timestamps, and filter the lines"),
     ("--filter", "use --status, or --format json"),
-    ("--push", "push the image with the builder that has made it, such as `docker push`"),
+    ("--push", "push the image with the tool that built it, such as `docker push`"),
 ];
 
 fn find(table: &[(&str, &'static str)], word: &str) -> Option<&'static str> {

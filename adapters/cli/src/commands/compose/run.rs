@@ -82,7 +82,7 @@ impl Run {
         let is_taken = project.services().await?.iter().any(|service| service.name() == object_name(&name));
         ensure!(
             !is_taken,
-            "the project has a container {name} already: `steer compose rm` removes it once it has ended"
+            "the project already has a container {name}: remove it with `steer compose rm` once it exits"
         );
 
         let mut services = self.start.services(&compose, std::slice::from_ref(&name));
@@ -186,12 +186,12 @@ impl Run {
         let call =
             ApiRequest::get(format!("{}/attach", project.pod_path(pod))).query("container", first_container(pod));
         let mut changes = project.changes();
-        connect(&project.api, call, streams).await.context("cannot pass on the output of the container")?;
+        connect(&project.api, call, streams).await.context("cannot forward the container's output")?;
         loop {
             match find(project, name).await?.pods.first().map(Stage::of) {
                 Some(Stage::Exited(code) | Stage::Stopped(Some(code))) => return Ok(code),
                 Some(Stage::Running { .. } | Stage::Created) => changes.wait(POLL_INTERVAL).await,
-                _ => bail!("the container has ended without an exit code: see `steer why -n {}`", project.namespace),
+                _ => bail!("the container ended without an exit code: see `steer why -n {}`", project.namespace),
             }
         }
     }

@@ -154,7 +154,7 @@ impl ProjectFlags {
             match (if_stopped, data_dir.join("kubeconfig").exists()) {
                 (IfStopped::Start | IfStopped::Fail, false) => return Ok(None),
                 (IfStopped::Fail, true) => {
-                    bail!("the cluster in {} does not run: `steer compose up -d` starts it", data_dir.display());
+                    bail!("the cluster in {} is not running: `steer compose up -d` starts it", data_dir.display());
                 }
                 (IfStopped::Create | IfStopped::Start, _) => has_devices |= start_cluster(&data_dir, devices).await?,
             }

@@ -218,7 +218,7 @@ impl Up {
         if self.detach || self.wait || watcher.is_some() {
             if self.timeout.is_some() {
                 out::eprintln(
-                    "note: --timeout is for the foreground: replaced containers get their `stop_grace_period`",
+                    "note: --timeout applies only in the foreground: replaced containers get their `stop_grace_period`",
                 );
             }
             let starting = self.start_services(&project, &applied);
@@ -360,7 +360,7 @@ async fn code_of(project: &Project, key: &str) -> anyhow::Result<i32> {
         Stage::Exited(code) | Stage::Restarting(code) | Stage::Stopped(Some(code)) => Some(code),
         _ => None,
     });
-    codes.max().with_context(|| format!("another service has ended before {key} has started"))
+    codes.max().with_context(|| format!("another service exited before {key} started"))
 }
 
 #[derive(Debug, Args)]

@@ -22,7 +22,7 @@ impl Lock {
             Ok(_) => Ok(Lock(lock)),
             Err(error) if error.kind() == ErrorKind::AlreadyExists => {
                 bail!(
-                    "another program is changing {}: try again, or remove {} if none is",
+                    "another program is changing {}: try again, or remove {} if the lock is stale",
                     path.display(),
                     lock.display()
                 )

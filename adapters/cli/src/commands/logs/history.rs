@@ -77,7 +77,7 @@ pub(super) async fn print_workload(logs: &Logs, api: &Api, namespace: &str) -> a
     let mut selected = of_containers(logs, list.runs.iter().collect());
     // A container that no pod has is an error, as it is without --since.
     if selected.is_empty() && !list.runs.is_empty() {
-        let Some(object) = live.first() else { bail!("that container of {target} has no log of that time") };
+        let Some(object) = live.first() else { bail!("that container of {target} has no logs for that time") };
         containers(logs, object)?;
     }
     let mut lines = Vec::new();
@@ -152,7 +152,7 @@ pub(super) async fn print_deleted(
     if by_container.is_empty() {
         bail!("that container of pod {} has no log: try -c {}", newest.origin.pod, newest.id.container);
     }
-    out::eprintln(format!("Using the log that node {} has kept of pod/{}", newest.node, newest.origin.pod));
+    out::eprintln(format!("Using the log that node {} kept for pod/{}", newest.node, newest.origin.pod));
     let since = start_of(logs, &list)?;
     let mut lines = Vec::new();
     for mut runs in by_container.into_values() {

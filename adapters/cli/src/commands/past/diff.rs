@@ -58,7 +58,7 @@ pub async fn run(diff: Diff) -> anyhow::Result<()> {
         Err(error) if may_narrow && has_status(&error, 403) => {
             let response = api.json(call.query("namespace", api.namespace.as_str())).await?;
             let namespace = &api.namespace;
-            out::eprintln(format!("note: you may not list all namespaces, so this is the namespace {namespace} only"));
+            out::eprintln(format!("note: you may not list all namespaces, so only the namespace {namespace} is shown"));
             response
         }
         response => response?,

@@ -19,11 +19,11 @@ const LINES: u32 = 30;
 const JSON_STEPS: u32 = 7 * 24;
 
 pub(super) async fn run(api: &Api, top: &Top) -> anyhow::Result<()> {
-    ensure!(top.selector.is_empty(), "past workloads have no labels: name a workload in place of --selector");
+    ensure!(top.selector.is_empty(), "past workloads have no labels: specify a workload name instead of --selector");
     let span = top.since.unwrap_or(if top.last_hour { HOUR } else { DAY });
     ensure!(
         (1..=WEEK.as_secs()).contains(&span.as_secs()),
-        "--since takes a span of up to 7d, which is all that is kept"
+        "--since can be at most 7d, because older data is not kept"
     );
     let (kind, name) = match top.name.as_deref().unwrap_or_default().split_once('/') {
         Some((word, name)) => (Some(Discovery::load(api).await?.find(word)?.kind.clone()), name),

@@ -15,7 +15,7 @@ use steersman_projects::diagnosis::ApiReader;
 
 /// The causes that no trial of a URL shows.
 const NOT_CHECKED: &str =
-    "Not checked: the host name in DNS, the way from clients to the nodes, and the content of responses\n";
+    "Not checked: the host name in DNS, the network path from clients to the nodes, and the content of responses\n";
 
 /// The trace of a URL.
 #[derive(Deserialize)]
@@ -57,7 +57,7 @@ pub(super) async fn explain_url(api: &Api, url: &str, is_json: bool) -> anyhow::
         && let Some(published) = published::follow(api, url).await
     {
         steps = published.steps.into_iter().map(|step| CheckedStep { step, tried: false }).collect();
-        untried = vec!["the way from the port of the host to the pod".to_owned()];
+        untried = vec!["the path from the host port to the pod".to_owned()];
         diagnosis = published.diagnosis;
     }
     let failure = steps.iter().map(|checked| &checked.step).find(|step| !step.works);

@@ -87,7 +87,7 @@ impl Watched {
 
 /// Watches until the process ends. Only a failure at the start or a closed output is an error.
 pub(super) async fn run(args: &Why) -> anyhow::Result<()> {
-    anyhow::ensure!(args.url().is_none(), "--watch takes no URL: name its Ingress or route");
+    anyhow::ensure!(args.url().is_none(), "--watch does not accept a URL: specify its Ingress or route");
     // A watch outlasts credentials, which the source reads again.
     let source = Source::new(&args.target.client)?;
     let watched = Watched::find(args, &*source.api(false).await?).await?;

@@ -8,7 +8,7 @@ const IN_A_SERVICE: &[(&str, &str)] = &[
     ("healthcheck:\n  intervall: 1s", r#"5: Compose has no key "intervall" here: did you mean `interval`?"#),
     ("database: {}", r#"4: Compose has no key "database" here: check its indentation, or remove it"#),
     (r#""\e[2J": 1"#, r#"4: Compose has no key "\u{1b}[2J" here"#),
-    ("image: again", r#"4: the key "image" is also in line 3"#),
+    ("image: again", r#"4: the key "image" is also on line 3"#),
     ("user: !secret x", r#"4: the tag "!secret" is unknown"#),
     ("user: {{ name }}", "4: not valid YAML: a key must be a name"),
     ("user: *nobody", "4: not valid YAML: "),
@@ -100,7 +100,7 @@ fn a_mistake_is_reported_with_its_file_and_line() {
 #[test]
 fn a_mistake_in_a_file_of_variables_is_reported_without_its_text() {
     for (variables, start) in [
-        ("A='one\ntwo'\n\nthe secret\n", ".env:4: the line is no assignment"),
+        ("A='one\ntwo'\n\nthe secret\n", ".env:4: the line is not an assignment"),
         ("# Comment\nA=\"secret\n", ".env:2: a quote is not closed"),
         ("A=${secret\n", ".env:1: a `${` must begin"),
     ] {
@@ -114,7 +114,7 @@ fn a_mistake_in_a_file_of_variables_is_reported_without_its_text() {
 fn a_project_needs_a_file_and_a_valid_name() {
     assert_begins(&load_shop(&[]).unwrap_err().to_string(), "there is no readable compose.yaml");
     let error = load_shop(&[("compose.yaml", WEB), (".env", "COMPOSE_PROJECT_NAME=My Shop\n")]).unwrap_err();
-    assert_begins(&error.to_string(), r#""My Shop" is no name for a project"#);
+    assert_begins(&error.to_string(), r#""My Shop" is not a valid project name"#);
 }
 
 #[test]

@@ -58,7 +58,7 @@ impl Pod<'_> {
         if self.options.node.is_some() {
             if !obstacle.is_intended() {
                 self.report
-                    .warn(place, format!("{path} {obstacle}, so a rollback does not return its files: {remedy}"));
+                    .warn(place, format!("{path} {obstacle}, so a rollback does not restore its files: {remedy}"));
             }
         } else if self.options.carry == Carry::Always {
             self.report.refuse(place, format!("no node was found on this machine, and {path} {obstacle}: {remedy}"));
@@ -74,7 +74,7 @@ impl Pod<'_> {
         let user = self.service.user.as_deref().and_then(|user| user.split(':').next());
         if carried.has_private_file() && user.is_some_and(|user| !matches!(user, "" | "0" | "root")) {
             let effect = "belong to root in the container, and the service's user cannot read them all";
-            self.report.warn(place, format!("the files of {path} {effect}: open them with `chmod -R o+r`"));
+            self.report.warn(place, format!("the files of {path} {effect}: make them readable with `chmod -R o+r`"));
         }
         let origin = Path::new(path).strip_prefix(&self.project.directory).unwrap_or(Path::new(path));
         // Another checkout of the project has another folder, whose name must not replace the pods.

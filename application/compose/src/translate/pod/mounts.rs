@@ -106,7 +106,7 @@ impl Pod<'_> {
             Backing::Nfs { server, path } => volumes::nfs(server, path),
             Backing::Memory => {
                 if self.context.relations.volume_users.get(key).is_some_and(|users| users.len() > 1) {
-                    let message = "services cannot share a volume in memory: remove `driver_opts`";
+                    let message = "services cannot share an in-memory volume: remove `driver_opts`";
                     self.report.refuse(volume.keys.of("driver_opts"), message);
                 }
                 volumes::memory(None)

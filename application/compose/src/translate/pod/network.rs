@@ -36,7 +36,7 @@ impl Pod<'_> {
             Some("host") => {
                 set_field(&mut self.spec.extra, "hostNetwork", true);
                 if service.hostname.is_some() {
-                    self.warn("hostname", "hostname has no effect in the network of the host: remove it");
+                    self.warn("hostname", "hostname has no effect on the host network: remove it");
                 }
             }
             Some("none") => {
@@ -95,7 +95,7 @@ impl Pod<'_> {
                 names.insert(name.to_ascii_lowercase());
             } else {
                 let message =
-                    format!("{name:?} is no name in the DNS: use up to 63 letters, digits, `-` and `_` between dots");
+                    format!("{name:?} is not a valid DNS name: use up to 63 letters, digits, `-` and `_` between dots");
                 self.report.warn(&service.keys.place, message);
             }
         }
@@ -180,7 +180,7 @@ impl Pod<'_> {
             // In Docker, these servers get only the names that are no services. As further servers of the pod, they
             // would also be asked for services, and musl takes the first response.
             let remedy = "list the servers as `forwarders` in the ConfigMap kube-system/steersman-dns";
-            self.warn("dns", format!("dns has no effect, since the cluster asks the resolvers of the host: {remedy}"));
+            self.warn("dns", format!("dns has no effect, since the cluster uses the host's resolvers: {remedy}"));
         }
         // A single dot stands for no domain.
         for domain in service.dns_search.iter().filter(|domain| !matches!(domain.as_str(), "" | ".")) {
@@ -203,7 +203,7 @@ impl Pod<'_> {
         }
         for server in distinct(service.dns.iter().take(MAX_NAME_SERVERS)) {
             if server.parse::<IpAddr>().is_err() {
-                self.refuse("dns", format!("{server:?} is no name server: write an IP address"));
+                self.refuse("dns", format!("{server:?} is not a valid name server: use an IP address"));
             }
             self.spec.dns_policy = "None".into();
             self.resolver().nameservers.push(server.into());

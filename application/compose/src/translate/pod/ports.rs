@@ -68,7 +68,7 @@ impl Pod<'_> {
                 }
                 // Publishing such a port on all addresses would expose what the file has meant to hide.
                 _ if host_ip.is_some() => {
-                    let message = "a port on one address needs one replica: remove the address";
+                    let message = "a port bound to a specific address requires a single replica: remove the address";
                     self.report.refuse(&port.keys.place, message);
                 }
                 Some(host_port) => balanced.add(host_port, port),

@@ -56,7 +56,7 @@ impl Pod<'_> {
             // Kubernetes has no empty entrypoint, so the command takes its place.
             Some(entrypoint) if entrypoint.iter().all(String::is_empty) => {
                 if command.is_empty() {
-                    self.refuse("entrypoint", "an empty entrypoint needs a `command`: write that of the image");
+                    self.refuse("entrypoint", "an empty entrypoint needs a `command`: copy the image's command");
                 }
                 self.container.command = literals(command);
             }
@@ -65,7 +65,7 @@ impl Pod<'_> {
                 self.container.args = literals(command);
             }
             None if service.command.is_some() && command.is_empty() => {
-                self.warn("command", "an empty command leaves that of the image: set `entrypoint` to drop it");
+                self.warn("command", "an empty command keeps the image's default command: set `entrypoint` to drop it");
             }
             None => self.container.args = literals(command),
         }

@@ -25,7 +25,7 @@ impl Pod<'_> {
                 "cpu_shares has no effect: give the weight as `deploy.resources.reservations.cpus`",
             );
         }
-        let remedy = "each container has the limit of its node: set that with --pod-max-pids";
+        let remedy = "each container uses its node's limit: set that with --pod-max-pids";
         if service.pids_limit.is_some() {
             self.warn("pids_limit", format!("pids_limit has no effect: {remedy}"));
         }
@@ -66,7 +66,7 @@ impl Pod<'_> {
             return self.add_cdi_device(source, &keys.place);
         }
         if !permissions.contains('r') || !permissions.contains('w') {
-            let message = "the permissions of a device have no effect: restrict its file on the host";
+            let message = "device permissions have no effect: restrict the device file on the host";
             self.report.warn(&keys.place, message);
         }
         let files = if source == target { source.clone() } else { format!("{source}@{target}") };
@@ -77,7 +77,7 @@ impl Pod<'_> {
     /// Adds a device by a name such as `nvidia.com/gpu=all`.
     fn add_cdi_device(&mut self, name: &str, place: &Place) {
         let Some((kind, choice)) = name.split_once('=') else {
-            let message = format!("{name} is no device: write a path, or a CDI name such as nvidia.com/gpu=all");
+            let message = format!("{name} is not a device: write a path, or a CDI name such as nvidia.com/gpu=all");
             return self.report.refuse(place, message);
         };
         if choice != "all" {

@@ -45,7 +45,7 @@ impl Pod<'_> {
         for group in &self.service.group_add {
             match numeric_id(group) {
                 Some(id) => ids.push(id),
-                None => self.warn("group_add", format!("the group {group} is not added: write its number")),
+                None => self.warn("group_add", format!("the group {group} is not added: use its numeric ID")),
             }
         }
         if !ids.is_empty() {
@@ -110,8 +110,8 @@ impl Pod<'_> {
             _ => self.warn(
                 "security_opt",
                 format!(
-                    "security_opt {option} has no effect: remove it. There are `seccomp:unconfined`, and \
-                     `no-new-privileges` without `privileged`"
+                    "security_opt {option} has no effect: remove it. The supported options are `seccomp:unconfined`, \
+                     and `no-new-privileges` without `privileged`"
                 ),
             ),
         }

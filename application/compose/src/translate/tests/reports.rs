@@ -46,9 +46,9 @@ fn a_key_that_a_service_cannot_do_without_is_refused_with_its_line() {
     for (keys, words) in [
         ("volumes: ['/var/run/docker.sock:/var/run/docker.sock:ro']", "there is no Docker engine"),
         ("network_mode: 'container:vpn'", "one pod"),
-        ("dns: ns.example\n    network_mode: host", "write an IP address"),
+        ("dns: ns.example\n    network_mode: host", "use an IP address"),
         ("entrypoint: []", "needs a `command`"),
-        ("ports: ['127.0.0.1::80']\n    scale: 2", "needs one replica"),
+        ("ports: ['127.0.0.1::80']\n    scale: 2", "requires a single replica"),
         ("platform: windows/amd64", "for Linux"),
         ("x-steersman: {host: a.localhost}", "it needs a port"),
         ("x-steersman: {host: 'https://a.localhost', port: 80}", "is no host name"),

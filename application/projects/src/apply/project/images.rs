@@ -109,8 +109,8 @@ pub(super) async fn resolve(
             by_name.entry(name).or_default().push(wanted);
         } else if pull == Pull::Always && wanted.unchanged().is_some() && intent.selects(Some(&workload)) {
             compose.host().note(format!(
-                "Warning: {}: only a node can look for a new image of {key}, and none is on this machine: name another \
-                 tag, or run `steer rollout restart`",
+                "Warning: {}: only a node can check for a new image of {key}, and none runs on this machine: use \
+                 another tag, or run `steer rollout restart`",
                 service.keys.of("pull_policy")
             ));
         }

@@ -20,8 +20,8 @@ pub(super) fn check_host_paths(compose: &Compose) -> anyhow::Result<()> {
     if compose.options.node.is_none() {
         if let Some(place) = &compose.translation.host_path {
             compose.host().note(format!(
-                "Warning: {place}: no node was found on this machine, so such paths are those of the pod's node: apply \
-                 the file on a host of the cluster, or use `configs` and named volumes"
+                "Warning: {place}: no node was found on this machine, so these paths refer to the pod's node: apply \
+                 the file on a cluster host, or use `configs` and named volumes"
             ));
         }
         return Ok(());
@@ -66,7 +66,7 @@ pub(super) fn check_other_projects(compose: &Compose, own: &[Service], foreign: 
         // Projects that share a namespace on purpose name it.
         (None, Some(object)) if compose.options.namespace.is_none() && own.is_empty() => {
             format!(
-                "the project {name} would get the namespace {namespace}, which the project {} has",
+                "the project {name} would get the namespace {namespace}, which the project {} already uses",
                 object.project()
             )
         }
@@ -106,9 +106,9 @@ pub(super) async fn before_apply(
         .any(|key| intent.selects(Some(&object_name(key))) && !compose.options.images.contains_key(key));
     if services.is_empty() && has_unknown_image {
         let command = format!("steer why -n {}", shell_quote(&project.namespace));
-        compose
-            .host()
-            .note(format!("note: once the pods run, `{command}` names any VOLUME that an update would discard"));
+        compose.host().note(format!(
+            "note: once the pods are running, `{command}` lists any VOLUME that an update would discard"
+        ));
     }
 }
 
@@ -164,8 +164,8 @@ pub(super) fn of_leftovers(compose: &Compose, unused_claims: &[&LiveObject], orp
     if !orphans.is_empty() {
         let names: Vec<&str> = orphans.iter().map(|workload| workload.name()).collect();
         compose.host().note(format!(
-            "Warning: the project also has {}, which these files do not name: `steer compose up --remove-orphans` removes \
-             such services",
+            "Warning: the project also has {}, which these files do not define: `steer compose up --remove-orphans` \
+             removes such services",
             names.join(", ")
         ));
     }

@@ -105,7 +105,7 @@ pub(crate) async fn confirm(project: &Project, compose: &Compose, began: Time) -
                 bail!("{}: free that port, or publish another one in `ports`", blocked.describe(compose));
             }
             if is_old && !std::mem::replace(&mut has_noted, true) {
-                host.note(format!("note: {}: waiting for the next attempt of its host", blocked.describe(compose)));
+                host.note(format!("note: {}: waiting for its host to retry", blocked.describe(compose)));
             }
         } else if unreported.is_empty() || host.elapsed(start) > ports::REPORT_TIME {
             unreported.iter().for_each(|service| ports::note_unreported(host, service));

@@ -35,13 +35,13 @@ enum Refusal {
     Kind(String),
     #[error("the volume {0} is shared with production: make it read-only, or use a named volume or a claim")]
     SharedVolume(String),
-    #[error("the network of the host is shared with production")]
+    #[error("the host network is shared with production")]
     HostNetwork,
-    #[error("the claim names an existing volume or its data, and those of a preview are empty")]
+    #[error("the claim refers to an existing volume or its data, but a preview's volumes start empty")]
     ExistingVolume,
-    #[error("a rule without a host name, or with a wildcard, would take requests of production: name the host")]
+    #[error("a rule without a host name, or with a wildcard, would receive production traffic: specify the host")]
     AnyHost,
-    #[error("it names a Service of production by {0}: use the short name, which is the preview's own Service")]
+    #[error("it refers to a production Service as {0}: use the short name, which is the preview's own Service")]
     ProductionService(String),
 }
 

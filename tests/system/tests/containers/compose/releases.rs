@@ -144,7 +144,7 @@ fn a_release_goes_on_after_ctrl_c_and_the_next_starts_a_stopped_service() {
     assert!(signal(deploy.pid(), Signal::INT));
     let ended = deploy.finish(TIMEOUT);
     assert_eq!(ended.status, Some(1));
-    has(&ended.stderr, "release shop-1 goes on without this command: `steer releases` shows its result");
+    has(&ended.stderr, "release shop-1 continues without this command: `steer releases` shows its result");
     finish_migration(&up);
     until(TIMEOUT, "the release succeeds", || project.ok("releases").contains("Current"), || project.ok("releases"));
 

@@ -123,5 +123,5 @@ fn malformed_webhooks_and_labels_are_refused() {
         user.sees(&format!("mirror --findings-labels={label}"), "write NAME=VALUE");
     }
     user.sees("mirror --findings-labels=severity=page", "every alert has the label severity already");
-    user.sees("why --watch http://shop.localhost", "--watch takes no URL");
+    user.sees("why --watch http://shop.localhost", "--watch does not accept a URL");
 }
