@@ -53,7 +53,7 @@ pub struct Settings {
 
 #[cfg(not(feature = "redis"))]
 fn refuse_redis<'de, D: Deserializer<'de>>(_: D) -> Result<(), D::Error> {
-    Err(D::Error::custom("`redis`: build this program with the feature `redis` of the crate `steersman`"))
+    Err(D::Error::custom("`redis`: build this program with the `redis` feature of the `steersman` crate"))
 }
 
 /// The value of the setting `repositories`.
@@ -121,7 +121,7 @@ impl<'de> Deserialize<'de> for Storage {
                 _ => return D::Error::custom(format_args!("`store`: {error}")),
             };
             D::Error::custom(format_args!(
-                "`store`: build this program with the feature `{missing}` of the crate `steersman`"
+                "`store`: build this program with the `{missing}` feature of the `steersman` crate"
             ))
         })
     }
@@ -136,7 +136,7 @@ impl<'de> Deserialize<'de> for Repositories {
             Some("postgres" | "postgresql") => Ok(Repositories::Postgres(SecretUrl(text))),
             #[cfg(not(feature = "postgres"))]
             Some("postgres" | "postgresql") => Err(D::Error::custom(
-                "`repositories`: build this program with the feature `postgres` of the crate `steersman`",
+                "`repositories`: build this program with the `postgres` feature of the `steersman` crate",
             )),
             _ => Err(D::Error::custom("`repositories`: use memory or postgres://USER@HOST/DATABASE")),
         }

@@ -132,7 +132,8 @@ pub fn open(
     let tls = match is_plain {
         true => None,
         false => {
-            let authority = cluster.shared_authority().context("a dashboard for other hosts needs certificates")?;
+            let authority =
+                cluster.shared_authority().context("serving the dashboard to other hosts requires certificates")?;
             Some(Tls::new(authority, vec!["localhost".to_owned()], addresses))
         }
     };

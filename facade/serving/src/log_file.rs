@@ -74,7 +74,8 @@ fn write_lines(queue: &Receiver<Line>, mut output: impl Write, backlog: &Backlog
         let _nowhere_to_report = output.write_all(&line.text);
         let dropped = backlog.dropped_lines.swap(0, Ordering::Relaxed);
         if dropped > 0 {
-            let _nowhere_to_report = writeln!(output, "{dropped} lines of this log were dropped while its disk hung");
+            let _nowhere_to_report =
+                writeln!(output, "{dropped} log lines were dropped while the disk was unresponsive");
         }
         *backlog.writing_since() = None;
     }
@@ -115,7 +116,7 @@ mod tests {
         }
         drop(writer);
         let written = io::read_to_string(reader).expect("readable");
-        let note = "7 lines of this log were dropped while its disk hung\n";
+        let note = "7 log lines were dropped while the disk was unresponsive\n";
         assert_eq!(written.strip_prefix(&long_line[1..]), Some(&*format!("{note}{}", "b".repeat(MAX_QUEUED_LINES))));
     }
 }

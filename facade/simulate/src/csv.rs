@@ -61,7 +61,7 @@ impl Row<'_> {
         let number = text.parse().ok().filter(|number: &f64| number.is_finite() && (0.0..=1e15).contains(number));
         number
             .map(Some)
-            .with_context(|| format!("{column} is {text:?}: expected a number from 0, such as 16000 or 1.5"))
+            .with_context(|| format!("{column} is {text:?}: expected a non-negative number, such as 16000 or 1.5"))
     }
 
     /// Returns the resources of a row: `cpu_milli`, `memory_mib`, and every column with a `/` in
@@ -161,7 +161,7 @@ pub(crate) fn read<T>(
 fn check_length(row: &Row<'_>) -> anyhow::Result<()> {
     let found = row.cells.len();
     let expected = row.header.len();
-    ensure!(found == expected, "the number of cells is {found}, but {expected} in the header");
+    ensure!(found == expected, "the cell count is {found}, but the header has {expected}");
     Ok(())
 }
 
@@ -172,7 +172,8 @@ fn notes(header: &csv::StringRecord, used: &BTreeMap<usize, Column>) -> Vec<Stri
         match used.get(&at) {
             None => unused.push(name),
             Some(Column { ambiguous: Some(number), has_decimals: false }) => notes.push(format!(
-                "warning: {name} has {number}, whose point is read as a decimal point: if it separates thousands, write {}",
+                "warning: {name} has {number}, where the dot is read as a decimal point: if it is a thousands \
+                    separator, write {}",
                 number.replace('.', "")
             )),
             Some(_) => {}
@@ -230,8 +231,8 @@ mod tests {
     fn errors_name_the_line_of_the_file() {
         for (text, expected) in [
             ("name,duration\r\na,1\r\n\r\nb,\"16,000\"\r\n", "line 4: duration is \"16,000\""),
-            ("\nname,duration\n,\na\n", "line 4: the number of cells is 1, but 2 in the header"),
-            ("name,duration\na,1,5\n", "line 2: the number of cells is 3"),
+            ("\nname,duration\n,\na\n", "line 4: the cell count is 1, but the header has 2"),
+            ("name,duration\na,1,5\n", "line 2: the cell count is 3"),
         ] {
             let error = durations(text).expect_err(text).to_string();
             assert!(error.starts_with(expected), "{error}");

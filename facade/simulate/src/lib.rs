@@ -128,7 +128,10 @@ pub fn run(simulate: Simulate) -> anyhow::Result<()> {
         Some(path) if import.nodes.is_empty() || !simulate.files.contains(path) => nodes::read(path)?,
         _ => nodes::to_specs(import.nodes.clone())?,
     };
-    ensure!(simulate.drain.iter().all(|drain| drain.duration.is_none()), "--drain takes no span: write NODE@TIME");
+    ensure!(
+        simulate.drain.iter().all(|drain| drain.duration.is_none()),
+        "--drain does not take a duration: write NODE@TIME"
+    );
     let script = Script {
         faults: faults::resolve("--fail", simulate.fail, &nodes)?,
         drains: faults::resolve("--drain", simulate.drain, &nodes)?,

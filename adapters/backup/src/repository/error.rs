@@ -12,10 +12,10 @@ use steersman_store::StateFileError;
 #[non_exhaustive]
 pub enum BackupRepositoryError {
     /// The address of the repository has a password, which logs and messages would show.
-    #[error("the address of the repository has a password: move it to the file of backup-env-file")]
+    #[error("the repository URL contains a password: move it to the file set by backup-env-file")]
     PasswordInAddress,
     /// The program `restic` cannot be started.
-    #[error("cannot run restic ({0}): install version 0.14 or later, in a directory of PATH")]
+    #[error("cannot run restic ({0}): install version 0.14 or later and make sure it is on PATH")]
     NoProgram(io::Error),
     /// The program `restic` has failed.
     #[error("restic {command} failed for {repository}: {message}")]

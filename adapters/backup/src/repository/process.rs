@@ -95,9 +95,7 @@ impl Process {
     /// Returns the error for a deadline that has passed.
     pub(super) fn too_slow(&self, limit: Duration) -> BackupRepositoryError {
         let seconds = limit.as_secs();
-        self.failure(format!(
-            "it has not answered within {seconds} s: check the address, the credentials and the network"
-        ))
+        self.failure(format!("no response within {seconds} s: check the address, the credentials and the network"))
     }
 
     fn failure(&self, message: String) -> BackupRepositoryError {

@@ -77,7 +77,9 @@ fn read_small(path: &Path) -> io::Result<Vec<u8>> {
     let mut content = Vec::new();
     File::open(path)?.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut content)?;
     if content.len() > MAX_FILE_BYTES {
-        return Err(io::Error::other(format!("other servers cannot get a file of more than {MAX_FILE_BYTES} bytes")));
+        return Err(io::Error::other(format!(
+            "files larger than {MAX_FILE_BYTES} bytes cannot be shared with other servers"
+        )));
     }
     Ok(content)
 }

@@ -77,7 +77,7 @@ fn refuse_server_settings(options: &ClusterBuilder) -> Result<(), ApiError> {
     ];
     match settings.iter().find(|(_, is_set)| *is_set) {
         Some((name, _)) => {
-            Err(ApiError::BadRequest(format!("`{name}` needs the crate `steersman` in place of `steersman-core`")))
+            Err(ApiError::BadRequest(format!("`{name}` needs the `steersman` crate instead of `steersman-core`")))
         }
         None => Ok(()),
     }

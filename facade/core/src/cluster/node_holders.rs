@@ -66,8 +66,8 @@ struct NodeConflict {
 impl From<NodeConflict> for StartError {
     fn from(taken: NodeConflict) -> Self {
         let message = format!(
-            "the running server {} has a node of this name, and both would run its pods: stop that server, or give \
-                this one a server name and node names of its own",
+            "the running server {} already has a node with this name, and both would run its pods: stop that server, \
+                or give this one a unique server name and unique node names",
             taken.entry.server
         );
         ApiError::Conflict { key: Key::cluster(Kind::Node, &taken.node), message }.into()
@@ -172,9 +172,9 @@ impl Holder {
     /// Holds the nodes until the task is dropped. If they are lost, their pods are killed and the server is not live.
     async fn hold(self, stop_nodes: watch::Sender<Stop>, supervisor: Supervisor) {
         let NodeConflict { node, entry } = self.answer().await;
-        tracing::error!(%node, server = entry.server, "another server has taken a node while this one did not \
-            respond: the nodes of this server stop until it is restarted");
-        let _problem = supervisor.report("another server has taken a node of this one");
+        tracing::error!(%node, server = entry.server, "another server took over a node while this server was \
+            unresponsive: this server's nodes are stopped until it is restarted");
+        let _problem = supervisor.report("another server took over one of this server's nodes");
         stop_nodes.send_replace(Stop::KillPods);
         std::future::pending().await
     }

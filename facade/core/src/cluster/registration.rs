@@ -17,7 +17,7 @@ pub(super) async fn await_nodes(cluster: &Cluster) {
     let mut deadline = Instant::now() + TIMEOUT;
     while let Some(first) = missing.first() {
         let Ok(Ok(event)) = timeout_at(deadline, nodes.next()).await else {
-            return tracing::warn!(node = %first, "the cluster starts before all its nodes have registered");
+            return tracing::warn!(node = %first, "starting the cluster although some nodes have not registered yet");
         };
         if missing.remove(&event.object().metadata.name) {
             deadline = Instant::now() + TIMEOUT;

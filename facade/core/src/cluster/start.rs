@@ -26,7 +26,8 @@ use steersman_system::{OsEntropy, SystemClock, TokioSpawner};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-const ENDED: &str = "its loops have ended, with the cluster or with the tokio runtime that has started it";
+const ENDED: &str =
+    "its control loops ended when the cluster stopped, or when the tokio runtime that started it shut down";
 
 impl ClusterBuilder {
     /// Starts the cluster. Returns once the API responds and the nodes of this process are registered.
@@ -174,8 +175,9 @@ pub(super) async fn consensus(
         let stored = term_of(store, &**clock).await.map_err(ApiError::from)?;
         if leadership.is_self && leadership.term < stored {
             let term = leadership.term;
-            let message =
-                format!("the consensus leads in term {term}, but the store has term {stored}: begin above that");
+            let message = format!(
+                "the consensus leads in term {term}, but the store is at term {stored}: start from a higher term"
+            );
             return Err(ApiError::BadRequest(message).into());
         }
         return Ok(own.0.clone());

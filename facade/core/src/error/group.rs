@@ -55,9 +55,9 @@ pub enum GroupError {
     /// The Raft log is missing, and with it the votes and entries that this server confirmed to the
     /// others.
     #[error(
-        "the Raft log of this server is missing in {path}: if there are other servers, join them again with an empty \
-            directory and a token (`steer cluster add`); a single server needs a backup of its whole data \
-            directory, or a saved state"
+        "this server's Raft log is missing in {path}: if there are other servers, join them again with an empty \
+            directory and a token (`steer cluster add`); if this is the only server, restore a backup of its whole \
+            data directory, or a saved state"
     )]
     Lost {
         /// The data directory.
@@ -71,8 +71,8 @@ pub enum GroupError {
     Dismissed,
     /// The other servers could not reach this one.
     #[error(
-        "a server that joins must be reachable by the others: set --listen, to an address other than loopback if they \
-            run on other hosts"
+        "a joining server must be reachable by the others: set --listen, and use a non-loopback address if they run on \
+            other hosts"
     )]
     Unheard,
     /// A file cannot be read or written.
@@ -89,8 +89,9 @@ impl GroupError {
     /// Returns the error of a server whose cluster was restored from a state older than its own.
     pub(crate) fn replaced(reason: String) -> Self {
         GroupError::Member(MemberError::Impossible(format!(
-            "{reason}. The data of this server is unchanged: `steer state save --data-dir` reads it, to compare. To \
-                return, the server must join again with an empty directory and a token (`steer cluster add`)"
+            "{reason}. This server's data is unchanged, and you can export it for comparison with `steer state save \
+                --data-dir`. To return, the server must join again with an empty directory and a token (`steer cluster \
+                add`)"
         )))
     }
 }

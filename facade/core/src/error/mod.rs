@@ -51,7 +51,7 @@ pub enum StartError {
     )]
     Moved(String),
     /// Other servers use the store that is to be moved.
-    #[error("these servers use the store, or did seconds ago: {0}; stop them and retry")]
+    #[error("these servers are using the store, or were a few seconds ago: {0}; stop them and retry")]
     Others(String),
     /// The objects were copied, but the old store could not be marked as moved.
     #[error(
@@ -74,7 +74,8 @@ pub enum StartError {
     /// The objects are in SQLite, which this program is built without.
     #[cfg(not(feature = "sqlite"))]
     #[error(
-        "the objects are in {0}, which this program cannot read: build it with the feature `sqlite` of the crate `steersman`"
+        "the objects are in {0}, which this program cannot read: build it with the `sqlite` feature of the `steersman` \
+            crate"
     )]
     NeedsSqlite(std::path::PathBuf),
     /// This server cannot take part in its Raft cluster.

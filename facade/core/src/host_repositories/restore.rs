@@ -34,7 +34,7 @@ pub(super) async fn restore(
     let mut ops: Vec<Op> = old.keys().filter(|key| !new.contains_key(key)).cloned().map(Op::Delete).collect();
     let dropped = ops.iter().filter(|op| op.key().kind != Kind::NodeLedger).count();
     if dropped > 0 {
-        tracing::warn!(dropped, "the store has pods or nodes that the repositories lack: removing them");
+        tracing::warn!(dropped, "removing pods or nodes that are in the store but not in the repositories");
     }
     for (key, object) in new {
         if old.get(&key).is_none_or(|old| !is_same(old, &object)) {

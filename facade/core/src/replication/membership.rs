@@ -179,7 +179,8 @@ fn promotion_objection(status: &GroupStatus, id: MemberId) -> Option<String> {
     (is_new && voters.len() % 2 == 1 && !has_second_learner).then(|| {
         format!(
             "{} voters tolerate no more failures than {}, and need one more server for a quorum: add another server \
-                (`steer cluster add`), and both become voters. To move a single server, remove it: it then hands over",
+                (`steer cluster add`), and both become voters. To move a single server, remove it, which makes it hand \
+                over to the new one",
             voters.len() + 1,
             voters.len()
         )
@@ -234,7 +235,7 @@ impl Membership for Group {
     async fn remove(&self, name: &str, force: bool) -> Result<(), MembershipError> {
         let (status, id) = self.find(name).await?;
         if status.servers.len() == 1 {
-            return Err(MembershipError::Refused("this is the only server: to end the cluster, stop it".into()));
+            return Err(MembershipError::Refused("this is the only server: to shut down the cluster, stop it".into()));
         }
         if only_voter(&status).is_some_and(|voter| voter.id == id) {
             let successor = status.servers.iter().find(|server| server.id != id && has_caught_up(server));

@@ -31,9 +31,9 @@ pub(super) struct Wait<'a> {
 fn absence(silent: &BTreeMap<MemberId, Peer>) -> String {
     let servers: Vec<String> = silent.values().map(|peer| format!("{} at {}", peer.name, peer.address)).collect();
     format!(
-        "no leader elected: this server waits for {}. Start them. If all addresses have changed, start each further \
-         server with --join set to the new address of one. If the others are lost for good, stop this server and run \
-         `steer state recover`",
+        "no leader elected: this server is waiting for {}. Start them. If all addresses have changed, pick one server \
+         and start the others with --join set to its new address. If the others are permanently lost, stop this server \
+         and run `steer state recover`",
         servers.join(" and ")
     )
 }
@@ -119,7 +119,7 @@ impl Wait<'_> {
                 let blocker = self.member.leadership_blockers().await.remove(&self.member.id());
                 format!(
                     "this server is not ready: {}",
-                    blocker.as_deref().unwrap_or("it waits for a majority of the servers")
+                    blocker.as_deref().unwrap_or("it is waiting for a majority of the servers")
                 )
             };
             if let Some(show) = &self.show {

@@ -56,9 +56,10 @@ const KUBECTL_COMMANDS: [&str; 37] = [
 const OTHER_COMMANDS: [(&str, &str); 4] = [
     (
         "status",
-        "`steer why` names what fails, `steer get pods` lists what runs, and `steer cluster status` shows the servers",
+        "`steer why` explains what is failing, `steer get pods` lists what is running, and `steer cluster status` \
+            shows the servers",
     ),
-    ("ps", "`steer get pods` lists what runs"),
+    ("ps", "`steer get pods` lists what is running"),
     ("start", "`steer up` starts a cluster"),
     ("stop", "`steer down` stops a cluster that runs in the background"),
 ];
@@ -101,7 +102,7 @@ fn explain_compose(args: &[&str]) -> Option<String> {
         }
         ErrorKind::UnknownArgument => unknown(ContextKind::InvalidArg).map(|flag| (flag, way_for_flag(flag)))?,
         ErrorKind::InvalidValue => unknown(ContextKind::InvalidValue)
-            .map(|value| (value, value.contains("{{").then_some("use --format json in place of a template")))?,
+            .map(|value| (value, value.contains("{{").then_some("use --format json instead of a template")))?,
         _ => return None,
     };
     Some(format!("steer compose has no `{word}`: {}", way?))
@@ -117,7 +118,7 @@ pub(crate) fn explain(args: &[OsString]) -> Option<String> {
         && parse_error(&args).is_some_and(|error| error.use_stderr())
         && let Some(line) = as_compose(&args)
     {
-        return Some(format!("that is a command for the project of this folder: write `{line}`"));
+        return Some(format!("that command applies to the project in this folder: use `{line}`"));
     }
     let is_called = |command: &str| args.starts_with(&command.split(' ').collect::<Vec<_>>());
     if let Some((command, advice)) = OTHER_COMMANDS.into_iter().find(|(command, _)| is_called(command)) {

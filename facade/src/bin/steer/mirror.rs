@@ -62,7 +62,7 @@ fn namespace(text: &str) -> Result<Str, String> {
 }
 
 fn retention(text: &str) -> Result<Duration, String> {
-    spans::read(text).ok().filter(|time| !time.is_zero()).ok_or_else(|| "write a time such as 12h".into())
+    spans::read(text).ok().filter(|time| !time.is_zero()).ok_or_else(|| "specify a duration such as 12h".into())
 }
 
 fn response(code: u16, body: Body) -> Result<Response<Body>, String> {
@@ -96,7 +96,7 @@ struct Dumped(Dump);
 impl Transport for Dumped {
     async fn send(&self, request: Request<Bytes>) -> Result<Response<Body>, String> {
         let log = self.0.log_at(request.uri().path(), request.uri().query().unwrap_or_default());
-        response(200, Body::whole(log.ok_or("the dump does not have that")?.to_owned()))
+        response(200, Body::whole(log.ok_or("the dump does not include that")?.to_owned()))
     }
 }
 

@@ -85,7 +85,7 @@ fn a_cluster_serves_without_the_manifests_that_are_refused_and_names_them_all() 
     let all = [unserved("Shop"), map("first"), map("Not_A_Name"), unserved("Till"), map("last")];
     let file = File::new(&all.join("---\n"));
     let up = SteerUp::start_with(Options::with(&["-f", &file.path()]));
-    let continues = "the cluster runs without the rejected objects";
+    let continues = "the cluster is running without the rejected objects";
     until(TIMEOUT, "it says so", || up.output().contains(continues), || up.output());
     let log = up.output();
     for word in ["Shop", "Not_A_Name", "document 3", "Till", "document 4"] {

@@ -180,7 +180,7 @@ fn a_restart_repeats_all_flags_and_a_start_keeps_the_addresses() {
     let output = user.ok(&["up", "--detach"]);
     let remembered = format!("remembered from the last start: --dashboard=off --listen={listen} --node-name=kept");
     assert!(output.contains(&ready) && output.matches(&remembered).count() == 1, "{output}");
-    assert!(output.contains("the last start also had --max-pods=7"), "{output}");
+    assert!(output.contains("the last start also used --max-pods=7"), "{output}");
     has_room_for("110");
 
     user.ok(&["down"]);

@@ -95,7 +95,9 @@ impl CurrentStore {
     async fn move_store(&mut self, storage: Storage) -> Result<(), ClusterAdminError> {
         let refused = |reason: &str| Err(ClusterAdminError::Refused(reason.into()));
         let Some(options) = &self.options else {
-            return refused("this store can have several servers: stop them all, then move it with --store set to it");
+            return refused(
+                "several servers may be using this store: stop them all, then move it with --store set to this store",
+            );
         };
         match &storage {
             #[cfg(feature = "sqlite")]
@@ -103,7 +105,9 @@ impl CurrentStore {
             #[cfg(feature = "postgres")]
             Storage::Postgres(_) => {}
             _ => {
-                return refused("a running server can move to sqlite:PATH, with an absolute path, and to postgres://…");
+                return refused(
+                    "a running server can only move to sqlite:PATH (with an absolute path) or postgres://…",
+                );
             }
         }
         let marker = store_files::marker_path(options);
@@ -151,8 +155,8 @@ impl CurrentStore {
     ) -> Result<(), ClusterAdminError> {
         if group.member().peers().len() > 1 {
             return Err(ClusterAdminError::Refused(
-                "these objects are replicated by several servers, and cannot be moved while they run: stop them, and \
-                    move the copy of one with --data-dir"
+                "these objects are replicated across several servers and cannot be moved while those are running: stop \
+                    the servers, then move one server's copy with --data-dir"
                     .into(),
             ));
         }
@@ -201,7 +205,9 @@ impl ClusterAdmin for StoreAdmin {
         #[cfg(any(feature = "sqlite", feature = "postgres"))]
         return Box::pin(self.current.lock().await.move_store(storage)).await;
         #[cfg(not(any(feature = "sqlite", feature = "postgres")))]
-        Err(ClusterAdminError::Refused(format!("this program is built without a database to move to: {storage:?}")))
+        Err(ClusterAdminError::Refused(format!(
+            "this program was built without support for the target database: {storage:?}"
+        )))
     }
 
     async fn learn_key(&self, key: &str) -> Result<(), ClusterAdminError> {
@@ -220,9 +226,7 @@ impl ClusterAdmin for StoreAdmin {
         let current = self.current.lock().await;
         let rotated: Result<(), StoreError> = match &current.backend {
             ConcreteStore::Host => {
-                return Err(ClusterAdminError::Refused(
-                    "the store of the host program decides about encryption".into(),
-                ));
+                return Err(ClusterAdminError::Refused("encryption is controlled by the host program's store".into()));
             }
             ConcreteStore::Memory(store) => store.rotate_keys(),
             #[cfg(any(feature = "sqlite", feature = "postgres"))]

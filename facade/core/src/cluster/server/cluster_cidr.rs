@@ -47,8 +47,8 @@ pub(super) async fn load_or_choose(core: &Core, options: &ClusterBuilder) -> Res
     };
     match options.cluster_cidr {
         Some(wanted) if wanted != range => Err(refusal(format!(
-            "the containers of this cluster have the range {range}, which cannot change to {wanted}: leave out \
-                --cluster-cidr, or start a new cluster with another --data-dir"
+            "this cluster's containers use the range {range}, which cannot change to {wanted}: omit --cluster-cidr, or \
+                start a new cluster with another --data-dir"
         ))),
         _ => Ok(range),
     }
@@ -107,7 +107,7 @@ fn choose(options: &ClusterBuilder) -> Result<ClusterCidr, StartError> {
     let mut alternatives = ALTERNATIVES.iter().map(|text| text.parse().expect("the alternatives are valid"));
     // If none is free, the cluster starts all the same, and its nodes report the conflict.
     let Some(free) = alternatives.find(|range| conflict(*range).is_none()) else { return Ok(preferred) };
-    tracing::warn!("containers get addresses of {free}, since {preferred} overlaps the route {route} of this host");
+    tracing::warn!("containers get addresses from {free}, because {preferred} overlaps the route {route} of this host");
     Ok(free)
 }
 

@@ -255,7 +255,7 @@ impl Cluster {
         if endpoint.listener.address.is_ipv4()
             && let Err(error) = self.until("the Service kubernetes exists", SERVICE_TIMEOUT, exists).await
         {
-            tracing::warn!(%error, "the API is served without its Service");
+            tracing::warn!(%error, "serving the API without its Service");
         }
         endpoint.listener.router.open(tls.config(), self.server.service.clone());
     }

@@ -53,8 +53,8 @@ impl ClusterBuilder {
 
     async fn replace_state(self, state: &StateFile, now: Time, is_other: bool) -> Result<Restored, StartError> {
         if self.repositories.is_some() {
-            let problem = "the next start would replace the restored pods and nodes by those of the `repositories`: \
-                leave them out";
+            let problem = "the next start would replace the restored pods and nodes with those in the `repositories`: \
+                remove that setting";
             return Err(steersman_application::client::ApiError::BadRequest(problem.into()).into());
         }
         let keys = crate::cluster::storage::keys(&self).ok_or(StartError::NoPlace)??;

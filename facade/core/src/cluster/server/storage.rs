@@ -208,8 +208,8 @@ async fn in_data_dir(
     }
     let store = SqlStore::sqlite_after(&file, &journal, keys.clone()).await?;
     if journal.exists() {
-        tracing::warn!(journal = %journal.display(), "this journal is older than the store beside it and is ignored: \
-            move it away");
+        tracing::warn!(journal = %journal.display(), "ignoring this journal because it is older than the store next to \
+            it: move it elsewhere");
     }
     Ok(database(store, keys))
 }

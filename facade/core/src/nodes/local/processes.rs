@@ -182,7 +182,9 @@ impl NodePorts {
     ) -> Result<Option<(Arc<dyn Runtime>, LocalImages)>, OpenError> {
         if !self.offers("container") {
             if !devices.is_empty() {
-                return Err(OpenError::Invalid("devices need the runtime container: offer it, or remove them".into()));
+                return Err(OpenError::Invalid(
+                    "devices need the container runtime: enable it, or remove the devices".into(),
+                ));
             }
             return Ok(None);
         }

@@ -58,8 +58,8 @@ pub(super) enum Admission {
 /// Returns the error of a node whose certificate is revoked.
 pub(super) fn revoked(server: &str, reason: &str) -> JoinError {
     let message = format!(
-        "{reason}; this machine runs no more pods. To join again, create a token (`steer token create`) and start \
-            with --token; if another machine has the name, also with another --node-name"
+        "{reason}; this machine no longer runs pods. To join again, create a token (`steer token create`) and start \
+            with --token; if another machine is using this name, also set a different --node-name"
     );
     JoinError::Client { server: server.to_owned(), source: ClientError::Refused(message) }
 }
@@ -224,12 +224,12 @@ impl Renewal {
             };
             match self.adopt(&client, &authority).await {
                 Ok(issued) => {
-                    tracing::info!("this node follows a change of the cluster's authority");
+                    tracing::info!("this node is following a rotation of the cluster's certificate authority");
                     certificate = issued;
                     client.reconnect_after_switch(&former).await;
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "cannot follow a change of the cluster's authority");
+                    tracing::warn!(%error, "cannot follow the rotation of the cluster's certificate authority");
                     clock.sleep(RETRY_INTERVAL).await;
                 }
             }

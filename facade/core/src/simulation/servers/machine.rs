@@ -94,7 +94,7 @@ impl SimulatedServers {
         };
         let member = Member::open(settings).await.map_err(|error| {
             tasks.kill();
-            ApiError::Unavailable(format!("server {number} does not start: {error}"))
+            ApiError::Unavailable(format!("server {number} failed to start: {error}"))
         })?;
         let core = self.start_core(number, &member, &tasks, clock, rng);
         let handle = self.start_nodes(number, &core, Arc::new(tasks.clone()));

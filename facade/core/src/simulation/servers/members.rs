@@ -49,7 +49,7 @@ impl SimulatedServers {
     fn quorum_note(&self) -> &'static str {
         match self.leader_with_majority() {
             Some(_) => "",
-            None => ". No leader has a majority, and the change may take effect when one has",
+            None => ". No leader has a majority; the change may still take effect once one does",
         }
     }
 

@@ -315,5 +315,5 @@ impl SimulatedServers {
 }
 
 fn not_running(number: usize) -> ! {
-    panic!("server {number} does not run: it has crashed or was removed")
+    panic!("server {number} is not running: it crashed or was removed")
 }

@@ -156,7 +156,7 @@ impl Start {
     pub(crate) fn save(&self, data_dir: &Path) {
         let saved = steersman::write_whole(&data_dir.join(FILE), |file| Ok(serde_json::to_writer_pretty(file, self)?));
         if let Err(error) = saved {
-            tracing::warn!(%error, "cannot write {FILE}: the data directory will not remember this start");
+            tracing::warn!(%error, "cannot write {FILE}: the settings of this start will not be remembered");
         }
     }
 
@@ -169,7 +169,7 @@ impl Start {
             let name = variable(key);
             anyhow::ensure!(
                 std::env::var_os(&name).is_some_and(|value| !value.is_empty()),
-                "--{key} had a password or was not UTF-8, so it was not recorded: set {name} to its value"
+                "--{key} contained a password or was not UTF-8, so it was not recorded: set {name} to its value"
             );
         }
         let mut flags = self.flags.clone();
@@ -253,11 +253,11 @@ impl Remembered {
         let mut notes = Vec::new();
         if !self.kept.is_empty() {
             let flags = quoted(&self.kept).join(" ");
-            notes.push(format!("note: remembered from the last start: {flags} (--forget starts without that)"));
+            notes.push(format!("note: remembered from the last start: {flags} (use --forget to start without them)"));
         }
         if !self.dropped.is_empty() {
             let flags = quoted(&self.dropped).join(" ");
-            notes.push(format!("note: the last start also had {flags}, which this one does not repeat"));
+            notes.push(format!("note: the last start also used {flags}, which this start does not reuse"));
         }
         notes
     }

@@ -142,7 +142,7 @@ fn network(mut builder: ClusterBuilder, flags: &mut Flags) -> anyhow::Result<Clu
         builder = builder.address(address);
     }
     if flags.take("insecure-port").is_some_and(|port| port != "0") {
-        warn("insecure-port", "the API is served by HTTPS only");
+        warn("insecure-port", "the API is only served over HTTPS");
     }
     let (ipv6, ipv4): (Vec<_>, Vec<_>) =
         flags.take_list("service-cluster-ip-range").into_iter().partition(|range| range.contains(':'));

@@ -46,7 +46,7 @@ pub(super) fn run(args: &[OsString], steer: fn(Vec<OsString>) -> anyhow::Result<
         serde_json::to_writer(&*file, &content).context("cannot write a kubeconfig")?;
         words.push(format!("--kubeconfig={}", file.path().display()));
     } else if !cluster.is_empty() || !user.is_empty() {
-        bail!("credentials in flags need --server, or kubectl on PATH");
+        bail!("passing credentials as flags requires --server, or kubectl on PATH");
     }
     steer(std::iter::once("steer".into()).chain(words.into_iter().map(OsString::from)).collect())
 }

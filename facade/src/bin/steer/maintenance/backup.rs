@@ -279,7 +279,10 @@ async fn restore_cluster(
     }
     let restored = cluster_builder(&store_options)?.restore_state(&state, SystemClock::new().now()).await?;
     DiskQueue::new(&data_dir, None).stage(&plan::entries(&plan)).with_context(|| {
-        format!("the objects are restored, but not the volumes: make room in {}, and restore again", data_dir.display())
+        format!(
+            "the objects are restored, but not the volumes: free up space in {}, then restore again",
+            data_dir.display()
+        )
     })?;
     repository_restore::finish(&data_dir)?;
     let objects = state.objects.len();
@@ -297,8 +300,8 @@ pub(super) fn print_former(restored: &Restored) -> anyhow::Result<()> {
     }
     if !restored.others.is_empty() {
         out::println(format!(
-            "the other servers ({}) have the old state: do not start them; give each a new data directory and let it join \
-                again with `steer cluster add`",
+            "the other servers ({}) still have the old state: do not start them; give each a new data directory and \
+                rejoin it with `steer cluster add`",
             restored.others.join(", ")
         ))?;
     }

@@ -125,7 +125,7 @@ impl StoreArgs {
 impl PlaceArgs {
     async fn find(&self) -> anyhow::Result<Place> {
         if let Some(place) = image_place::named(&self.target)? {
-            ensure!(!self.store.names_directory(), "name either a directory or a cluster, not both");
+            ensure!(!self.store.names_directory(), "specify either a directory or a cluster, not both");
             return Ok(place);
         }
         let data_dir = local::node_dir(self.store.data_dir.clone())?;
@@ -216,7 +216,7 @@ fn list(images: &[Image], output: Option<&str>) -> anyhow::Result<()> {
 
 async fn load(Load { archive, name, place }: Load) -> anyhow::Result<()> {
     let content: Box<dyn Read + Send> = if archive == Path::new("-") {
-        ensure!(!io::stdin().is_terminal(), "name an archive, or pipe one in: docker save IMAGE | steer image load");
+        ensure!(!io::stdin().is_terminal(), "specify an archive, or pipe one in: docker save IMAGE | steer image load");
         Box::new(io::stdin())
     } else {
         Box::new(File::open(&archive).with_context(|| format!("cannot open {}", archive.display()))?)
@@ -255,7 +255,7 @@ async fn load(Load { archive, name, place }: Load) -> anyhow::Result<()> {
 fn save(store: &LocalImages, names: &[ImageReference], output: &Path) -> anyhow::Result<()> {
     if output == Path::new("-") {
         if io::stdout().is_terminal() {
-            bail!("the archive is not text: set --output, or redirect it");
+            bail!("the archive is binary data: set --output, or redirect it");
         }
         return Ok(store.save(names, io::stdout().lock())?);
     }

@@ -89,7 +89,7 @@ impl AcmeFlags {
                     .with_context(|| format!("invalid --acme-eab-key-file {}", file.display()))?;
             }
             (None, None) => {}
-            _ => bail!("--acme-eab-key-id and --acme-eab-key-file need each other"),
+            _ => bail!("--acme-eab-key-id and --acme-eab-key-file must be used together"),
         }
         if let Some(dns) = self.dns()? {
             settings = acme::with_dns(settings, dns);
@@ -140,7 +140,7 @@ mod tests {
         let error = settings("dns-wait=5").expect_err("no directory");
         assert!(error.to_string().contains("need --acme-directory"), "{error}");
         for (flags, expected) in [
-            ("eab-key-id=a".to_owned(), "need each other"),
+            ("eab-key-id=a".to_owned(), "must be used together"),
             (format!("eab-key-id=a eab-key-file={file}"), "in base64url"),
             ("dns-names=a.test".to_owned(), "must be NAME=NAMESPACE"),
             ("dns-names=a.test=shop".to_owned(), "DNS-01 needs either"),

@@ -19,7 +19,11 @@ fn pod_security(path: &Path) -> anyhow::Result<PodSecurity> {
     let Some([plugin]) = file["plugins"].as_array_mut().map(Vec::as_mut_slice) else {
         bail!("plugins must have one entry: only PodSecurity has settings");
     };
-    ensure!(plugin["name"] == "PodSecurity", "the plugin {} has no settings: only PodSecurity has", plugin["name"]);
+    ensure!(
+        plugin["name"] == "PodSecurity",
+        "the plugin {} has no settings: only PodSecurity can be configured",
+        plugin["name"]
+    );
     let mut settings = match plugin["path"].as_str().filter(|_| plugin["configuration"].is_null()) {
         Some(other) => document(&path.with_file_name(other))?,
         None => plugin["configuration"].take(),

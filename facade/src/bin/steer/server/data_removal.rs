@@ -19,8 +19,8 @@ pub(super) fn check(dir: &Path) -> anyhow::Result<()> {
     for name in MARKS {
         ensure!(
             holds_number(&real.join(name))?,
-            "{shown} is not the data directory of a server or an agent, since it lacks their file `{name}`: nothing \
-             was deleted"
+            "{shown} is not the data directory of a server or an agent (the file `{name}` is missing): nothing was \
+             deleted"
         );
     }
     // After `steer up --data-dir .`, the directory has the user's own files too.
@@ -28,7 +28,7 @@ pub(super) fn check(dir: &Path) -> anyhow::Result<()> {
         let is_inside = own.and_then(|own| own.canonicalize().ok()).is_some_and(|own| own.starts_with(&real));
         ensure!(
             !is_inside,
-            "{shown} contains your {what} directory, so it may have other files too: nothing was deleted"
+            "{shown} contains your {what} directory, so it may hold unrelated files: nothing was deleted"
         );
     }
     Ok(())

@@ -72,10 +72,12 @@ fn port(address: SocketAddr, gap: fn(String) -> Verdict, remedy: &str) -> Verdic
 fn clock(now: Time, is_synchronized: bool) -> Verdict {
     match () {
         () if now < EARLIEST => Verdict::Warning(format!(
-            "it is {now}, before this release: set the clock, or certificates will seem invalid"
+            "the clock says {now}, which is before this release: set the clock, or certificates will appear invalid"
         )),
         () if is_synchronized => Verdict::Ok("synchronized".into()),
-        () => Verdict::Warning("not synchronized: for several hosts, run chrony or systemd-timesyncd".into()),
+        () => Verdict::Warning(
+            "not synchronized: if the cluster has several hosts, run chrony or systemd-timesyncd".into(),
+        ),
     }
 }
 
@@ -112,7 +114,7 @@ pub(crate) async fn warn_of_gaps(cluster: &Cluster, started: Time) {
 /// Starts a node in a new directory below `parent`, and returns its conditions.
 async fn try_node(parent: &Path) -> anyhow::Result<Vec<Condition>> {
     let dir = tempfile::Builder::new().prefix("steer-check-").tempdir_in(parent);
-    let dir = dir.context("choose a directory that this user may write, with --data-dir")?;
+    let dir = dir.context("set --data-dir to a directory that this user can write to")?;
     let mut network = NetworkSettings::default();
     network.is_routed = true;
     let builder = Cluster::builder().data_dir(dir.path()).storage(Storage::Memory).network(network).node_name("check");
@@ -140,13 +142,13 @@ impl Check {
             })),
             Err(error) => all.push(("node", Verdict::Error(format!("{error:#}")))),
         }
-        all.push(("port", port(self.listen, Verdict::Error, "end the program that has it, or set --listen")));
+        all.push(("port", port(self.listen, Verdict::Error, "stop the program that is using it, or set --listen")));
         let offset = if rustix::process::geteuid().is_root() { 0 } else { 10_000 };
         for number in [80, 443] {
             let address = (Ipv4Addr::UNSPECIFIED, number + offset).into();
             all.push((
                 "port",
-                port(address, Verdict::Warning, "end the program that has it, to serve Ingresses there"),
+                port(address, Verdict::Warning, "to serve Ingresses there, stop the program that is using it"),
             ));
         }
         all.push(("clock", clock(Time::from_secs(out::now()), steersman_runtime::is_clock_synchronized())));

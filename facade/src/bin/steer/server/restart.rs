@@ -47,7 +47,7 @@ pub(crate) async fn run(restart: Restart, check: fn(&[OsString]) -> anyhow::Resu
     if let Err(error) = std::env::set_current_dir(&start.directory) {
         let directory = start.directory.display();
         out::eprintln(format!(
-            "note: cannot enter {directory} ({error}): relative paths begin in the current directory"
+            "note: cannot enter {directory} ({error}): relative paths are resolved from the current directory"
         ));
     }
     check(&line).context("nothing was restarted")?;

@@ -386,7 +386,7 @@ impl Serve {
             anyhow::ensure!(repository.is_some(), "--restore needs --backup-repository");
             anyhow::ensure!(
                 self.join.is_none(),
-                "--restore starts a cluster and --join enters one: set only one of them"
+                "--restore starts a cluster and --join joins an existing one: set only one of them"
             );
         }
         let audit = self.audit()?;

@@ -310,7 +310,7 @@ async fn end_leftover_pods(data_dir: &std::path::Path) {
     const GRACE: std::time::Duration = std::time::Duration::from_secs(30);
     let ended = async { Leftovers::find(data_dir, None).await?.end(GRACE).await };
     if let Err(error) = ended.await {
-        out::eprintln(format!("its pods may still run ({error}): `steer down` ends them"));
+        out::eprintln(format!("its pods may still be running ({error}): run `steer down` to stop them"));
     }
 }
 
@@ -360,7 +360,7 @@ async fn apply_and_follow(
             }
             steersman_cli::errors::print_once(&error);
             out::eprintln(
-                "the cluster runs without the rejected objects: correct them, then run `steer apply -f FILE`",
+                "the cluster is running without the rejected objects: fix them, then run `steer apply -f FILE`",
             );
         }
         let documents = sources.documents();
@@ -385,10 +385,10 @@ async fn apply_and_follow(
         && let Some(compose) = &mut sources.compose
         && let Err(error) = watch_project(&api, compose, watcher, &images, ApplyOptions::PLAIN).await
     {
-        out::eprintln(format!("cannot watch the project any longer: {error:#}"));
+        out::eprintln(format!("stopped watching the project: {error:#}"));
     }
     if let Err(error) = follow::follow(&api.host, source, following).await {
-        out::eprintln(format!("cannot show the progress any longer: {error:#}"));
+        out::eprintln(format!("stopped showing progress: {error:#}"));
     }
     std::future::pending().await
 }

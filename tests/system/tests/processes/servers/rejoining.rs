@@ -45,10 +45,7 @@ fn a_removed_or_wiped_server_rejoins_with_a_new_id() {
     second.stop(Signal::KILL);
     std::fs::remove_dir_all(second.data().path().join("raft")).expect("it was there");
     let output = start_error(&again[4..], second.data().path());
-    assert!(
-        output.contains("the Raft log of this server is missing") && output.contains("`steer cluster add`"),
-        "{output}"
-    );
+    assert!(output.contains("this server's Raft log is missing") && output.contains("`steer cluster add`"), "{output}");
     // The group still has a member with its name.
     let output = start_error(&again, tempfile::tempdir().expect("a folder").path());
     assert!(

@@ -78,7 +78,7 @@ impl Settings {
 fn decode<T: DeserializeOwned>(value: &str) -> Result<T, Lack> {
     serde_json::from_str(value).map_err(|_| Lack {
         cause: "it does not know the format of the value".into(),
-        remedy: "Update that server to the release of the others.".into(),
+        remedy: "Upgrade that server to the same release as the others.".into(),
     })
 }
 

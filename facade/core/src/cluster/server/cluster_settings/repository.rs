@@ -58,7 +58,7 @@ impl Repository {
         };
         let backups = shared.schedule.as_deref().map(Backups::at).transpose().map_err(|error| Lack {
             cause: error.to_string(),
-            remedy: "Update that server to the release of the others.".into(),
+            remedy: "Upgrade that server to the same release as the others.".into(),
         })?;
         let repository = shared.repository.install(&data_dir.join(FOLDER)).map_err(|error| lack(&error))?;
         Ok(RepositoryPlan { repository, backups })
@@ -71,10 +71,10 @@ fn lack(error: &BackupRepositoryError) -> Lack {
         BackupRepositoryError::File { .. } | BackupRepositoryError::Variable { .. } => {
             "Correct that file on that server."
         }
-        BackupRepositoryError::Refused(_) => "Update that server to the release of the others.",
+        BackupRepositoryError::Refused(_) => "Upgrade that server to the same release as the others.",
         _ => {
-            "Let that server reach the same repository: mount a directory at the same path, and put the credentials \
-             of a bucket into the file of --backup-env-file, which all servers get."
+            "Give that server access to the same repository. For a directory, mount it at the same path. For a bucket, \
+             put the credentials in the --backup-env-file file, which is shared with all servers."
         }
     };
     Lack { cause: error.to_string(), remedy: remedy.into() }

@@ -22,7 +22,7 @@ pub(super) fn keep(state: &StateFile, data_dir: &Path) -> anyhow::Result<()> {
     }
     if has_nodes || servers.len() > 1 {
         return out::println(format!(
-            "pods and volumes are bound to the nodes {}: start the server with --node-name set to the one that it replaces",
+            "pods and volumes are bound to the nodes {}: start the server with --node-name set to the node it replaces",
             names.join(", ")
         ));
     }

@@ -66,5 +66,5 @@ pub(super) fn print_rest(plan: &ClusterPlan) -> anyhow::Result<()> {
     if plan.fills.is_empty() {
         return Ok(());
     }
-    out::println("the files follow after the start of the server; `steer why` shows the pods that wait for them")
+    out::println("the files are restored after the server starts; `steer why` shows the pods that are waiting for them")
 }

@@ -265,5 +265,5 @@ async fn ask(client: &ClientFlags, request: &RepositoryRequest) -> anyhow::Resul
             Ok(_) | Err(_) => {}
         }
     }
-    bail!("the server has stopped before the end: repeat the command")
+    bail!("the server stopped before it finished: run the command again")
 }

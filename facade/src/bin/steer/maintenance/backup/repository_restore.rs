@@ -42,8 +42,8 @@ pub(crate) async fn before_start(options: &ServeOptions) -> anyhow::Result<()> {
         // With `--detach`, the process in the foreground has been here first.
         if std::env::var_os(BACKGROUND_ENV).is_none() {
             out::eprintln(format!(
-                "note: nothing is restored, since {shown} has a cluster: `steer backup repository restore-cluster` \
-                 replaces it"
+                "note: nothing was restored because {shown} already contains a cluster: to replace it, run `steer \
+                 backup repository restore-cluster`"
             ));
         }
         return Ok(());
@@ -107,8 +107,8 @@ pub(super) async fn restore_cluster(
     plan::print_rest(&plan)?;
     if !has_its_authority {
         out::eprintln(
-            "the data directory keeps its own certificate authority: nodes and kubeconfigs that have only that of the \
-             backup are refused",
+            "the data directory keeps its own certificate authority: nodes and kubeconfigs that only have the backup's \
+             authority will be rejected",
         );
     }
     Ok(())

@@ -125,7 +125,7 @@ fn changes(old: &SavedObject, new: &SavedObject, keys: Option<&KeyRing>) -> anyh
         (Some(old), Some(new)) => differences(&old, &new).iter().map(ToString::to_string).collect(),
         // An equal revision means that the object was not written in between.
         _ if old.revision == new.revision => Vec::new(),
-        _ => vec!["the encrypted object was written since: set --encryption-keys to see the changes".to_owned()],
+        _ => vec!["the encrypted object has been modified: set --encryption-keys to see the changes".to_owned()],
     })
 }
 
@@ -163,7 +163,7 @@ mod tests {
         ]);
         let details = blocks(&before, &after, false, None, false).expect("valid").concat();
         let expected = "- configmaps/gone in ns\n+ configmaps/new in ns\n~ secrets/written in ns\n    the encrypted object \
-            was written since: set --encryption-keys to see the changes\n~ deployments.apps/web in ns\n    \
+            has been modified: set --encryption-keys to see the changes\n~ deployments.apps/web in ns\n    \
             spec.replicas: 2 -> 3\n";
         assert_eq!(details, expected);
         assert_eq!(blocks(&before, &after, true, None, false).expect("valid").len(), 5, "events too");

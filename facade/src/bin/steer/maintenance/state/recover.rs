@@ -28,11 +28,15 @@ pub(super) async fn run(Recover { dry_run, data_dir, encryption_keys }: Recover)
     let options = StoreOptions { data_dir: Some(data_dir.clone()), store: Some(Storage::Raft), encryption_keys };
     let builder = crate::maintenance::backup::cluster_builder(&options)?;
     let others = builder.other_servers_of_store().await?;
-    ensure!(!others.is_empty(), "the server in {} has no others, so it starts by itself", data_dir.display());
+    ensure!(
+        !others.is_empty(),
+        "the server in {} is the only member of its cluster, so it can start without recovery",
+        data_dir.display()
+    );
     let chunks: Vec<_> = builder.clone().save_state(SavedSecrets::Encrypted).await?.collect();
     let state = StateFile::read(&String::from_utf8(chunks.concat())?)?;
     out::println(format!(
-        "this server has {} objects, up to revision {} of {}; it goes on without {}",
+        "this server has {} objects, up to revision {} of {}; it continues without {}",
         state.objects.len(),
         state.revision,
         state.time,

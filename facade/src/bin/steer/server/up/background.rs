@@ -67,7 +67,7 @@ pub(super) fn suggest_apply(error: anyhow::Error, options: &UpOptions) -> anyhow
         command += " --watch";
     }
     let command = local::on_cluster(&options.serve.data_dir.join("kubeconfig"), &command);
-    anyhow!("{error}. To apply the manifests to the cluster that runs there: {command}")
+    anyhow!("{error}. To apply the manifests to the cluster running there: {command}")
 }
 
 /// Lets `steer down` stop this process, which has locked the directory. A service is left to its
@@ -209,7 +209,10 @@ pub(crate) async fn stop(dir: &Path, grace: Duration) -> anyhow::Result<bool> {
             killed = true;
         }
         if start.elapsed() >= grace + KILL_TIMEOUT {
-            bail!("process {pid} does not stop: after --detach, its log is {}", dir.join(LOG_FILES[0]).display());
+            bail!(
+                "process {pid} did not stop: if it was started with --detach, its log is {}",
+                dir.join(LOG_FILES[0]).display()
+            );
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

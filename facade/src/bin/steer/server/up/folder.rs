@@ -43,8 +43,8 @@ impl Need {
         }
         errors::print_once(&error);
         out::eprintln(
-            "Warning: the cluster starts without the Compose file: correct it, then run `steer apply -f FILE`. With \
-             --strict, this ends the start",
+            "Warning: the cluster starts without the Compose file: fix it, then run `steer apply -f FILE`. With \
+             --strict, this is a fatal error",
         );
         Ok(())
     }
@@ -75,7 +75,8 @@ pub(super) fn read(
             out::eprintln("note: applying the Compose file of this directory (--no-compose starts without it)");
         }
         Folder::LeftOut => out::eprintln(
-            "note: a cluster of an earlier release applies the Compose file of this directory only with `-f .`",
+            "note: a cluster created by an earlier release only applies this directory's Compose file if you pass `-f \
+                .`",
         ),
     }
     if options.wait && options.files.is_empty() {
@@ -106,7 +107,10 @@ pub(super) fn read(
 pub(super) fn leave_out_adjacent(sources: &mut Sources, folder: Folder) {
     if folder == Folder::Applied {
         for file in std::mem::take(&mut sources.adjacent).paths() {
-            out::eprintln(format!("note: {} is left out, since no -f names it or its directory", file.display()));
+            out::eprintln(format!(
+                "note: {} is left out because neither it nor its directory was passed to -f",
+                file.display()
+            ));
         }
     }
 }
