@@ -11,15 +11,15 @@ const DOMAIN: &str = "steersman.io/";
 const HEAD: &str = "\
 # Annotations and labels
 
-All names below `steersman.io/` that Steersman reads or writes. A name is an annotation unless its meaning calls it
-something else, such as a label, a finalizer or a condition. Of a name that ends in `…`, only the prefix is fixed.
+This page lists every name under `steersman.io/` that Steersman reads or writes. Each one is an annotation unless it is
+described as something else, such as a label, finalizer or condition. A name that ends in `…` is a prefix.
 
 ";
 
 /// The meanings of the names whose constants have no doc comment.
 const UNCOMMENTED: [(&str, &str); 1] = [(
     "steersman.io/accepted-findings",
-    "On any object: the findings of `steer why` that count for no exit code, metric or alert. Each line has the form \
+    "On any object: the `steer why` findings to exclude from exit codes, metrics and alerts. Write one per line, as \
      `REASON until YYYY-MM-DD: why it is accepted`.",
 )];
 

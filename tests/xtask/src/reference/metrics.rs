@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 const HEAD: &str = "\
 # Metric names
 
-All metric families that servers, nodes and mirrors serve. A histogram has the series `NAME_bucket`, `NAME_sum` and
-`NAME_count`. [Metrics](metrics.md) has their labels, and says which of them are on the pages of a node.
+This page lists every metric family that servers, nodes and mirrors expose. Each histogram consists of the series
+`NAME_bucket`, `NAME_sum` and `NAME_count`. See [Metrics](metrics.md) for labels, and for which metrics a node serves.
 
 ";
 

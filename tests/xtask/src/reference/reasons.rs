@@ -18,11 +18,13 @@ const FOLDERS: [&str; 2] = ["application/diagnosis/src/", "application/src/netwo
 const COMPOSED: [&str; 3] = ["LivenessProbe", "ReadinessProbe", "StartupProbe"];
 
 const HEAD: &str = "\
-# Reasons of findings
+# Finding reasons
 
-Each finding of [`steer why`](../guides/diagnosis.md) has a `reason`, by which scripts, alerts and the annotation
-`steersman.io/accepted-findings` select it. A finding that rests on a condition, an Event or the state of a container
-may also pass on the reason of that source, so other controllers can add reasons to those below.
+<a id=\"reasons-of-findings\"></a>
+
+Every [`steer why`](../guides/diagnosis.md) finding has a `reason`, which you can match on in scripts, alerts and the
+`steersman.io/accepted-findings` annotation. A finding based on a condition, an Event or a container state may pass
+through the reason from that source, so you may also see reasons from other controllers that are not listed here.
 ";
 
 /// Returns the page.
