@@ -9,10 +9,10 @@ use crate::controllers::nodes::node_lifecycle::LEASE_NAMESPACE;
 use serde::{Deserialize, Serialize};
 use steersman_domain::{Key, Kind, Time};
 
-/// Annotation of a Node with the fingerprints of the authorities that it trusts, separated by commas. The first one
-/// has issued the node's certificate.
+/// On a node: the comma-separated fingerprints of the certificate authorities it trusts. The first one issued the
+/// node's certificate.
 pub const NODE_AUTHORITIES: &str = "steersman.io/authorities";
-/// Annotation of a Node with the time since which [`NODE_AUTHORITIES`] holds, by the clock of the node.
+/// On a node: when the current value of [`NODE_AUTHORITIES`] took effect, according to the node's clock.
 pub const NODE_AUTHORITIES_SINCE: &str = "steersman.io/authorities-since";
 /// The key of the certificates in ConfigMaps and Secrets.
 pub const CERTIFICATES: &str = "ca.crt";

@@ -14,17 +14,17 @@
 use std::time::Duration;
 use steersman_domain::{Lease, Pod};
 
-/// The annotation of the namespace `kube-system` that suspends fencing while the cluster has one server, if it is `true`.
+/// On the `kube-system` namespace: set it to `true` to suspend fencing while the cluster has only one server.
 pub const ONE_SERVER: &str = "steersman.io/keep-pods-without-server";
 
-/// The annotation of a pod whose fencing is suspended. Its value is the former `tolerationSeconds`.
+/// On a pod whose fencing is suspended: its previous `tolerationSeconds`.
 pub const SUSPENDED: &str = "steersman.io/fencing-suspended";
 
-/// The annotation of a pod whose node is asked to fence it again. Its value is a revision, so that a receipt
-/// counts for one request only.
+/// On a pod: asks its node to resume fencing it. The value is a revision, so that each acknowledgement applies to only
+/// one request.
 pub const RESUMING: &str = "steersman.io/fencing-resuming";
 
-/// On the lease of a node: the receipts for the requests in [`RESUMING`], separated by commas.
+/// On a node's lease: comma-separated acknowledgements of [`RESUMING`] requests.
 pub const RECEIPTS: &str = "steersman.io/fencing-resumed";
 
 /// The servers of a cluster, as far as fencing depends on them.

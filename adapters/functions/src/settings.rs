@@ -4,9 +4,9 @@ use std::time::Duration;
 use steersman_domain::ports::RuntimeError;
 use steersman_domain::{Map, Str};
 
-/// Annotation of a pod: number of seconds without progress after which its function counts as hung.
+/// On a pod: how many seconds its function can go without making progress before it is considered hung.
 pub const HANG_AFTER: &str = "steersman.io/hang-after";
-/// On a pod: the capacity of its mailbox, in messages. It also gives a mailbox to a pod that runs a program.
+/// On a pod: how many messages its mailbox can hold. Setting it also gives a mailbox to a pod that runs a program.
 pub const MAILBOX: &str = "steersman.io/mailbox";
 /// Default capacity of a mailbox, in messages.
 const DEFAULT_CAPACITY: usize = 1024;

@@ -11,24 +11,25 @@ mod tests;
 use serde_json::{Map, Value, json};
 use std::fmt;
 
-/// On an object from a k4s document: that document as JSON. It is also the label of every pod that runs a container of
-/// k4s.
+/// On an object created from a k4s document: the original document as JSON. Also a label on every pod that runs a k4s
+/// container.
 pub const ORIGINAL: &str = "steersman.io/k4s";
-/// On a Service: a pattern that selects pods by name, in addition to its selector. It has `*`, `?` and `[…]` as in file
-/// names.
+/// On a Service: a pattern that selects pods by name, in addition to the selector. It supports the wildcards `*`, `?`
+/// and `[…]`, as in file names.
 pub const POD_NAMES: &str = "steersman.io/pod-names";
-/// On an object from a k4s document: the time at which the document was first applied, in microseconds. The lists of
-/// k4s are in this order.
+/// On an object created from a k4s document: when the document was first applied, in microseconds. k4s lists are sorted
+/// by this value.
 pub const APPLIED: &str = "steersman.io/applied";
 /// Image in the template of a replica set whose container does not exist.
 pub const MISSING: &str = "missing";
-/// On a pod: the capacity of its mailbox, in messages. It also gives a mailbox to a pod that runs a program.
+/// On a pod: how many messages its mailbox can hold. Setting it also gives a mailbox to a pod that runs a program.
 const MAILBOX: &str = "steersman.io/mailbox";
 /// Default mailbox size of a program, in messages.
 const MAILBOX_SIZE: &str = "1024";
-/// On a Service: how it balances messages among its functions: `round-robin` (the default), `random` or `least-loaded`.
+/// On a Service: how messages are balanced across its functions. One of `round-robin` (the default), `random` or
+/// `least-loaded`.
 const BALANCE: &str = "steersman.io/balance";
-/// The label with the k4s replica set of a pod.
+/// The label that identifies a pod's k4s replica set.
 const REPLICA_SET: &str = "steersman.io/replicaset";
 /// Environment variable with the parameters of a program, as JSON.
 const PARAMETERS: &str = "STEERSMAN_PARAMETERS";

@@ -10,7 +10,7 @@ use steersman_domain::{
     Volume,
 };
 
-/// The label of the volume that stands in for a bind mount during its restore.
+/// The label on the volume that stands in for a bind mount while it is being restored.
 pub const STAND_IN: &str = "steersman.io/restored-bind-mount";
 
 /// Directories and files of the running system, which hold no application's data.

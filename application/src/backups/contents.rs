@@ -12,8 +12,8 @@ use steersman_domain::{
     DIRECTORY, Key, Kind, Object, PersistentVolume, PersistentVolumeClaim, Pod, Resource as _, Str,
 };
 
-/// The annotation for files that are not worth a backup, such as a cache. On a claim, its value is `true`. On a pod, it
-/// is `true` for all its bind mounts, or their paths in the container, separated by commas.
+/// On a claim or pod: excludes files that are not worth backing up, such as a cache. On a claim, set it to `true`. On a
+/// pod, set it to `true` to skip all bind mounts, or to a comma-separated list of their paths in the container.
 pub const SKIP: &str = "steersman.io/skip-backup";
 
 /// Directories that hold a whole system. A project that mounts one of them administers its host.

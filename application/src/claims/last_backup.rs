@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 use steersman_domain::{PersistentVolume, Time};
 
-/// On a volume: the record of its last backup, as JSON.
+/// On a volume: a JSON record of its last backup.
 ///
 /// See [`LastBackup`].
 pub const LAST_BACKUP: &str = "steersman.io/last-backup";

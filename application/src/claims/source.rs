@@ -12,7 +12,7 @@ use steersman_domain::{
     Str,
 };
 
-/// The annotation of a new volume with the name of the volume to copy. It is removed before the claim is bound.
+/// On a new volume: the name of the volume to copy. It is removed before the claim is bound.
 pub const CLONE_OF: &str = "steersman.io/clone-of";
 /// The reason of the Event by which a node reports that it cannot copy a volume.
 pub const CLONE_FAILED: &str = "CloneFailed";

@@ -21,7 +21,7 @@ use steersman_domain::selector::{FieldRequirement, FieldSelector};
 use steersman_domain::{Key, Kind};
 
 const NAMESPACE: &str = "kube-system";
-/// The type of the Secrets in which servers hand their settings for alerts, ACME and backups to the other servers.
+/// The Secret type that servers use to share their alert, ACME and backup settings with each other.
 const SECRET_TYPE: &str = "steersman.io/cluster-setting";
 
 /// A group of flags that a server takes over as a whole, or not at all.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use steersman_domain::selector::Selector;
 use steersman_domain::{Object, OwnerReference, Pod, Resource};
 
-/// On a pod from the repository of a host program: the name of the controller that was lost with the store.
+/// On a pod from a host program's repository: the name of its controller, which was lost along with the store.
 pub const LOST_OWNER: &str = "steersman.io/lost-owner";
 
 /// Returns an owner reference with `controller: true`.

@@ -44,11 +44,11 @@ pub(crate) use stored::{kind_of, owned_hosts, source_of};
 pub use table::{Choice, Found, Query, Route, Table};
 pub use trace::{CERTIFICATE_OPTIONAL, Step, Subject, Trace, trace};
 
-/// The name of the gateway's controller in IngressClasses, GatewayClasses and statuses.
+/// The gateway's controller name in IngressClasses, GatewayClasses and statuses.
 pub const CONTROLLER: &str = "steersman.io/gateway";
-/// The label of the Services whose connections go to the gateway.
+/// The label on Services whose connections are sent to the gateway.
 pub const SERVICE_LABEL: &str = "steersman.io/gateway";
-/// On a Service with the label [`SERVICE_LABEL`]: the only addresses of hosts that it wants, separated by commas.
+/// On a Service with the [`SERVICE_LABEL`] label: a comma-separated list of host addresses to restrict the Service to.
 pub const ADDRESSES: &str = "steersman.io/addresses";
 /// The label of nodes that neither serve the gateway nor get its keys. Agents cannot change it.
 pub const NO_GATEWAY: &str = "node-restriction.kubernetes.io/no-gateway";
@@ -62,7 +62,7 @@ pub const BROWSER_PORT: u16 = 11_080;
 /// The start of the condition `PortsBound` of such a Service, once a host has bound its ports. Their numbers follow,
 /// separated by commas, up to a semicolon.
 pub const LISTENING: &str = "127.0.0.1 listens on ";
-/// On a Secret: its certificate was issued by ACME, and is renewed.
+/// On a Secret: marks a certificate that was issued through ACME and is renewed automatically.
 pub const ISSUED_BY: &str = "steersman.io/acme-directory";
 /// The metrics of a route for autoscalers: its rate of requests, and those in flight.
 pub const METRICS: [&str; 2] = ["requests-per-second", "requests-in-flight"];

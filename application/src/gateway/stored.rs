@@ -15,13 +15,13 @@ use steersman_domain::selector::{FieldRequirement, FieldSelector};
 pub use steersman_domain::views::gateway_api::GATEWAY_GROUP;
 use steersman_domain::{Key, Kind, Secret, Str};
 
-/// The type of the Secrets in which the servers hand the routes to the gateways of the nodes.
+/// The Secret type that servers use to distribute routes to each node's gateway.
 pub const ENTRY_TYPE: &str = "steersman.io/gateway-entry";
 const DATA_KEY: &str = "entry";
 const OPTIONS_KEY: &str = "options";
-/// On the Secret with an entry of the gateway: the Ingress, route or other object from which the entry was made.
+/// On a gateway entry Secret: the Ingress, route or other object that the entry was generated from.
 const SOURCE: &str = "steersman.io/source";
-/// On the Secret with an entry of the gateway: the host names that its Ingress keeps from other namespaces.
+/// On a gateway entry Secret: the hostnames that its Ingress has claimed, which other namespaces cannot use.
 const HOSTS: &str = "steersman.io/hosts";
 /// The longest name of a source that appears in the name of its Secret. A longer name would leave no room for the
 /// namespace and the kind, and is replaced by its hash.

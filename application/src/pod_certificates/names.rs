@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use steersman_domain::certificates::{CLUSTER_SIGNER, CertificateProjection, RequestSpec};
 use steersman_domain::{CLUSTER_DOMAIN, Pod, Str, names};
 
-/// In the `userAnnotations` of a pod certificate: the Services whose DNS names the certificate gets, separated by
-/// commas.
+/// In a pod certificate's `userAnnotations`: a comma-separated list of Services whose DNS names are added to the
+/// certificate.
 const SERVICES: &str = "steersman.io/services";
 /// Maximum Services of one certificate, which is sent in every handshake.
 const MAX_SERVICES: usize = 50;

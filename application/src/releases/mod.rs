@@ -31,17 +31,17 @@ pub static RELEASE: DynamicKind = kind("Release", "releases");
 /// The kind `Preview`.
 pub static PREVIEW: DynamicKind = kind("Preview", "previews");
 
-/// On an object: the name and the uid of the release that has last written it.
+/// On an object: the name and UID of the last release that wrote it.
 pub const WRITTEN_BY: &str = "steersman.io/release";
-/// The label of the namespace of a preview, and of the roles and limits that it has copied. Its value is the namespace
-/// of the project.
+/// The label on a preview's namespace, and on the roles and limits copied into it. Its value is the project's
+/// namespace.
 pub const PREVIEW_OF: &str = "steersman.io/preview-of";
 
-/// On a Release: the hostnames that it may stop serving although they have visitors, separated by commas.
-/// `steer deploy --drop-host` sets it.
+/// On a Release: a comma-separated list of hostnames that it may stop serving even though they still get traffic. Set
+/// by `steer deploy --drop-host`.
 pub const DROP_HOSTS: &str = "steersman.io/drop-hosts";
-/// On a Release: with the value `true`, only its pods decide the result, and neither its sites nor their traffic.
-/// `--no-site-checks` sets it.
+/// On a Release: if `true`, the result depends only on its pods, and its sites and their traffic are ignored. Set by
+/// `--no-site-checks`.
 pub const NO_SITE_CHECKS: &str = "steersman.io/no-site-checks";
 
 /// The seconds that each step of a release may take, unless it names another limit.

@@ -12,7 +12,7 @@ use steersman_domain::dynamic::builtin;
 use steersman_domain::object::{DecodeError, from_value};
 use steersman_domain::{Key, Kind, Object, ObjectMeta, Secret, Str};
 
-/// The type of the Secrets in which a release keeps its objects.
+/// The Secret type that stores a release's objects.
 const SECRET_TYPE: &str = "steersman.io/release-record";
 const DATA_KEY: &str = "record";
 /// The bytes of a record in one Secret. With base64, that stays below the size of a request.

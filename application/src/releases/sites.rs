@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use steersman_domain::Str;
 
-/// The readiness gate and the condition of a pod that a release has to check before it receives traffic.
+/// The readiness gate and condition on a pod that a release must check before the pod receives traffic.
 pub const SITE_CHECKED: &str = "steersman.io/site-checked";
 
 /// How long a wrong response may last, such as a 404 or a 500. Some servers return those while the application loads.

@@ -12,7 +12,7 @@ use std::time::Duration;
 use steersman_core::application::driver::agent::RUN_FOR;
 use steersman_core::application::scheduling::{GPU, GPU_MILLI};
 
-/// The label of the Jobs that `steer simulate` creates from a trace.
+/// The label on Jobs that `steer simulate` creates from a trace.
 pub(crate) const TRACE: &str = "steersman.io/trace";
 
 /// A job of a trace.

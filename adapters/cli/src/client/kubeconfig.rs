@@ -94,7 +94,7 @@ struct Extension {
     extension: serde_json::Value,
 }
 
-/// The extension of a cluster in a kubeconfig that lists the other servers of that cluster, in `servers`.
+/// The kubeconfig cluster extension that lists the cluster's other servers in its `servers` field.
 pub(crate) const SERVERS: &str = "steersman.io/servers";
 /// The extension with a cluster's settings for credential plugins.
 const PLUGIN_CONFIG: &str = "client.authentication.k8s.io/exec";

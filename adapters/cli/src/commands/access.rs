@@ -23,12 +23,12 @@ const NAMESPACES: &str = "/api/v1/namespaces";
 const CLUSTER_ADMIN: &str = "cluster-admin";
 const ACCOUNTS: &str = "/api/v1/namespaces/steersman-access/serviceaccounts";
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
-/// On a service account from `steer access grant`: the namespace to which it has access. A grant for all
-/// namespaces has none.
+/// On a service account created by `steer access grant`: the namespace it can access. Absent if the grant covers all
+/// namespaces.
 const IN_NAMESPACE: &str = "steersman.io/access-namespace";
-/// On a service account from `steer access grant`: the role that it was granted.
+/// On a service account created by `steer access grant`: the role it was granted.
 const ROLE: &str = "steersman.io/access-role";
-/// On a service account from `steer access grant`: the time at which its access ends.
+/// On a service account created by `steer access grant`: when its access expires.
 const UNTIL: &str = "steersman.io/access-until";
 const POD_SECURITY: &str = "pod-security.kubernetes.io/enforce";
 

@@ -7,8 +7,8 @@ use steersman_domain::Kind;
 use steersman_domain::dynamic::builtin;
 use steersman_projects::files::{self, Document};
 
-/// On a CustomResourceDefinition, with the value `true`: a dump lacked the definition, so it was inferred from the
-/// objects of its kind.
+/// On a CustomResourceDefinition: `true` if the definition was missing from a dump and was inferred from objects of
+/// that kind.
 const INFERRED: &str = "steersman.io/inferred";
 
 /// A kind with its API group.

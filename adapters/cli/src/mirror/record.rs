@@ -9,7 +9,8 @@ use steersman_domain::ports::{ListQuery, Op, Store, Txn};
 use steersman_domain::usage::USAGE;
 use steersman_domain::{Key, Kind, Object, Str, Time};
 
-/// On a Secret in a mirror: its `resourceVersion` in the source. A mirror keeps no values, so only this shows a change.
+/// On a Secret in a mirror: its `resourceVersion` in the source cluster. Mirrors do not store Secret values, so this is
+/// the only sign that one changed.
 const SOURCE_REVISION: &str = "steersman.io/source-revision";
 
 pub(super) fn now() -> Time {

@@ -11,8 +11,8 @@ use steersman_application::gateway::{ENTRY_NAMESPACE, Entry, ISSUED_BY, Source, 
 use steersman_domain::selector::{FieldRequirement, FieldSelector};
 use steersman_domain::{Key, Kind, Object, Resource as _, Secret, Str};
 
-/// The type of the Secrets in which the gateway records its ACME orders. It differs from the type of the entries of
-/// routes, which nodes may read.
+/// The Secret type that the gateway uses to record its ACME orders. It is separate from the type for route entries,
+/// which nodes can read.
 const RECORD_TYPE: &str = "steersman.io/acme-order";
 const RECORD_KEY: &str = "record";
 

@@ -15,7 +15,7 @@ use steersman_application::controllers::nodes::node_lifecycle::LEASE_NAMESPACE;
 use steersman_domain::{Object, Revision, Stored};
 use steersman_driver::api::explain::PredictedPlacement;
 
-/// On an object that a dry run has created: its pods as a JSON list, each with `pod`, `node` (empty if it would be
+/// On an object created by a dry run: a JSON list of its pods, each with `pod`, `node` (empty if the pod would be
 /// pending) and `why`.
 pub(crate) const PLACEMENT: &str = "steersman.io/placement";
 

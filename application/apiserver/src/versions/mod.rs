@@ -34,7 +34,7 @@ pub fn wire_json(stored: &Stored) -> Bytes {
     })
 }
 
-/// The key that marks the status of a pod that was written without a phase, as test helpers do. Such a pod is stored as
+/// The key that marks a pod status written without a phase, as test helpers often do. The pod is stored with the phase
 /// `Unknown`.
 ///
 /// `PodPhase` has no value for a missing phase. Unlike `Pending`, `Unknown` counts for disruption budgets.

@@ -14,7 +14,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use steersman_domain::{KeyToPath, Map, Secret, SecretVolumeSource, Str, Volume};
 
-/// On a Secret with the files of a bind mount: their path within the folder of the Compose project.
+/// On a Secret that holds a bind mount's files: their path within the Compose project directory.
 pub const CARRIED_FROM: &str = "steersman.io/carried-from";
 
 /// The path of the file or folder within the volume. A mount of the whole volume would show the links by which a node

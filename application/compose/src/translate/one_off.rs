@@ -3,7 +3,7 @@
 use super::names;
 use crate::model::{Healthcheck, Project, Restart, Service};
 
-/// On the Job of a container from `steer compose run`: the name of its service.
+/// On a Job created by `steer compose run`: the name of the Compose service.
 pub const ONE_OFF: &str = "steersman.io/one-off";
 
 /// Returns a service that runs once with the settings of the service `of`. It gets neither its names nor its ports.

@@ -12,15 +12,16 @@ use steersman_domain::{
     RollingUpdateDeployment, Shared, StatefulSet,
 };
 
-/// On a workload: the seconds after the start of a container at which it counts as unhealthy, unless it has been ready.
-/// A wait for the workload then fails.
+/// On a workload: how many seconds a container has to become ready after it starts. After that it counts as unhealthy,
+/// and waiting for the workload fails.
 pub const HEALTHY_WITHIN: &str = "steersman.io/healthy-within";
 /// On a workload: the name of its service in the Compose file, if that differs from its own.
 pub const SERVICE_KEY: &str = steersman_domain::compose::SERVICE_KEY;
-/// On a workload: the `container_name` of its Compose service.
+/// On a workload: its Compose service's `container_name`.
 pub const CONTAINER_NAME: &str = "steersman.io/container-name";
 
-/// On a pod template: a checksum of what the container reads only at its start, so that a change replaces the pod.
+/// On a pod template: a checksum of the data that the container reads only at startup, so that changing the data
+/// replaces the pod.
 pub const CHECKSUM: &str = "steersman.io/checksum";
 
 /// A workload as the target of `depends_on`.

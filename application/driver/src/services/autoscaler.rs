@@ -16,7 +16,7 @@ use steersman_domain::validate::validate_create;
 use steersman_domain::{HorizontalPodAutoscaler, ObjectMeta, Pod, ReportedMetrics, Resource as _, Str, Uid, names};
 use tokio::sync::Mutex;
 
-/// The label by which a pod belongs to a deployment, for the autoscaler of a host program with repositories.
+/// The label that assigns a pod to a deployment. The autoscaler uses it in host programs with their own repositories.
 pub const DEPLOYMENT: &str = "steersman.io/deployment";
 
 /// The result of a check for one deployment.

@@ -12,8 +12,8 @@ use steersman_domain::ports::{
 use steersman_domain::validate::{FieldError, FieldErrorKind, validate_create, validate_update};
 use steersman_domain::{MAX_GANG_SIZE, NodeLedger, Object, Pod, Resource as _, Revision, Str};
 
-/// On a new pod that a host program gives to the scheduler service: the number of pods that it stands for. The
-/// annotation is not saved.
+/// On a new pod that a host program passes to the scheduler service: how many pods it represents. This annotation is
+/// not stored.
 #[doc(hidden)]
 pub const REPLICAS: &str = "steersman.io/replicas";
 

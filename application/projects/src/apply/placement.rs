@@ -3,7 +3,7 @@
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// On an object that a dry run has created: its pods as a JSON list, each with `pod`, `node` (empty if it would be
+/// On an object created by a dry run: a JSON list of its pods, each with `pod`, `node` (empty if the pod would be
 /// pending) and `why`.
 const PLACEMENT: &str = "steersman.io/placement";
 

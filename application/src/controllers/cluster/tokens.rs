@@ -10,7 +10,7 @@ use std::sync::Arc;
 use steersman_domain::ports::Change;
 use steersman_domain::{Key, Resource, Secret, Str, Time};
 
-/// The type of Secrets with the hash of a join token.
+/// The Secret type that stores a join token's hash.
 pub const JOIN_TOKEN: &str = "steersman.io/join-token";
 /// The key with the expiration time.
 pub const EXPIRATION: &str = "expiration";

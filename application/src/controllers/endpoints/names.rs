@@ -2,8 +2,8 @@
 
 use steersman_domain::{Pod, Service};
 
-/// On a Service: a pattern that selects pods by name, in addition to its selector. It has `*`, `?` and `[…]` as in file
-/// names.
+/// On a Service: a pattern that selects pods by name, in addition to the selector. It supports the wildcards `*`, `?`
+/// and `[…]`, as in file names.
 const POD_NAMES: &str = "steersman.io/pod-names";
 
 /// Returns whether a service selects by names.

@@ -9,8 +9,8 @@ use steersman_domain::{IntOrString, Protocol, Service, ServicePort, Str};
 /// The ports of a Service that a message lists. Each wrong reference has such a message.
 const MAX_LISTED_PORTS: usize = 20;
 
-/// The annotation of a Service that lists the other namespaces whose Ingresses may reach it through a Service of the
-/// type ExternalName, or `*` for all. Without this consent, any namespace could publish any Service.
+/// On a Service: the other namespaces whose Ingresses may reach it through an ExternalName Service, or `*` for all.
+/// Without this opt-in, any namespace could publish any Service.
 const SHARED_WITH: &str = "steersman.io/share-with";
 
 /// A port of a Service that a reference has selected.

@@ -24,7 +24,7 @@ use steersman_domain::{
 /// The longest value of a label.
 const MAX_LABEL_BYTES: usize = 63;
 
-/// The annotation of the Service of all Ingresses with the time since which there is none.
+/// On the Service shared by all Ingresses: the time since which there have been no Ingresses.
 const UNUSED_SINCE: &str = "steersman.io/unused-since";
 /// The time for which that Service then keeps its ports. Otherwise another Service would get the requests for an
 /// Ingress that is deleted and created again.

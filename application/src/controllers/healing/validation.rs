@@ -10,7 +10,7 @@ use steersman_domain::meta::set_condition;
 use steersman_domain::ports::Remedy;
 use steersman_domain::{Condition, Node, Object, Pod, Resource as _, Time};
 
-/// The condition of a pod whose last healing decision was invalid.
+/// The pod condition that indicates that the last healing decision was invalid.
 const HEALING_FAILED: &str = "steersman.io/HealingFailed";
 const INVALID_DECISION: &str = "InvalidDecision";
 

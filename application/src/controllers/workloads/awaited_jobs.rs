@@ -13,8 +13,8 @@ use steersman_domain::{
     ControllerRevision, Job, Map, ObjectMeta, Pod, PodSpec, PodTemplateSpec, REVISION_HASH, ReplicaSet, Stored, Str,
 };
 
-/// On a ReplicaSet or a ControllerRevision whose pods have dependencies: the Jobs that have completed for this revision,
-/// each as `NAME=CHECKSUM` of its template. It is empty if the revision has run without any.
+/// On a ReplicaSet or ControllerRevision whose pods have dependencies: the Jobs that completed for this revision. Each
+/// entry is `NAME=CHECKSUM`, with the checksum of the Job's template. Empty if the revision ran without any.
 pub(super) const COMPLETED_JOBS: &str = "steersman.io/completed-jobs";
 
 /// The value of [`COMPLETED_JOBS`] on a revision, which may not exist yet.

@@ -15,7 +15,7 @@ use steersman_domain::meta::{condition, set_condition};
 use steersman_domain::ports::Change;
 use steersman_domain::{Condition, Key, Kind, Node, Object, ObjectMeta, Pod, Service, Str, Time};
 
-/// The finalizer of a Service whose names are still needed by pods that depend on it.
+/// The finalizer that keeps a Service while dependent pods still need its names.
 const FINALIZER: &str = "steersman.io/dependents";
 /// The time for which a deleted Service awaits the deletion of its dependents. Timestamps have whole seconds.
 const SERVICE_DELAY: Duration = Duration::from_secs(2);

@@ -21,7 +21,7 @@ use steersman_domain::{
 /// Sync period of each autoscaler, as in Kubernetes.
 pub const SYNC: Duration = Duration::from_secs(15);
 
-/// On an autoscaler, with any value: requests an immediate sync. It is removed afterwards.
+/// On an autoscaler: set it to any value to request an immediate sync. It is removed afterwards.
 pub const LOOK_NOW: &str = "steersman.io/look-now";
 
 /// State of an autoscaler.

@@ -19,11 +19,11 @@ use steersman_domain::{
 pub(crate) const SLICE_NAMESPACE: &str = "kube-system";
 const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 const MANAGER: &str = "network-policy-controller.steersman.io";
-/// The label of an EndpointSlice in [`SLICE_NAMESPACE`] that lists peers of NetworkPolicies. Its value is the namespace
-/// of those policies.
+/// A label on the EndpointSlices in [`SLICE_NAMESPACE`] that list NetworkPolicy peers. Its value is the policies'
+/// namespace.
 const NAMESPACE_LABEL: &str = "steersman.io/policy-namespace";
-/// The label of an EndpointSlice in [`SLICE_NAMESPACE`] that lists peers of NetworkPolicies. Its value identifies the
-/// selectors of those peers.
+/// A label on the EndpointSlices in [`SLICE_NAMESPACE`] that list NetworkPolicy peers. Its value identifies the peer
+/// selectors.
 const QUERY_LABEL: &str = "steersman.io/policy-peers";
 /// The label with the name of a namespace.
 const NAME_LABEL: &str = "kubernetes.io/metadata.name";

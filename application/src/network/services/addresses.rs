@@ -6,8 +6,7 @@ use std::net::IpAddr;
 use steersman_domain::meta::condition;
 use steersman_domain::{Node, Service};
 
-/// The annotation of a node with the addresses at which it serves load balancers besides its `InternalIP`,
-/// separated by commas.
+/// On a node: a comma-separated list of addresses on which it serves load balancers, in addition to its `InternalIP`.
 pub const FURTHER_ADDRESSES: &str = "steersman.io/external-addresses";
 /// Each of these addresses is in the status of every load balancer, and has a listener for each of its ports.
 const MAX_FURTHER_ADDRESSES: usize = 8;

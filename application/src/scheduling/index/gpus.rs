@@ -5,7 +5,7 @@ use steersman_domain::ledger::Resources;
 
 /// The resource of whole GPUs.
 pub const GPU: &str = "nvidia.com/gpu";
-/// The extended resource for a share of one GPU, in thousandths.
+/// The extended resource for a fraction of one GPU, in thousandths.
 pub const GPU_MILLI: &str = "steersman.io/gpu-milli";
 /// One device in thousandths.
 pub(crate) const WHOLE: i64 = 1000;

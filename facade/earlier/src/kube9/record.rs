@@ -8,7 +8,7 @@ use steersman_core::domain::recovery::NodeLife;
 use steersman_core::domain::{ConfigMap, MicroTime, Node, Pod};
 use steersman_core::{Handle, Query};
 
-/// On the nodes and the pods of Kube-9: their fields that Kubernetes does not have, as JSON.
+/// On Kube-9 nodes and pods: the fields that have no Kubernetes equivalent, as JSON.
 pub(super) const ANNOTATION: &str = "steersman.io/kube9";
 
 /// Namespace of pods and their related objects.

@@ -27,7 +27,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout until a node is removed, or is detected as failed.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(75);
 
-/// The label of a node of Kube-9 that says whether the node takes pods.
+/// The label that says whether a Kube-9 node accepts pods.
 const SCHEDULABLE_LABEL: &str = "steersman.io/kube9-takes-pods";
 
 /// The Kube-9 service.

@@ -5,7 +5,7 @@ use crate::model::{Device, DeviceRequest, Place};
 use crate::translate::names::{byte_quantity, dns_label, quantity};
 use steersman_domain::Quantity;
 
-/// The prefix of the extended resources that stand for the `devices` of a Compose service.
+/// The prefix for extended resources that represent a Compose service's `devices`.
 const DEVICE_PREFIX: &str = "devices.steersman.io/";
 /// The number of containers that may have one device. Docker has no limit.
 const DEVICE_SHARES: u32 = 100;

@@ -10,7 +10,7 @@ use steersman_domain::ports::{ListQuery, Scope};
 use steersman_domain::validate::{FieldError, FieldErrorKind};
 use steersman_domain::{Key, Kind, Node, Object, Pod, PriorityClass, Resource as _, RuntimeClass, Str, Time};
 
-/// The annotation of `kube-system` with the time since which workloads need their service account.
+/// On the `kube-system` namespace: the time from which workloads require their service account to exist.
 pub(crate) const ACCOUNTS_CHECKED: &str = "steersman.io/accounts-checked-since";
 
 /// Default preemption policy.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use steersman_domain::ports::DEVICES_CONDITION;
 use steersman_domain::{Map, Node, Quantity, Str};
 
-/// The annotation with the resources that the agent has written, separated by commas.
+/// On a node: a comma-separated list of the resources that the agent wrote.
 const DEVICES: &str = "steersman.io/devices";
 
 /// Writes the amounts of devices into a node, and withdraws the resources of earlier settings.

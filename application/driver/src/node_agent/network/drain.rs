@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::pod::Observation;
 
-/// The annotation by which a pod asks to wait for all of its connections, in seconds.
+/// On a pod: how many seconds to wait for all of its connections to drain.
 const DRAIN_SECONDS: &str = "steersman.io/drain-seconds";
 
 /// Longest wait for requests in flight. A watch or an event stream never ends, and a Service with

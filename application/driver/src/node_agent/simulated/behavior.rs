@@ -5,22 +5,21 @@ use std::time::Duration;
 use steersman_domain::ports::{ContainerSpec, RuntimeError};
 use steersman_domain::{Map, Quantity, Str, spans};
 
-/// Pod annotation: time after which simulated containers exit by themselves, such as `90s` or
-/// `1h30m`.
+/// On a pod: how long simulated containers run before they exit on their own, such as `90s` or `1h30m`.
 pub const RUN_FOR: &str = "steersman.io/simulated-run-for";
-/// Pod annotation: exit code of simulated containers that exit by themselves; default 0.
+/// On a pod: the exit code of simulated containers that exit on their own. Default: 0.
 pub const EXIT_CODE: &str = "steersman.io/simulated-exit-code";
-/// Pod annotation: time from the start until simulated containers open their ports.
+/// On a pod: how long simulated containers take to open their ports after starting.
 pub const READY_AFTER: &str = "steersman.io/simulated-ready-after";
-/// Pod annotation: time from SIGTERM until simulated containers exit.
+/// On a pod: how long simulated containers take to exit after SIGTERM.
 pub const STOP_AFTER: &str = "steersman.io/simulated-stop-after";
 
-/// Pod annotation: time from the start until simulated containers fail their liveness probes.
+/// On a pod: how long simulated containers run before they start failing their liveness probes.
 pub const UNWELL_AFTER: &str = "steersman.io/simulated-unwell-after";
 
-/// Pod annotation: cpu usage of each simulated container, such as `250m` or `1.5`.
+/// On a pod: the CPU usage of each simulated container, such as `250m` or `1.5`.
 pub const CPU: &str = "steersman.io/simulated-cpu";
-/// Pod annotation: memory usage of each simulated container, such as `64Mi`.
+/// On a pod: the memory usage of each simulated container, such as `64Mi`.
 pub const MEMORY: &str = "steersman.io/simulated-memory";
 
 /// Behavior of one attempt of a container.

@@ -13,7 +13,7 @@ use steersman_compose::model::{self, MountKind, Restart};
 use steersman_compose::object_name;
 use steersman_domain::Kind;
 
-/// On a workload: the state of its bind mounts when it last started.
+/// On a workload: the state of its bind mounts the last time it started.
 const MOUNTED_FILES: &str = "steersman.io/mounted-files";
 /// The state if there are too many files to compare. It always counts as changed.
 const TOO_MANY: &str = "too-many";

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use steersman_domain::views::ingress::IngressSpec;
 use steersman_domain::{Key, Namespace, ObjectMeta, Secret, Str};
 
-/// The annotation of an Ingress that lists the other namespaces that may use its host names, or `*` for all.
+/// On an Ingress: the other namespaces that may use its hostnames, or `*` for all.
 const SHARED_WITH: &str = "steersman.io/share-hosts-with";
 
 /// The length of the list of owned host names. It is an annotation of the entry's Secret, and these may take 256 KiB.
