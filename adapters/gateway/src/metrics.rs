@@ -11,42 +11,42 @@ use steersman_application::traffic::{Outcome, Outcomes};
 use steersman_domain::MetricReport;
 use steersman_domain::ports::{Family, Meter, Page, Series, Value};
 
-const REQUESTS: Family<'_> =
-    Family::counter("steersman_gateway_requests", "Requests of a route, by the class of their status.");
+const REQUESTS: Family<'_> = Family::counter("steersman_gateway_requests", "Requests to a route, by status class.");
 const BY_SERVICE: Family<'_> = Family::counter(
     "steersman_gateway_service_requests",
-    "Requests of a route, by the Service that has got them and by whether their status is 5xx.",
+    "Requests to a route, by the Service that received them and whether the status was 5xx.",
 );
 const OUTCOMES: Family<'_> = Family::counter(
     "steersman_gateway_service_outcomes",
-    "Requests of a route, by Service and by outcome: succeeded, client_error, regressed (a 4xx for a path that used to \
+    "Requests to a route, by Service and by outcome: succeeded, client_error, regressed (a 4xx for a path that used to \
      succeed), unanswered or server_error.",
 );
 const RECENT_OUTCOMES: Family<'_> = Family::gauge(
     "steersman_gateway_service_recent_outcomes",
-    "Requests of a route in the last two to three minutes, by Service and by outcome.",
+    "Requests to a route in the last two to three minutes, by Service and outcome.",
 );
 const OUTAGE: Family<'_> = Family::counter(
     "steersman_gateway_service_outage_requests",
-    "Regressed and unanswered requests of a route that came in a run without any success, by Service.",
+    "Regressed and unanswered requests to a route during a streak with no successes, by Service.",
 );
 const LAST_FAILURE: Family<'_> = Family::gauge(
     "steersman_gateway_service_last_failure",
-    "The status of the latest request with each failing outcome, by Service and with the start of its path.",
+    "Status code of the latest request for each failure outcome, by Service, with the start of its path.",
 );
 const RECENT: Family<'_> =
-    Family::gauge("steersman_gateway_recent_requests", "Requests of a route in the last two to three minutes.");
-const IN_FLIGHT: Family<'_> =
-    Family::gauge("steersman_gateway_requests_in_flight", "Requests of a route that have not ended.");
-const DURATION: Family<'_> =
-    Family::histogram("steersman_gateway_request_duration_seconds", "Time from a request to the end of its response.");
+    Family::gauge("steersman_gateway_recent_requests", "Requests to a route in the last two to three minutes.");
+const IN_FLIGHT: Family<'_> = Family::gauge("steersman_gateway_requests_in_flight", "In-flight requests to a route.");
+const DURATION: Family<'_> = Family::histogram(
+    "steersman_gateway_request_duration_seconds",
+    "Time from receiving a request to finishing the response.",
+);
 const UNMATCHED: Family<'_> = Family::gauge(
     "steersman_gateway_unmatched_requests",
-    "Requests in a row that have matched no rule, for a host name whose rules are new or have changed.",
+    "Consecutive requests that matched no rule, for a hostname with new or changed rules.",
 );
 const UNMATCHED_AGE: Family<'_> = Family::gauge(
     "steersman_gateway_unmatched_age_seconds",
-    "Time since the first and since the last request in a row that has matched no rule.",
+    "Time since the first and the last of the consecutive requests that matched no rule.",
 );
 const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
 

@@ -10,7 +10,7 @@ const RESIDENT: Family<'_> = Family::gauge("process_resident_memory_bytes", "Res
 const VIRTUAL: Family<'_> = Family::gauge("process_virtual_memory_bytes", "Virtual memory of the process in bytes.");
 const START: Family<'_> =
     Family::gauge("process_start_time_seconds", "Start time of the process in seconds since 1970.");
-const THREADS: Family<'_> = Family::gauge("process_threads", "Number of threads of the process.");
+const THREADS: Family<'_> = Family::gauge("process_threads", "Number of threads in the process.");
 const OPEN: Family<'_> = Family::gauge("process_open_fds", "Number of open file descriptors.");
 const MAX_OPEN: Family<'_> = Family::gauge("process_max_fds", "Maximum number of open file descriptors.");
 

@@ -10,7 +10,7 @@ const RUNS: Family<'_> = Family::gauge("steersman_function_runs", "Number of pod
 const WAITING: Family<'_> =
     Family::gauge("steersman_function_mailbox_messages", "Number of messages waiting in mailboxes.");
 const MESSAGES: Family<'_> =
-    Family::counter("steersman_function_messages", "Number of messages and requests that functions have taken.");
+    Family::counter("steersman_function_messages", "Number of messages and requests picked up by functions.");
 const BUSY: Family<'_> =
     Family::counter("steersman_function_busy_seconds", "Total time in seconds that functions have held a thread.");
 #[derive(Clone, Copy, Default)]

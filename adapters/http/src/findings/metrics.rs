@@ -5,12 +5,12 @@ use super::monitor::Monitor;
 use steersman_diagnosis::Severity;
 use steersman_domain::ports::{Family, Meter, Page, Value};
 
-const COUNT: Family<'_> = Family::gauge("steersman_findings", "Open findings of `steer why`.");
-const EACH: Family<'_> = Family::gauge("steersman_finding", "1 for each open finding of `steer why`.");
+const COUNT: Family<'_> = Family::gauge("steersman_findings", "Number of open `steer why` findings.");
+const EACH: Family<'_> = Family::gauge("steersman_finding", "1 for each open `steer why` finding.");
 const AS_OF: Family<'_> =
-    Family::gauge("steersman_findings_timestamp_seconds", "Time of the state that the findings describe.");
+    Family::gauge("steersman_findings_timestamp_seconds", "Timestamp of the cluster state that the findings describe.");
 const FAILURES: Family<'_> =
-    Family::counter("steersman_findings_webhook_failures", "Requests with alerts that a webhook has not accepted.");
+    Family::counter("steersman_findings_webhook_failures", "Alert requests that a webhook did not accept.");
 
 impl Meter for Monitor {
     fn read(&self, page: &mut dyn Page) {

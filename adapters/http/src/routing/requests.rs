@@ -14,7 +14,7 @@ const REQUESTS: Family<'_> =
     Family::counter("apiserver_request", "Number of API requests by resource, verb and status code.");
 const DURATION: Family<'_> = Family::histogram(
     "apiserver_request_duration_seconds",
-    "Time until the response started, without the duration of watches and followed logs.",
+    "Time until the response starts. Excludes time spent streaming watches and logs.",
 );
 const IN_FLIGHT: Family<'_> =
     Family::gauge("apiserver_current_inflight_requests", "Requests in flight, by whether they are mutating.");

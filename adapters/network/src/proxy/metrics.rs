@@ -7,16 +7,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use steersman_domain::ports::{Family, Page, Value};
 
 const CONNECTIONS: Family<'_> =
-    Family::counter("steersman_service_connections", "Connections to a Service, and clients of its UDP ports.");
-const ACTIVE: Family<'_> = Family::gauge(
-    "steersman_service_connections_active",
-    "Open connections to a Service, and \
-    active clients of its UDP ports.",
-);
+    Family::counter("steersman_service_connections", "Connections to a Service, plus UDP clients.");
+const ACTIVE: Family<'_> =
+    Family::gauge("steersman_service_connections_active", "Open connections to a Service, plus active UDP clients.");
 const BYTES: Family<'_> =
     Family::counter("steersman_service_bytes", "Bytes relayed to (in) and from (out) the pods of a Service.");
 const RETRIES: Family<'_> =
-    Family::counter("steersman_service_retries", "Failed connects to pods that were retried on another pod.");
+    Family::counter("steersman_service_retries", "Failed connection attempts that were retried on another pod.");
 const REFUSED: Family<'_> = Family::counter(
     "steersman_service_refusals",
     "Connections and datagrams that were rejected because no pod was ready or reachable.",

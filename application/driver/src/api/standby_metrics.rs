@@ -9,7 +9,7 @@ use steersman_domain::{PersistentVolume, Time};
 
 const AGE: Family<'_> = Family::gauge(
     "steersman_volume_standby_age_seconds",
-    "Seconds of writes that a claim would lose with its node: the age of its standby, or of its volume without one.",
+    "Seconds of writes a claim would lose with its node: the standby's age, or the volume's if it has no standby.",
 );
 
 struct StandbyMetrics {

@@ -11,9 +11,9 @@ use steersman_domain::{Lease, Map, Node, Pod, PodPhase, Quantity, Resource, Str,
 
 const NODE_INFO: Family<'_> = Family::gauge("kube_node_info", "Information about a node; always 1.");
 const NODE_UNSCHEDULABLE: Family<'_> =
-    Family::gauge("kube_node_spec_unschedulable", "Whether a node is cordoned (1) and takes no new pods.");
+    Family::gauge("kube_node_spec_unschedulable", "1 if the node is cordoned and does not accept new pods.");
 const NODE_CONDITION: Family<'_> =
-    Family::gauge("kube_node_status_condition", "Conditions of a node: 1 for the current status of each.");
+    Family::gauge("kube_node_status_condition", "Node conditions. 1 for each condition's current status.");
 const NODE_CAPACITY: Family<'_> = Family::gauge("kube_node_status_capacity", "Capacity of a node.");
 const NODE_ALLOCATABLE: Family<'_> = Family::gauge("kube_node_status_allocatable", "Allocatable resources of a node.");
 const HEARTBEAT_AGE: Family<'_> =
@@ -21,7 +21,7 @@ const HEARTBEAT_AGE: Family<'_> =
 const NODE_CPU: Family<'_> = Family::counter("node_cpu_usage_seconds", "CPU time used by a node.");
 const NODE_MEMORY: Family<'_> = Family::gauge("node_memory_working_set_bytes", "Working set memory of a node.");
 const PODS: Family<'_> = Family::gauge("steersman_pods", "Number of pods by phase.");
-const POD_PHASE: Family<'_> = Family::gauge("kube_pod_status_phase", "Phase of a pod: 1 for the current one.");
+const POD_PHASE: Family<'_> = Family::gauge("kube_pod_status_phase", "Pod phase. 1 for the current phase.");
 const RESTARTS: Family<'_> = Family::counter("kube_pod_container_status_restarts", "Number of container restarts.");
 const CONTAINER_CPU: Family<'_> = Family::counter("container_cpu_usage_seconds", "CPU time used by a container.");
 const CONTAINER_MEMORY: Family<'_> =

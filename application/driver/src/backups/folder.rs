@@ -115,7 +115,7 @@ impl Meter for FolderSchedule {
     fn read(&self, page: &mut dyn Page) {
         const LAST: Family<'_> = Family::gauge(
             "steersman_backup_last_success_timestamp_seconds",
-            "Unix time of the last scheduled backup of this server; 0 if there is none.",
+            "Unix time of this server's last scheduled backup, or 0 if there is none.",
         );
         const SIZE: Family<'_> = Family::gauge("steersman_backup_size_bytes", "Size of the last scheduled backup.");
         const FAILURES: Family<'_> = Family::counter("steersman_backup_failures", "Scheduled backups that failed.");

@@ -322,11 +322,11 @@ impl Meter for RepositoryService {
     fn read(&self, page: &mut dyn Page) {
         const LAST: Family<'_> = Family::gauge(
             "steersman_backup_repository_last_success_timestamp_seconds",
-            "Unix time of the last scheduled backup in the repository that has all volumes; 0 if there is none.",
+            "Unix time of the last scheduled repository backup that includes all volumes, or 0 if there is none.",
         );
         const FAILURES: Family<'_> = Family::counter(
             "steersman_backup_repository_failures",
-            "Scheduled backups in the repository that failed or lack a volume, and failed removals of old ones.",
+            "Scheduled repository backups that failed or missed a volume, plus failures to prune old backups.",
         );
         let last = self.last.load(Ordering::Relaxed) as f64;
         page.family(&LAST, &mut |series| series.put(&[], Value::Amount(last)));

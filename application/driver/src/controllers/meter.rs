@@ -8,14 +8,14 @@ use steersman_domain::ports::{Clock, Family, Meter, Page, Value};
 
 const DEPTH: Family<'_> = Family::gauge("workqueue_depth", "Number of queued objects by controller.");
 const WORK: Family<'_> =
-    Family::histogram("workqueue_work_duration_seconds", "Duration of reconciliations, without writes.");
+    Family::histogram("workqueue_work_duration_seconds", "Duration of reconciliations, excluding writes.");
 const RETRIES: Family<'_> = Family::counter("workqueue_retries", "Number of retries after failed writes.");
 const WRITES: Family<'_> = Family::counter("steersman_controller_writes", "Number of writes sent by controllers.");
 const REFUSALS: Family<'_> =
-    Family::counter("steersman_controller_refusals", "Number of rejected writes, except conflicts.");
+    Family::counter("steersman_controller_refusals", "Number of rejected writes, excluding conflicts.");
 const PASSES: Family<'_> = Family::histogram(
     "steersman_controller_pass_duration_seconds",
-    "Duration of passes over all controllers, with writes.",
+    "Duration of a pass over all controllers, including writes.",
 );
 
 /// Counters of one controller.

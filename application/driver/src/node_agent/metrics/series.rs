@@ -9,23 +9,23 @@ use steersman_domain::ports::{Family, Labels, Page, Statistic, Value, VolumeUsag
 
 const CPU: Family<'_> = Family::counter("container_cpu_usage_seconds", "CPU time used by a container.");
 const WORKING_SET: Family<'_> = Family::gauge("container_memory_working_set_bytes", "Working set of a container.");
-const START: Family<'_> = Family::gauge("container_start_time_seconds", "Start of a container in Unix time.");
+const START: Family<'_> = Family::gauge("container_start_time_seconds", "Unix time when the container started.");
 
 /// The series of each container. Those of times are in seconds.
 const CONTAINER: &[(Statistic, Family<'_>)] = &[
     (CpuUserNanos, Family::counter("container_cpu_user_seconds", "CPU time in user mode.")),
-    (CpuSystemNanos, Family::counter("container_cpu_system_seconds", "CPU time in the kernel.")),
-    (CpuPeriods, Family::counter("container_cpu_cfs_periods", "Periods of the CPU limit.")),
-    (CpuThrottledPeriods, Family::counter("container_cpu_cfs_throttled_periods", "Periods at the CPU limit.")),
-    (CpuThrottledNanos, Family::counter("container_cpu_cfs_throttled_seconds", "Time held back by the CPU limit.")),
+    (CpuSystemNanos, Family::counter("container_cpu_system_seconds", "CPU time in kernel mode.")),
+    (CpuPeriods, Family::counter("container_cpu_cfs_periods", "Elapsed CPU limit periods.")),
+    (CpuThrottledPeriods, Family::counter("container_cpu_cfs_throttled_periods", "Throttled CPU limit periods.")),
+    (CpuThrottledNanos, Family::counter("container_cpu_cfs_throttled_seconds", "Time throttled by the CPU limit.")),
     (CpuQuotaMicros, Family::gauge("container_spec_cpu_quota", "CPU time per period in microseconds.")),
-    (CpuPeriodMicros, Family::gauge("container_spec_cpu_period", "Period of the CPU limit in microseconds.")),
-    (MemoryUsageBytes, Family::gauge("container_memory_usage_bytes", "Charged memory, with all cached files.")),
-    (MemoryPeakBytes, Family::gauge("container_memory_max_usage_bytes", "Highest charged memory.")),
+    (CpuPeriodMicros, Family::gauge("container_spec_cpu_period", "CPU limit period in microseconds.")),
+    (MemoryUsageBytes, Family::gauge("container_memory_usage_bytes", "Memory usage, including the page cache.")),
+    (MemoryPeakBytes, Family::gauge("container_memory_max_usage_bytes", "Peak memory usage.")),
     (MemoryRssBytes, Family::gauge("container_memory_rss", "Anonymous memory in bytes.")),
-    (MemoryCacheBytes, Family::gauge("container_memory_cache", "Cached files in bytes.")),
+    (MemoryCacheBytes, Family::gauge("container_memory_cache", "Page cache in bytes.")),
     (MemoryLimitBytes, Family::gauge("container_spec_memory_limit_bytes", "Enforced memory limit.")),
-    (OomKills, Family::counter("container_oom_events", "Processes killed for lack of memory.")),
+    (OomKills, Family::counter("container_oom_events", "Processes killed by the OOM killer.")),
     (Processes, Family::gauge("container_processes", "Running processes.")),
     (Threads, Family::gauge("container_threads", "Running threads.")),
 ];
@@ -34,11 +34,11 @@ const CONTAINER: &[(Statistic, Family<'_>)] = &[
 const NETWORK: &[(Statistic, Family<'_>)] = &[
     (ReceivedBytes, Family::counter("container_network_receive_bytes", "Received bytes.")),
     (ReceivedPackets, Family::counter("container_network_receive_packets", "Received packets.")),
-    (ReceiveErrors, Family::counter("container_network_receive_errors", "Errors while receiving.")),
+    (ReceiveErrors, Family::counter("container_network_receive_errors", "Receive errors.")),
     (ReceiveDrops, Family::counter("container_network_receive_packets_dropped", "Dropped incoming packets.")),
     (SentBytes, Family::counter("container_network_transmit_bytes", "Sent bytes.")),
     (SentPackets, Family::counter("container_network_transmit_packets", "Sent packets.")),
-    (SendErrors, Family::counter("container_network_transmit_errors", "Errors while sending.")),
+    (SendErrors, Family::counter("container_network_transmit_errors", "Transmit errors.")),
     (SendDrops, Family::counter("container_network_transmit_packets_dropped", "Dropped outgoing packets.")),
 ];
 
@@ -67,7 +67,7 @@ fn put_usage(page: &mut dyn Page, labels: &Labels<'_>, container: &MeasuredConta
 
 pub(super) fn agent(core: &Core, page: &mut dyn Page) {
     const NAME: Family<'_> = Family::gauge("kubelet_node_name", "Name of the node; always 1.");
-    const ACTIVE: Family<'_> = Family::gauge("kubelet_active_pods", "Pods of the node that have not ended.");
+    const ACTIVE: Family<'_> = Family::gauge("kubelet_active_pods", "Non-terminated pods on the node.");
     const PODS: Family<'_> = Family::gauge("kubelet_running_pods", "Pods with a running sandbox.");
     const CONTAINERS: Family<'_> = Family::gauge("kubelet_running_containers", "Containers by state.");
     let count = |count: usize| Some(Value::Count(count as u64));
@@ -87,12 +87,12 @@ pub(super) fn agent(core: &Core, page: &mut dyn Page) {
 }
 
 pub(super) fn claim(claim: &Key, usage: &VolumeUsage, page: &mut dyn Page) {
-    const USED: Family<'_> = Family::gauge("kubelet_volume_stats_used_bytes", "Disk space of the files of a claim.");
+    const USED: Family<'_> = Family::gauge("kubelet_volume_stats_used_bytes", "Disk space used by a claim's files.");
     const CAPACITY: Family<'_> = Family::gauge("kubelet_volume_stats_capacity_bytes", "Size of a claim's disk.");
-    const FREE: Family<'_> = Family::gauge("kubelet_volume_stats_available_bytes", "Free space of a claim's disk.");
-    const FILES: Family<'_> = Family::gauge("kubelet_volume_stats_inodes_used", "Files and directories of a claim.");
-    const INODES: Family<'_> = Family::gauge("kubelet_volume_stats_inodes", "Inodes of a claim's disk.");
-    const FREE_INODES: Family<'_> = Family::gauge("kubelet_volume_stats_inodes_free", "Free inodes of a claim's disk.");
+    const FREE: Family<'_> = Family::gauge("kubelet_volume_stats_available_bytes", "Free space on a claim's disk.");
+    const FILES: Family<'_> = Family::gauge("kubelet_volume_stats_inodes_used", "Files and directories in a claim.");
+    const INODES: Family<'_> = Family::gauge("kubelet_volume_stats_inodes", "Total inodes on a claim's disk.");
+    const FREE_INODES: Family<'_> = Family::gauge("kubelet_volume_stats_inodes_free", "Free inodes on a claim's disk.");
     let labels = [("namespace", claim.namespace.as_str()), ("persistentvolumeclaim", claim.name.as_str())];
     put(page, &USED, &labels, Some(Value::Count(usage.size.bytes)));
     put(page, &CAPACITY, &labels, usage.disk.map(|disk| Value::Count(disk.capacity)));
@@ -105,7 +105,8 @@ pub(super) fn claim(claim: &Key, usage: &VolumeUsage, page: &mut dyn Page) {
 pub(super) fn resource(reading: &Reading, page: &mut dyn Page) {
     const NODE_CPU: Family<'_> = Family::counter("node_cpu_usage_seconds", "CPU time used by the node.");
     const NODE_MEMORY: Family<'_> = Family::gauge("node_memory_working_set_bytes", "Working set of the node.");
-    const POD_CPU: Family<'_> = Family::counter("pod_cpu_usage_seconds", "CPU time of a pod's running containers.");
+    const POD_CPU: Family<'_> =
+        Family::counter("pod_cpu_usage_seconds", "CPU time used by a pod's running containers.");
     const POD_MEMORY: Family<'_> = Family::gauge("pod_memory_working_set_bytes", "Working set of a pod.");
     put(page, &NODE_CPU, &[], reading.machine.map(|machine| seconds(machine.cpu_nanos)));
     put(page, &NODE_MEMORY, &[], reading.machine.map(|machine| Value::Count(machine.memory_bytes)));
@@ -120,9 +121,9 @@ pub(super) fn resource(reading: &Reading, page: &mut dyn Page) {
 }
 
 pub(super) fn cadvisor(config: &AgentConfig, reading: &Reading, page: &mut dyn Page) {
-    const CORES: Family<'_> = Family::gauge("machine_cpu_cores", "CPU cores of the node.");
-    const MEMORY: Family<'_> = Family::gauge("machine_memory_bytes", "Memory of the node.");
-    const SEEN: Family<'_> = Family::gauge("container_last_seen", "Time of the reading in Unix time.");
+    const CORES: Family<'_> = Family::gauge("machine_cpu_cores", "CPU cores on the node.");
+    const MEMORY: Family<'_> = Family::gauge("machine_memory_bytes", "Total memory on the node.");
+    const SEEN: Family<'_> = Family::gauge("container_last_seen", "Unix time of the last sample.");
     put(page, &CORES, &[], Some(Value::Amount(config.capacity.cpu_milli as f64 / 1000.0)));
     put(page, &MEMORY, &[], u64::try_from(config.capacity.memory_bytes).ok().map(Value::Count));
     // The root cgroup stands for the whole machine.
