@@ -1,13 +1,15 @@
-//! Entities in the form of Kubernetes' API objects, their rules, and the [`ports`] to everything else.
-//! There is no I/O, no runtime and no clock: time and randomness are arguments.
+//! Steersman's domain model: entities in the form of Kubernetes API objects, the rules that apply to them, and the
+//! [`ports`] to everything else.
 //!
-//! A [`Pod`] is decoded from a client's JSON. The fields that Steersman acts on become members, and the
-//! others stay as text in its [`Extra`], so nothing is lost. [`validate`] returns its errors in the words
-//! of kube-apiserver. A [`ports::Store`] keeps it as a [`Stored`] object, and the [`ledger`] of its node
-//! counts its requests in the same transaction.
+//! This crate has no I/O, runtime or clock. Time and randomness are passed in as arguments.
 //!
-//! To act on a further field, declare its accessor in `kinds/lazy.rs`: released structs cannot grow. A
-//! new port gets a mock in `ports/mocks.rs` and a conformance suite in `testing`.
+//! For example, when a [`Pod`] is decoded from a client's JSON, the fields that Steersman acts on become struct fields.
+//! The rest are kept as text in its [`Extra`], so nothing is lost. [`validate`] reports errors with the same wording as
+//! kube-apiserver. A [`ports::Store`] saves the pod as a [`Stored`] object, and its node's [`ledger`] accounts for its
+//! resource requests in the same transaction.
+//!
+//! Released structs cannot gain fields, so to act on another field, declare an accessor for it in `kinds/lazy.rs`. When
+//! you add a port, also add a mock in `ports/mocks.rs` and a conformance suite in `testing`.
 
 #![warn(missing_docs)]
 
@@ -107,7 +109,8 @@ pub type Str = smol_str::SmolStr;
 /// on write.
 pub type Shared<T> = std::sync::Arc<T>;
 
-/// The modules that depend on a feature. The facade imports them with a glob, since it cannot see the features of this crate.
+/// Feature-gated modules. The facade imports them with a glob because it cannot see which of this crate's features are
+/// enabled.
 #[doc(hidden)]
 pub mod optional {
     #[cfg(feature = "testing")]

@@ -1,10 +1,11 @@
 //! # Steersman
 //!
-//! A Kubernetes-compatible orchestrator as a library: an API for `kubectl`, controllers, a
-//! scheduler, nodes that run containers, processes and functions as pods, and Services in front of them.
+//! A Kubernetes-compatible orchestrator that you can embed as a library. It includes an API for `kubectl`, controllers,
+//! a scheduler, nodes that run containers, processes and functions as pods, and Services that route traffic to those
+//! pods.
 //!
-//! Clusters are independent, so one process can run several, and each stops when it is
-//! stopped or dropped. This program runs an async function as three pods behind a Service:
+//! Clusters are independent of each other, so you can run several in one process. A cluster runs until you stop or drop
+//! it. This example runs an async function as three pods behind a Service:
 //!
 //! ```
 //! use std::time::Duration;
@@ -53,40 +54,40 @@
 //!
 //! # Where to start
 //!
-//! | For | See |
+//! | To | See |
 //! |---|---|
-//! | starting a cluster | [`Cluster`], [`ClusterBuilder`], [`Settings`], [`Storage`] |
-//! | objects, watches, messages | [`Handle`], to which a [`Cluster`] dereferences, [`Query`], [`Watch`] |
-//! | its behaviour | [`Scheduling`], [`Autoscaling`], [`Healing`], [`Metrics`], [`Backups`], [`Provisioner`] |
-//! | async functions as pods | [`functions`]: `Context`, `Registry` |
-//! | virtual time and injected faults | [`simulation`]: `Simulation`, `SimulatedCluster`, `RaftSimulation` |
-//! | several servers in one process | `Servers`, with the feature `raft` |
-//! | scheduling, autoscaling and healing without a cluster | [`services`]: `PodScheduler`, `AutoScaler`, `HealthMonitor`, `SelfHealer`, on [`repositories`] |
-//! | your own adapters | the [six ports](guides::ports), and [others](guides::write_an_adapter) in [`domain::ports`] |
-//! | programs written for `KubernetesOrchestrator` | [`compat`] |
+//! | Start a cluster | [`Cluster`], [`ClusterBuilder`], [`Settings`], [`Storage`] |
+//! | Use objects, watches and messages | [`Handle`] (a [`Cluster`] dereferences to it), [`Query`], [`Watch`] |
+//! | Configure its behaviour | [`Scheduling`], [`Autoscaling`], [`Healing`], [`Metrics`], [`Backups`], [`Provisioner`] |
+//! | Run async functions as pods | [`functions`]: `Context`, `Registry` |
+//! | Test with virtual time and fault injection | [`simulation`]: `Simulation`, `SimulatedCluster`, `RaftSimulation` |
+//! | Run several servers in one process | `Servers` (requires the `raft` feature) |
+//! | Schedule, autoscale and heal without a cluster | [`services`]: `PodScheduler`, `AutoScaler`, `HealthMonitor`, `SelfHealer`, backed by [`repositories`] |
+//! | Write your own adapters | The [six ports](guides::ports), and [others](guides::write_an_adapter) in [`domain::ports`] |
+//! | Run programs written for `KubernetesOrchestrator` | [`compat`] |
 //!
-//! Each of these pages has an example, and the [`guides`] have complete programs.
+//! Each of these pages includes an example. See the [`guides`] for complete programs.
 //!
 //! # Process pods
 //!
-//! With a data directory, nodes run operating-system processes. A program that uses them must call
-//! [`init`] first in its `main`.
+//! If the cluster has a data directory, its nodes can run OS processes as pods. To use process pods, call [`init`] at
+//! the very start of `main`.
 //!
 //! # Features
 //!
 //! | Feature | Effect |
 //! |---|---|
-//! | none | A cluster in memory, or in a data directory with a journal |
-//! | `sqlite` | Objects in an SQLite file, the default with a data directory |
-//! | `postgres` | Objects in a PostgreSQL database |
-//! | `raft` | Several servers that replicate their objects |
-//! | `redis` | Servers that share a PostgreSQL database elect their leader through Redis |
-//! | `testing` | Mocks in [`domain::ports`], and conformance suites in `domain::testing` |
-//! | `kube` | `Cluster::kube_client`, a [kube-rs](https://docs.rs/kube) client of the cluster |
-//! | `cli` (default) | The binary `steer`, with `sqlite`, `postgres` and `raft` |
+//! | none | Runs a cluster in memory, or with a journal in a data directory |
+//! | `sqlite` | Stores objects in an SQLite file, which becomes the default with a data directory |
+//! | `postgres` | Stores objects in a PostgreSQL database |
+//! | `raft` | Replicates objects across several servers |
+//! | `redis` | Uses Redis for leader election among servers that share a PostgreSQL database |
+//! | `testing` | Adds mocks to [`domain::ports`] and conformance suites in `domain::testing` |
+//! | `kube` | Adds `Cluster::kube_client`, which returns a [kube-rs](https://docs.rs/kube) client for the cluster |
+//! | `cli` (default) | Builds the `steer` binary, and enables `sqlite`, `postgres` and `raft` |
 //!
-//! Programs that embed a cluster set `default-features = false`. Those that need neither containers nor the HTTP API can
-//! take the crate [`steersman-core`](guides::small_library), which is the same code with half the dependencies.
+//! When you embed a cluster, set `default-features = false`. If you don't need containers or the HTTP API, you can use
+//! the [`steersman-core`](guides::small_library) crate instead. It is the same code with half the dependencies.
 
 #![warn(missing_docs)]
 
@@ -97,7 +98,7 @@ pub use steersman_core::*;
 ///
 /// # In the repository
 ///
-/// The guides to running `steer` are in `docs/guides`, and the programs in `docs/examples`.
+/// See `docs/guides` for guides to running `steer`, and `docs/examples` for the example programs.
 // Of two definitions of a link the first counts, so these replace the paths in the guides.
 #[cfg(all(doc, not(doctest)))]
 pub mod guides {

@@ -1,4 +1,4 @@
-//! Port for autoscaling decisions: the number of replicas of a workload. Synchronous and pure, on a
+//! Port for autoscaling decisions: how many replicas a workload needs. Decisions are synchronous, pure functions of a
 //! snapshot.
 
 use crate::{HorizontalPodAutoscaler, MetricStatus, Pod, ReportedMetrics, Time};
@@ -11,7 +11,7 @@ pub struct PodMetrics {
     pub at: Time,
     /// Length of the window.
     pub window: Duration,
-    /// Name, CPU in thousandths of a core, and memory in bytes (if known) of each container.
+    /// Each container's name, CPU usage in millicores, and memory usage in bytes (if known).
     pub containers: Vec<(crate::Str, i64, Option<i64>)>,
 }
 
@@ -26,7 +26,7 @@ pub struct ScaleInput<'a> {
     pub status_replicas: i32,
     /// Pods of the workload.
     pub pods: &'a [&'a Pod],
-    /// Usage of each pod in the same order; `None` if there are no measurements.
+    /// Each pod's usage, in the same order. `None` if a pod has no measurements.
     pub metrics: &'a [Option<&'a PodMetrics>],
     /// Custom metrics of pods and other objects, and external metrics.
     pub reported: &'a ReportedMetrics,
@@ -47,23 +47,23 @@ pub struct ScaleHistory {
     pub downs: Vec<(Time, i32)>,
 }
 
-/// A condition of an autoscaler: type, status, reason and message.
+/// An autoscaler condition: type, status, reason and message.
 pub type ScaleCondition = (&'static str, bool, &'static str, String);
 
 /// Desired number of replicas, with reasons.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ScaleDecision {
-    /// Desired replicas; `None` if unknown, which changes nothing.
+    /// The desired replica count. `None` means it is unknown, and leaves the workload unchanged.
     pub replicas: Option<i32>,
-    /// Recommendation based only on the metrics, for the history; `None` if there is none.
+    /// The recommendation based on metrics alone, if any. This is what goes into the history.
     pub recommendation: Option<i32>,
-    /// Reason in the form of an event message.
+    /// The reason, formatted as an event message.
     pub reason: String,
-    /// Known conditions among `AbleToScale`, `ScalingActive` and `ScalingLimited`.
+    /// Whichever of the `AbleToScale`, `ScalingActive` and `ScalingLimited` conditions are known.
     pub conditions: Vec<ScaleCondition>,
     /// Current values of the metrics.
     pub current: Vec<MetricStatus>,
-    /// Errors, as reason and message of an event.
+    /// Errors, each as an event reason and message.
     pub failures: Vec<(&'static str, String)>,
 }
 

@@ -5,16 +5,15 @@
 use crate::{Time, Uid};
 use std::time::Duration;
 
-/// Clock of the core. In production it is the system clock; in the simulator it advances only when
-/// no task can run.
+/// The core's clock. In production this is the system clock. In the simulator, it only advances when no task can run.
 #[cfg_attr(feature = "testing", mockall::automock)]
 #[async_trait::async_trait]
 pub trait Clock: Send + Sync + 'static {
     /// Returns the wall-clock time.
     fn now(&self) -> Time;
 
-    /// Returns the time since an arbitrary start. It never goes back and ignores changes of the
-    /// wall clock.
+    /// Returns the time since an arbitrary starting point. It never goes backwards, and is unaffected by wall-clock
+    /// changes.
     fn monotonic(&self) -> Duration;
 
     /// Waits for a duration. Cancel safe.

@@ -8,11 +8,11 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Role of a member in its group.
+/// A member's role in its group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ConsensusRole {
-    /// Leads the group while a majority confirms it.
+    /// Leads the group for as long as a majority confirms its leadership.
     Leader,
     /// Follows a leader, or waits for one.
     #[default]
@@ -32,21 +32,21 @@ pub struct LogEntry {
     pub data: Value,
 }
 
-/// A server of the group.
+/// A server in the group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Member {
     /// Unique name.
     pub name: Str,
-    /// API address for other members, as `https://HOST:PORT`; empty if there is none.
+    /// The API address that other members use, as `https://HOST:PORT`. Empty if there is none.
     pub address: Str,
 }
 
-/// Current leader, as known to a member.
+/// A member's view of the current leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
     /// Current term of the member.
     pub term: u64,
-    /// Leader of the term; `None` if there is none or it is unknown.
+    /// The leader for this term, or `None` if there is no known leader.
     pub leader: Option<Member>,
     /// True if this member is the leader.
     pub is_self: bool,
@@ -59,12 +59,11 @@ pub struct ConsensusState {
     pub member: Str,
     /// Role of the member.
     pub role: ConsensusRole,
-    /// Current term. A higher term has another leader or none.
+    /// The current term. A higher term means a different leader, or none.
     pub term: u64,
-    /// Candidate that received its vote in this term. Also `None` if a database elects the leader.
+    /// The candidate that this member voted for in this term, if any. Always `None` if a database elects the leader.
     pub voted_for: Option<Str>,
-    /// Members that voted for it in this term, including itself; empty if a database elects the
-    /// leader.
+    /// The members that voted for this member in this term, including itself. Empty if a database elects the leader.
     pub votes: BTreeSet<Str>,
     /// Leader, if known.
     pub leader: Option<Str>,
@@ -74,13 +73,13 @@ pub struct ConsensusState {
     pub last_applied: u64,
     /// Oldest readable index; 0 if there is none.
     pub oldest: u64,
-    /// Time without a heartbeat from the leader until the member starts an election.
+    /// How long the member waits for a heartbeat from the leader before starting an election.
     pub election_timeout: Duration,
-    /// Time of the last heartbeat from a leader; always current on the leader itself.
+    /// When the member last received a heartbeat from a leader. On the leader itself, this is always the current time.
     pub last_heard: Time,
 }
 
-/// Reason why a consensus operation failed.
+/// An error from a consensus operation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConsensusError {
     /// Another member is the leader.
@@ -95,35 +94,34 @@ pub enum ConsensusError {
         /// Oldest readable index.
         oldest: u64,
     },
-    /// The entry is too large: the log is for decisions, not for bulk data.
+    /// The entry is too large. The log is meant for decisions, not bulk data.
     #[error("the entry has {bytes} bytes, the maximum is {most}: store a reference instead")]
     TooLarge {
-        /// Size as JSON.
+        /// The entry's size as JSON.
         bytes: usize,
         /// Maximum size.
         most: usize,
     },
-    /// There is no quorum, or the log cannot be written. The outcome of an append is unknown.
+    /// There is no quorum, or the log cannot be written. If this was an append, its outcome is unknown.
     #[error("no quorum: {0}")]
     Unavailable(String),
 }
 
 /// A member of a consensus group with an elected leader and a replicated log.
 ///
-/// - **Accuracy**: the state describes real votes and terms.
-/// - **Leadership**: each term has at most one leader. A member reports itself as leader only while
-///   no other can have taken over, by a clock that continues while its process is stopped. Leaders
-///   must still use the term as a precondition of their writes (`Store::set_term`), since any time
-///   may pass between the check and the write.
+/// - **Accuracy**: the reported state reflects real votes and terms.
+/// - **Leadership**: each term has at most one leader. A member only reports itself as leader while no other member
+///   could have taken over, judged by a clock that keeps running while its process is suspended. Leaders must still
+///   make the term a precondition of their writes (`Store::set_term`), because any amount of time can pass between the
+///   check and the write.
 /// - **Order**: entries have ascending indexes, are identical on all members, and never change once
 ///   committed.
-/// - **Durability**: acknowledged entries survive a restart of the member. So does the term, which
-///   never decreases.
-/// - **Bounds**: members compact old entries and decide how many they keep. Readers that need more
-///   must store them.
-/// - **Cancellation**: dropping the future of an append leaves its outcome unknown.
+/// - **Durability**: acknowledged entries survive a member restart. So does the term, which never decreases.
+/// - **Bounds**: members compact old entries, and decide for themselves how many to keep. Readers that need older
+///   entries must store them.
+/// - **Cancellation**: if you drop an append future, its outcome is unknown.
 ///
-/// `testing::consensus` contains the conformance suite.
+/// See `testing::consensus` for the conformance suite.
 ///
 /// ```
 /// # mod steersman { pub use steersman_domain as domain; }
@@ -190,16 +188,16 @@ pub trait Consensus: Send + Sync + 'static {
     /// Returns the current leader from memory.
     fn leadership(&self) -> Leadership;
 
-    /// Waits until the leadership differs from `known` and returns the new one. Cancel safe.
+    /// Waits until the leadership differs from `known`, and returns the new value. This method is cancel safe.
     async fn changed(&self, known: &Leadership) -> Leadership;
 
-    /// Returns the current members as known to this one, including itself.
+    /// Returns the current members that this member knows about, including itself.
     async fn members(&self) -> Vec<Member>;
 
     /// Appends an entry and returns its index once it is committed. Only the leader can do this.
     async fn append(&self, data: Value) -> Result<u64, ConsensusError>;
 
-    /// Returns up to `limit` committed entries after an index, in order. Fails with
-    /// [`ConsensusError::Compacted`] if entries after the index were compacted.
+    /// Returns up to `limit` committed entries after an index, in order. Fails with [`ConsensusError::Compacted`] if
+    /// any entries after that index have been compacted.
     async fn entries(&self, after: u64, limit: usize) -> Result<Vec<LogEntry>, ConsensusError>;
 }

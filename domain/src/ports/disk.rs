@@ -5,10 +5,10 @@ use std::path::Path;
 /// A directory that a runtime cannot work without. A node whose disk fails is not ready.
 #[async_trait::async_trait]
 pub trait DiskCheck: Send + Sync {
-    /// Returns the directory, for messages.
+    /// Returns the directory, for use in messages.
     fn directory(&self) -> &Path;
 
-    /// Writes to the directory, and waits until the disk has stored the data. Has no timeout. A disk that is merely
-    /// full passes.
+    /// Writes to the directory and waits for the data to reach the disk. There is no timeout. A disk that is merely
+    /// full passes the check.
     async fn check(&self) -> std::io::Result<()>;
 }

@@ -1,10 +1,9 @@
-//! Measurements for eviction: the resources that their host has left, and the disk space
-//! that pods use.
+//! Measurements that drive eviction: the resources left on a host, and the disk space that pods use.
 
 use crate::Str;
 use std::time::Duration;
 
-/// The total and the unused amount of a resource.
+/// The total and unused amounts of a resource.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Supply {
@@ -15,25 +14,25 @@ pub struct Supply {
 }
 
 impl Supply {
-    /// Creates a supply. `available` is limited to the capacity.
+    /// Creates a supply, capping `available` at the capacity.
     pub fn new(capacity: u64, available: u64) -> Self {
         Supply { capacity, available: available.min(capacity) }
     }
 }
 
-/// The resources that a host has left. `None`: not measured.
+/// The resources left on a host. `None` means that a value is not measured.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Headroom {
-    /// Memory in bytes. Caches that the kernel can drop are available.
+    /// Memory in bytes. Caches that the kernel can drop count as available.
     pub memory: Option<Supply>,
-    /// Bytes of the file system that pods write to.
+    /// Space on the file system that pods write to, in bytes.
     pub disk: Option<Supply>,
-    /// Inodes of that file system.
+    /// Inodes on that file system.
     pub inodes: Option<Supply>,
     /// Process IDs.
     pub pids: Option<Supply>,
-    /// Time since the boot in which all busy tasks waited for memory.
+    /// The total time since boot during which all non-idle tasks were stalled on memory.
     pub memory_stall: Option<Duration>,
 }
 
@@ -56,33 +55,33 @@ impl std::iter::Sum for TreeSize {
     }
 }
 
-/// The ephemeral storage that a pod uses. Claims and host paths are not part of it.
+/// The ephemeral storage that a pod uses, excluding claims and host paths.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DiskUsage {
-    /// By container: changes to its image, or the working directory of a process.
+    /// Per container: its changes to the image or, for a process, its working directory.
     pub roots: Vec<(Str, TreeSize)>,
-    /// By container: the logs of all attempts.
+    /// Per container: the logs from all attempts.
     pub logs: Vec<(Str, TreeSize)>,
-    /// By volume, for those on disk.
+    /// Per volume, for disk-backed volumes.
     pub volumes: Vec<(Str, TreeSize)>,
 }
 
 impl DiskUsage {
-    /// Returns the size of all parts.
+    /// Returns the combined size.
     pub fn total(&self) -> TreeSize {
         self.roots.iter().chain(&self.logs).chain(&self.volumes).map(|(_, size)| *size).sum()
     }
 }
 
-/// The use of a persistent volume.
+/// A persistent volume's disk usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct VolumeUsage {
     /// The size of its files.
     pub size: TreeSize,
-    /// Bytes of its file system, which it may share with others. `None`: that has no fixed size.
+    /// Space on the volume's file system, which may be shared, in bytes. `None` if the file system has no fixed size.
     pub disk: Option<Supply>,
-    /// Inodes of that file system. `None`: it has no fixed number.
+    /// Inodes on that file system. `None` if it has no fixed inode count.
     pub inodes: Option<Supply>,
 }

@@ -1,5 +1,5 @@
-//! Port for healing decisions: the action for a pod that fails repeatedly, and the eviction rate
-//! for unreachable nodes. Synchronous and pure, on a snapshot.
+//! Port for healing decisions: what to do with a pod that keeps failing, and how fast to evict pods from unreachable
+//! nodes. Decisions are synchronous, pure functions of a snapshot.
 
 use crate::healing::Departure;
 use crate::{Pod, Str, Time};
@@ -7,7 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// An unexpected exit of a container.
+/// An unexpected container exit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     /// Time of the exit.
@@ -16,7 +16,7 @@ pub struct Failure {
     pub container: Str,
     /// Exit code.
     pub exit_code: i32,
-    /// Number of the restart that follows, from 1.
+    /// The number of the restart that follows this failure, starting at 1.
     pub restart: i32,
 }
 
@@ -25,16 +25,14 @@ pub struct Failure {
 pub struct HealInput<'a> {
     /// The failed pod; [`Pod::healing_rule`] returns its healing rule.
     pub pod: &'a Arc<Pod>,
-    /// Relevant failures, oldest first. Failures before ten minutes of normal operation are
-    /// ignored.
+    /// The relevant failures, oldest first. Ten minutes of normal operation clears any earlier failures.
     pub failures: &'a [Failure],
-    /// Earlier nodes of the pod, oldest first.
+    /// The nodes that the pod previously ran on, oldest first.
     pub departures: &'a [Departure],
-    /// `Ok` if its disruption budget allows an eviction now; otherwise the reason.
+    /// `Ok` if the pod's disruption budget allows an eviction right now. Otherwise, the reason it does not.
     pub budget: &'a Result<(), String>,
-    /// Finds another node for the pod or returns why there is none. Under the compatibility rule,
-    /// nodes on which it failed before are excluded. This examines all nodes, so call it only if
-    /// nothing else prevents a move.
+    /// Finds another node for the pod, or explains why there is none. Under the compatibility rule, nodes where the pod
+    /// has already failed are excluded. This checks every node, so only call it if nothing else prevents a move.
     pub elsewhere: &'a dyn Fn() -> Result<Str, String>,
     /// Current time.
     pub now: Time,
@@ -57,7 +55,7 @@ impl fmt::Debug for HealInput<'_> {
 pub enum Remedy {
     /// The pod stays on its node, and the agent restarts the container after its back-off.
     Restart,
-    /// A pod with the same name replaces it on this node.
+    /// The pod is replaced by one with the same name on the given node.
     Move(Str),
     /// The pod fails permanently.
     GiveUp,
@@ -68,28 +66,28 @@ pub enum Remedy {
 pub struct HealDecision {
     /// The action.
     pub remedy: Remedy,
-    /// Reason as text.
+    /// A human-readable reason.
     pub reason: String,
 }
 
-/// State of the nodes in a zone and in the other zones. A node is lost if it is silent or reports
-/// that it is not ready.
+/// The state of the nodes in a zone and in the other zones. A node counts as lost if it has gone silent or reports that
+/// it is not ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ZoneHealth {
     /// Number of nodes in the zone.
     pub nodes: usize,
     /// Number of lost nodes.
     pub lost: usize,
-    /// True if all nodes of all zones are lost. The control plane is then probably partitioned.
+    /// Whether every node in every zone is lost, which probably means that the control plane is partitioned.
     pub all_lost: bool,
 }
 
 /// Eviction rate for the nodes of a zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EvictionRate {
-    /// Interval between the evictions of two nodes; `None` disables them.
+    /// The interval between evicting one node and the next. `None` disables evictions.
     pub every: Option<Duration>,
-    /// Reason as text.
+    /// A human-readable reason.
     pub reason: String,
 }
 
@@ -132,6 +130,6 @@ pub trait SelfHealer: Send + Sync {
     /// Decides what happens to a pod with a failed container. Called once per failure.
     fn heal(&self, input: &HealInput<'_>) -> HealDecision;
 
-    /// Returns the eviction rate for lost nodes of a zone.
+    /// Returns the eviction rate for a zone's lost nodes.
     fn pace(&self, zone: &ZoneHealth) -> EvictionRate;
 }

@@ -1,5 +1,5 @@
-//! Port for health checks: a single check of a container from outside. Callers decide about
-//! intervals and consequences.
+//! Port for health checks, each of which probes a container once from the outside. The caller decides how often to
+//! check and what to do with the result.
 
 #![cfg_attr(feature = "testing", allow(missing_debug_implementations, reason = "mocks have nothing to display"))]
 
@@ -25,10 +25,10 @@ pub struct HealthCheck {
 /// A type of health check. An empty `host` stands for the pod's address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HealthAction {
-    /// Runs a command in the container, which must exit with 0. For functions the command is
-    /// `["mailbox"]`: a round trip through the mailbox.
+    /// Runs a command in the container, which must exit with 0. For functions, the command is `["mailbox"]`, which
+    /// makes a round trip through the mailbox.
     Exec(Vec<String>),
-    /// Sends a GET request, whose response must have a status from 200 to 399.
+    /// Sends a GET request and expects a status from 200 to 399.
     Http {
         /// If true, uses TLS without verifying the certificate.
         tls: bool,
@@ -57,16 +57,15 @@ pub enum HealthAction {
     },
 }
 
-/// Reason why a check failed, for events.
+/// The reason a check failed, as shown in events.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Unhealthy(pub String);
 
 /// Checks the health of containers.
 ///
-/// Checks never connect to link-local addresses or those of metadata services, regardless of the
-/// host in a probe, and never follow redirects to other hosts. They return within the timeout.
-/// Dropping the future cancels the check.
+/// Checks never connect to link-local or metadata service addresses, whatever host a probe specifies, and never follow
+/// redirects to other hosts. They always return within the timeout. Dropping the future cancels the check.
 ///
 /// ```
 /// # mod steersman { pub use steersman_domain as domain; }
@@ -102,6 +101,6 @@ pub struct Unhealthy(pub String);
 #[cfg_attr(feature = "testing", mockall::automock)]
 #[async_trait::async_trait]
 pub trait HealthMonitor: Send + Sync + 'static {
-    /// Runs a check; the error is the reason for a failure.
+    /// Runs a check. If it fails, the error says why.
     async fn check(&self, check: &HealthCheck) -> Result<(), Unhealthy>;
 }

@@ -1,35 +1,35 @@
-//! Port for the images that a node receives from the users of a namespace.
+//! Port for images that a namespace's users upload to a node.
 
 use super::images::{HeldImage, ImageBlob, ImageError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// On a namespace: the bytes that the images sent to it may take on a node, such as `20Gi`. The default is `10Gi`, and `0`
-/// refuses all images.
+/// On a namespace: how much space the images uploaded to it may use on a node, such as `20Gi`. The default is `10Gi`,
+/// and `0` rejects all images.
 pub const IMAGE_QUOTA: &str = "steersman.io/image-quota";
 
-/// A blob that a node lacks, as a whole or in part.
+/// A blob that is partly or completely missing from a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MissingBlob {
     /// The digest and the size.
     pub blob: ImageBlob,
-    /// The bytes that an interrupted upload has left.
+    /// The number of bytes already received by an interrupted upload.
     pub offset: u64,
 }
 
-/// Reason why a step of an upload failed.
+/// An error from one step of an upload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum UploadError {
-    /// The image does not fit into the quota of its namespace.
+    /// The image would exceed its namespace's quota.
     #[error(
         "exceeded quota: the image needs {:.1} MiB more, and the images of the namespace take {:.1} of {:.1} MiB. Remove \
          some with `steer image remove`, or have an administrator raise the annotation {IMAGE_QUOTA} of the namespace",
         mebibytes(*.needed), mebibytes(*.used), mebibytes(*.quota)
     )]
     Quota {
-        /// The bytes that the namespace lacks of the image.
+        /// The number of bytes in the image that the namespace does not have yet.
         needed: u64,
-        /// The bytes of its images and unfinished uploads.
+        /// The number of bytes used by the namespace's images and unfinished uploads.
         used: u64,
         /// The limit.
         quota: u64,
@@ -37,7 +37,7 @@ pub enum UploadError {
     /// The same request would fail again.
     #[error("{0}")]
     Refused(String),
-    /// An error of the network or the disk.
+    /// A network or disk error.
     #[error("{0}")]
     Unavailable(String),
 }
@@ -55,19 +55,19 @@ impl From<ImageError> for UploadError {
     }
 }
 
-/// The part of an image store that receives the images of namespaces.
+/// The part of an image store that accepts uploads from namespaces.
 ///
-/// A namespace has a blob only if it has sent the content. The store's other blobs count as missing, so that a digest
-/// neither reveals nor yields the layer of another namespace.
+/// A blob only counts as present for a namespace if that namespace uploaded its content. All other blobs in the store
+/// count as missing, so a digest cannot be used to detect or obtain another namespace's layer.
 #[async_trait::async_trait]
 pub trait ImageUploads: Send + Sync {
-    /// Reserves room for the blobs that a namespace lacks, and returns those that are not complete yet.
+    /// Reserves space for the blobs that a namespace is missing, and returns the ones that are still incomplete.
     async fn begin(&self, namespace: &str, blobs: &[ImageBlob], quota: u64) -> Result<Vec<MissingBlob>, UploadError>;
 
-    /// Writes a part of a blob for which there is room. A part may be written again.
+    /// Writes part of a blob that has space reserved. It is safe to write the same part again.
     async fn write(&self, namespace: &str, blob: &ImageBlob, offset: u64, bytes: Bytes) -> Result<(), UploadError>;
 
-    /// Verifies the blobs, and durably adds the image under its stored name, unless a later image has that name. The
-    /// layers must be uncompressed.
+    /// Verifies the blobs and durably adds the image under its stored name, unless a newer image already has that name.
+    /// The layers must be uncompressed.
     async fn finish(&self, image: &HeldImage) -> Result<(), UploadError>;
 }

@@ -1,4 +1,4 @@
-//! Port for the container images of a node.
+//! Port for a node's container images.
 
 use super::image_uploads::ImageUploads;
 use super::streams::StreamReceiver;
@@ -11,7 +11,7 @@ use std::time::Duration;
 /// An image under one of its names.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Image {
-    /// The complete name.
+    /// The fully qualified name.
     pub name: Str,
     /// Digest of the configuration, which identifies the content.
     pub id: Str,
@@ -19,34 +19,35 @@ pub struct Image {
     pub digest: Str,
     /// Size of the layers as they were transferred.
     pub size_bytes: u64,
-    /// True if it came from an archive. No registry may have it, so only its copies on other nodes are garbage.
+    /// Whether the image was loaded from an archive. It might not exist in any registry, so only its copies on other
+    /// nodes are garbage collected.
     pub is_loaded: bool,
 }
 
-/// The settings of an image by which a node can tell that its container serves, and where it stores data.
+/// The image settings that tell a node whether a container is serving, and where it stores data.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct ImageDetails {
     /// The `HEALTHCHECK`, as a probe.
     pub check: Option<Probe>,
-    /// The time after a start in which failures of that check do not count.
+    /// How long after startup failures of that check are ignored.
     pub start_period: Duration,
-    /// The TCP ports of `EXPOSE`.
+    /// The TCP ports declared with `EXPOSE`.
     pub ports: Vec<u16>,
-    /// The directories of `VOLUME`.
+    /// The directories declared with `VOLUME`.
     pub volumes: Vec<Str>,
 }
 
-/// An image as its node describes it to others.
+/// An image as a node describes it to other nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct HeldImage {
     /// The name and the digests.
     pub image: Image,
-    /// The configuration, then the layers from the lowest.
+    /// The configuration, followed by the layers from the bottom up.
     pub blobs: Vec<ImageBlob>,
-    /// The way on which the image came to the node.
+    /// How the image got onto the node.
     pub origin: ImageOrigin,
 }
 
@@ -66,14 +67,14 @@ impl HeldImage {
         }
     }
 
-    /// Returns whether this image keeps its name when the copy of another one is complete.
+    /// Returns whether this image keeps its name when another image finishes copying.
     pub fn outranks(&self, copy: &HeldImage) -> bool {
         let is_later_load = self.origin.copied_from.is_none() && self.origin.loaded_at > copy.origin.loaded_at;
         self.image.id == copy.image.id || is_later_load
     }
 }
 
-/// The configuration or a layer of an image, as it was transferred.
+/// An image's configuration or one of its layers, as it was transferred.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ImageBlob {
@@ -90,16 +91,16 @@ impl ImageBlob {
     }
 }
 
-/// The way on which an image came to a node. Images of releases up to 0.1.2 have the default.
+/// How an image got onto a node. Images from releases up to 0.1.2 have the default value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct ImageOrigin {
-    /// Time of the load, by the clock of the host that read the archive.
+    /// When the image was loaded, according to the host that read the archive.
     pub loaded_at: Option<MicroTime>,
-    /// The node whose word gave the image its name, if the image is a copy.
+    /// If the image is a copy, the node that was trusted for its name.
     pub copied_from: Option<Str>,
-    /// The pods on other nodes that may get the image.
+    /// Which pods on other nodes may get the image.
     pub audience: ImageAudience,
 }
 
@@ -115,29 +116,29 @@ impl ImageOrigin {
     }
 }
 
-/// The pods on other nodes that may get an image.
+/// Which pods on other nodes may get an image.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ImageAudience {
-    /// None, since the account of the pull is unknown.
+    /// No pods, because the credentials used for the pull are unknown.
     #[default]
     Unknown,
-    /// All: the pull needed no account of a pod.
+    /// All pods, because the pull did not need any pod's credentials.
     All,
-    /// The pods with this pull secret, written `NAMESPACE/NAME`.
+    /// Pods that have this pull secret, written as `NAMESPACE/NAME`.
     Secret(Str),
 }
 
-/// An account at a registry.
+/// Credentials for a registry.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RegistryCredential {
-    /// Name of the user; [`IDENTITY_TOKEN_USER`] if the password is an OAuth 2 refresh token.
+    /// The user name, or [`IDENTITY_TOKEN_USER`] if the password is an OAuth 2 refresh token.
     pub username: String,
     /// The password or token.
     pub password: String,
 }
 
-/// The user name by which credential helpers mark a refresh token.
+/// The user name that credential helpers use to mark a refresh token.
 pub const IDENTITY_TOKEN_USER: &str = "<token>";
 
 impl fmt::Debug for RegistryCredential {
@@ -152,12 +153,13 @@ impl fmt::Debug for RegistryCredential {
 pub struct PullRequest {
     /// Name of the image.
     pub reference: ImageReference,
-    /// Accounts to try in order, before those of the host.
+    /// Credentials to try in order, before falling back to the host's.
     pub credentials: Vec<RegistryCredential>,
-    /// If true, the pull is for a pod that is not trusted with its host. It then reaches loopback and link-local
-    /// addresses only at the registries that the settings of the node name, and its errors quote no other server.
+    /// Whether the pull is for a pod that is not trusted with access to its host. If so, the pull can only reach
+    /// loopback and link-local addresses for registries listed in the node's settings, and its errors do not quote any
+    /// other server.
     pub is_confined: bool,
-    /// The Secret from which each of the credentials came, as `NAMESPACE/NAME`.
+    /// The Secret that each credential came from, as `NAMESPACE/NAME`.
     pub secrets: BTreeMap<RegistryCredential, Str>,
 }
 
@@ -167,8 +169,8 @@ impl PullRequest {
         PullRequest { reference, credentials: Vec::new(), is_confined: false, secrets: BTreeMap::new() }
     }
 
-    /// Returns the audience of an image that was pulled with an account, or with none. An account of the host serves
-    /// every pod.
+    /// Returns the audience for an image that was pulled with the given credentials, or anonymously. The host's
+    /// credentials are valid for every pod.
     pub fn audience(&self, account: Option<&RegistryCredential>) -> ImageAudience {
         match account {
             Some(account) if self.credentials.contains(account) => {
@@ -179,12 +181,12 @@ impl PullRequest {
     }
 }
 
-/// The downloaded part of the layers that a pull lacks.
+/// How much of the missing layers a pull has downloaded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PullProgress {
     /// Bytes received.
     pub done_bytes: u64,
-    /// Bytes in all.
+    /// Total bytes.
     pub total_bytes: u64,
 }
 
@@ -195,36 +197,36 @@ impl fmt::Display for PullProgress {
     }
 }
 
-/// Reason why an operation on an image failed. The texts include the registry's own reason.
+/// An error from an image operation. The messages include the registry's own explanation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ImageError {
-    /// The image does not exist, or not for the platform of the node.
+    /// The image does not exist, or is not available for the node's platform.
     #[error("{0}")]
     NotFound(String),
-    /// The registry refuses all credentials.
+    /// The registry rejected all credentials.
     #[error("{0}")]
     Denied(String),
-    /// The registry limits the rate of requests.
+    /// The registry is rate limiting requests.
     #[error("{message}")]
     Throttled {
         /// The reason.
         message: String,
-        /// Time that the registry demands before the next request; zero if it names none.
+        /// How long the registry asked to wait before the next request, or zero if it didn't say.
         retry_after: Duration,
     },
     /// The content is damaged or unsupported.
     #[error("{0}")]
     Invalid(String),
-    /// An error of the network or the disk.
+    /// A network or disk error.
     #[error("{0}")]
     Unavailable(String),
-    /// The disk has no room for the image.
+    /// There is not enough disk space for the image.
     #[error("{0}")]
     NoSpace(String),
 }
 
-/// Receives the progress of a pull.
+/// A callback that receives pull progress.
 pub type ProgressFn<'a> = dyn Fn(PullProgress) + Send + Sync + 'a;
 
 /// Another node that has an image.
@@ -234,24 +236,24 @@ pub trait BlobSource: Send + Sync {
     async fn open(&self, digest: &str) -> Result<Box<dyn StreamReceiver>, ImageError>;
 }
 
-/// The images of a node. An image is either complete and verified, or absent.
+/// A node's images. An image is either complete and verified, or absent.
 ///
-/// The last four methods let nodes copy images from each other. A store implements all of them, or none.
+/// The last four methods let nodes copy images from each other. Implement all four or none of them.
 #[async_trait::async_trait]
 pub trait ImageStore: Send + Sync {
-    /// Returns an image if the node has it. This counts as a use, which delays its collection.
+    /// Returns an image if the node has it. This counts as a use, which delays garbage collection.
     async fn find(&self, reference: &ImageReference) -> Result<Option<Image>, ImageError>;
 
-    /// Resolves a name at its registry, and fetches what the node lacks. Dropping the future stops
-    /// the pull unless another caller waits for it; the next pull continues it.
+    /// Resolves a name against its registry and fetches whatever the node is missing. Dropping the future stops the
+    /// pull, unless another caller is waiting for it. The next pull resumes where it left off.
     async fn pull(&self, request: &PullRequest, progress: &ProgressFn<'_>) -> Result<Image, ImageError>;
 
-    /// Returns the details of an image that the node has. The default has none.
+    /// Returns the details of an image on this node. The default implementation returns no details.
     async fn details(&self, _image: &Image) -> Result<ImageDetails, ImageError> {
         Ok(ImageDetails::default())
     }
 
-    /// Gives an image a further name, if `name` still stands for this ID. The default fails.
+    /// Adds another name to an image, provided that `name` still refers to this ID. The default implementation fails.
     async fn add_name(&self, _name: &ImageReference, _id: &str, _further: &ImageReference) -> Result<(), ImageError> {
         Err(ImageError::Unavailable("the image store of the node gives no image a second name".into()))
     }
@@ -276,12 +278,13 @@ pub trait ImageStore: Send + Sync {
         Ok(None)
     }
 
-    /// Opens a blob that [`describe`](Self::describe) has named.
+    /// Opens a blob listed by [`describe`](Self::describe).
     async fn read_blob(&self, _digest: &str) -> Result<Box<dyn StreamReceiver>, ImageError> {
         Err(without_copies())
     }
 
-    /// Fetches and verifies the blobs of an image that the node lacks, so that a pull need not. It adds no name.
+    /// Fetches and verifies the image blobs that the node is missing, so that a later pull doesn't have to. Does not
+    /// add a name.
     async fn fetch_blobs(
         &self,
         _image: &HeldImage,
@@ -291,8 +294,10 @@ pub trait ImageStore: Send + Sync {
         Err(without_copies())
     }
 
-    /// Fetches and verifies those blobs, and adds the image with its name and origin. If the name has meanwhile got
-    /// the same content or a later load, that image stays and is returned.
+    /// Fetches and verifies the missing blobs, then adds the image with its name and origin.
+    ///
+    /// If in the meantime the name has come to refer to the same content or to a more recent load, that image is kept
+    /// and returned instead.
     async fn add_copy(
         &self,
         _image: &HeldImage,
@@ -307,8 +312,8 @@ fn without_copies() -> ImageError {
     ImageError::Unavailable("the image store of the node exchanges no images with other nodes".into())
 }
 
-/// Returns whether a key of Docker's `config.json` applies to an image, by the kubelet's rules: it
-/// may have a scheme, a path prefix, and `*` in place of a part of the host.
+/// Returns whether a key in Docker's `config.json` matches an image. As with the kubelet, the key may include a scheme,
+/// a path prefix, and `*` as a wildcard for part of the host.
 pub fn registry_key_matches(key: &str, reference: &ImageReference) -> bool {
     let key = key.split_once("://").map_or(key, |(_, rest)| rest);
     let (host, path) = key.split_once('/').unwrap_or((key, ""));

@@ -1,4 +1,4 @@
-//! Port for the membership of a group of servers with a replicated store.
+//! Port for managing the members of a server group with a replicated store.
 
 #![cfg_attr(feature = "testing", allow(missing_debug_implementations, reason = "mocks have nothing to display"))]
 
@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-/// Role of a server in its group.
+/// A server's role in its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ServerRole {
@@ -31,7 +31,7 @@ pub struct ServerStatus {
     pub role: ServerRole,
     /// Replication lag in log entries; `None` if unknown.
     pub behind: Option<u64>,
-    /// Time since the last response to the leader; `None` before the first.
+    /// The time since the server last responded to the leader, or `None` if it has not responded yet.
     pub heard: Option<Duration>,
 }
 
@@ -47,20 +47,19 @@ pub struct GroupStatus {
 /// Data that a server needs before it can join the group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinBundle {
-    /// Private files of the data directory by name: keys of certificate authorities, and encryption
-    /// keys of Secrets.
+    /// Private files from the data directory, by name: the certificate authority keys and the Secret encryption keys.
     pub files: Vec<(String, String)>,
     /// Current servers: ID, name and API address.
     pub servers: Vec<(u64, String, String)>,
 }
 
-/// Reason why a membership change failed.
+/// An error from a membership change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {
     /// No server has this name.
     #[error("no server {0:?} in the cluster: `steer cluster members` lists all")]
     NotFound(String),
-    /// The change is impossible or would reduce fault tolerance; the message says what would help.
+    /// The change is impossible or would reduce fault tolerance. The message says what to do instead.
     #[error("{0}")]
     Refused(String),
     /// There is no quorum, so the outcome is unknown.
@@ -72,12 +71,11 @@ pub enum MembershipError {
 ///
 /// - **Order**: changes run one at a time.
 /// - **Idempotence**: a change that is already in effect succeeds.
-/// - **Cancellation**: a started change continues; a retry waits for it.
+/// - **Cancellation**: once a change has started, it continues, and a retry waits for it.
 #[cfg_attr(feature = "testing", mockall::automock)]
 #[async_trait::async_trait]
 pub trait Membership: fmt::Debug + Send + Sync + 'static {
-    /// Returns the members and their health. Without a leader, it contains only what this server
-    /// knows.
+    /// Returns the members and their health. If there is no leader, the result only reflects what this server knows.
     async fn status(&self) -> GroupStatus;
 
     /// Returns problems that servers report, such as a full disk, by server ID.
@@ -85,29 +83,29 @@ pub trait Membership: fmt::Debug + Send + Sync + 'static {
         BTreeMap::new()
     }
 
-    /// Returns the data for a new server. It gives full access to the cluster.
+    /// Returns the data that a new server needs. It grants full access to the cluster.
     async fn inheritance(&self) -> Result<JoinBundle, MembershipError>;
 
-    /// Removes a server, which may be down already. Unless `force` is set, the call fails if the
-    /// group would lose its quorum or have an even number of voters.
+    /// Removes a server, even one that is already down. Unless `force` is set, this fails if the group would lose its
+    /// quorum or end up with an even number of voters.
     async fn remove(&self, name: &str, force: bool) -> Result<(), MembershipError>;
 
-    /// Makes a learner a voter.
+    /// Promotes a learner to a voter.
     async fn promote(&self, name: &str) -> Result<(), MembershipError>;
 
     /// Transfers leadership to a server.
     async fn transfer_leader(&self, name: &str) -> Result<(), MembershipError>;
 
-    /// Transfers leadership to another server before this one stops, if it leads and there is
-    /// another. Returns soon, whether this succeeds or not.
+    /// Hands leadership to another server before this one stops, if this server is the leader and is not alone. Returns
+    /// promptly whether or not the transfer succeeds.
     async fn resign(&self);
 
-    /// Completes when this server has been removed from the group, and never otherwise. Its data is
-    /// outdated from then on, and its watches end with an error.
+    /// Completes only if this server is removed from the group. From then on, its data is stale and its watches end
+    /// with an error.
     async fn dismissed(&self);
 
-    /// Returns why this server stopped participating without being removed; `None` if it
-    /// participates or was removed.
+    /// Returns why this server stopped participating without being removed, or `None` if it is still participating or
+    /// was removed.
     fn failure(&self) -> Option<String> {
         None
     }

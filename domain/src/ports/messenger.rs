@@ -1,5 +1,4 @@
-//! Port for messages to workers, which are functions or processes with a mailbox: one-way messages,
-//! and requests with a response.
+//! Port for sending one-way messages and requests to workers. A worker is a function or process with a mailbox.
 
 #![cfg_attr(feature = "testing", allow(missing_debug_implementations, reason = "mocks have nothing to display"))]
 
@@ -39,11 +38,11 @@ impl Recipient {
         Recipient { kind: RecipientKind::Service, namespace: namespace.into(), name: name.into() }
     }
 
-    /// Parses `NAME`, `pod/NAME` or `service/NAME` (also `po`, `pods`, `svc` and `services`), in
-    /// this namespace.
+    /// Parses `NAME`, `pod/NAME` or `service/NAME` as a recipient in the given namespace. Also accepts `po`, `pods`,
+    /// `svc` and `services` as prefixes.
     ///
     /// # Errors
-    /// A message that says what is wrong and how to correct it.
+    /// Returns a message that says what is wrong and how to fix it.
     pub fn parse(text: &str, namespace: &str) -> Result<Self, String> {
         let (kind, name) = match text.split_once('/') {
             None => (RecipientKind::Pod, text),
@@ -70,7 +69,7 @@ impl fmt::Display for Recipient {
     }
 }
 
-/// Reason why a message was not delivered or got no response.
+/// An error returned when a message is not delivered or gets no response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MessageError {
     /// The worker does not exist.
@@ -98,16 +97,16 @@ pub enum MessageError {
         /// Time spent waiting.
         waited: Duration,
     },
-    /// A request from a function to itself would deadlock.
+    /// A function sent a request to itself, which would deadlock.
     #[error("{0} cannot send a request to itself: it would wait forever")]
     ToItself(Recipient),
-    /// The function ended before it received the message.
+    /// The function exited before it received the message.
     #[error("the worker ended before it received the message")]
     Ended,
     /// The function panicked while handling the message.
     #[error("the worker panicked while handling this message: see its log and its last state")]
     Panicked,
-    /// The function dropped the request without a response, or ended while handling it.
+    /// The function dropped the request without responding, or exited while handling it.
     #[error("the worker dropped the request without a response")]
     Unanswered,
     /// The function responded with an error.
@@ -136,7 +135,8 @@ impl MessageError {
         }
     }
 
-    /// Restores an error that another process reported by name and text, after `waited`.
+    /// Reconstructs an error from the name and text that another process reported. `waited` is how long the call
+    /// waited.
     pub fn reported(reason: &str, text: &str, to: &Recipient, waited: Duration) -> Self {
         let to = to.clone();
         match reason {
@@ -157,10 +157,9 @@ impl MessageError {
 
 /// Delivers messages to workers.
 ///
-/// `timeout` applies to the whole call, including the wait for space in the mailbox. A
-/// delivered message may have taken effect even if the call fails. Messages are never delivered
-/// twice. Messages of one caller to one pod arrive in order. Dropping the future of `ask` discards
-/// the response but does not stop the work.
+/// `timeout` covers the whole call, including waiting for space in the mailbox. A delivered message may have taken
+/// effect even if the call fails. Messages are never delivered twice, and messages from one caller to one pod arrive in
+/// order. Dropping the `ask` future discards the response but does not stop the work.
 #[cfg_attr(feature = "testing", mockall::automock)]
 #[async_trait::async_trait]
 pub trait Messenger: fmt::Debug + Send + Sync + 'static {

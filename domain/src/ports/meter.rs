@@ -1,12 +1,12 @@
-//! Port for metrics of all components. Components only update atomics (see
-//! [`meter`](crate::meter)); the reader chooses the output format.
+//! Port for every component's metrics. Components only update atomics (see [`meter`](crate::meter)), and the reader
+//! chooses the output format.
 
 use crate::meter::HistogramSnapshot;
 
 /// Type of a metric family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum FamilyKind {
-    /// Monotonic values that start at zero with the process.
+    /// Monotonic values that start at zero when the process starts.
     Counter,
     /// Values that go up and down.
     Gauge,
@@ -17,10 +17,9 @@ pub enum FamilyKind {
 /// A group of series that differ only in their labels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Family<'a> {
-    /// Prometheus name with the unit at the end, but without the `_total` of counters:
-    /// `http_requests`.
+    /// The Prometheus name, such as `http_requests`. It ends with the unit, and omits the `_total` suffix for counters.
     pub name: &'a str,
-    /// Description in one sentence.
+    /// A one-sentence description.
     pub help: &'a str,
     /// Type of the values.
     pub kind: FamilyKind,
@@ -48,14 +47,14 @@ impl<'a> Family<'a> {
 pub enum Value<'a> {
     /// An integer.
     Count(u64),
-    /// A float in the unit at the end of the family name.
+    /// A float, in the unit that the family name ends with.
     Amount(f64),
     /// The buckets of a histogram.
     Spread(&'a HistogramSnapshot),
 }
 
-/// Label names and values. Values must have a bounded set: cluster objects, status codes or
-/// constants, never free text from requests.
+/// Label names and values. Values must come from a bounded set, such as cluster objects, status codes or constants.
+/// Never use free text from requests.
 pub type Labels<'a> = [(&'a str, &'a str)];
 
 /// Receives the series of a family.
@@ -72,7 +71,7 @@ pub trait Page {
 
 /// A component that exports metrics.
 ///
-/// Reading has no side effects, does not wait, and holds locks only while it copies the numbers.
+/// Reading has no side effects, never waits, and only holds locks long enough to copy the numbers.
 pub trait Meter: Send + Sync + 'static {
     /// Writes all current values.
     fn read(&self, page: &mut dyn Page);

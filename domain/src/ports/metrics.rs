@@ -1,4 +1,4 @@
-//! Port for the resource usage of containers, measured by their runtime.
+//! Port for container resource usage, as measured by the runtime.
 
 #![cfg_attr(feature = "testing", allow(missing_debug_implementations, reason = "mocks have nothing to display"))]
 
@@ -10,13 +10,11 @@ use crate::{Str, Uid};
 pub struct ContainerReading {
     /// Name of the container.
     pub name: Str,
-    /// Start number of the container; readings of different starts are not comparable.
+    /// The container's attempt number. Readings from different attempts are not comparable.
     pub attempt: u32,
-    /// CPU time since its start in nanoseconds. For functions, this is the time for which they
-    /// occupied a thread.
+    /// CPU time since the container started, in nanoseconds. For a function, this is how long it occupied a thread.
     pub cpu_nanos: u64,
-    /// Memory that is not immediately reclaimable, in bytes; `None` if it cannot be separated from
-    /// that of the host.
+    /// Memory that is not immediately reclaimable, in bytes. `None` if it cannot be told apart from the host's memory.
     pub memory_bytes: Option<u64>,
 }
 
@@ -29,7 +27,7 @@ pub struct PodReading {
     pub containers: Vec<ContainerReading>,
 }
 
-/// Total resource usage of a machine since its start, including everything besides pods.
+/// A machine's total resource usage since it started, including everything that is not a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MachineReading {
     /// CPU time of all cores in nanoseconds.
@@ -51,7 +49,7 @@ pub trait MetricsSource: Send + Sync + 'static {
         None
     }
 
-    /// Returns further counters of a running container. The default implementation measures none.
+    /// Returns additional counters for a running container. The default implementation does not measure any.
     async fn statistics(&self, _pod: &Uid, _container: &str) -> Statistics {
         Statistics::new()
     }

@@ -1,5 +1,5 @@
-//! Mocks that cannot be derived: the runtime consists of three ports, the inputs of the
-//! decisions are borrowed, and stores and repositories keep the defaults of some methods.
+//! Mocks that cannot be derived, because the runtime combines three ports, decision inputs are borrowed, and stores and
+//! repositories keep some of their default methods.
 
 #![allow(missing_debug_implementations, reason = "mocks have nothing to display")]
 
@@ -77,7 +77,7 @@ mockall::mock! {
 }
 
 mockall::mock! {
-    /// A repository of pods with test-defined behaviour. Its locks are always free.
+    /// A pod repository with test-defined behaviour. Its locks are always free.
     pub PodRepository {}
 
     #[async_trait::async_trait]
@@ -90,7 +90,7 @@ mockall::mock! {
 }
 
 mockall::mock! {
-    /// A repository of nodes with test-defined behaviour.
+    /// A node repository with test-defined behaviour.
     pub NodeRepository {}
 
     #[async_trait::async_trait]

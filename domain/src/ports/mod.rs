@@ -1,5 +1,5 @@
-//! The ports: interfaces to external systems, and decisions that a host program can replace.
-//! Decision ports are synchronous and pure; effect ports are async, fallible and object-safe.
+//! The ports: interfaces to external systems, and to decisions that a host program can override. Decision ports are
+//! synchronous and pure. Effect ports are async, fallible and object-safe.
 
 mod autoscaler;
 mod clock;

@@ -1,17 +1,17 @@
-//! Port for the creation of nodes, as processes, machines or simulations.
+//! Port for creating nodes, whether they are processes, machines or simulations.
 
 #![cfg_attr(feature = "testing", allow(missing_debug_implementations, reason = "mocks have nothing to display"))]
 
 use crate::Str;
 use std::fmt;
 
-/// Credentials with which the agent of a new node joins.
+/// The credentials that a new node's agent uses to join.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinCredentials {
     /// API address, as `https://HOST:PORT`.
     pub server: Str,
-    /// Join token, valid for one node and a few minutes. `None` if the node has joined before and
-    /// uses its stored credentials.
+    /// A join token that is valid for one node and expires after a few minutes. `None` if the node has joined before
+    /// and uses its stored credentials.
     pub token: Option<Str>,
 }
 
@@ -26,7 +26,7 @@ impl fmt::Debug for JoinCredentials {
 pub struct NodeRequest {
     /// Node name that the agent registers.
     pub name: Str,
-    /// Start number of the agent, for [`ProvisionedNode::start`].
+    /// The sequence number of this agent start, reported back in [`ProvisionedNode::start`].
     pub start: u32,
     /// Credentials for joining; `None` if the node does not join over a network.
     pub invitation: Option<JoinCredentials>,
@@ -37,14 +37,13 @@ pub struct NodeRequest {
 pub struct ProvisionedNode {
     /// Name of the node.
     pub name: Str,
-    /// Start number of the agent's last start.
+    /// The sequence number of the agent's most recent start.
     pub start: u32,
-    /// Reason why the agent ended, as the end of the sentence "its agent …"; `None` if it runs as
-    /// far as known.
+    /// Why the agent stopped, phrased to complete the sentence "its agent …". `None` if it is believed to be running.
     pub ended: Option<Str>,
 }
 
-/// All nodes of a provisioner.
+/// All the nodes that a provisioner manages.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fleet {
     /// Version that increases with each change, for [`NodeProvisioner::changed`].
@@ -53,7 +52,7 @@ pub struct Fleet {
     pub nodes: Vec<ProvisionedNode>,
 }
 
-/// Reason why a provisioner failed.
+/// An error from a provisioner.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProvisionError {
     /// The node does not exist.
@@ -70,38 +69,35 @@ pub enum ProvisionError {
 /// Creates nodes and controls the processes or machines behind them. It makes no decisions:
 /// `application::healing::nodes` decides when and how often a node restarts.
 ///
-/// - **Order**: calls for the same node run one after another, calls for different nodes
-///   concurrently.
+/// - **Order**: calls for the same node run sequentially, and calls for different nodes run concurrently.
 /// - **Names** are node names; an invalid one fails with [`ProvisionError::Refused`].
-/// - **Pods** outlive their agent. `restart` keeps them, and the new agent adopts them; `provision`
-///   and `remove` end them.
-/// - **Completeness**: an unlisted node runs neither an agent nor pods. Other nodes take over the
-///   pods of a removed node, including unique pods. `remove` therefore returns only after
-///   everything has ended.
+/// - **Pods** outlive their agent. `restart` leaves them running for the new agent to adopt, while `provision` and
+///   `remove` stop them.
+/// - **Completeness**: a node that is not listed has no running agent or pods. Other nodes take over a removed node's
+///   pods, including unique ones, so `remove` only returns once everything has stopped.
 /// - **Idempotence**: every call can be repeated, including after a failure.
-/// - **Persistence**: nodes outlive the process that created them. A new provisioner lists the
-///   nodes of an earlier one.
+/// - **Persistence**: nodes outlive the process that created them. A new provisioner lists the nodes that its
+///   predecessor created.
 /// - **Cancellation**: dropping a future leaves the outcome unknown; `nodes` returns the actual
 ///   state.
 ///
-/// `testing::provisioner` contains the conformance suite.
+/// See `testing::provisioner` for the conformance suite.
 #[cfg_attr(feature = "testing", mockall::automock)]
 #[async_trait::async_trait]
 pub trait NodeProvisioner: Send + Sync + 'static {
     /// Returns every node that was created and not removed.
     async fn nodes(&self) -> Result<Fleet, ProvisionError>;
 
-    /// Waits until the version of the fleet differs from `turn`. May return early. Cancel safe.
+    /// Waits until the fleet's version differs from `turn`. This method may return early, and is cancel safe.
     async fn changed(&self, turn: u64);
 
-    /// Creates a node and starts its agent, without waiting for it to join. Remains of an earlier
-    /// node with this name are removed first.
+    /// Creates a node and starts its agent, without waiting for it to join. Anything left over from an earlier node
+    /// with the same name is removed first.
     async fn provision(&self, request: &NodeRequest) -> Result<(), ProvisionError>;
 
-    /// Restarts the agent of a node. An old agent is ended first, even if it is stuck.
+    /// Restarts a node's agent. Any previous agent is stopped first, even if it is stuck.
     async fn restart(&self, request: &NodeRequest) -> Result<(), ProvisionError>;
 
-    /// Ends the agent of a node and all its pods, and removes the node. Succeeds if it does not
-    /// exist.
+    /// Stops a node's agent and all its pods, and removes the node. Succeeds even if the node does not exist.
     async fn remove(&self, name: &str) -> Result<(), ProvisionError>;
 }

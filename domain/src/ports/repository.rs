@@ -1,5 +1,5 @@
-//! Repositories: typed access to objects for host programs and use cases. `testing::repository`
-//! contains the conformance suite.
+//! Repositories give host programs and use cases typed access to objects. See `testing::repository` for the conformance
+//! suite.
 
 use crate::{Node, Pod, Revision, Str};
 use std::fmt;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 /// The beginning of the message of a rejection.
 const REJECTED: &str = "rejected";
 
-/// Reason why a repository operation failed.
+/// An error from a repository operation.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RepositoryError {
     /// The object does not exist.
@@ -27,8 +27,10 @@ pub enum RepositoryError {
         /// Current revision.
         found: Revision,
     },
-    /// The store does not respond, and the outcome is unknown. A [`SaveError::Rejected`] also becomes this variant, with
-    /// a message that begins with `rejected`: ask [`RepositoryError::is_rejection`] before a retry.
+    /// The store is not responding, and the outcome is unknown.
+    ///
+    /// A [`SaveError::Rejected`] is also converted to this variant, with a message that starts with `rejected`. Check
+    /// [`RepositoryError::is_rejection`] before you retry.
     #[error("{}", describe_unavailable(.0))]
     Unavailable(String),
 }
@@ -38,25 +40,25 @@ fn describe_unavailable(message: &str) -> String {
 }
 
 impl RepositoryError {
-    /// Returns whether the object was rejected, for example as invalid. Unlike after an outage, nothing
-    /// was saved, and a retry with the same object fails again.
+    /// Returns whether the object was rejected, for example because it is invalid. Unlike an outage, a rejection means
+    /// that nothing was saved and that retrying with the same object will fail again.
     pub fn is_rejection(&self) -> bool {
         matches!(self, RepositoryError::Unavailable(message) if message.starts_with(REJECTED))
     }
 }
 
-/// Shows the message, since a `main` that returns an error prints its `Debug`.
+/// Prints the error message, because returning an error from `main` prints its `Debug` output.
 impl fmt::Debug for RepositoryError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
 }
 
-/// Reason why [`PodRepository::try_save`] or [`NodeRepository::try_save`] failed.
+/// An error from [`PodRepository::try_save`] or [`NodeRepository::try_save`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SaveError {
-    /// The repository does not take this object, for the given reason. Nothing was saved, and a retry fails again.
+    /// The repository rejected the object for the given reason. Nothing was saved, and a retry will fail again.
     #[error("{REJECTED}: {0}")]
     Rejected(String),
     /// Any other failure.
@@ -64,7 +66,7 @@ pub enum SaveError {
     Failed(RepositoryError),
 }
 
-/// Keeps a rejection recognizable for the callers of `save`.
+/// Converts the error so that callers of `save` can still recognize a rejection.
 impl From<SaveError> for RepositoryError {
     fn from(error: SaveError) -> Self {
         match error {
@@ -74,7 +76,7 @@ impl From<SaveError> for RepositoryError {
     }
 }
 
-/// Finds the rejections of a repository that implements only `save`.
+/// Detects rejections from a repository that only implements `save`.
 impl From<RepositoryError> for SaveError {
     fn from(error: RepositoryError) -> Self {
         if let RepositoryError::Unavailable(message) = &error
@@ -86,21 +88,21 @@ impl From<RepositoryError> for SaveError {
     }
 }
 
-/// The locks of a [`PodRepository`]. They are independent of each other.
+/// The locks that a [`PodRepository`] provides. They are independent of each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum RepositoryLock {
-    /// Held by a service from its look at the free room of the nodes until it has saved its pods.
+    /// Held by a service from the time it checks the nodes' free capacity until it has saved its pods.
     Placement,
     /// Held by a cluster for as long as it keeps its pods in the repository.
     Cluster,
 }
 
-/// Pods.
+/// A repository of pods.
 ///
-/// Reads return the latest state. Writes use the revision in the object's metadata. Revision 0
-/// creates the object or fails with `AlreadyExists`. Any other revision replaces it, or fails with
-/// `Conflict` if it has changed.
+/// Reads return the latest state. Writes use the revision in the object's metadata. With revision 0, a write creates
+/// the object or fails with `AlreadyExists`. With any other revision, it replaces the object, or fails with `Conflict`
+/// if the object has changed.
 ///
 /// ```
 /// # mod steersman { pub use steersman_domain as domain; }
@@ -158,41 +160,45 @@ pub enum RepositoryLock {
 pub trait PodRepository: Send + Sync {
     /// Returns the object, or `None` if it does not exist.
     async fn find(&self, namespace: &str, name: &str) -> Result<Option<Arc<Pod>>, RepositoryError>;
-    /// Returns all objects of one namespace or of all, in key order.
+    /// Returns all objects in one namespace, or in every namespace, in key order.
     async fn list(&self, namespace: Option<Str>) -> Result<Vec<Arc<Pod>>, RepositoryError>;
     /// Creates or replaces an object and returns the stored version.
     async fn save(&self, object: Pod) -> Result<Arc<Pod>, RepositoryError>;
     /// Removes an object immediately; fails with `NotFound` if it does not exist.
     async fn remove(&self, namespace: &str, name: &str) -> Result<(), RepositoryError>;
 
-    /// Saves as [`Self::save`] does, and tells a rejection from a failure. Clusters call this method. A repository that
-    /// rejects objects implements it, and `save` as `Ok(self.try_save(object).await?)`.
+    /// Like [`Self::save`], but distinguishes a rejection from a failure. This is the method that clusters call.
+    ///
+    /// If your repository can reject objects, implement this method, and implement `save` as
+    /// `Ok(self.try_save(object).await?)`.
     async fn try_save(&self, object: Pod) -> Result<Arc<Pod>, SaveError> {
         Ok(self.save(object).await?)
     }
 
-    /// Waits until no other caller holds a lock, and returns a guard that releases it when dropped. Reads and
-    /// writes do not wait for locks.
+    /// Waits for a lock to become free, and returns a guard that releases it when dropped. Locks do not block reads or
+    /// writes.
     ///
-    /// The default locks nothing. A repository that several programs share must implement this method, and
-    /// a wrapper must forward it.
+    /// The default implementation does not lock anything. A repository that is shared between programs must implement
+    /// this method, and wrappers must forward it.
     async fn acquire_lock(&self, _lock: RepositoryLock) -> Result<Box<dyn Send + Sync>, RepositoryError> {
         Ok(Box::new(()))
     }
 
-    /// Returns whether another program has taken a lock whose guard this one still has, as after a restart of the
-    /// database. A cluster then stops writing, and is not live. A wrapper must forward this method.
+    /// Returns whether another program has taken a lock that this program still holds a guard for, which can happen
+    /// after a database restart.
+    ///
+    /// If so, a cluster stops writing and is no longer live. Wrappers must forward this method.
     fn has_lost_lock(&self, _lock: RepositoryLock) -> bool {
         false
     }
 }
 
-/// Nodes; the namespace is empty. Revisions work as in a [`PodRepository`].
+/// A repository of nodes. The namespace is always empty, and revisions work as in a [`PodRepository`].
 #[async_trait::async_trait]
 pub trait NodeRepository: Send + Sync {
     /// Returns the object, or `None` if it does not exist.
     async fn find(&self, namespace: &str, name: &str) -> Result<Option<Arc<Node>>, RepositoryError>;
-    /// Returns all objects of one namespace or of all, in key order.
+    /// Returns all objects in one namespace, or in every namespace, in key order.
     async fn list(&self, namespace: Option<Str>) -> Result<Vec<Arc<Node>>, RepositoryError>;
     /// Creates or replaces an object and returns the stored version.
     async fn save(&self, object: Node) -> Result<Arc<Node>, RepositoryError>;

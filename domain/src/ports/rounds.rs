@@ -1,21 +1,23 @@
-//! Rounds, which copy a volume to a standby. [`VolumeDirectories`](super::VolumeDirectories) has both ends.
+//! Replication rounds, which copy a volume to a standby. [`VolumeDirectories`](super::VolumeDirectories) provides both
+//! the sending and receiving ends.
 //!
-//! A standby is a plain directory that shows one past moment of a volume, as a disk does after a power cut. A round sends
-//! only the blocks that differ from the standby, and changes the standby completely or not at all.
+//! A standby is a plain directory that holds a crash-consistent, point-in-time copy of a volume, like a disk after a
+//! power cut. A round only sends the blocks that differ from the standby, and updates the standby atomically.
 
 use super::RuntimeError;
 use crate::{Str, Time};
 use std::path::PathBuf;
 
-/// A standby that shows one moment of a volume.
+/// A standby that holds a point-in-time copy of a volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Standby {
-    /// The directory with the files. It stays unchanged until the next round, and nothing else may write to it.
+    /// The directory that contains the files. It does not change until the next round, and nothing else may write to
+    /// it.
     pub path: PathBuf,
-    /// The generation of the volume: see [`RoundRequest::generation`].
+    /// The volume's generation. See [`RoundRequest::generation`].
     pub generation: u64,
-    /// The moment, by the clock of the volume's node.
+    /// When the copy was taken, according to the clock on the volume's node.
     pub taken_at: Time,
 }
 
@@ -26,44 +28,47 @@ impl Standby {
     }
 }
 
-/// The sending end of a round to begin.
+/// A request to begin the sending end of a round.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RoundRequest {
     /// Name of the volume's directory.
     pub volume: Str,
-    /// A number that rises whenever another directory becomes the volume. A standby refuses rounds of a lower
+    /// A number that increases whenever a different directory becomes the volume. A standby rejects rounds from a lower
     /// generation than its own.
     pub generation: u64,
-    /// If true, the volume keeps the standby's table of hashes, which the next round then need not fetch. A volume keeps
-    /// one table, so this is for its standby on another node.
+    /// If true, the volume caches the standby's table of hashes so that the next round doesn't have to fetch it. A
+    /// volume only caches one table, so use this for its standby on another node.
     pub keeps_table: bool,
-    /// A path of the host to send in place of the volume. The standby gets it as its only entry.
+    /// A host path to send instead of the volume. It becomes the standby's only entry.
     #[doc(hidden)]
     pub host_path: Option<PathBuf>,
 }
 
 impl RoundRequest {
-    /// Creates a request of generation 0 that keeps no table.
+    /// Creates a request with generation 0 that does not cache the table.
     pub fn new(volume: impl Into<Str>) -> Self {
         RoundRequest { volume: volume.into(), generation: 0, keeps_table: false, host_path: None }
     }
 }
 
-/// The sending end of a round. Callers copy, capture while the writers are paused, and commit. Before the commit they may
-/// start over with another copy.
+/// The sending end of a round. Call `copy`, then `capture` while the writers are paused, then `commit`. You can start
+/// over with another copy at any point before the commit.
 ///
-/// No call is cancel safe, and an error ends the round. A round that is dropped before its commit changes no standby.
+/// None of the methods are cancel safe, and any error ends the round. Dropping a round before its commit leaves the
+/// standby unchanged.
 #[async_trait::async_trait]
 pub trait Round: Send {
-    /// Sends what differs from the standby, while the files may be in use.
+    /// Sends whatever differs from the standby. The files may still be in use.
     async fn copy(&mut self) -> Result<(), RuntimeError>;
 
-    /// Reads what has changed since the copy, without waiting for the standby. Returns whether anything has changed. If
-    /// nothing has, the round shows one moment even without a pause.
+    /// Reads whatever has changed since the copy, without waiting for the standby, and returns whether anything did. If
+    /// nothing changed, the round is a consistent point-in-time copy even without a pause.
     async fn capture(&mut self) -> Result<bool, RuntimeError>;
 
-    /// Sends what was captured, and waits until the standby shows it and has it on its disk. Returns the bytes that the
-    /// whole round has sent. After an error, the standby shows either this moment or its former one.
+    /// Sends the captured changes and waits until the standby has applied them and written them to disk.
+    ///
+    /// Returns the number of bytes sent during the whole round. After an error, the standby holds either the new copy
+    /// or the previous one.
     async fn commit(&mut self, taken_at: Time) -> Result<u64, RuntimeError>;
 }

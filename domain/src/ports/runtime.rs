@@ -1,5 +1,4 @@
-//! Port for runtimes, which run the containers of pods on a node. One port covers functions,
-//! processes and OCI containers.
+//! Port for runtimes, which run pod containers on a node. The same port covers functions, processes and OCI containers.
 
 #![cfg_attr(feature = "testing", allow(missing_debug_implementations, reason = "mocks have nothing to display"))]
 
@@ -13,7 +12,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The condition by which a runtime says whether it has found all its [devices](Runtime::devices).
+/// The condition that a runtime uses to report whether it has found all its [devices](Runtime::devices).
 pub const DEVICES_CONDITION: &str = "Devices";
 
 /// A volume that exceeds its size limit.
@@ -30,18 +29,17 @@ pub struct FullVolume {
 /// Exit state of a container.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct ExitRecord {
-    /// Exit code; 128 + n after signal n.
+    /// The exit code, or 128 + n if the container was killed by signal n.
     pub exit_code: i32,
-    /// Signal that ended it; 0 if there was none.
+    /// The signal that killed the container, or 0 if there was none.
     pub signal: i32,
-    /// True if the kernel killed it because of its memory limit.
+    /// Whether the kernel killed the container for exceeding its memory limit.
     pub oom_killed: bool,
     /// Start time in microseconds since 1970.
     pub started_at_micros: i64,
     /// End time in microseconds since 1970.
     pub finished_at_micros: i64,
-    /// Termination message of the container, or an error of the runtime itself, such as a lost exit
-    /// record.
+    /// The container's termination message, or an error from the runtime itself, such as a lost exit record.
     pub message: Str,
 }
 
@@ -50,7 +48,7 @@ pub struct ExitRecord {
 pub struct ContainerRecord {
     /// Name of the container.
     pub name: Str,
-    /// Start number of the container in its pod, from 0.
+    /// The container's attempt number within its pod, starting at 0.
     pub attempt: u32,
     /// Container ID, shown in `containerID` after `handler://`.
     pub id: Str,
@@ -69,13 +67,13 @@ pub struct SandboxRecord {
     pub spec: SandboxSpec,
     /// IP address of the pod.
     pub ip: Ipv4Addr,
-    /// True if the address was released. The pod has ended, and only records and logs remain.
+    /// Whether the address has been released. If so, the pod has terminated, and only its records and logs remain.
     pub released: bool,
-    /// Latest attempt of every container, in order of first start.
+    /// Each container's latest attempt, in the order that the containers first started.
     pub containers: Vec<ContainerRecord>,
 }
 
-/// An event of a runtime.
+/// An event from a runtime.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RuntimeEvent {
     /// A container exited. Every subscription receives this once per attempt.
@@ -106,20 +104,20 @@ pub enum RuntimeEvent {
     },
 }
 
-/// Selection of log lines.
+/// Selects which log lines to read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogQuery {
     /// UID of the pod.
     pub pod: Uid,
     /// Name of the container.
     pub container: Str,
-    /// Start number; `None` selects the latest.
+    /// The attempt number, or `None` for the latest attempt.
     pub attempt: Option<u32>,
-    /// If true, continues with new lines until the container ends.
+    /// If true, keeps streaming new lines until the container exits.
     pub follow: bool,
-    /// Number of last lines to read.
+    /// The number of lines to read from the end of the log.
     pub tail: Option<u64>,
-    /// Time from which on lines are included.
+    /// Only includes lines from this time onwards.
     pub since: Option<Time>,
     /// If true, each line starts with its time (RFC 3339 with nanoseconds).
     pub timestamps: bool,
@@ -127,21 +125,21 @@ pub struct LogQuery {
     pub limit_bytes: Option<u64>,
 }
 
-/// Reason why a runtime operation failed.
+/// An error from a runtime operation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RuntimeError {
-    /// The runtime cannot run the pod with a requested setting. The message names the setting and a
-    /// fix.
+    /// The runtime cannot run the pod with one of the requested settings. The message identifies the setting and
+    /// suggests a fix.
     #[error("{0}")]
     Refused(String),
     /// The program cannot start: it does not exist, is not executable, or its directory is missing.
     #[error("{message}")]
     CannotRun {
-        /// Reason as one word.
+        /// A one-word reason.
         reason: &'static str,
         /// Description of the error.
         message: String,
-        /// Equivalent exit code, as in shells.
+        /// The exit code that a shell would report.
         exit_code: i32,
     },
     /// The pod or container does not exist in the runtime.
@@ -152,11 +150,11 @@ pub enum RuntimeError {
     Unavailable(String),
 }
 
-/// Events of a runtime since the subscription.
+/// A subscription to a runtime's events, starting from when it was created.
 #[cfg_attr(feature = "testing", mockall::automock)]
 #[async_trait::async_trait]
 pub trait RuntimeEvents: Send {
-    /// Returns the next event, or `None` when the runtime has ended. Cancel safe.
+    /// Returns the next event, or `None` once the runtime has shut down. This method is cancel safe.
     async fn next(&mut self) -> Option<RuntimeEvent>;
 }
 
@@ -164,8 +162,8 @@ pub trait RuntimeEvents: Send {
 #[cfg_attr(feature = "testing", mockall::automock)]
 #[async_trait::async_trait]
 pub trait LogStream: Send {
-    /// Returns the next chunk, with whole lines if possible, or `None` at the end. While following
-    /// a running container there is no end.
+    /// Returns the next chunk, made of whole lines where possible, or `None` at the end of the log. When following, the
+    /// log does not end while the container is running.
     async fn next(&mut self) -> Result<Option<bytes::Bytes>, RuntimeError>;
 }
 
@@ -180,11 +178,10 @@ pub struct ExecOutput {
 
 /// Runs pods on a node.
 ///
-/// Every call is idempotent by pod UID, container name and attempt, so that an agent can retry
-/// after a lost response. Dropping a future leaves the outcome unknown; `sandboxes` returns the
-/// actual state. Containers outlive the agent unless the runtime does not support this; then
-/// `sandboxes` does not list them. Health checks and metrics are part of the runtime, since they
-/// depend on how containers run.
+/// Every call is idempotent for a given pod UID, container name and attempt, so an agent can retry after a lost
+/// response. If you drop a future, its outcome is unknown; call `sandboxes` to get the actual state. Containers outlive
+/// the agent if the runtime supports it. If it doesn't, `sandboxes` no longer lists them. Health checks and metrics are
+/// part of the runtime because they depend on how containers run.
 #[async_trait::async_trait]
 pub trait Runtime: HealthMonitor + MetricsSource {
     /// Returns the handler name for runtime classes.
@@ -194,42 +191,45 @@ pub trait Runtime: HealthMonitor + MetricsSource {
     /// consequences.
     async fn conditions(&self) -> Vec<Condition>;
 
-    /// Creates the sandbox of a pod with its address, directories and limits. Returns the address.
+    /// Creates a pod's sandbox, including its address, directories and limits, and returns the address.
     async fn run_sandbox(&self, spec: &SandboxSpec) -> Result<Ipv4Addr, RuntimeError>;
 
-    /// Creates the sandbox of a pod with additional options. The default implementation ignores them.
+    /// Creates a pod's sandbox with additional options. The default implementation ignores them.
     async fn run_sandbox_with(&self, spec: &SandboxSpec, _options: &SandboxOptions) -> Result<Ipv4Addr, RuntimeError> {
         self.run_sandbox(spec).await
     }
 
-    /// Returns the store of images, if containers run in them. The agent then provides the image of
-    /// each container in [`StartOptions::image`]. The default is `None`.
+    /// Returns the image store, if this runtime runs containers from images. The agent then passes each container's
+    /// image in [`StartOptions::image`]. Defaults to `None`.
     fn images(&self) -> Option<Arc<dyn ImageStore>> {
         None
     }
 
-    /// Returns the directories that the runtime cannot work without. The agent checks them regularly. The default is none.
+    /// Returns the directories that the runtime cannot work without, which the agent checks regularly. Empty by
+    /// default.
     fn disks(&self) -> Vec<Arc<dyn DiskCheck>> {
         Vec::new()
     }
 
-    /// Returns whether the node offers this runtime to new pods. If not, its conditions say why. The
-    /// default is true.
+    /// Returns whether the node offers this runtime to new pods. If not, the runtime's conditions say why. Defaults to
+    /// true.
     async fn is_available(&self) -> bool {
         true
     }
 
-    /// Returns the extended resources for which containers get devices, with the amounts that the host has now, in use
-    /// or not. The node offers them, and passes the requests in [`StartOptions::devices`]. It is called with every
-    /// heartbeat. The default is none.
+    /// Returns the extended resources that map to devices, with the amount of each that the host currently has, whether
+    /// in use or not.
+    ///
+    /// The node advertises these resources, and passes requests for them in [`StartOptions::devices`]. This is called
+    /// on every heartbeat. Empty by default.
     async fn devices(&self) -> Map<i64> {
         Map::new()
     }
 
-    /// Returns all sandboxes, including ended ones.
+    /// Returns all sandboxes, including terminated ones.
     async fn sandboxes(&self) -> Result<Vec<SandboxRecord>, RuntimeError>;
 
-    /// Creates or updates a volume of the pod.
+    /// Creates or updates one of the pod's volumes.
     async fn prepare_volume(&self, pod: &Uid, name: &str, content: &VolumeContent) -> Result<(), RuntimeError>;
 
     /// Creates or updates a volume with additional options. The default implementation ignores them.
@@ -243,8 +243,8 @@ pub trait Runtime: HealthMonitor + MetricsSource {
         self.prepare_volume(pod, name, content).await
     }
 
-    /// Prepares a volume of the pod by mounting an NFS export, with options as in `mountOptions`. Succeeds if it is
-    /// mounted already. Releasing or removing the sandbox unmounts it. The default implementation refuses.
+    /// Prepares a pod volume by mounting an NFS export, with options in `mountOptions` format. Succeeds if it is
+    /// already mounted. Releasing or removing the sandbox unmounts it. The default implementation refuses.
     async fn mount_nfs(
         &self,
         _pod: &Uid,
@@ -256,33 +256,37 @@ pub trait Runtime: HealthMonitor + MetricsSource {
         Err(RuntimeError::Refused(format!("the runtime {handler} mounts no nfs volumes: run the pod in containers")))
     }
 
-    /// Returns whether containers can read [`CREDENTIALS_VOLUME`](super::CREDENTIALS_VOLUME). If so, the agent prepares and
-    /// mounts it. The default is false.
+    /// Returns whether containers can read [`CREDENTIALS_VOLUME`](super::CREDENTIALS_VOLUME). If so, the agent prepares
+    /// and mounts it. Defaults to false.
     fn accepts_credentials(&self) -> bool {
         false
     }
 
-    /// Returns whether containers can mount volumes of the type `image`. If so, the agent does not prepare these volumes,
-    /// but takes their images from [`Self::images`] and passes them in [`StartOptions::image_volumes`]. The default is
-    /// false: a pod that needs such a volume then waits with that reason.
+    /// Returns whether containers can mount `image` volumes.
+    ///
+    /// If so, instead of preparing these volumes, the agent gets their images from [`Self::images`] and passes them in
+    /// [`StartOptions::image_volumes`]. Defaults to false, in which case a pod that needs an image volume waits and
+    /// reports why.
     fn accepts_image_volumes(&self) -> bool {
         false
     }
 
-    /// Returns whether variables are those of an operating system: any bytes except NUL. Such a runtime sets
-    /// [`StartOptions::binary_variables`]. In any other, a container with such a variable waits. The default is false.
+    /// Returns whether environment variables can contain any bytes except NUL, as they can in an operating system.
+    ///
+    /// If so, the runtime sets the variables in [`StartOptions::binary_variables`]. If not, a container with a binary
+    /// variable stays waiting. Defaults to false.
     fn accepts_binary_variables(&self) -> bool {
         false
     }
 
-    /// Returns whether anything reads the variables of a container. If not, the agent may leave out those of Services,
-    /// which are seven for each Service of the namespace. The default is true.
+    /// Returns whether anything reads a container's environment variables. If not, the agent may skip the Service
+    /// variables, of which there are seven per Service in the namespace. Defaults to true.
     fn reads_variables(&self) -> bool {
         true
     }
 
-    /// Starts a container and returns once the program runs (its `exec` succeeded). Fails with
-    /// [`RuntimeError::NotFound`] if the sandbox is lost, for example by a reboot.
+    /// Starts a container and returns once the program is running (that is, its `exec` succeeded). Fails with
+    /// [`RuntimeError::NotFound`] if the sandbox was lost, for example in a reboot.
     async fn start_container(&self, spec: &ContainerSpec) -> Result<ContainerRecord, RuntimeError>;
 
     /// Starts a container with additional options. The default implementation ignores them.
@@ -294,38 +298,39 @@ pub trait Runtime: HealthMonitor + MetricsSource {
         self.start_container(spec).await
     }
 
-    /// Returns the volumes on disk that exceed their size limit, as far as known. It is called
-    /// regularly and returns immediately. A runtime with [`Self::disk_usage`] needs none.
+    /// Returns the disk-backed volumes that are known to exceed their size limit. This is called regularly and returns
+    /// immediately. A runtime that implements [`Self::disk_usage`] does not need to report any.
     async fn full_volumes(&self) -> Vec<FullVolume> {
         Vec::new()
     }
 
-    /// Returns the resources that the host has left. It is called every second. The default is `None`:
-    /// the node is then short of memory only if its pods use more than is allocatable.
+    /// Returns the resources left on the host. This is called every second. Defaults to `None`, in which case the node
+    /// only counts as low on memory if its pods use more than is allocatable.
     async fn headroom(&self) -> Option<Headroom> {
         None
     }
 
-    /// Returns the ephemeral storage that a pod uses. It may read many directories. `None`, the
-    /// default: the pod is unknown, or not measured.
+    /// Returns a pod's ephemeral storage usage, which may involve reading many directories. Returns `None` (the
+    /// default) if the pod is unknown or not measured.
     async fn disk_usage(&self, _pod: &Uid) -> Option<DiskUsage> {
         None
     }
 
-    /// Returns the number of processes and threads of a pod. `None`, the default: the pod is unknown, or
-    /// not measured.
+    /// Returns the number of processes and threads in a pod, or `None` (the default) if the pod is unknown or not
+    /// measured.
     async fn task_count(&self, _pod: &Uid) -> Option<u64> {
         None
     }
 
-    /// Returns the working set of a whole pod in bytes. Unlike the sum of its running containers, it includes the files
-    /// that ended containers have left in memory. `None`, the default: the pod is unknown, or not measured.
+    /// Returns a whole pod's working set in bytes, or `None` (the default) if the pod is unknown or not measured.
+    ///
+    /// Unlike the sum over its running containers, this includes files that exited containers left in memory.
     async fn memory_usage(&self, _pod: &Uid) -> Option<u64> {
         None
     }
 
-    /// Changes the CPU and memory of a running container; its `pids_limit` stays. Fails if it uses
-    /// more memory than the new limit. The default implementation refuses.
+    /// Changes a running container's CPU and memory, leaving its `pids_limit` unchanged. Fails if the container is
+    /// using more memory than the new limit. The default implementation refuses.
     async fn resize_container(&self, _pod: &Uid, _name: &str, _limits: &Limits) -> Result<(), RuntimeError> {
         let handler = self.handler();
         Err(RuntimeError::Refused(format!(
@@ -333,8 +338,8 @@ pub trait Runtime: HealthMonitor + MetricsSource {
         )))
     }
 
-    /// Resizes a container together with its pod, which gets new [`StartOptions::pod_limits`]. The default
-    /// implementation ignores the limits of the pod.
+    /// Resizes a container along with its pod, which gets new [`StartOptions::pod_limits`]. The default implementation
+    /// ignores the pod limits.
     async fn resize_container_with(
         &self,
         pod: &Uid,
@@ -345,29 +350,34 @@ pub trait Runtime: HealthMonitor + MetricsSource {
         self.resize_container(pod, name, limits).await
     }
 
-    /// Pauses all running containers of a pod, and returns once they stand still. Commands and new containers wait for
-    /// the end of the pause. The runtime ends the pause by itself after `limit`, even if the caller no longer exists.
-    /// Fails with [`RuntimeError::NotFound`] if no container runs. The default implementation refuses.
+    /// Pauses all of a pod's running containers, and returns once they are frozen.
+    ///
+    /// Commands and new containers wait until the pause ends. The runtime resumes the pod on its own after `limit`,
+    /// even if the caller is gone. Fails with [`RuntimeError::NotFound`] if no container is running. The default
+    /// implementation refuses.
     async fn pause_pod(&self, _pod: &Uid, _limit: Duration) -> Result<(), RuntimeError> {
         let handler = self.handler();
         Err(RuntimeError::Refused(format!("the runtime {handler} cannot pause pods")))
     }
 
-    /// Ends the pause of a pod. Returns whether the last pause has lasted until this call. The default is false.
+    /// Resumes a paused pod. Returns whether the most recent pause was still in effect at the time of this call.
+    /// Defaults to false.
     async fn resume_pod(&self, _pod: &Uid) -> Result<bool, RuntimeError> {
         Ok(false)
     }
 
-    /// Stops a container. It sends SIGTERM, and repeats it to processes that outlive the first one.
-    /// After `grace`, or immediately if zero, it sends SIGKILL to all remaining processes. Returns
-    /// the exit state once all processes have ended. A second call with a shorter grace period
-    /// moves the deadline forward.
+    /// Stops a container, and returns its exit state once all its processes have exited.
+    ///
+    /// The runtime sends SIGTERM, and sends it again to any processes that outlive the first process. After `grace`, or
+    /// immediately if that is zero, it sends SIGKILL to everything that is left. Calling this again with a shorter
+    /// grace period brings the deadline closer.
     async fn stop_container(&self, pod: &Uid, name: &str, grace: Duration) -> Result<ExitRecord, RuntimeError>;
 
-    /// Limits the remaining runtime of a pod to `within`, unless this is called again. The runtime
-    /// then ends the pod by itself, even if the caller no longer exists: SIGTERM `grace` before the
-    /// deadline, SIGKILL at the deadline. This includes containers that start later. Without any
-    /// call, the pod runs without a limit.
+    /// Lets a pod run for at most `within` from now, unless this is called again.
+    ///
+    /// The runtime enforces the deadline on its own, even if the caller is gone. It sends SIGTERM `grace` before the
+    /// deadline, and SIGKILL at the deadline. This also applies to containers that start later. If this is never
+    /// called, the pod has no deadline.
     async fn run_on(&self, pod: &Uid, within: Duration, grace: Duration) -> Result<(), RuntimeError>;
 
     /// Runs a command with the environment, identity and limits of a running container.
@@ -379,29 +389,30 @@ pub trait Runtime: HealthMonitor + MetricsSource {
         timeout: Duration,
     ) -> Result<ExecOutput, RuntimeError>;
 
-    /// Opens a stream to a new command, the main process of a container, or a port. Unlike other
-    /// calls it is not idempotent. The default implementation refuses all streams.
+    /// Opens a stream to a new command, a container's main process, or a port. Unlike the other methods, this is not
+    /// idempotent. The default implementation refuses all streams.
     async fn open_stream(&self, _request: &StreamRequest) -> Result<PodStream, RuntimeError> {
         let handler = self.handler();
         Err(RuntimeError::Refused(format!("the runtime {handler} supports neither exec, attach nor port-forward")))
     }
 
-    /// Returns the sockets of a pod or the facts of some files, without running anything in it. `None`, the default:
-    /// the runtime cannot look into this pod.
+    /// Returns a pod's sockets, or information about some of its files, without running anything inside it. Returns
+    /// `None` (the default) if the runtime cannot inspect this pod.
     #[doc(hidden)]
     async fn inspect(&self, _pod: &Uid, _query: Query) -> Option<Inspection> {
         None
     }
 
-    /// Returns once every TCP port accepts connections at the pod's address. Has no timeout. Cancel
-    /// safe.
+    /// Waits until all the given TCP ports accept connections on the pod's address. There is no timeout. This method is
+    /// cancel safe.
     async fn ports_open(&self, pod: &Uid, ports: &[u16]) -> Result<(), RuntimeError>;
 
-    /// Reads the log of a container.
+    /// Reads a container's log.
     async fn logs(&self, query: LogQuery) -> Result<Box<dyn LogStream>, RuntimeError>;
 
-    /// Kills the remaining processes of an ended pod, and releases its address and volumes. Its
-    /// records and logs stay available until it is removed. No container can start in it again.
+    /// Kills a terminated pod's remaining processes, and releases its address and volumes.
+    ///
+    /// Its records and logs stay available until the sandbox is removed, but no container can start in it again.
     /// Succeeds for unknown pods.
     async fn release_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError>;
 
@@ -409,23 +420,23 @@ pub trait Runtime: HealthMonitor + MetricsSource {
     /// Succeeds for unknown pods.
     async fn remove_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError>;
 
-    /// Kills what is left of a lost sandbox, so that the next `run_sandbox` creates one without
-    /// containers. Volumes and logs may stay. Succeeds for unknown pods. The default implementation
-    /// removes the sandbox.
+    /// Kills whatever is left of a lost sandbox, so that the next `run_sandbox` creates one with no containers. Volumes
+    /// and logs may be kept. Succeeds for unknown pods. The default implementation removes the sandbox.
     async fn reset_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError> {
         self.remove_sandbox(pod).await
     }
 
-    /// Returns the pods that have files by [`StartOptions::keeps_files`], with a sandbox or without. The default is none.
+    /// Returns the pods that have files retained by [`StartOptions::keeps_files`], whether or not they have a sandbox.
+    /// Empty by default.
     async fn pods_with_kept_files(&self) -> Vec<Uid> {
         Vec::new()
     }
 
-    /// Removes those files of a pod whose containers have ended. Succeeds for unknown pods.
+    /// Removes the retained files of a pod whose containers have exited. Succeeds for unknown pods.
     async fn discard_kept_files(&self, _pod: &Uid) -> Result<(), RuntimeError> {
         Ok(())
     }
 
-    /// Subscribes to events from now on.
+    /// Subscribes to future events.
     async fn events(&self) -> Box<dyn RuntimeEvents>;
 }

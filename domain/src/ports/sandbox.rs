@@ -28,8 +28,8 @@ pub struct SandboxSpec {
     /// Annotations of the pod that start with [`OWN_PREFIX`].
     #[serde(default)]
     pub annotations: Map<Str>,
-    /// Default container: from the annotation `kubectl.kubernetes.io/default-container`, else the
-    /// first that is not an init container.
+    /// The default container, taken from the `kubectl.kubernetes.io/default-container` annotation. Falls back to the
+    /// first container that is not an init container.
     #[serde(default)]
     pub main_container: Str,
     /// DNS settings of the containers.
@@ -37,24 +37,24 @@ pub struct SandboxSpec {
     pub lookup: DnsSettings,
 }
 
-/// Namespaces of a pod, for runtimes with images. By default, the pod shares none with the host.
+/// A pod's namespaces, for runtimes that use images. By default, the pod shares none of them with the host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct SandboxOptions {
-    /// The address of the node, if the pod shares its network.
+    /// The node's address, if the pod uses the host network.
     pub host_network: Option<Ipv4Addr>,
-    /// The /24 for the address of a pod with its own network. `None`: that of the runtime.
+    /// The /24 to take the address from, for a pod with its own network. `None` uses the runtime's range.
     pub pod_range: Option<Ipv4Addr>,
-    /// The range of all containers of the cluster.
+    /// The address range for all containers in the cluster.
     pub cluster_cidr: ClusterCidr,
-    /// If true, the pod's own network has only a loopback device, until the node connects it to its router.
+    /// If true, the pod's own network has only a loopback device until the node connects it to the router.
     pub is_routed: bool,
-    /// If true, the pod shares the IPC namespace and `/dev/shm` of the host.
+    /// If true, the pod shares the host's IPC namespace and `/dev/shm`.
     pub host_ipc: bool,
-    /// The processes that a container sees.
+    /// Which processes a container can see.
     pub pid_namespace: PidNamespace,
-    /// Names and values of kernel settings in the namespaces of the pod.
+    /// Kernel settings to apply in the pod's namespaces, as names and values.
     pub sysctls: Vec<(Str, Str)>,
     /// Files on the host that are created empty if they are missing.
     pub host_files: Vec<PathBuf>,
@@ -75,15 +75,15 @@ pub enum PidNamespace {
 /// DNS settings of containers, for runtimes that can give them their own files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct DnsSettings {
-    /// Settings before those of the host.
+    /// Settings that come before the host's.
     pub first: Resolver,
-    /// Part of the host's resolver settings to include.
+    /// Which of the host's resolver settings to include.
     pub host: HostDnsSettings,
-    /// Settings after those of the host.
+    /// Settings that come after the host's.
     pub last: Resolver,
-    /// Fully qualified name of the pod; empty if it only has a host name.
+    /// The pod's fully qualified name, or empty if it only has a host name.
     pub full_name: Str,
-    /// Additional addresses with their host names. An empty address stands for that of the pod.
+    /// Additional addresses and their host names. An empty address means the pod's own address.
     pub hosts: Vec<(Str, Vec<Str>)>,
 }
 
@@ -94,7 +94,7 @@ pub struct Resolver {
     pub nameservers: Vec<Str>,
     /// Search domains in order.
     pub searches: Vec<Str>,
-    /// Options such as `ndots:5`; the last one with a name wins.
+    /// Options such as `ndots:5`. If an option is repeated, the last one wins.
     pub options: Vec<Str>,
 }
 
@@ -113,13 +113,13 @@ pub enum HostDnsSettings {
 /// Prefix of Steersman's own labels and annotations.
 pub const OWN_PREFIX: &str = "steersman.io/";
 
-/// The volume with a pod's credentials for the API. No volume in a spec can have this name.
+/// The volume that holds a pod's API credentials. A pod spec cannot use this name for a volume.
 pub const CREDENTIALS_VOLUME: &str = "kube-api-access.auto";
-/// The kubeconfig in that volume, for runtimes that cannot mount it at its usual path.
+/// The kubeconfig in that volume, for runtimes that cannot mount the volume at its usual path.
 pub const CREDENTIALS_KUBECONFIG: &str = "kubeconfig";
 
-/// User, groups and privileges of a container. `None` uses the default of the runtime (for
-/// processes, that of the host program).
+/// A container's user, groups and privileges. `None` uses the runtime's default, which for processes is the host
+/// program's identity.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Identity {
     /// User ID.
@@ -134,7 +134,7 @@ pub struct Identity {
     pub add_capabilities: Vec<Str>,
     /// Capabilities to drop, without `CAP_`; `ALL` drops all.
     pub drop_capabilities: Vec<Str>,
-    /// If true, the container has all privileges of the runtime.
+    /// If true, the container has all the runtime's privileges.
     pub privileged: bool,
     /// If true, only volumes are writable.
     pub read_only_root: bool,
@@ -145,9 +145,9 @@ pub struct Identity {
 /// Resource limits of a container. 0 means no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Limits {
-    /// Guaranteed CPU share under contention, in thousandths of a core.
+    /// The guaranteed CPU share under contention, in millicores.
     pub cpu_request_milli: i64,
-    /// Hard CPU limit in thousandths of a core.
+    /// The hard CPU limit, in millicores.
     pub cpu_limit_milli: i64,
     /// Memory limit in bytes.
     pub memory_limit_bytes: i64,
@@ -168,25 +168,25 @@ pub struct Mount {
     pub read_only: bool,
 }
 
-/// The directions in which later mounts inside a volume pass between a container and its host.
+/// The directions in which new mounts inside a volume propagate between a container and its host.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub enum MountPropagation {
-    /// Neither side sees the later mounts of the other.
+    /// Neither side sees the other's new mounts.
     #[default]
     None,
-    /// The container sees the later mounts of the host.
+    /// The container sees the host's new mounts.
     HostToContainer,
-    /// The host also sees the mounts of the container, and they outlive it.
+    /// The host also sees the container's mounts, and they outlive the container.
     Bidirectional,
 }
 
 /// Contents of a volume.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum VolumeContent {
-    /// An empty directory with the lifetime of the pod.
+    /// An empty directory that lives as long as the pod.
     Empty {
-        /// Maximum size in bytes; 0: no limit.
+        /// The maximum size in bytes, or 0 for no limit.
         limit_bytes: i64,
         /// If true, the volume is a tmpfs.
         memory: bool,
@@ -199,13 +199,13 @@ pub enum VolumeContent {
         /// If true, only the pod can read the files.
         secret: bool,
     },
-    /// A host directory that was provisioned or reserved for claims and outlives the pod. It must
-    /// exist, and its group becomes that of the pod.
+    /// A host directory that was provisioned or reserved for claims, and outlives the pod. It must already exist. Its
+    /// group is changed to the pod's group.
     Persistent {
         /// Path of the directory.
         path: PathBuf,
     },
-    /// A directory of the host.
+    /// A directory on the host.
     Host {
         /// Path of the directory.
         path: PathBuf,
@@ -221,18 +221,18 @@ pub struct ContainerSpec {
     pub pod: Uid,
     /// Name of the container.
     pub name: Str,
-    /// Start number of this container in its pod, from 0.
+    /// This container's attempt number within its pod, starting at 0.
     pub attempt: u32,
     /// If true, it must exit successfully before the main containers start.
     pub init: bool,
-    /// Image or name of a function.
+    /// The image or function name.
     pub image: Str,
-    /// Program and arguments. Empty uses those of the image, or is an error in runtimes without
-    /// images.
+    /// The program and its arguments. If empty, the image's command is used. Runtimes without images treat that as an
+    /// error.
     pub command: Vec<String>,
     /// Complete environment in order; nothing is inherited from the host.
     pub env: Vec<(String, String)>,
-    /// Working directory; `None` uses the default of the runtime.
+    /// The working directory, or `None` for the runtime's default.
     pub working_dir: Option<PathBuf>,
     /// User, groups and privileges.
     pub identity: Identity,
@@ -242,7 +242,7 @@ pub struct ContainerSpec {
     pub mounts: Vec<Mount>,
 }
 
-/// Start options that [`ContainerSpec`] does not contain. The default requests nothing.
+/// Start options that are not part of [`ContainerSpec`]. The default value requests nothing extra.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StartOptions {
@@ -254,52 +254,53 @@ pub struct StartOptions {
     pub starts_once: bool,
     /// The `oom_score_adj` of its processes, from -1000 to 1000. The kernel kills high scores first.
     pub oom_score: i32,
-    /// The weight and the limits of all containers of the pod together, with what they leave in memory volumes. It has
-    /// no `pids_limit`. `None`: those of the pod stay as they are.
+    /// The combined weight and limits for all the pod's containers, including whatever they leave in memory-backed
+    /// volumes. There is no pod-level `pids_limit`. `None` leaves the pod's limits unchanged.
     pub pod_limits: Option<Limits>,
-    /// The extended resources in the limits of the container, with their amounts. A runtime ignores those that are not
-    /// among its [`devices`](super::Runtime::devices).
+    /// The extended resources in the container's limits, with their amounts. A runtime ignores any that are not among
+    /// its [`devices`](super::Runtime::devices).
     pub devices: Vec<(Str, i64)>,
     /// The volumes that are block devices, by name, with their paths in the container.
     pub volume_devices: Vec<(Str, PathBuf)>,
     /// The mounts that propagate, by their [`Mount::path`].
     pub propagation: Vec<(PathBuf, MountPropagation)>,
-    /// The variables whose values are not UTF-8, which [`ContainerSpec::env`] therefore lacks. See
+    /// Environment variables that are left out of [`ContainerSpec::env`] because their values are not UTF-8. See
     /// [`Runtime::accepts_binary_variables`](super::Runtime::accepts_binary_variables).
     pub binary_variables: Vec<(String, Vec<u8>)>,
-    /// The image from [`Runtime::images`](super::Runtime::images). The following options apply only in such a runtime.
+    /// The image from [`Runtime::images`](super::Runtime::images). The remaining options only apply to runtimes that
+    /// use images.
     pub image: Option<Image>,
-    /// The images of the volumes that the container mounts, by the names of these volumes. They are not prepared like
-    /// other volumes. See [`Runtime::accepts_image_volumes`](super::Runtime::accepts_image_volumes).
+    /// The images for the container's image volumes, by volume name. These are not prepared like other volumes. See
+    /// [`Runtime::accepts_image_volumes`](super::Runtime::accepts_image_volumes).
     pub image_volumes: Vec<(Str, Image)>,
-    /// If true, the command of the container is only the arguments of the image's entrypoint.
+    /// If true, the container's command is passed as arguments to the image's entrypoint.
     pub keeps_entrypoint: bool,
     /// If true, set-user-ID programs gain no privileges.
     pub no_new_privileges: bool,
     /// If true, the container has no seccomp filter.
     pub is_unconfined: bool,
-    /// The running container whose PID namespace it joins; empty if there is none.
+    /// The running container whose PID namespace this one joins, or empty if there is none.
     pub target_container: Str,
-    /// If true, the user is in no group because of the image's `/etc/group`.
+    /// If true, group memberships in the image's `/etc/group` are ignored.
     pub ignores_image_groups: bool,
-    /// The volumes that get the image's files at their mount path, while they are empty.
+    /// The volumes that, while empty, are populated with the image's files at their mount path.
     pub filled_volumes: Vec<Str>,
     /// If true, the directories that the image declares as volumes keep their files until the pod ends.
     pub has_anonymous_volumes: bool,
-    /// If true, the next attempt has the changes of this one to the image, also in a new sandbox of the pod. They stay
-    /// until [`Runtime::discard_kept_files`](super::Runtime::discard_kept_files).
+    /// If true, this attempt's changes to the image carry over to the next attempt, even if the pod gets a new sandbox.
+    /// They are kept until [`Runtime::discard_kept_files`](super::Runtime::discard_kept_files) is called.
     pub keeps_files: bool,
-    /// `USER` or `USER:GROUP` in place of the user that the image names.
+    /// Overrides the image's user, as `USER` or `USER:GROUP`.
     pub image_user: Option<Str>,
 }
 
-/// Options of a volume that [`VolumeContent`] does not contain. The default requests nothing.
+/// Volume options that are not part of [`VolumeContent`]. The default value requests nothing extra.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct VolumeOptions {
-    /// Files that only `user` and the group of the pod may read, if the pod has one of these.
+    /// Files that only `user` and the pod's group may read, if the pod has either.
     pub private_files: Vec<PathBuf>,
-    /// The user of all containers, if they have the same.
+    /// The user that the containers run as, if they all use the same one.
     pub user: Option<u32>,
 }
 
@@ -308,6 +309,6 @@ pub struct VolumeOptions {
 pub struct TerminationMessage {
     /// File that the container can write; empty if there is none.
     pub path: PathBuf,
-    /// If true, a failed container with an empty file reports the end of its log.
+    /// If true, a failed container that left the file empty reports the tail of its log instead.
     pub log_on_error: bool,
 }

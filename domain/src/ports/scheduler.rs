@@ -1,4 +1,4 @@
-//! Port for scheduling decisions: the assignment of pods to nodes, with reasons.
+//! Port for scheduling decisions: which node each pod goes to, and why.
 
 use crate::ledger::{Resources, counts};
 use crate::{Key, Node, Pod, Str};
@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Selects the node of a pod. Host programs can provide their own implementation.
+/// Picks a node for a pod. Host programs can provide their own implementation.
 ///
 /// `testing::decisions::scheduler` is the conformance suite.
 ///
@@ -33,8 +33,8 @@ use std::sync::Arc;
 /// assert_eq!(FewestPods.place(&Pod::default(), &nodes), Placement::Node("a".into()));
 /// ```
 pub trait Scheduler: Send + Sync {
-    /// Returns the placement. It is a pure function of the input, in which the pods that were placed
-    /// before already count.
+    /// Decides where to place the pod. This is a pure function of the input, which already accounts for previously
+    /// placed pods.
     fn place(&self, pod: &Pod, nodes: &dyn NodeView) -> Placement;
 }
 
@@ -47,7 +47,7 @@ pub trait NodeView {
     fn pods_on(&self, node: &str) -> Vec<&Arc<Pod>>;
 }
 
-/// A [`NodeView`] of listed objects.
+/// A [`NodeView`] built from lists of nodes and pods.
 #[derive(Clone, Debug, Default)]
 pub struct NodeList(BTreeMap<Str, ListedNode>);
 
@@ -59,7 +59,7 @@ struct ListedNode {
 }
 
 impl NodeList {
-    /// Creates the view. Pods that have ended or are on none of the nodes do not count.
+    /// Creates the view, ignoring pods that have terminated or are not on any of the given nodes.
     pub fn new(nodes: impl IntoIterator<Item = Arc<Node>>, pods: impl IntoIterator<Item = Arc<Pod>>) -> Self {
         let empty = |node: Arc<Node>| {
             (node.metadata.name.clone(), ListedNode { node, requested: Resources::default(), pods: Vec::new() })
@@ -69,7 +69,7 @@ impl NodeList {
         list
     }
 
-    /// Counts a pod on its node.
+    /// Counts a pod against its node.
     pub fn add(&mut self, pod: Arc<Pod>) {
         if let Some(listed) = self.0.get_mut(&pod.spec.node_name).filter(|_| counts(&pod)) {
             listed.requested.add(&pod.requests());
@@ -88,13 +88,13 @@ impl NodeView for NodeList {
     }
 }
 
-/// Maximum scores per profile.
+/// The maximum number of scores per profile.
 pub const MAX_SCORES: usize = 16;
 
-/// Maximum scores for the compact representation of decisions.
+/// The maximum number of scores in a decision's compact representation.
 pub const MAX_COMPACT_SCORES: usize = 8;
 
-/// Scores of a node by name, each from 0 to 100, before weighting.
+/// A node's unweighted scores by name, each from 0 to 100.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Scores {
     names: Option<Arc<[&'static str]>>,
@@ -111,7 +111,7 @@ impl Scores {
         Scores { names: Some(names.clone()), values }
     }
 
-    /// Iterates over names and scores in the order of the profile.
+    /// Iterates over the names and scores in profile order.
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, i64)> + '_ {
         let names = self.names.iter().flat_map(|names| names.iter());
         names.zip(&self.values).map(|(name, value)| (*name, i64::from(*value)))
@@ -136,18 +136,17 @@ pub struct NodeVerdict {
     pub total: i64,
 }
 
-/// Maximum feasible nodes to keep with their scores in a large cluster.
+/// The maximum number of feasible nodes whose scores are kept in a large cluster.
 pub const MAX_EXPLAINED_NODES: usize = 4;
 
-/// Names for the numbers in [`ScoredNode`] nodes, as they were at the time of the decision.
+/// Maps the indexes in a [`ScoredNode`] to names, as they were when the decision was made.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NameTable {
-    /// Names of the scores in the order of the profile.
+    /// The score names, in profile order.
     pub scores: Arc<[&'static str]>,
     /// Weights of the scores.
     pub weights: Vec<i64>,
-    /// Node names by index, in chunks of [`NameTable::NAMES_PER_CHUNK`] that the tables of many
-    /// decisions share.
+    /// Node names by index, in chunks of [`NameTable::NAMES_PER_CHUNK`] that are shared between many decisions' tables.
     pub nodes: Vec<Arc<Vec<Str>>>,
 }
 
@@ -173,9 +172,10 @@ pub struct ScoredNode {
     pub scores: [u8; MAX_COMPACT_SCORES],
 }
 
-/// Results for the nodes that were evaluated in detail. There are hundreds of thousands of
-/// decisions, and few are ever displayed. The best of many nodes are therefore stored as numbers,
-/// and converted to text on request.
+/// The results for the nodes that were evaluated in detail.
+///
+/// A cluster makes hundreds of thousands of decisions and displays very few. So when there are many nodes, the best
+/// ones are stored as numbers and only converted to text on demand.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeVerdicts(VerdictStorage);
 
@@ -189,7 +189,7 @@ enum VerdictStorage {
 }
 
 impl NodeVerdicts {
-    /// Stores the best of many nodes; those beyond [`MAX_EXPLAINED_NODES`] are dropped.
+    /// Stores the best nodes from a large set. Any beyond [`MAX_EXPLAINED_NODES`] are dropped.
     pub fn best(names: Arc<NameTable>, nodes: impl IntoIterator<Item = ScoredNode>) -> Self {
         let mut compact = [ScoredNode::default(); MAX_EXPLAINED_NODES];
         let mut count = 0;
@@ -245,24 +245,24 @@ impl NodeVerdicts {
 pub enum Placement {
     /// The pod fits on this node.
     Node(Str),
-    /// The pod fits on no node. The summary has the form of Kubernetes: `0/3 nodes are available: 2
-    /// Insufficient cpu, …`.
+    /// The pod does not fit on any node. The summary uses the Kubernetes format:
+    /// `0/3 nodes are available: 2 Insufficient cpu, …`.
     Unschedulable(String),
-    /// The pod will fit on this node once these pods of lower priority have ended.
+    /// The pod will fit on this node once these lower-priority pods have terminated.
     Preempt(Box<Preemption>),
 }
 
-/// A node on which pods of lower priority are preempted.
+/// A node on which lower-priority pods are preempted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Preemption {
     /// Name of the node.
     pub node: Str,
-    /// Pods to end, lowest priority first. Empty if pods that are already terminating free enough
+    /// The pods to terminate, lowest priority first. Empty if pods that are already terminating will free enough
     /// capacity.
     pub victims: Vec<Key>,
-    /// Reason for the choice of the node, with its cost.
+    /// Why this node was chosen, including the cost.
     pub why: String,
-    /// Reason why the pod does not fit without preemption.
+    /// Why the pod does not fit without preemption.
     pub unschedulable: String,
 }
 
@@ -273,8 +273,8 @@ pub struct Decision {
     pub pod: Arc<Pod>,
     /// Result of the decision.
     pub placement: Placement,
-    /// Results of the nodes evaluated in detail. In a small cluster these are all nodes; in a large
-    /// one the best or, if none is feasible, some of the rejected ones.
+    /// The results for the nodes that were evaluated in detail. In a small cluster, that is every node. In a large one,
+    /// it is the best nodes or, if none are feasible, some of the rejected ones.
     pub verdicts: NodeVerdicts,
     /// Total number of nodes.
     pub nodes: usize,

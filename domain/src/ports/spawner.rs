@@ -1,5 +1,5 @@
-//! Port for spawning tasks. In production tasks run on the threads of an executor, in simulations
-//! in an order that depends on the seed.
+//! Port for spawning tasks. In production, tasks run on an executor's threads. In simulations, they run in an order
+//! determined by the seed.
 
 #![cfg_attr(feature = "testing", allow(missing_debug_implementations, reason = "mocks have nothing to display"))]
 
@@ -10,10 +10,10 @@ use std::pin::Pin;
 /// A task without a return value.
 pub type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Spawns tasks. The name is for traces and identifies the type of task.
+/// Spawns tasks. A task's name identifies its type in traces.
 #[cfg_attr(feature = "testing", mockall::automock)]
 pub trait Spawner: Send + Sync + 'static {
-    /// Starts a task immediately. It runs until it ends or the handle is dropped.
+    /// Starts a task immediately. It runs until it finishes or the handle is dropped.
     fn spawn(&self, name: &'static str, task: Task) -> SpawnHandle;
 }
 
@@ -24,13 +24,12 @@ pub struct SpawnHandle {
 }
 
 impl SpawnHandle {
-    /// Creates a handle that aborts its task with `abort`. Aborting an ended task must have no
-    /// effect.
+    /// Creates a handle that calls `abort` to abort its task. Aborting a finished task must have no effect.
     pub fn new(abort: impl FnOnce() + Send + Sync + 'static) -> Self {
         SpawnHandle { abort: Some(Box::new(abort)) }
     }
 
-    /// Lets the task run without the handle.
+    /// Detaches the task so that it keeps running without the handle.
     pub fn detach(mut self) {
         self.abort = None;
     }

@@ -1,11 +1,11 @@
-//! Counters of a container beyond its CPU time and working set, for monitoring.
+//! Container counters for monitoring, beyond CPU time and working set.
 
 use std::collections::BTreeMap;
 
-/// The measured values of a running container. What the host does not measure is absent.
+/// The measured values for a running container. Anything that the host does not measure is omitted.
 pub type Statistics = BTreeMap<Statistic, u64>;
 
-/// A value that a runtime can measure. Counters start with the container.
+/// A value that a runtime can measure. Counters start when the container does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Statistic {
@@ -13,13 +13,13 @@ pub enum Statistic {
     CpuUserNanos,
     /// CPU time in the kernel, in nanoseconds.
     CpuSystemNanos,
-    /// Periods of the CPU limit in which the container has run.
+    /// The number of CPU limit periods in which the container ran.
     CpuPeriods,
-    /// Periods in which it has reached the limit.
+    /// The number of periods in which the container was throttled.
     CpuThrottledPeriods,
-    /// Time for which the limit has held it back, in nanoseconds.
+    /// The total time the container was throttled, in nanoseconds.
     CpuThrottledNanos,
-    /// CPU time that it may use per period, in microseconds.
+    /// The CPU time that the container may use per period, in microseconds.
     CpuQuotaMicros,
     /// Length of a period in microseconds.
     CpuPeriodMicros,
@@ -35,28 +35,28 @@ pub enum Statistic {
     MemoryLimitBytes,
     /// Page faults.
     PageFaults,
-    /// Page faults that needed the disk.
+    /// Page faults that required disk access.
     MajorPageFaults,
-    /// Processes that the kernel has killed for lack of memory.
+    /// Processes killed by the kernel's OOM killer.
     OomKills,
     /// Running processes.
     Processes,
     /// Running threads.
     Threads,
-    /// Bytes that the network of its pod has received.
+    /// Bytes received on the pod's network.
     ReceivedBytes,
-    /// Packets that the network of its pod has received.
+    /// Packets received on the pod's network.
     ReceivedPackets,
-    /// Errors of that network while receiving.
+    /// Receive errors on the pod's network.
     ReceiveErrors,
-    /// Incoming packets that it has dropped.
+    /// Incoming packets dropped on the pod's network.
     ReceiveDrops,
-    /// Bytes that the network of its pod has sent.
+    /// Bytes sent on the pod's network.
     SentBytes,
-    /// Packets that the network of its pod has sent.
+    /// Packets sent on the pod's network.
     SentPackets,
-    /// Errors of that network while sending.
+    /// Send errors on the pod's network.
     SendErrors,
-    /// Outgoing packets that it has dropped.
+    /// Outgoing packets dropped on the pod's network.
     SendDrops,
 }

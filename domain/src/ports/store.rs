@@ -1,5 +1,4 @@
-//! Port for stores, implemented by each database adapter. Repositories and use cases are
-//! implemented once on top of it.
+//! The store port, which each database adapter implements. Repositories and use cases are written once, on top of it.
 
 #![cfg_attr(feature = "testing", allow(missing_debug_implementations, reason = "mocks have nothing to display"))]
 
@@ -9,8 +8,8 @@ use std::num::NonZeroU64;
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// Idempotency key of a client request, which allows a retry when the outcome is unknown. It is
-/// random and written as 16 hexadecimal digits.
+/// A client request's idempotency key, which makes it safe to retry when the outcome is unknown. It is random, and
+/// formatted as 16 hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(NonZeroU64);
 
@@ -42,22 +41,22 @@ impl FromStr for RequestId {
     }
 }
 
-/// Condition for applying a transaction.
+/// A condition that must hold for a transaction to be applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Precondition {
     /// The object exists at exactly this revision.
     Revision(Key, Revision),
     /// No object exists with this key.
     Absent(Key),
-    /// The leader term of the controllers is exactly this.
+    /// The controllers' leader term is exactly this value.
     Term(u64),
-    /// No retained change was made for this request. This is checked before all other
-    /// preconditions, and the changes are then recorded for the request.
+    /// No retained change belongs to this request. This is checked before any other precondition, and the transaction's
+    /// changes are then recorded under the request.
     Once(RequestId),
 }
 
 impl Precondition {
-    /// Returns the key of the object, if the precondition concerns one.
+    /// Returns the object's key, if the precondition applies to an object.
     pub fn key(&self) -> Option<&Key> {
         match self {
             Precondition::Revision(key, _) | Precondition::Absent(key) => Some(key),
@@ -66,7 +65,7 @@ impl Precondition {
     }
 }
 
-/// An operation of a transaction.
+/// One operation in a transaction.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Op {
     /// Creates or replaces an object.
@@ -92,10 +91,10 @@ pub struct Txn {
     pub preconditions: Vec<Precondition>,
     /// Operations in order.
     pub ops: Vec<Op>,
-    /// Time of the writer's decision, which `revision_at` uses. Stores never read a clock.
+    /// When the writer made its decision. `revision_at` uses this, because stores never read a clock.
     pub at: Time,
-    /// Description of the writer for users; empty if unknown. It is stored with each written or
-    /// removed object.
+    /// A user-facing description of the writer, or empty if unknown. It is stored with every object that is written or
+    /// removed.
     pub by: Str,
 }
 
@@ -123,13 +122,13 @@ impl Txn {
     }
 }
 
-/// Result of a successful transaction. It contains the stored object for each operation. For a
-/// delete, this is the last object with the revision of its removal.
+/// The result of a successful transaction, with the stored object for each operation. For a delete, that is the
+/// object's last state, with the revision at which it was removed.
 #[derive(Clone, Debug)]
 pub struct Committed {
     /// Stored or removed objects in the order of the operations.
     pub results: Vec<Arc<Stored>>,
-    /// True for each result that is a removal, in the same order.
+    /// Whether each result is a removal, in the same order.
     pub removed: Vec<bool>,
 }
 
@@ -140,7 +139,7 @@ impl Committed {
     }
 }
 
-/// Reason why a transaction was rejected. Nothing was changed.
+/// The reason a transaction was rejected. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejected {
     /// The object has changed.
@@ -177,14 +176,14 @@ pub enum Rejected {
     },
 }
 
-/// Reason why one transaction of [`Store::commit_each`] was not applied.
+/// The reason one transaction in [`Store::commit_each`] was not applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TxnError {
     /// A precondition does not hold.
     #[error(transparent)]
     Rejected(#[from] Rejected),
-    /// The store does not take an object, and a retry with it fails again.
+    /// The store refuses to accept an object. Retrying with the same object will fail again.
     #[error("{key}: {reason}")]
     Refused {
         /// Key of the object.
@@ -192,20 +191,20 @@ pub enum TxnError {
         /// The reason.
         reason: String,
     },
-    /// The store has failed.
+    /// The store failed.
     #[error("{error}")]
     Failed {
-        /// The object without which the transaction may succeed, if there is one.
+        /// The offending object, if any. The transaction may succeed without it.
         key: Option<Key>,
         /// The failure.
         error: StoreError,
     },
 }
 
-/// Reason why a store operation failed.
+/// An error from a store operation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
-    /// The revision was compacted: list again and continue from there.
+    /// The revision was compacted. List again and continue from there.
     #[error("revision {wanted} has been compacted: the oldest retained is {oldest}")]
     Compacted {
         /// Requested revision.
@@ -221,25 +220,24 @@ pub enum StoreError {
         /// Newest revision.
         newest: Revision,
     },
-    /// The store is unreachable or full. A commit was not applied.
+    /// The store is unreachable or full. If this was a commit, it was not applied.
     #[error("store unavailable: {0}")]
     Unavailable(String),
-    /// There was no quorum in time, so the outcome of a commit is unknown. Retry only if that is
-    /// safe, as with [`Precondition::Once`].
+    /// A quorum was not reached in time, so the commit's outcome is unknown. Only retry if it is safe to do so, for
+    /// example with [`Precondition::Once`].
     #[error("the store did not respond in time: {0}")]
     Late(String),
 }
 
-/// Selection of objects for a list or a watch.
+/// The set of objects that a list or watch covers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Scope {
-    /// Kind of the objects; `None` selects all.
+    /// The kind to select, or `None` for all kinds.
     pub kind: Option<Kind>,
-    /// Namespace of the objects; `None` selects all.
+    /// The namespace to select, or `None` for all namespaces.
     pub namespace: Option<Str>,
-    /// Selects only pods that are bound to this node, or were before the change. Each node has such
-    /// a watch. Stores without an index by node may also deliver other pods, so callers must
-    /// filter. The same holds for lists.
+    /// Selects only pods that are bound to this node, or were before the change. Every node runs a watch like this. A
+    /// store with no node index may return other pods too, in both watches and lists, so callers must filter.
     pub node: Option<Str>,
 }
 
@@ -260,14 +258,14 @@ impl Scope {
     }
 }
 
-/// Request for a page of a list.
+/// A request for one page of a list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListQuery {
-    /// Selection of objects.
+    /// The objects to list.
     pub scope: Scope,
     /// Key after which the page starts.
     pub after: Option<Key>,
-    /// Maximum number of objects; 0: no limit.
+    /// The maximum number of objects, or 0 for no limit.
     pub limit: usize,
     /// Revision to read; `None` reads the latest.
     pub at: Option<Revision>,
@@ -325,16 +323,16 @@ impl Change {
 #[cfg_attr(feature = "testing", mockall::automock)]
 #[async_trait::async_trait]
 pub trait WatchStream: Send {
-    /// Waits for at least one change and returns all that are available. Cancel safe. The stream
-    /// ends after an error. A watcher that falls behind a compaction gets `Compacted`, never a
-    /// silent gap.
+    /// Waits for at least one change and returns all that are available. This method is cancel safe.
+    ///
+    /// The stream ends after an error. A watcher that falls behind a compaction gets `Compacted`, never a silent gap.
     async fn next(&mut self) -> Result<Vec<Change>, StoreError>;
 
-    /// Returns the revision up to which all changes in scope were delivered, as in a bookmark.
+    /// Returns the revision up to which all changes in scope have been delivered, like a watch bookmark.
     fn progress(&self) -> Revision;
 }
 
-/// Newest and oldest readable revision.
+/// The newest and oldest readable revisions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
     /// Newest revision.
@@ -343,42 +341,40 @@ pub struct Head {
     pub oldest: Revision,
 }
 
-/// A store of objects with one global revision counter.
+/// An object store with a single global revision counter.
 ///
-/// - **Atomicity**: each transaction of a commit is applied completely or not at all, independently
-///   of the others. They are applied in order, and each sees the previous ones. All of them are
-///   durable before the call returns.
-/// - **Revisions**: each applied operation takes the next revision, without gaps, and the stored
-///   object contains it. Rejected transactions take none. Readers see all operations of a
-///   transaction or none.
-/// - **History**: data can be read at every retained revision, with author and time. If objects
-///   survive a restart, so does their history.
+/// - **Atomicity**: each transaction in a commit is applied completely or not at all, independently of the others.
+///   Transactions are applied in order, and each one sees the effects of those before it. All of them are durable
+///   before the call returns.
+/// - **Revisions**: each applied operation gets the next revision, with no gaps, and the stored object records it.
+///   Rejected transactions don't use up a revision. Readers see either all of a transaction's operations or none.
+/// - **History**: data can be read at any retained revision, along with its author and time. If objects survive a
+///   restart, so does their history.
 /// - **No domain rules**: a store only checks preconditions.
-/// - **Cancellation**: dropping the future of a commit leaves its outcome unknown, but never
-///   partial.
-/// - **Freshness**: reads of the latest state include at least everything committed through this
-///   store. Commits of other writers arrive with a delay; [`Store::fresh`] waits for them.
-/// - **Equivalence**: all stores return equal results for equal commands (`testing::store` contains
-///   the conformance suite).
+/// - **Cancellation**: if you drop a commit future, its outcome is unknown, but never partial.
+/// - **Freshness**: reading the latest state returns at least everything committed through this store. Commits from
+///   other writers arrive with a delay; use [`Store::fresh`] to wait for them.
+/// - **Equivalence**: all stores return the same results for the same commands. See `testing::store` for the
+///   conformance suite.
 #[async_trait::async_trait]
 pub trait Store: Send + Sync + 'static {
     /// Applies transactions in order and returns one result for each.
     async fn commit(&self, txns: Vec<Txn>) -> Result<Vec<Result<Committed, Rejected>>, StoreError>;
 
-    /// Commits as [`Self::commit`] does, but lets a transaction fail alone. Only a store for which that can happen
-    /// implements this method. A wrapper of such a store must forward it.
+    /// Like [`Self::commit`], but allows individual transactions to fail. Only implement this if that can happen in
+    /// your store. Any wrapper around such a store must forward this method.
     async fn commit_each(&self, txns: Vec<Txn>) -> Result<Vec<Result<Committed, TxnError>>, StoreError> {
         Ok(self.commit(txns).await?.into_iter().map(|result| result.map_err(TxnError::from)).collect())
     }
 
-    /// Returns an object, at the latest or at a retained revision.
+    /// Returns an object at the latest revision, or at an earlier retained one.
     async fn get(&self, key: &Key, at: Option<Revision>) -> Result<Option<Arc<Stored>>, StoreError>;
 
     /// Returns a page of objects in key order, consistent at one revision.
     async fn list(&self, query: ListQuery) -> Result<ListPage, StoreError>;
 
-    /// Like [`Store::list`], for the objects before a key. A store should override it, so that its cost does not depend
-    /// on the objects that follow.
+    /// Like [`Store::list`], but only lists objects before the given key. Stores should override this so that its cost
+    /// does not depend on the objects after that key.
     async fn list_before(&self, query: ListQuery, end: Key) -> Result<ListPage, StoreError> {
         let mut page = self.list(query.clone()).await?;
         page.items.retain(|stored| stored.key < end);
@@ -395,9 +391,8 @@ pub trait Store: Send + Sync + 'static {
     /// `Future`.
     async fn watch(&self, scope: Scope, after: Revision) -> Result<Box<dyn WatchStream>, StoreError>;
 
-    /// Waits until reads and watches include everything that any server committed before the call.
-    /// Returns whether other writers exist, in which case data read before the call may be
-    /// outdated.
+    /// Waits until reads and watches reflect everything that any server committed before this call. Returns `true` if
+    /// there are other writers, in which case data read before the call may be stale.
     async fn fresh(&self) -> Result<bool, StoreError> {
         Ok(false)
     }
@@ -405,7 +400,7 @@ pub trait Store: Send + Sync + 'static {
     /// Returns the newest and the oldest retained revision.
     async fn head(&self) -> Result<Head, StoreError>;
 
-    /// Removes the history before a revision. Later reads and watches from before it fail with
+    /// Discards the history before a revision. After that, reads and watches at earlier revisions fail with
     /// `Compacted`. Returns the oldest retained revision, which never decreases.
     async fn compact(&self, before: Revision) -> Result<Revision, StoreError>;
 
@@ -416,7 +411,7 @@ pub trait Store: Send + Sync + 'static {
     /// Returns the time of a retained revision.
     async fn time_of(&self, revision: Revision) -> Result<Time, StoreError>;
 
-    /// Sets the leader term of the controllers, which never decreases. Commits with another term
-    /// are then rejected.
+    /// Sets the controllers' leader term, which never decreases. From then on, commits with a different term are
+    /// rejected.
     async fn set_term(&self, term: u64) -> Result<(), StoreError>;
 }

@@ -1,8 +1,8 @@
 //! Streams into pods: a new command, the main process of a container, or a TCP port.
 //!
-//! All three have the same shape, so everything between a client and a runtime handles one type.
-//! Input and output are independent, and each applies back pressure. Dropping both ends the
-//! stream, and kills the command that it has started.
+//! All three have the same shape, so everything between a client and a runtime only has to handle one type. Input and
+//! output are independent, and each applies backpressure. Dropping both ends the stream and kills any command it
+//! started.
 
 use super::runtime::RuntimeError;
 use crate::{Str, Uid};
@@ -18,7 +18,7 @@ pub struct StreamRequest {
     pub target: StreamTarget,
 }
 
-/// The end of a stream inside a pod.
+/// What a stream connects to inside a pod.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StreamTarget {
     /// A new process with the environment, directory, identity, mounts and limits of a container.
@@ -30,7 +30,7 @@ pub enum StreamTarget {
         /// Standard streams to connect.
         stdio: StdioOptions,
     },
-    /// The main process of a container. Its specification decides on input and terminal.
+    /// A container's main process. The container's spec determines whether it has input and a terminal.
     Attach {
         /// Name of the running container.
         container: Str,
@@ -42,7 +42,7 @@ pub enum StreamTarget {
 }
 
 impl StreamTarget {
-    /// Returns the name of the container, unless the target belongs to the whole pod.
+    /// Returns the container's name, or `None` if the target belongs to the whole pod.
     pub fn container(&self) -> Option<&Str> {
         match self {
             StreamTarget::Exec { container, .. } | StreamTarget::Attach { container, .. } => Some(container),
@@ -80,13 +80,13 @@ pub struct TerminalSize {
 pub struct ContainerStdio {
     /// If true, standard input stays open for attached clients. Otherwise it is empty.
     pub stdin: bool,
-    /// If true, standard input ends with that of the first attached client.
+    /// If true, standard input closes when the first attached client closes its input.
     pub stdin_once: bool,
     /// If true, the process has a terminal.
     pub tty: bool,
 }
 
-/// A message into a pod.
+/// A message sent to a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StreamInput {
     /// Bytes for standard input or the port.
@@ -104,22 +104,23 @@ pub enum StreamOutput {
     Data(Bytes),
     /// Bytes from standard error.
     Stderr(Bytes),
-    /// The last message, with the exit code of a command; 0 for other targets.
+    /// The final message. Contains the exit code for a command, and 0 for other targets.
     End(i32),
 }
 
 /// The input of a stream.
 #[async_trait::async_trait]
 pub trait StreamSender: Send {
-    /// Sends a message, and waits while the pod does not read. Input that can no longer arrive is
-    /// discarded: only the output reports the end of a stream. Not cancel safe.
+    /// Sends a message, waiting if the pod is not reading. Input that can no longer be delivered is discarded, because
+    /// only the output side reports the end of a stream. This method is not cancel safe.
     async fn send(&mut self, input: StreamInput);
 }
 
 /// The output of a stream.
 #[async_trait::async_trait]
 pub trait StreamReceiver: Send {
-    /// Returns the next message. [`StreamOutput::End`] or an error is the last one. Cancel safe.
+    /// Returns the next message. The stream finishes with [`StreamOutput::End`] or an error. This method is cancel
+    /// safe.
     async fn next(&mut self) -> Result<StreamOutput, RuntimeError>;
 }
 

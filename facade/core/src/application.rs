@@ -1,5 +1,5 @@
-//! The application layer under its published paths: pure decisions of `steersman-application`, and
-//! the loops of `steersman-driver` that carry them out.
+//! The application layer, re-exported under its published paths: the pure decision logic from `steersman-application`,
+//! and the loops from `steersman-driver` that act on it.
 
 pub use steersman_application::{autoscaling, client, healing, scheduling, snapshot};
 #[doc(hidden)]

@@ -1,9 +1,10 @@
-//! The settings of scheduled backups. [`ClusterBuilder::restore_state`](crate::ClusterBuilder::restore_state) restores one.
+//! Settings for scheduled backups. Use [`ClusterBuilder::restore_state`](crate::ClusterBuilder::restore_state) to
+//! restore a backup.
 
 use std::path::PathBuf;
 use steersman_domain::cron::{Cron, CronError};
 
-/// Schedule and retention of backups.
+/// The backup schedule and retention policy.
 ///
 /// ```
 /// use steersman::{Backups, Cluster};
@@ -27,10 +28,10 @@ impl Backups {
     /// Default number of backups to keep.
     pub const RETENTION: usize = 5;
 
-    /// Returns backups on a cron schedule in UTC.
+    /// Schedules backups with a cron expression, evaluated in UTC.
     ///
     /// # Errors
-    /// When the cron line is invalid.
+    /// Fails if the cron expression is invalid.
     pub fn at(line: &str) -> Result<Self, CronError> {
         Ok(Backups {
             schedule: Cron::parse(line)?,
@@ -40,14 +41,14 @@ impl Backups {
         })
     }
 
-    /// Sets the number of backups to keep, at least one. Default: 5.
+    /// Sets how many backups to keep. The minimum is one, and the default is 5.
     #[must_use]
     pub fn retention(mut self, backups: usize) -> Self {
         self.retention = backups.max(1);
         self
     }
 
-    /// Sets the directory, which servers may share. Default: `backups` in the data directory.
+    /// Sets the backup directory, which servers may share. Defaults to `backups` in the data directory.
     #[must_use]
     pub fn folder(mut self, dir: impl Into<PathBuf>) -> Self {
         self.folder = Some(dir.into());

@@ -25,7 +25,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_millis(50);
 /// Interval between attempts to take the lock.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The reason why a data directory cannot be used.
+/// An error returned when a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
     /// The directory cannot be read or written.
@@ -33,10 +33,10 @@ pub enum DataDirError {
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// The error of the operating system.
+        /// The underlying OS error.
         source: io::Error,
     },
-    /// Another process uses the directory.
+    /// Another process is using the directory.
     #[error("data directory {path} is in use by another process{}: stop it, or set another directory with --data-dir", holder(.pid))]
     InUse {
         /// The directory.
@@ -44,7 +44,7 @@ pub enum DataDirError {
         /// ID of that process, if known.
         pid: Option<u32>,
     },
-    /// Other clusters use all address blocks of this host.
+    /// All of this host's address blocks are in use by other clusters.
     #[error(
         "all {MAX_CLUSTERS} blocks of loopback addresses are in use by other clusters on this host: stop one of them"
     )]

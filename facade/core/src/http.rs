@@ -1,4 +1,4 @@
-//! The HTTP API: mounting it in a host program, its users, and a client for remote clusters.
+//! The HTTP API: types for mounting it in a host program and managing its users, and a client for remote clusters.
 
 pub use steersman_http::{
     AlertLabel, AuditError, AuditLog, AuditOptions, Authentication, Body, ClientError, FindingsSettings,

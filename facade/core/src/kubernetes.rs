@@ -1,4 +1,4 @@
-//! Kubernetes documents: YAML, defaults, patches and differences.
+//! Kubernetes documents: YAML, defaults, patches and diffs.
 
 pub use steersman_kubernetes::{
     Difference, Gvk, PatchError, YamlError, apply_defaults, differences, json_patch, merge_patch, strategic_merge,

@@ -1,8 +1,10 @@
-//! The core of Steersman: a [`Cluster`] with functions and simulated pods, its six [ports](domain::ports), the four
-//! [`services`], [`compat::KubernetesOrchestrator`], [`repositories`] in memory, and virtual time ([`simulation`]).
+//! The core of Steersman: a [`Cluster`] that runs functions and simulated pods, its six [ports](domain::ports), the
+//! four [`services`], [`compat::KubernetesOrchestrator`], in-memory [`repositories`], and [`simulation`] in virtual
+//! time.
 //!
-//! The crate `steersman` is this one with the HTTP API, data directories, containers, processes and their network. Give this
-//! crate that name, as the examples do, and moving up changes only this line:
+//! The `steersman` crate builds on this one and adds the HTTP API, data directories, containers, processes and their
+//! networking. If you import this crate as `steersman`, like the examples do, you can switch to the full crate later by
+//! changing just this line:
 //!
 //! ```toml
 //! steersman = { package = "steersman-core", path = "../steersman/facade/core" }
@@ -10,12 +12,12 @@
 //!
 //! | Feature | Effect |
 //! |---|---|
-//! | `testing` | Mocks in [`domain::ports`], and conformance suites in `domain::testing` |
-//! | `raft` | Several servers with Raft in virtual time. It includes `testing` |
-//! | `postgres` | Repositories or all objects in a PostgreSQL database |
-//! | `redis` | Servers that share a PostgreSQL database elect their leader through Redis |
+//! | `testing` | Adds mocks to [`domain::ports`] and conformance suites in `domain::testing` |
+//! | `raft` | Runs several Raft servers in virtual time. Implies `testing` |
+//! | `postgres` | Stores repositories, or all objects, in a PostgreSQL database |
+//! | `redis` | Uses Redis for leader election among servers that share a PostgreSQL database |
 //!
-//! The other features serve the crate `steersman`.
+//! The remaining features exist for the `steersman` crate to use.
 
 #![warn(missing_docs)]
 #![cfg_attr(not(feature = "server"), allow(dead_code, reason = "the settings and steps that only a server uses"))]

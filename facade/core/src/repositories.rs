@@ -1,12 +1,12 @@
-//! Adapters of the ports [`PodRepository`] and [`NodeRepository`].
+//! Adapters for the [`PodRepository`] and [`NodeRepository`] ports.
 //!
 //! | Objects are | Adapter |
 //! |---|---|
 //! | in memory | [`InMemoryPodRepository`], [`InMemoryNodeRepository`] |
-//! | in PostgreSQL | `PostgresRepository`, with the feature `postgres` |
+//! | in PostgreSQL | `PostgresRepository` (requires the `postgres` feature) |
 //! | in a cluster | [`Handle::pod_repository`], [`Handle::node_repository`] |
 //!
-//! The [`services`](crate::services) work on them, and so does a cluster that gets them by
+//! You can use them with the [`services`](crate::services), or pass them to a cluster with
 //! [`ClusterBuilder::repositories`](crate::ClusterBuilder::repositories).
 //!
 //! ```
@@ -37,15 +37,15 @@ pub use steersman_store::PostgresRepository;
 pub use steersman_store::{InMemoryNodeRepository, InMemoryPodRepository, InMemoryRepository};
 
 impl Handle {
-    /// Returns the pods of the cluster as a repository, whose writes pass validation and admission.
+    /// Returns the cluster's pods as a repository. Writes go through validation and admission.
     ///
-    /// Saving a pod with a node binds it, and with another node replaces it. A change of both the
-    /// status and the rest takes two writes.
+    /// Saving a pod with a node binds it to that node, and saving it with a different node replaces the pod. Changing
+    /// both the status and the rest of the pod takes two writes.
     pub fn pod_repository(&self) -> Arc<dyn PodRepository> {
         Arc::new(ClusterRepository(self.clone()))
     }
 
-    /// Returns the nodes of the cluster as a repository; see [`Handle::pod_repository`].
+    /// Returns the cluster's nodes as a repository. See [`Handle::pod_repository`].
     pub fn node_repository(&self) -> Arc<dyn NodeRepository> {
         Arc::new(ClusterRepository(self.clone()))
     }

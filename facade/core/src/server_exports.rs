@@ -1,4 +1,4 @@
-//! The names at the root of the crate that the feature `server` adds.
+//! The items that the `server` feature adds to the crate root.
 
 pub use crate::backups::Backups;
 #[cfg(feature = "replication")]
@@ -27,22 +27,21 @@ pub use steersman_runtime::{DeviceSetting, ImageSettings, InvalidDeviceSetting, 
 #[doc(hidden)]
 pub use steersman_store::write_whole;
 
-/// Turns this process into a shim if it was started as one. Call it first in `main` of any program
-/// whose clusters run processes or containers.
+/// Turns this process into a shim if it was started as one. If your clusters run processes or containers, call this at
+/// the very start of `main`.
 ///
-/// Pods are supervised by shims: small processes of this same program, which outlive it. In any
-/// other process the call does nothing.
+/// Pods are supervised by shims, which are small processes that run this same program and outlive the main process. If
+/// this process is not a shim, the call does nothing.
 pub fn init() {
     steersman_runtime::init();
 }
 
-/// Reaps child processes if this process is PID 1 of a container. Call it in `main` after [`init`].
+/// Reaps child processes if this process is PID 1 in a container. Call it in `main` after [`init`].
 ///
-/// The shims that supervise pods become children of PID 1 there. In any other process the call does
-/// nothing.
+/// In a container, the shims that supervise pods become children of PID 1. In any other process, the call does nothing.
 ///
 /// # Errors
-/// When the program cannot fork.
+/// Fails if the program cannot fork.
 pub fn serve_as_first_process() -> std::io::Result<()> {
     steersman_runtime::serve_as_first_process()
 }

@@ -1,6 +1,6 @@
-//! Application services on a [`PodRepository`](crate::domain::ports::PodRepository) and a
-//! [`NodeRepository`](crate::domain::ports::NodeRepository), for programs that need the decisions of a
-//! cluster without its API and its nodes.
+//! Application services backed by a [`PodRepository`](crate::domain::ports::PodRepository) and a
+//! [`NodeRepository`](crate::domain::ports::NodeRepository). Use them if you need a cluster's decision-making without
+//! its API or nodes.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -71,7 +71,7 @@ pub use steersman_driver::services::PodScheduler;
 ///
 pub use steersman_driver::services::HealthMonitor;
 
-/// Adds and removes the pods of deployments.
+/// Scales deployments by adding and removing pods.
 ///
 /// ```
 /// use steersman::compat::{AutoScalingConfig, Node, NodeState, Pod};

@@ -1,4 +1,4 @@
-//! The settings that select the adapters of a cluster, under the keys of `steersman.toml`.
+//! Settings that select a cluster's adapters, using the same keys as `steersman.toml`.
 
 #[cfg(feature = "postgres")]
 use crate::cluster::host_ports::SecretUrl;
@@ -11,8 +11,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Settings that serde reads from TOML, JSON or the [environment](Settings::from_env). Each is the
-/// method of [`ClusterBuilder`] that it names, and one that is missing leaves that as it is.
+/// Settings that serde can read from TOML, JSON or the [environment](Settings::from_env).
+///
+/// Each setting corresponds to the [`ClusterBuilder`] method it links to. If a setting is missing, the builder keeps
+/// its current value.
 ///
 /// ```
 /// use steersman::{Cluster, Settings};
@@ -64,7 +66,7 @@ enum Repositories {
     Postgres(SecretUrl),
 }
 
-/// A variable with an invalid value.
+/// An error returned when an environment variable has an invalid value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{variable}: {problem}")]
 pub struct SettingsError {
@@ -86,10 +88,10 @@ const KEYS: [&str; 10] = [
 ];
 
 impl Settings {
-    /// Reads the variables of the settings, such as `STEERSMAN_DATA_DIR`. Empty ones count as unset.
+    /// Reads settings from environment variables such as `STEERSMAN_DATA_DIR`. Empty variables count as unset.
     ///
     /// # Errors
-    /// When a value is invalid.
+    /// Fails if a value is invalid.
     pub fn from_env() -> Result<Self, SettingsError> {
         Self::from_variables(|name| std::env::var_os(name))
     }

@@ -1,4 +1,4 @@
-//! The methods of the builder that take adapters of the host program.
+//! Builder methods that plug in the host program's own adapters.
 
 use super::ClusterBuilder;
 use super::host_ports::HostConsensus;
@@ -38,13 +38,13 @@ impl ClusterBuilder {
         Ok(())
     }
 
-    /// Keeps the pods and nodes of the cluster in these repositories, also in virtual time. All other objects
-    /// stay in its store.
+    /// Stores the cluster's pods and nodes in these repositories, including in simulations. All other objects stay in
+    /// the cluster's store.
     ///
-    /// The start takes the pods and nodes from the repositories, in place of those in the store. A write is
-    /// acknowledged once the repository has it. It fails if the repository fails, panics, or does not respond
-    /// within 10 seconds. While the cluster runs it must be the only writer, so the start refuses a store that
-    /// several servers can share.
+    /// At startup, the pods and nodes in the repositories replace those in the store. A write is acknowledged once the
+    /// repository has saved it, and fails if the repository fails, panics, or does not respond within 10 seconds. The
+    /// cluster must be the only writer while it runs, so startup fails if the store is one that several servers can
+    /// share.
     ///
     /// ```
     /// use std::sync::Arc;
@@ -68,9 +68,10 @@ impl ClusterBuilder {
         self
     }
 
-    /// Gives each node in this process a further runtime, which `make` creates for the node's name. It
-    /// replaces a built-in one with the same handler. Pods select it by `runtimeClassName`, or by
-    /// [`ClusterBuilder::default_runtime`].
+    /// Adds a runtime to each node in this process. `make` is called with the node's name to create it.
+    ///
+    /// The runtime replaces any built-in runtime with the same handler. Pods select it with `runtimeClassName`, or you
+    /// can make it the default with [`ClusterBuilder::default_runtime`].
     #[must_use]
     pub fn runtime(mut self, make: impl Fn(&str) -> Arc<dyn Runtime> + Send + Sync + 'static) -> Self {
         self.adapters.runtimes.push(Arc::new(move |node, mut runtimes| {
@@ -82,8 +83,10 @@ impl ClusterBuilder {
         self
     }
 
-    /// Replaces each runtime of the nodes in this process by what `wrap` returns for it and the name of
-    /// its node. That includes the runtimes of earlier calls of [`ClusterBuilder::runtime`].
+    /// Wraps every runtime on the nodes in this process, including those added by earlier calls to
+    /// [`ClusterBuilder::runtime`].
+    ///
+    /// `wrap` receives the runtime and its node's name, and returns the runtime to use instead.
     #[must_use]
     pub fn wrap_runtimes(
         mut self,
@@ -94,8 +97,8 @@ impl ClusterBuilder {
         self
     }
 
-    /// Has a monitor run the probes of all pods on the nodes in this process. By default each runtime
-    /// runs those of its pods.
+    /// Uses `monitor` to run the probes for all pods on the nodes in this process. By default, each runtime probes its
+    /// own pods.
     ///
     /// ```
     /// use std::sync::Arc;
@@ -126,7 +129,7 @@ impl ClusterBuilder {
         self.wrap_health_monitors(move |_| monitor.clone())
     }
 
-    /// Replaces the monitor of each runtime in this process by what `wrap` returns for it.
+    /// Wraps the health monitor of every runtime in this process, replacing it with whatever `wrap` returns.
     ///
     /// ```
     /// use std::sync::Arc;
@@ -162,10 +165,10 @@ impl ClusterBuilder {
         self
     }
 
-    /// Sets the consensus that decides when this server runs the controllers and the scheduler.
+    /// Sets the consensus implementation that decides when this server runs the controllers and the scheduler.
     ///
-    /// It must pass the conformance suite `domain::testing::consensus`, and its terms must not be below
-    /// those of the store's earlier leaders. A store that Raft replicates has its own, and refuses it.
+    /// It must pass the `domain::testing::consensus` conformance suite, and its terms must not be lower than those of
+    /// the store's previous leaders. A Raft-replicated store has its own consensus and rejects this setting.
     ///
     /// ```
     /// use steersman::Cluster;
@@ -183,11 +186,12 @@ impl ClusterBuilder {
         self
     }
 
-    /// Keeps the lease of the leader in the Redis server at `redis://[USER:PASSWORD@]HOST:PORT/DB` or `rediss://…`, for
-    /// servers that share a PostgreSQL database. Terms still come from the database, so Redis needs no
-    /// persistence.
+    /// Stores the leader lease in Redis, for servers that share a PostgreSQL database.
     ///
-    /// Needs the feature `redis`.
+    /// The URL has the form `redis://[USER:PASSWORD@]HOST:PORT/DB` or `rediss://…`. Terms still come from the database,
+    /// so Redis does not need persistence.
+    ///
+    /// Requires the `redis` feature.
     #[cfg(feature = "redis")]
     #[must_use]
     pub fn redis(mut self, url: &str) -> Self {

@@ -1,4 +1,4 @@
-//! The configuration of a cluster.
+//! Cluster configuration.
 
 mod nodes;
 
@@ -141,11 +141,9 @@ impl ClusterBuilder {
         }
     }
 
-    /// Uses a store that the host program provides, instead of the one in memory or in the data
-    /// directory.
+    /// Uses your own store instead of the built-in one in memory or in the data directory.
     ///
-    /// The store must pass the conformance suite `domain::testing::store`, and no other program may
-    /// write to it.
+    /// The store must pass the `domain::testing::store` conformance suite, and no other program may write to it.
     ///
     /// ```
     /// use steersman::Cluster;
@@ -168,26 +166,25 @@ impl ClusterBuilder {
         self
     }
 
-    /// Selects where objects are stored. By default in the data directory if there is one, else in
-    /// memory.
+    /// Selects where objects are stored. Defaults to the data directory if there is one, and to memory otherwise.
     #[must_use]
     pub fn storage(mut self, storage: Storage) -> Self {
         self.storage = storage;
         self
     }
 
-    /// Sets the file with the keys that encrypt Secrets at rest. It is created at the first start.
+    /// Sets the key file used to encrypt Secrets at rest. The file is created on first start.
     ///
-    /// By default `encryption.keys` in the data directory, or beside the SQLite file if there is no
-    /// data directory. With PostgreSQL and no data directory the file must be set. Keep a backup:
-    /// without the keys the Secrets cannot be decrypted.
+    /// Defaults to `encryption.keys` in the data directory, or next to the SQLite file if there is no data directory.
+    /// If you use PostgreSQL without a data directory, you must set this. Back the file up, because Secrets cannot be
+    /// decrypted without it.
     #[must_use]
     pub fn encryption_keys(mut self, file: impl Into<PathBuf>) -> Self {
         self.encryption_keys = Some(file.into());
         self
     }
 
-    /// Sets the name of this server in the cluster. By default the host name.
+    /// Sets this server's name in the cluster. Defaults to the host name.
     ///
     /// ```
     /// use steersman::Cluster;
@@ -204,7 +201,7 @@ impl ClusterBuilder {
         self
     }
 
-    /// Sets the scheduler. By default the built-in one with its profiles.
+    /// Sets the scheduler. Defaults to the built-in scheduler and its profiles.
     ///
     /// ```
     /// use std::sync::Arc;
@@ -238,11 +235,13 @@ impl ClusterBuilder {
         self
     }
 
-    /// Chooses the controllers that run, as `--controllers` of kube-controller-manager does: `*` stands for the usual
-    /// ones, a name adds a controller, and `-` before a name leaves it out. By default `["*"]`.
+    /// Selects which controllers run, like kube-controller-manager's `--controllers` flag.
     ///
-    /// The controllers of the API server run unless they are left out by name. The start fails for an unknown name, with
-    /// a list of all.
+    /// `*` enables the default set, a name enables that controller, and a name prefixed with `-` disables it. Defaults
+    /// to `["*"]`.
+    ///
+    /// The API server's own controllers run unless you disable them by name. If a name is unknown, startup fails with
+    /// an error that lists the valid names.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -294,7 +293,7 @@ impl ClusterBuilder {
         self
     }
 
-    /// Sets how failing pods and the pods of lost nodes are healed.
+    /// Configures how the cluster heals failing pods and pods on lost nodes.
     ///
     /// ```
     /// use std::time::Duration;
@@ -313,35 +312,35 @@ impl ClusterBuilder {
         self
     }
 
-    /// Moves pods to even out the load when nodes join or pods end.
+    /// Enables rebalancing, which moves pods to even out the load when nodes join or pods terminate.
     ///
-    /// It moves a few at a time, within disruption budgets, and only pods that have other replicas.
-    /// By default pods stay where they are.
+    /// Rebalancing moves a few pods at a time, respects disruption budgets, and only moves pods that have other
+    /// replicas. By default, pods stay where they are.
     #[must_use]
     pub fn rebalancing(mut self, rebalancing: Rebalancing) -> Self {
         self.rebalancing = Some(rebalancing);
         self
     }
 
-    /// Limits the history that can be read and watched. By default one hour, and at most the last
-    /// 100,000 changes.
+    /// Limits how much history is available to reads and watches. Defaults to one hour, up to the last 100,000 changes.
     #[must_use]
     pub fn retention(mut self, retention: Retention) -> Self {
         self.retention = retention;
         self
     }
 
-    /// Limits the history to this many bytes of JSON, at least 1 MiB, and the Events to one for each KiB of them.
+    /// Limits the history to this many bytes of JSON (at least 1 MiB), and the number of Events to one per KiB of that
+    /// size.
     ///
-    /// By default it is a 32nd of the memory of the host or the cgroup, with at most 128 MiB of history. Among several
-    /// servers, the smallest size holds for the history.
+    /// Defaults to 1/32 of the host's or cgroup's memory, with the history capped at 128 MiB. In a multi-server
+    /// cluster, the smallest size among the servers limits the history.
     #[must_use]
     pub fn history_size(mut self, bytes: u64) -> Self {
         self.history.size = Some(bytes);
         self
     }
 
-    /// Sets how long an Event is kept after its last occurrence. By default one hour, as in Kubernetes.
+    /// Sets how long an Event is kept after it last occurred. Defaults to one hour, as in Kubernetes.
     #[must_use]
     pub fn event_ttl(mut self, ttl: Duration) -> Self {
         self.history.event_ttl = ttl;

@@ -1,5 +1,5 @@
-//! The composition root: chooses the adapters behind the ports of a cluster, starts them, and stops
-//! them in order. `server` has all that the feature of that name adds.
+//! The composition root: picks an adapter for each of the cluster's ports, starts the adapters, and stops them in
+//! order. Everything that the `server` feature adds lives in the `server` module.
 
 mod adapters;
 mod api_server;
@@ -42,12 +42,12 @@ use tokio::task::JoinHandle;
 
 /// A running cluster.
 ///
-/// It dereferences to [`Handle`], which has the operations on objects: `cluster.apply(…)`,
+/// `Cluster` dereferences to [`Handle`], so you can work with objects directly: `cluster.apply(…)`,
 /// `cluster.list::<Pod>(…)`, `cluster.until(…)`.
 ///
-/// [`Cluster::stop`] shuts it down in order. Dropping it ends everything in this process at once
-/// and leaves the processes of pods running, as a crash would. With the feature `testing`, both panic if the
-/// expectation of a mock among its adapters was violated or is not met.
+/// Call [`Cluster::stop`] to shut down gracefully. Dropping the cluster behaves like a crash: everything in this
+/// process stops immediately, and pod processes keep running. With the `testing` feature, both stopping and dropping
+/// panic if a mock adapter has a violated or unmet expectation.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -89,28 +89,25 @@ impl std::ops::Deref for Cluster {
 }
 
 impl Cluster {
-    /// Returns a builder with the defaults: state in memory, no listener, and one node that runs
-    /// functions.
+    /// Returns a builder with the default settings: in-memory state, no listener, and one node that runs functions.
     pub fn builder() -> ClusterBuilder {
         ClusterBuilder::new()
     }
 
-    /// Returns the handle with the operations on objects. Clones are cheap and can be passed
-    /// around.
+    /// Returns the handle for working with objects. It is cheap to clone and pass around.
     pub fn handle(&self) -> &Handle {
         &self.handle
     }
 
-    /// Returns the use cases behind the API.
+    /// Returns the use cases that implement the API.
     pub fn api(&self) -> &Arc<Api> {
         &self.api
     }
 
-    /// Returns the leader election of this cluster.
+    /// Returns this cluster's leader election.
     ///
-    /// Servers of one PostgreSQL database and servers that replicate by Raft elect a leader among
-    /// them. Any other server is a group of one, whose term and log are in the data directory if
-    /// there is one.
+    /// Servers that share a PostgreSQL database or replicate with Raft elect a leader among themselves. Any other
+    /// server forms a single-member group, and keeps its term and log in the data directory if it has one.
     pub fn consensus(&self) -> &Arc<dyn Consensus> {
         &self.consensus
     }
@@ -120,8 +117,7 @@ impl Cluster {
         self.membership.as_ref()
     }
 
-    /// Completes when this server was removed from the Raft cluster, and never otherwise. The only
-    /// thing left to do is to stop it.
+    /// Completes only if this server is removed from the Raft cluster. After that, all you can do is stop it.
     pub async fn removed(&self) {
         match &self.membership {
             Some(group) => group.dismissed().await,
@@ -129,8 +125,8 @@ impl Cluster {
         }
     }
 
-    /// Returns the names of the nodes on this machine, whose pods end when the cluster stops.
-    /// Simulated nodes are not included.
+    /// Returns the names of the nodes on this machine, excluding simulated nodes. Their pods stop when the cluster
+    /// stops.
     pub fn local_nodes(&self) -> impl Iterator<Item = &str> {
         self.names.iter().chain(self.server.local_nodes()).map(Str::as_str)
     }
@@ -139,24 +135,24 @@ impl Cluster {
         &self.names
     }
 
-    /// Returns the registry of functions that pods of the runtime `task` can run.
+    /// Returns the registry of functions available to pods that use the `task` runtime.
     pub fn functions(&self) -> &Registry {
         &self.functions.registry
     }
 
-    /// Shuts down in order: pods within their grace period, then the nodes, the API and the control
-    /// loops.
+    /// Shuts down gracefully. Pods stop first, within their grace period, followed by the nodes, the API and the
+    /// control loops.
     ///
-    /// The objects of the pods stay, and the next start runs them again. If the future is dropped,
-    /// everything else ends at once.
+    /// The Pod objects are kept, so the pods run again on the next start. If you drop the future, whatever is left
+    /// stops immediately.
     pub async fn stop(mut self) {
         self.stop_nodes.send_replace(Stop::StopPods);
         self.stop_all_nodes().await;
         self.shutdown().await;
     }
 
-    /// Shuts down as [`Cluster::stop`] does, until `force` completes: then kills all remaining pods
-    /// and ends the rest at once.
+    /// Shuts down like [`Cluster::stop`], but if `force` completes first, kills the remaining pods and stops everything
+    /// else immediately.
     pub async fn stop_or_kill(mut self, force: impl Future<Output = ()>) {
         self.stop_nodes.send_replace(Stop::StopPods);
         let forced = tokio::select! {
@@ -173,8 +169,7 @@ impl Cluster {
         }
     }
 
-    /// Ends this process's part of the cluster, and leaves the processes of pods running. The next
-    /// start adopts them.
+    /// Stops this process's part of the cluster but leaves pod processes running. The next start adopts them.
     pub async fn leave(mut self) {
         self.stop_nodes.send_replace(Stop::LeavePods);
         self.server.leave_pods().await;

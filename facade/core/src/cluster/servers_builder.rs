@@ -1,8 +1,8 @@
-//! The builder for several servers with Raft, live or in virtual time.
+//! The builder for a multi-server Raft cluster, either live or in virtual time.
 
 use super::ClusterBuilder;
 
-/// Configures and starts several servers. See [`ClusterBuilder::servers`]. Needs the feature `raft`.
+/// Configures and starts several servers. See [`ClusterBuilder::servers`]. Requires the `raft` feature.
 #[derive(Clone, Debug)]
 pub struct ServersBuilder {
     pub(crate) options: ClusterBuilder,
@@ -10,11 +10,11 @@ pub struct ServersBuilder {
 }
 
 impl ClusterBuilder {
-    /// Returns a builder for `count` servers with this configuration in this process. They
-    /// replicate their store, and tolerate the loss of any minority.
+    /// Returns a builder that runs `count` servers with this configuration in the current process. They replicate their
+    /// store, and can survive losing any minority of servers.
     ///
-    /// Each has its state in a folder of the data directory, or of a temporary directory if there
-    /// is none. They listen on loopback. Needs the feature `raft`.
+    /// Each server keeps its state in a subdirectory of the data directory, or of a temporary directory if there is
+    /// none. The servers listen on loopback. Requires the `raft` feature.
     ///
     /// ```
     /// use steersman::Cluster;

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::str::FromStr;
 
-/// The store of a cluster's objects.
+/// Where a cluster stores its objects.
 ///
 /// ```
 /// let builder = steersman::Cluster::builder().storage("memory".parse()?);
@@ -13,28 +13,31 @@ use std::str::FromStr;
 #[derive(Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Storage {
-    /// In the data directory: in SQLite, or without the feature `sqlite` in a journal, which can
-    /// lose its last seconds in a power failure. Without a data directory, in memory.
+    /// In the data directory, or in memory if there is none.
+    ///
+    /// The data directory uses SQLite if the `sqlite` feature is enabled. Otherwise it uses a journal, which can lose
+    /// the last few seconds of writes in a power failure.
     #[default]
     DataDir,
-    /// In the data directory, replicated by Raft: other servers can join this one, and the cluster
-    /// survives the loss of any minority.
+    /// In the data directory, replicated with Raft. Other servers can join this one, and the cluster survives losing
+    /// any minority of servers.
     ///
-    /// Needs the feature `raft`.
+    /// Requires the `raft` feature.
     #[cfg(feature = "replication")]
     Raft,
-    /// In memory. Lost when the cluster ends, even if it has a data directory.
+    /// In memory. Objects are lost when the cluster stops, even if it has a data directory.
     Memory,
     /// In this SQLite file.
     ///
-    /// Needs the feature `sqlite`.
+    /// Requires the `sqlite` feature.
     #[cfg(feature = "sqlite")]
     Sqlite(PathBuf),
-    /// In this PostgreSQL database, which several servers can share:
-    /// `postgres://USER:PASSWORD@HOST:PORT/DATABASE`. Missing parts of the URL come from
-    /// PostgreSQL's own variables and files (`PGPASSWORD`, `~/.pgpass`).
+    /// In this PostgreSQL database, which several servers can share.
     ///
-    /// Needs the feature `postgres`.
+    /// The URL has the form `postgres://USER:PASSWORD@HOST:PORT/DATABASE`. Any parts you omit are read from the
+    /// standard PostgreSQL variables and files (`PGPASSWORD`, `~/.pgpass`).
+    ///
+    /// Requires the `postgres` feature.
     #[cfg(feature = "postgres")]
     Postgres(String),
 }
@@ -55,12 +58,12 @@ impl std::fmt::Debug for Storage {
     }
 }
 
-/// The error for a string that names no [`Storage`].
+/// An error returned when a string cannot be parsed as a [`Storage`].
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[error("unknown store: use raft, sqlite:PATH, postgres://USER@HOST/DATABASE or memory")]
 pub struct InvalidStorage;
 
-/// Shows the message, since a `main` that returns an error prints its `Debug`.
+/// Prints the error message, because returning an error from `main` prints its `Debug` output.
 impl std::fmt::Debug for InvalidStorage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         std::fmt::Display::fmt(self, f)

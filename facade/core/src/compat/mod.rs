@@ -1,8 +1,8 @@
 //! Compatibility with programs that were written for the original `KubernetesOrchestrator` service:
 //! the same names, fields, defaults and results, backed by a real cluster.
 //!
-//! The pods are ordinary pods, which `kubectl` shows once the cluster listens. New programs should
-//! use a [`Cluster`] and its [`Handle`].
+//! The pods are ordinary pods, so `kubectl` shows them if the cluster has a listen address. New programs should use a
+//! [`Cluster`] and its [`Handle`].
 //!
 //! ```
 //! use steersman::compat::{AutoScalingConfig, Pod, PodPhase, get_kubernetes_orchestrator};
@@ -37,8 +37,8 @@
 //! # Ok::<(), steersman::compat::NotConfigured>(())
 //! ```
 //!
-//! Values that the original service made up are measured here, or marked as declared. See
-//! [`Program`] for what an image runs.
+//! Where the original service made values up, this one measures them or marks them as declared. See [`Program`] for
+//! what an image runs.
 
 mod asynchronous;
 mod driver;
@@ -67,10 +67,10 @@ use std::sync::OnceLock;
 use std::time::Duration;
 use steersman_domain::ledger::Resources;
 
-/// Label in the status of a pod that runs nothing. Its value is `simulated`.
+/// The label in the status of a pod that does not run anything. Its value is `simulated`.
 pub const RUNTIME: &str = "steersman.io/runtime";
 
-/// The reason why an orchestrator did not start. Nothing is left running.
+/// An error returned when an orchestrator fails to start. Nothing is left running.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The cluster did not start.
@@ -87,10 +87,10 @@ pub enum StartError {
     Threads(std::io::Error),
 }
 
-/// Returns the three nodes of the original service, for use in other clusters.
+/// Returns the original service's three nodes, for use in other clusters.
 ///
-/// They are `node-1` to `node-3` in three zones, with 16 cores and 64,000 MB each. One core and
-/// 4,000 MB of that are reserved for the system.
+/// The nodes are named `node-1` to `node-3` and are spread over three zones. Each has 16 cores and 64,000 MB, of which
+/// one core and 4,000 MB are reserved for the system.
 pub fn default_nodes() -> [SimulatedNode; 3] {
     let size = |cores: i64, megabytes: i64, pods: i64| Resources {
         cpu_milli: cores * 1000,
@@ -109,13 +109,12 @@ pub fn default_nodes() -> [SimulatedNode; 3] {
 
 /// The synchronous `KubernetesOrchestrator` interface. Every method blocks until it has a result.
 ///
-/// The methods can be called from anywhere: `main`, any thread, any tokio runtime, and functions of
-/// the cluster itself. In async code they block the thread; [`KubernetesOrchestrator::as_async`]
-/// has the same methods as futures.
+/// You can call these methods from anywhere: `main`, any thread, any tokio runtime, or the cluster's own functions.
+/// They block the thread even in async code, so use [`KubernetesOrchestrator::as_async`] for async versions.
 ///
-/// Each orchestrator has its own cluster with the three [`default_nodes`], on its own threads.
-/// [`KubernetesOrchestrator::stop`] shuts it down in order. Dropping it also stops everything, but kills
-/// the pods that have not ended after one second.
+/// Each orchestrator runs its own cluster, with the three [`default_nodes`], on its own threads.
+/// [`KubernetesOrchestrator::stop`] shuts it down gracefully. Dropping it also stops everything, but kills any pods
+/// that are still running after one second.
 pub struct KubernetesOrchestrator {
     orchestrator: AsyncOrchestrator,
     driver: ClusterDriver,
@@ -135,39 +134,37 @@ impl Default for KubernetesOrchestrator {
     }
 }
 
-/// Returns the orchestrator that the whole process shares. It starts at the first call and lives as
-/// long as the process.
+/// Returns the process-wide orchestrator. It starts on the first call and lives as long as the process.
 ///
 /// New code should start a [`Cluster`] in `main`, and pass its [`Handle`] around.
 ///
 /// # Panics
-/// As [`KubernetesOrchestrator::new`].
+/// Same as [`KubernetesOrchestrator::new`].
 pub fn get_kubernetes_orchestrator() -> &'static KubernetesOrchestrator {
     static SHARED: OnceLock<KubernetesOrchestrator> = OnceLock::new();
     SHARED.get_or_init(KubernetesOrchestrator::default)
 }
 
 impl KubernetesOrchestrator {
-    /// Starts a cluster in memory with a single server named `node_id`. [`Default`] uses `node-1`.
+    /// Starts an in-memory cluster with a single server named `node_id`. [`Default`] uses `node-1`.
     ///
     /// New code should use [`Cluster::builder`].
     ///
     /// # Panics
-    /// When the threads cannot be started. [`KubernetesOrchestrator::start`] returns an error
-    /// instead.
+    /// Panics if the threads cannot be spawned. Use [`KubernetesOrchestrator::start`] to get an error instead.
     pub fn new(node_id: &str) -> Self {
         Self::start(node_id, Cluster::builder()).expect("the threads of a cluster can be started")
     }
 
-    /// Starts a cluster with the given configuration. With a data directory it persists its pods
-    /// and its log, and runs commands. With a listen address it serves `kubectl`.
+    /// Starts a cluster with the given configuration. If it has a data directory, the cluster persists its pods and
+    /// log, and can run commands. If it has a listen address, you can use `kubectl` with it.
     ///
-    /// The server is named `node_id`, and its nodes are the [`default_nodes`], unless the configuration
-    /// has a server name or declares other nodes. If a running host on the same database has those
-    /// nodes, their names here begin with that of the server: `host-b-node-1`.
+    /// The server is named `node_id` and runs the [`default_nodes`], unless the configuration sets a server name or
+    /// declares other nodes. If another running host on the same database already has those nodes, the node names here
+    /// are prefixed with the server name, as in `host-b-node-1`.
     ///
     /// # Errors
-    /// When the cluster cannot start.
+    /// Fails if the cluster cannot start.
     pub fn start(node_id: &str, mut cluster: ClusterBuilder) -> Result<Self, StartError> {
         let loans = cluster.lend_adapters();
         match Live::start(with_compat_defaults(node_id, cluster)) {
@@ -181,24 +178,26 @@ impl KubernetesOrchestrator {
         }
     }
 
-    /// Drives an existing cluster of Kubernetes or Steersman, which [`Handle::connect`] selects. Pods run their images
-    /// there, and stay when the orchestrator is dropped. That cluster's controllers scale and heal them, and its Raft log
-    /// is not accessible: `docs/reference/kubernetes.md` lists the differences.
+    /// Drives an existing Kubernetes or Steersman cluster, selected as in [`Handle::connect`].
     ///
-    /// Needs the feature `kube`.
+    /// Pods run their images on that cluster, and keep running after the orchestrator is dropped. The cluster's own
+    /// controllers scale and heal them, and its Raft log is not accessible. See `docs/reference/kubernetes.md` for the
+    /// differences.
+    ///
+    /// Requires the `kube` feature.
     ///
     /// # Errors
-    /// As [`Handle::connect`].
+    /// Same as [`Handle::connect`].
     #[cfg(feature = "kube")]
     pub fn connect(kubeconfig: Option<&std::path::Path>, context: Option<&str>) -> Result<Self, StartError> {
         let (orchestrator, live) = Live::connect(kubeconfig.map(Into::into), context.map(Into::into))?;
         Ok(KubernetesOrchestrator { orchestrator, driver: ClusterDriver::Live(live), _loans: Loans::default() })
     }
 
-    /// Starts a cluster in virtual time, as a deterministic function of `seed`, for tests of
-    /// programs that take an orchestrator.
+    /// Starts a cluster in virtual time, for testing programs that take an orchestrator. The run is fully determined by
+    /// `seed`.
     ///
-    /// Time passes while methods wait and in [`KubernetesOrchestrator::sleep`]. An hour takes
+    /// Time advances while a method is waiting, and during [`KubernetesOrchestrator::sleep`]. An hour takes
     /// milliseconds.
     ///
     /// ```
@@ -212,7 +211,7 @@ impl KubernetesOrchestrator {
     /// ```
     ///
     /// # Errors
-    /// When the configuration needs the machine; see [`ClusterBuilder::simulated_time`].
+    /// Fails if the configuration requires a real machine. See [`ClusterBuilder::simulated_time`].
     pub fn simulated(node_id: &str, cluster: ClusterBuilder, seed: u64) -> Result<Self, StartError> {
         let (orchestrator, simulated) = Simulated::start(with_compat_defaults(node_id, cluster).simulated_time(seed))?;
         Ok(KubernetesOrchestrator {
@@ -222,10 +221,10 @@ impl KubernetesOrchestrator {
         })
     }
 
-    /// Shuts down as [`Cluster::stop`] does, and blocks until that is done: each pod has its grace period.
-    /// Afterwards the blocking methods return empty results. Further calls do nothing.
+    /// Shuts down like [`Cluster::stop`], giving each pod its grace period, and blocks until that is done. Afterwards,
+    /// the blocking methods return empty results. Calling this again does nothing.
     ///
-    /// Do not call it from a function of this cluster, which would wait for its own end.
+    /// Do not call this from one of the cluster's own functions, which would end up waiting for itself to exit.
     pub fn stop(&self) {
         match &self.driver {
             ClusterDriver::Live(live) => live.stop(),
@@ -233,8 +232,8 @@ impl KubernetesOrchestrator {
         }
     }
 
-    /// Shuts down as [`KubernetesOrchestrator::stop`] does, without blocking the thread. If the future is
-    /// dropped, the shutdown goes on.
+    /// Like [`KubernetesOrchestrator::stop`], but does not block the thread. The shutdown continues even if you drop
+    /// the future.
     pub async fn stop_async(&self) {
         match &self.driver {
             ClusterDriver::Live(live) => live.stop_async().await,
@@ -242,30 +241,30 @@ impl KubernetesOrchestrator {
         }
     }
 
-    /// Returns the same interface as futures. It can outlive the orchestrator: it still reads and
-    /// writes objects, but no controller acts on them.
+    /// Returns an async version of this interface. It can outlive the orchestrator, in which case it can still read and
+    /// write objects, but no controller will act on them.
     pub fn as_async(&self) -> &AsyncOrchestrator {
         &self.orchestrator
     }
 
-    /// Returns the handle of the cluster, for new code. Both interfaces see the same objects.
+    /// Returns the cluster's handle, for use in new code. Both interfaces see the same objects.
     pub fn handle(&self) -> &Handle {
         self.orchestrator.handle()
     }
 
-    /// Returns the Kubernetes API as a service to mount in a router, as [`Cluster::http`] does. A
-    /// [simulated](KubernetesOrchestrator::simulated) cluster has none.
+    /// Returns the Kubernetes API as a service that you can mount in a router, like [`Cluster::http`]. Returns `None`
+    /// for a [simulated](KubernetesOrchestrator::simulated) cluster.
     #[cfg(feature = "server")]
     pub fn http(&self) -> Option<crate::http::HttpApi> {
         self.orchestrator.http()
     }
 
-    /// Returns the registry of functions that images can name; see [`Program`].
+    /// Returns the registry of functions that images can refer to. See [`Program`].
     pub fn functions(&self) -> &Registry {
         self.orchestrator.functions()
     }
 
-    /// Sets the program that an image runs. Replaces any earlier one.
+    /// Sets the program that an image runs, replacing any previous one.
     ///
     /// ```
     /// # let k8s = steersman::compat::KubernetesOrchestrator::default();
@@ -278,8 +277,8 @@ impl KubernetesOrchestrator {
         self.orchestrator.provide(image, program);
     }
 
-    /// Blocks for `duration` by the cluster's clock. A simulated cluster runs that long in virtual
-    /// time, and the call returns at once.
+    /// Blocks for `duration` on the cluster's clock. A simulated cluster runs for that long in virtual time, so the
+    /// call returns immediately.
     pub fn sleep(&self, duration: Duration) {
         let clock = self.handle().clock();
         self.driver.call(async move { clock.sleep(duration).await });
@@ -293,27 +292,26 @@ impl KubernetesOrchestrator {
         self.driver.call(Box::pin(task(self.orchestrator.clone())))
     }
 
-    /// Schedules a pod on the best node. Returns whether a node has room for it; the pod is then
-    /// running or starting.
+    /// Schedules a pod on the best node. Returns `true` if a node has capacity for it, in which case the pod is running
+    /// or starting.
     ///
-    /// If no node has room, the pod is removed again. [`KubernetesOrchestrator::try_schedule_pod`]
-    /// returns the reason.
+    /// If the pod does not fit on any node, it is removed. Use [`KubernetesOrchestrator::try_schedule_pod`] to find out
+    /// why.
     ///
-    /// An existing pod is left unchanged. One with the same ID but a different specification, or
-    /// one that has ended, is replaced. A pod that fails is restarted up to five times, then moved
-    /// to another node, and fails if there is none.
+    /// Scheduling a pod that already exists leaves it unchanged, unless it has terminated or its specification differs.
+    /// In those cases, the pod with that ID is replaced. A failing pod is restarted up to five times and then moved to
+    /// another node. If there is no other node, it fails.
     ///
-    /// New code should use `cluster.apply(manifest)` or [`Handle::create`]. There, a pod that does
-    /// not fit stays pending.
+    /// New code should use `cluster.apply(manifest)` or [`Handle::create`], which leave a pod pending if it does not
+    /// fit.
     pub fn schedule_pod(&self, pod: Pod) -> bool {
         self.call(async move |k8s: AsyncOrchestrator| k8s.schedule_pod(pod).await).unwrap_or_default()
     }
 
-    /// Schedules a pod as [`KubernetesOrchestrator::schedule_pod`] does, and returns it as the
-    /// cluster has it.
+    /// Like [`KubernetesOrchestrator::schedule_pod`], but returns the pod as stored in the cluster.
     ///
     /// # Errors
-    /// When no node has room for it, or the API rejects it.
+    /// Fails if the pod does not fit on any node, or the API rejects it.
     pub fn try_schedule_pod(&self, pod: Pod) -> Result<Pod, NotScheduled> {
         let result = self.call(async move |k8s: AsyncOrchestrator| k8s.try_schedule_pod(pod).await);
         result.unwrap_or_else(|| {
@@ -325,8 +323,7 @@ impl KubernetesOrchestrator {
         })
     }
 
-    /// Returns the pod with this ID. Pods that a controller created are found by the name of their
-    /// object.
+    /// Returns the pod with this ID. For a pod that a controller created, use its object name as the ID.
     ///
     /// New code should use `handle.find::<Pod>(namespace, name)`, and `steer why pod/NAME` for the
     /// reasons.
@@ -335,7 +332,7 @@ impl KubernetesOrchestrator {
         self.call(async move |k8s: AsyncOrchestrator| k8s.get_pod_status(&pod_id).await).flatten()
     }
 
-    /// Returns the node with this ID. Its used resources are those that its pods request.
+    /// Returns the node with this ID. Its used resources are the sum of its pods' requests.
     ///
     /// New code should use `handle.get::<Node>("", name)`, and `steer top nodes` for measured
     /// usage.
@@ -344,35 +341,35 @@ impl KubernetesOrchestrator {
         self.call(async move |k8s: AsyncOrchestrator| k8s.get_node_status(&node_id).await).flatten()
     }
 
-    /// Scales a deployment by the measured usage of its pods, every 15 seconds from now on.
+    /// Starts scaling a deployment based on its pods' measured usage, which is evaluated every 15 seconds.
     ///
-    /// It adds one pod when usage is above any target, and removes one when usage is below half of
-    /// all targets. A later configuration of the same deployment replaces this one.
+    /// The autoscaler adds one pod when usage is above any target, and removes one when usage is below half of every
+    /// target. Configuring the same deployment again replaces this configuration.
     ///
     /// New code should create a HorizontalPodAutoscaler, as this method does, or use `kubectl
     /// autoscale`.
     ///
     /// # Errors
-    /// When the configuration contradicts itself, or a number is out of range.
+    /// Fails if the configuration is inconsistent or a number is out of range.
     pub fn configure_autoscaling(&self, config: AutoScalingConfig) -> Result<(), NotConfigured> {
         let result = self.call(async move |k8s: AsyncOrchestrator| k8s.configure_autoscaling(config).await);
         result.unwrap_or_else(|| Err(NotConfigured::ended()))
     }
 
-    /// Returns the current configurations, each with the time of its last scaling.
+    /// Returns the current configurations, each with the time it last scaled.
     pub fn get_autoscaling_configs(&self) -> Vec<AutoScalingConfig> {
         self.call(async |k8s: AsyncOrchestrator| k8s.get_autoscaling_configs().await).unwrap_or_default()
     }
 
-    /// Evaluates all autoscalers now, and returns the result by deployment name. Calling it is
-    /// optional, and does not shorten the cooldowns.
+    /// Evaluates all autoscalers now, and returns the results by deployment name. You don't have to call this, and
+    /// doing so does not shorten the cooldowns.
     ///
-    /// New code does not need it; `steer why hpa/NAME` explains the decisions.
+    /// New code does not need this. Run `steer why hpa/NAME` for an explanation of the autoscaler's decisions.
     pub fn check_autoscaling(&self) -> Vec<(String, ScalingDirection)> {
         self.call(async |k8s: AsyncOrchestrator| k8s.check_autoscaling().await).unwrap_or_default()
     }
 
-    /// Returns the Raft state of the server, with its log.
+    /// Returns the server's Raft state, including its log.
     ///
     /// New code should use [`Cluster::consensus`].
     pub fn get_raft_state(&self) -> RaftState {

@@ -1,5 +1,5 @@
-//! The data types of the original service, with its names, defaults and JSON representation. The
-//! cluster itself works with the objects of [`domain`](crate::domain).
+//! The original service's data types, with the same names, defaults and JSON representation. The cluster itself uses
+//! the objects in [`domain`](crate::domain).
 
 use crate::SystemClock;
 use serde::{Deserialize, Serialize};
@@ -21,11 +21,11 @@ pub enum PodPhase {
     Pending,
     /// Running or restarting.
     Running,
-    /// Ended successfully.
+    /// Finished successfully.
     Succeeded,
-    /// Ended with an error, and neither a restart nor another node helped.
+    /// Failed, and neither restarting it nor moving it to another node helped.
     Failed,
-    /// The node of the pod does not send heartbeats.
+    /// The pod's node has stopped sending heartbeats.
     Unknown,
 }
 
@@ -37,10 +37,10 @@ pub enum NodeState {
     Ready,
     /// Reports that it cannot run pods.
     NotReady,
-    /// Sends no heartbeats.
+    /// Has stopped sending heartbeats.
     #[default]
     Unknown,
-    /// Keeps its pods, and accepts no new ones.
+    /// Keeps its pods, but does not accept new ones.
     Cordoned,
 }
 
@@ -61,10 +61,10 @@ pub enum ScalingDirection {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Pod {
-    /// ID, unique in the cluster. Any text.
+    /// The pod's ID. Can be any string that is unique in the cluster.
     pub pod_id: String,
-    /// Name of the deployment that the pod belongs to, together with all other pods of that name.
-    /// Any text.
+    /// The name of the pod's deployment, which can be any string. All pods with the same name belong to the same
+    /// deployment.
     pub name: String,
     /// Namespace, created if it is missing. Empty means `default`.
     pub namespace: String,
@@ -74,7 +74,7 @@ pub struct Pod {
     pub phase: PodPhase,
     /// The image; see [`Program`](super::Program) for what it runs.
     pub container_image: String,
-    /// Number of pods. Further ones have the IDs `POD_ID-2`, `POD_ID-3` and so on.
+    /// The number of pods. Additional replicas get the IDs `POD_ID-2`, `POD_ID-3` and so on.
     pub replicas: u32,
     /// Requested CPU cores.
     pub cpu_request: f64,
@@ -86,7 +86,7 @@ pub struct Pod {
     pub memory_limit: f64,
     /// Number of restarts on its node. Set by the cluster.
     pub restart_count: u32,
-    /// Labels with any text. Those that are valid in Kubernetes are also labels of the object.
+    /// Labels, which can be any strings. Those that are valid Kubernetes labels are also set on the object.
     pub labels: BTreeMap<String, String>,
     /// Creation time. Set by the cluster.
     pub created_at: MicroTime,
@@ -168,7 +168,7 @@ impl Default for Node {
     }
 }
 
-/// The Raft state of a server. All values are real: a single server has one vote, its own.
+/// A server's Raft state. All values are real, so a single server has just one vote: its own.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RaftState {
@@ -176,7 +176,7 @@ pub struct RaftState {
     pub node_id: String,
     /// Role of the server.
     pub role: ConsensusRole,
-    /// Current term. A single server begins a new one at each start.
+    /// The current term. A single server begins a new term every time it starts.
     pub term: u64,
     /// The candidate that the server voted for in this term.
     pub voted_for: Option<String>,
@@ -188,7 +188,7 @@ pub struct RaftState {
     pub log: Vec<LogEntry>,
     /// Servers that voted for this one in the current term.
     pub votes_received: BTreeSet<String>,
-    /// Seconds without a leader after which the server starts an election.
+    /// How many seconds the server waits without a leader before starting an election.
     pub election_timeout: f64,
     /// Time of the last heartbeat from the leader. The current time if this server is the leader.
     pub last_heartbeat_time: MicroTime,
@@ -211,13 +211,13 @@ impl Default for RaftState {
     }
 }
 
-/// Autoscaling of a deployment by the usage of its pods.
+/// Configuration for autoscaling a deployment based on its pods' usage.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AutoScalingConfig {
     /// ID of the configuration.
     pub config_id: String,
-    /// Name of the deployment: the one that its pods were scheduled under, or that of a Kubernetes
+    /// The deployment's name. This is either the name that its pods were scheduled under, or the name of a Kubernetes
     /// Deployment.
     pub deployment_name: String,
     /// Namespace of the deployment. Empty means `default`.
@@ -226,16 +226,16 @@ pub struct AutoScalingConfig {
     pub min_replicas: u32,
     /// Maximum number of pods.
     pub max_replicas: u32,
-    /// Target CPU usage, in percent of the request. Above it, one pod is added; below half of it,
-    /// one is removed.
+    /// The target CPU usage, as a percentage of the request. One pod is added when usage is above the target, and one
+    /// is removed when it is below half the target.
     pub target_cpu_utilization: f64,
-    /// Target memory usage, in percent of the request. Ignored for functions, whose memory cannot
-    /// be separated from that of the host program.
+    /// The target memory usage, as a percentage of the request. Ignored for functions, because their memory cannot be
+    /// told apart from the host program's.
     pub target_memory_utilization: f64,
     /// Minimum time between any scaling and the next scale-up, in seconds. At most 1800.
     pub scale_up_cooldown: u32,
-    /// Minimum time between any scaling and the next scale-down, in seconds. At most 1800. Also the
-    /// time that the lower number of pods must have been sufficient.
+    /// The minimum time between any scaling and the next scale-down, in seconds, up to 1800. The lower pod count must
+    /// also have been sufficient for this long.
     pub scale_down_cooldown: u32,
     /// Time of the last scaling. Set by the cluster.
     pub last_scale_time: Option<MicroTime>,
@@ -290,15 +290,15 @@ pub struct ClusterStats {
     pub total_nodes: usize,
     /// Number of nodes that accept pods.
     pub ready_nodes: usize,
-    /// Number of pods, including those that have ended.
+    /// Number of pods, including terminated ones.
     pub total_pods: usize,
     /// Number of running pods.
     pub running_pods: usize,
     /// Number of pods that have failed permanently.
     pub failed_pods: usize,
-    /// CPU that pods request, in percent of all cores.
+    /// The CPU that pods request, as a percentage of all cores.
     pub cpu_utilization: f64,
-    /// Memory that pods request, in percent of all memory.
+    /// The memory that pods request, as a percentage of all memory.
     pub memory_utilization: f64,
     /// Raft role of the server.
     pub raft_role: ConsensusRole,

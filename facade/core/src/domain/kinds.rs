@@ -1,4 +1,4 @@
-//! Entities in the form of Kubernetes' API objects, and their rules.
+//! Entities in the form of Kubernetes API objects, and the rules that apply to them.
 
 pub use steersman_domain::kinds::{
     AddressLedger, Affinity, AlwaysBool, AlwaysI32, AlwaysStr, CLAIM_PROTECTION, CLUSTER_DOMAIN, CRON_JOB_TIME,

@@ -1,10 +1,10 @@
-//! Errors of a server that replicates its store by Raft.
+//! Errors from a server that replicates its store with Raft.
 
 use std::path::PathBuf;
 use steersman_http::ClientError;
 use steersman_raft::MemberError;
 
-/// The reason why a server cannot take part in its Raft cluster. Nothing is left running.
+/// An error that prevents a server from taking part in its Raft cluster. Nothing is left running.
 #[derive(Debug, thiserror::Error)]
 pub enum GroupError {
     /// The Raft log or its snapshots are unusable.
@@ -13,12 +13,12 @@ pub enum GroupError {
     /// A server rejected the join request, or was unreachable.
     #[error("joining {server}: {source}")]
     Join {
-        /// Address of that server.
+        /// The address of that server.
         server: String,
-        /// The error of the request.
+        /// The error that the request failed with.
         source: ClientError,
     },
-    /// There is neither a token nor the state of an earlier join.
+    /// No token was given, and there is no saved state from an earlier join.
     #[error("joining needs a token: run `steer cluster add` on a running server")]
     NoToken,
     /// The directory belongs to another cluster.
@@ -30,7 +30,7 @@ pub enum GroupError {
         /// The data directory.
         path: PathBuf,
     },
-    /// A newer release wrote the directory. It is left unchanged.
+    /// The directory was written by a newer release. It is left unchanged.
     #[error(
         "{path} was written by a newer version of steer: it has format {found}, and this version supports up to \
             {known}; install the newer version"
@@ -38,7 +38,7 @@ pub enum GroupError {
     Newer {
         /// The data directory.
         path: PathBuf,
-        /// Its format version.
+        /// The directory's format version.
         found: u32,
         /// The newest format version that this release supports.
         known: u32,
@@ -52,8 +52,7 @@ pub enum GroupError {
         /// The file.
         path: PathBuf,
     },
-    /// The Raft log is missing, and with it the votes and entries that this server confirmed to the
-    /// others.
+    /// The Raft log is missing, along with the votes and entries that this server acknowledged to its peers.
     #[error(
         "the Raft log of this server is missing in {path}: if there are other servers, join them again with an empty \
             directory and a token (`steer cluster add`); a single server needs a backup of its whole data \
@@ -80,7 +79,7 @@ pub enum GroupError {
     Io {
         /// The file.
         path: PathBuf,
-        /// The error of the operating system.
+        /// The underlying OS error.
         source: std::io::Error,
     },
 }

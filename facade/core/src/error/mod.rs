@@ -1,4 +1,4 @@
-//! Errors of starting a cluster, with messages that say how to fix them.
+//! Cluster startup errors. Each message says how to fix the problem.
 
 #[cfg(feature = "replication")]
 mod group;
@@ -21,7 +21,7 @@ use steersman_http::auth::pki::PkiError;
 use steersman_runtime::OpenError;
 use steersman_store::{JournalError, KeyError, StateFileError};
 
-/// The reason why a cluster did not start. Nothing is left running.
+/// An error returned when a cluster fails to start. Nothing is left running.
 #[derive(thiserror::Error)]
 pub enum StartError {
     /// The data directory is unusable.
@@ -31,7 +31,7 @@ pub enum StartError {
     /// The journal is unreadable, read-only or damaged.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// The database with the objects is unusable.
+    /// The database that stores the objects is unusable.
     #[cfg(any(feature = "sqlite", feature = "postgres"))]
     #[error(transparent)]
     Store(#[from] steersman_store::SqlError),
@@ -50,7 +50,7 @@ pub enum StartError {
             with --data-dir or --store reads it"
     )]
     Moved(String),
-    /// Other servers use the store that is to be moved.
+    /// The store cannot be moved because other servers are using it.
     #[error("these servers use the store, or did seconds ago: {0}; stop them and retry")]
     Others(String),
     /// The objects were copied, but the old store could not be marked as moved.
@@ -59,19 +59,19 @@ pub enum StartError {
             away"
     )]
     Note(io::Error),
-    /// The state would not be persisted, or belongs to a store of the host program.
+    /// The state would not be persisted, or it belongs to a store that the host program provides.
     #[error("this store does not persist: set a data directory or a database")]
     NoPlace,
     /// There are no objects to save.
     #[error("no cluster state in {0}")]
     Absent(std::path::PathBuf),
-    /// The database holds encrypted Secrets, and the keys must not be stored beside them.
+    /// The database holds encrypted Secrets, so the keys must be stored somewhere else.
     #[cfg(feature = "postgres")]
     #[error(
         "PostgreSQL does not store the encryption keys of Secrets: set `data-dir`, or a file for them as `encryption-keys`"
     )]
     NeedsKeys,
-    /// The objects are in SQLite, which this program is built without.
+    /// The objects are stored in SQLite, but this program was built without SQLite support.
     #[cfg(not(feature = "sqlite"))]
     #[error(
         "the objects are in {0}, which this program cannot read: build it with the feature `sqlite` of the crate `steersman`"
@@ -85,12 +85,12 @@ pub enum StartError {
     #[cfg(feature = "server")]
     #[error("keys and certificates: {0}")]
     Pki(#[from] PkiError),
-    /// The listen address of the API is unavailable.
+    /// The API's listen address is unavailable.
     #[error("the API cannot listen on {address}: {source}{}", hint(.source))]
     Listen {
         /// The listen address.
         address: SocketAddr,
-        /// The error of the operating system.
+        /// The underlying OS error.
         source: io::Error,
     },
     /// The process runtime does not work on this host.
@@ -104,22 +104,21 @@ pub enum StartError {
     /// Nodes cannot be provisioned.
     #[error("provisioned nodes: {0}")]
     Provisioning(String),
-    /// The servers of the same store have a different certificate authority.
+    /// Other servers that share this store use a different certificate authority.
     #[error(
         "the other servers use a different certificate authority than {}: copy ca.crt and ca.key there from the data \
             directory of one of them, and restart", .0.display()
     )]
     OtherAuthority(std::path::PathBuf),
-    /// Settings contradict each other, an adapter of the host program has failed, or the API rejected the
-    /// initial objects.
+    /// The settings conflict, one of the host program's adapters failed, or the API rejected the initial objects.
     #[error("{}", describe_bootstrap(.0))]
     Bootstrap(#[from] ApiError),
-    /// The range of Service addresses is invalid.
+    /// The Service address range is invalid.
     #[error(transparent)]
     Addresses(#[from] InvalidCidr),
 }
 
-/// Shows the message, since a `main` that returns an error prints its `Debug`.
+/// Prints the error message, because returning an error from `main` prints its `Debug` output.
 impl fmt::Debug for StartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)

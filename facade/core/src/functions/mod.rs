@@ -1,5 +1,5 @@
-//! Functions as pods. A host program registers them by name, pods of the runtime `task` run them,
-//! and messages reach them by the name of a pod or a Service.
+//! Runs functions as pods. You register a function by name, run it in pods that use the `task` runtime, and send it
+//! messages by pod or Service name.
 //!
 //! ```
 //! use steersman::functions::Context;
@@ -63,7 +63,7 @@ use steersman_functions::{TaskConfig, TaskRuntime};
 ///
 pub use steersman_functions::Context;
 
-/// The functions that pods can name as their image.
+/// The functions that pods can use as their image.
 ///
 /// ```
 /// use steersman::functions::{Context, Registry};
@@ -76,7 +76,8 @@ pub use steersman_functions::Context;
 ///
 pub use steersman_functions::Registry;
 
-/// On a Service: how it balances messages among its functions: `round-robin` (the default), `random` or `least-loaded`.
+/// On a Service: how messages are balanced across its functions. One of `round-robin` (the default), `random` or
+/// `least-loaded`.
 pub const BALANCE: &str = "steersman.io/balance";
 
 /// Address range of functions, as first address and count, on nodes without a range of their own.
@@ -88,16 +89,16 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Access to the cluster from within a function, through its [`Context`].
 pub trait InCluster {
-    /// Returns a client of the API of the cluster that runs the function.
+    /// Returns an API client for the cluster that is running the function.
     ///
     /// # Panics
-    /// When the function does not run in a cluster of this crate.
+    /// Panics if the function is not running in one of this crate's clusters.
     fn client(&self) -> Arc<dyn Client>;
 
-    /// Returns a handle on the cluster that runs the function, as a host program has it.
+    /// Returns a handle to the cluster that is running the function, just like the host program's handle.
     ///
     /// # Panics
-    /// As [`InCluster::client`].
+    /// Same as [`InCluster::client`].
     fn cluster(&self) -> Handle;
 }
 

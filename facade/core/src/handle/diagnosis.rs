@@ -1,4 +1,4 @@
-//! The causes of failures, for host programs and tests.
+//! Failure diagnosis for host programs and tests.
 
 use super::{Handle, Timeout, key};
 use std::sync::Arc;
@@ -62,12 +62,12 @@ impl Handle {
         diagnosis
     }
 
-    /// Returns what is wrong in the cluster, worst first, as `steer why` does.
+    /// Returns the cluster's problems, most severe first, like `steer why`.
     pub async fn diagnose(&self) -> Diagnosis {
         self.examine(Subject::Cluster).await
     }
 
-    /// Returns why an object fails, with the causes in all that it depends on.
+    /// Explains why an object is failing, including causes in anything it depends on.
     ///
     /// ```
     /// use steersman::domain::Pod;
@@ -82,7 +82,7 @@ impl Handle {
     /// ```
     ///
     /// # Errors
-    /// When the object cannot be read.
+    /// Fails if the object cannot be read.
     pub async fn why<T: Resource>(&self, namespace: &str, name: &str) -> Result<Diagnosis, ApiError> {
         let object = self.client.get(&key::<T>(namespace, name)).await?.object.clone();
         Ok(self.examine(Subject::Object(object)).await)

@@ -10,7 +10,7 @@ impl Handle {
     /// the last 1000.
     ///
     /// # Errors
-    /// When the API is unavailable.
+    /// Fails if the API is unavailable.
     pub async fn healing_events(&self, limit: usize) -> Result<Vec<HealingEvent>, ApiError> {
         let mut events = self.list::<Event>(&Query::all().label(HEALING_EVENT)).await?;
         // Events are written once, so the order of revisions is the order in time.

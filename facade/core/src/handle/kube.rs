@@ -1,4 +1,4 @@
-//! Handles on an existing cluster, through the crate `kube`.
+//! Connects a handle to an existing cluster through the `kube` crate.
 
 use super::Handle;
 use crate::SystemClock;
@@ -33,15 +33,17 @@ impl Transport for Kube {
 }
 
 impl Handle {
-    /// Connects to an existing cluster of Kubernetes or Steersman. Without a file, it reads those in `KUBECONFIG` or
-    /// `~/.kube/config`; without a context, it takes the current one. Credential plugins run again when their token
-    /// expires. `docs/reference/kubernetes.md` lists what differs from a cluster in this process.
+    /// Connects to an existing Kubernetes or Steersman cluster.
     ///
-    /// Needs the feature `kube`.
+    /// If you don't pass a file, this reads the files in `KUBECONFIG`, or `~/.kube/config`. If you don't pass a
+    /// context, it uses the current one. Credential plugins are rerun when their token expires. See
+    /// `docs/reference/kubernetes.md` for how this differs from an in-process cluster.
+    ///
+    /// Requires the `kube` feature.
     ///
     /// # Errors
-    /// [`ApiError::BadRequest`] if the kubeconfig is unusable, and else when the server does not respond or rejects the
-    /// credentials.
+    /// Returns [`ApiError::BadRequest`] if the kubeconfig is unusable. Also fails if the server does not respond or
+    /// rejects the credentials.
     pub async fn connect(kubeconfig: Option<&Path>, context: Option<&str>) -> Result<Self, ApiError> {
         let unusable =
             |error: &dyn std::error::Error| ApiError::BadRequest(format!("kubeconfig: {}", explained(error)));
@@ -51,10 +53,11 @@ impl Handle {
         Self::with_kube_client(config.try_into().map_err(|error: kube::Error| unusable(&error))?).await
     }
 
-    /// Like [`Handle::connect`], with a client that the program has configured, such as that of a pod's service account.
+    /// Like [`Handle::connect`], but takes a client you have already configured, for example with a pod's service
+    /// account.
     ///
     /// # Errors
-    /// When the server does not respond or rejects the credentials.
+    /// Fails if the server does not respond or rejects the credentials.
     pub async fn with_kube_client(client: kube::Client) -> Result<Self, ApiError> {
         let client = ForeignClient(Arc::new(Kube(client)));
         client.check().await?;

@@ -1,6 +1,5 @@
-//! The operations of host programs, functions and tests on a cluster: reading, writing, watching
-//! and waiting for objects, and sending messages. They are the same for live and simulated
-//! clusters.
+//! The cluster operations available to host programs, functions and tests: reading, writing, watching and waiting for
+//! objects, and sending messages. They work the same way on live and simulated clusters.
 
 mod diagnosis;
 mod healing;
@@ -31,16 +30,14 @@ pub(crate) const FIELD_MANAGER: &str = "steersman";
 /// another writer made progress.
 const MAX_ATTEMPTS: usize = 20;
 
-/// A handle on a cluster: reads, writes and watches objects, waits for conditions, and sends
-/// messages to functions.
+/// A handle to a cluster. Use it to read, write and watch objects, wait for conditions, and send messages to functions.
 ///
-/// [`Cluster`](crate::Cluster) and [`SimulatedCluster`](crate::simulation::SimulatedCluster)
-/// dereference to it. Clones are cheap and refer to the same cluster. A handle can outlive the
-/// cluster: it still reads and writes objects, but no controller acts on them.
+/// [`Cluster`](crate::Cluster) and [`SimulatedCluster`](crate::simulation::SimulatedCluster) both dereference to
+/// `Handle`. Clones are cheap and refer to the same cluster. A handle can outlive its cluster: it can still read and
+/// write objects, but no controller will act on them.
 ///
-/// Names are those of the Kubernetes API. An empty namespace means `default`, and cluster-scoped
-/// objects such as nodes have none. Typed objects are those of [`domain`](crate::domain); fields
-/// that they do not model are preserved.
+/// Naming follows the Kubernetes API. An empty namespace means `default`, and cluster-scoped objects such as nodes have
+/// no namespace. The object types come from [`domain`](crate::domain), and they preserve any fields they don't model.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -95,28 +92,27 @@ impl Handle {
         Handle { client, clock, board, reader: None, health: None }
     }
 
-    /// Creates a handle on a cluster in another process, through any client of its API. It cannot
-    /// send messages to functions.
+    /// Creates a handle to a cluster in another process, using any API client. The handle cannot send messages to
+    /// functions.
     pub fn over(client: Arc<dyn Client>, clock: Arc<dyn Clock>) -> Self {
         Handle::new(client, clock, None)
     }
 
-    /// Returns the untyped client of the API.
+    /// Returns the untyped API client.
     pub fn client(&self) -> Arc<dyn Client> {
         self.client.clone()
     }
 
-    /// Reports a value of a custom or external metric, for autoscalers with metrics of the types
-    /// `Pods`, `Object` and `External`. It expires after five minutes, so report it more often.
+    /// Reports a custom or external metric value, for autoscalers that use `Pods`, `Object` or `External` metrics.
+    /// Values expire after five minutes, so report more often than that.
     ///
     /// # Errors
-    /// When there are too many metric series, or the cluster is in another process.
+    /// Fails if there are too many metric series, or if the cluster is in another process.
     pub async fn report(&self, report: MetricReport) -> Result<(), ApiError> {
         self.client.report(vec![report]).await
     }
 
-    /// Returns the clock of the cluster. Use it for all timers, so that the code also works in a
-    /// simulation.
+    /// Returns the cluster's clock. Use it for all timers so that your code also works in a simulation.
     ///
     /// ```
     /// use std::time::Duration;
@@ -134,12 +130,11 @@ impl Handle {
         self.clock.clone()
     }
 
-    /// Applies the objects of a YAML or JSON stream in order, CustomResourceDefinitions first.
+    /// Applies the objects in a YAML or JSON stream in order, starting with any CustomResourceDefinitions.
     ///
-    /// Creates missing objects, and merges the manifest into existing ones by strategic merge
-    /// patch. Fields that a manifest no longer contains are kept. Objects without a namespace go
-    /// into `default`. Documents without an `apiVersion` are workers that are addressed by name;
-    /// see [`crate::kubernetes::k4s`].
+    /// Missing objects are created, and existing ones are updated with a strategic merge patch. Removing a field from
+    /// the manifest does not remove it from the object. Objects without a namespace go into `default`. Documents
+    /// without an `apiVersion` are treated as workers that are addressed by name; see [`crate::kubernetes::k4s`].
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -151,12 +146,12 @@ impl Handle {
     /// ```
     ///
     /// # Errors
-    /// When the text is not valid, or the API rejects an object. The objects before it are applied.
+    /// Fails if the manifest is invalid or the API rejects an object. Objects before the failing one stay applied.
     pub async fn apply(&self, manifest: &str) -> Result<Vec<Arc<Stored>>, ApplyError> {
         manifest::apply(&*self.client, manifest, self.clock.now()).await
     }
 
-    /// Creates an object, and returns it as stored, with defaults.
+    /// Creates an object and returns it as stored, with defaults filled in.
     ///
     /// ```
     /// use steersman::domain::ConfigMap;
@@ -171,8 +166,8 @@ impl Handle {
     /// ```
     ///
     /// # Errors
-    /// [`ApiError::AlreadyExists`] if the name is taken, [`ApiError::Invalid`] if the object fails
-    /// the validation of its kind.
+    /// Returns [`ApiError::AlreadyExists`] if the name is taken, or [`ApiError::Invalid`] if the object fails
+    /// validation for its kind.
     pub async fn create<T: Resource>(&self, mut object: T) -> Result<Arc<T>, ApiError> {
         if T::KIND.info().namespaced && object.meta().namespace.is_empty() {
             object.meta_mut().namespace = "default".into();
@@ -181,7 +176,7 @@ impl Handle {
         typed(&*self.client.create(object, &options()).await?)
     }
 
-    /// Returns the object of this name.
+    /// Returns the object with the given name.
     ///
     /// ```
     /// use steersman::domain::ConfigMap;
@@ -196,12 +191,12 @@ impl Handle {
     /// ```
     ///
     /// # Errors
-    /// [`ApiError::NotFound`] if there is none.
+    /// Returns [`ApiError::NotFound`] if the object does not exist.
     pub async fn get<T: Resource>(&self, namespace: &str, name: &str) -> Result<Arc<T>, ApiError> {
         typed(&*self.client.get(&key::<T>(namespace, name)).await?)
     }
 
-    /// Returns the object of this name, or `None` if there is none.
+    /// Returns the object with the given name, or `None` if it does not exist.
     ///
     /// ```
     /// use steersman::domain::ConfigMap;
@@ -214,7 +209,7 @@ impl Handle {
     /// ```
     ///
     /// # Errors
-    /// When the API is unavailable.
+    /// Fails if the API is unavailable.
     pub async fn find<T: Resource>(&self, namespace: &str, name: &str) -> Result<Option<Arc<T>>, ApiError> {
         match self.get(namespace, name).await {
             Err(ApiError::NotFound(_)) => Ok(None),
@@ -222,7 +217,7 @@ impl Handle {
         }
     }
 
-    /// Returns the objects that match a query, from one snapshot, sorted by namespace and name.
+    /// Returns the objects that match a query, sorted by namespace and name. They all come from a single snapshot.
     ///
     /// ```
     /// use steersman::Query;
@@ -237,16 +232,16 @@ impl Handle {
     /// ```
     ///
     /// # Errors
-    /// [`ApiError::BadRequest`] if a selector is invalid.
+    /// Returns [`ApiError::BadRequest`] if a selector is invalid.
     pub async fn list<T: Resource>(&self, query: &Query) -> Result<Vec<Arc<T>>, ApiError> {
         let page = self.client.list(&query.selection::<T>()?).await?;
         page.items.iter().map(|stored| typed(stored)).collect()
     }
 
-    /// Changes an object except for its status, and returns it.
+    /// Updates everything in an object except its status, and returns the result.
     ///
-    /// On a conflict with another writer, `change` is called again with the latest version. Nothing
-    /// is written if the object stays the same.
+    /// If the write conflicts with another writer, `change` is called again with the latest version. If it leaves the
+    /// object unchanged, nothing is written.
     ///
     /// ```
     /// use steersman::domain::ConfigMap;
@@ -261,7 +256,7 @@ impl Handle {
     /// ```
     ///
     /// # Errors
-    /// [`ApiError::NotFound`] if there is no such object, and those of [`Handle::create`].
+    /// Returns [`ApiError::NotFound`] if the object does not exist, or any error that [`Handle::create`] can return.
     pub async fn edit<T: Resource>(
         &self,
         namespace: &str,
@@ -271,10 +266,10 @@ impl Handle {
         self.edit_part(&key::<T>(namespace, name), Part::Main, change).await
     }
 
-    /// Changes the status of an object, with retries as in [`Handle::edit`].
+    /// Updates an object's status, retrying on conflict like [`Handle::edit`].
     ///
     /// # Errors
-    /// As [`Handle::edit`].
+    /// Same as [`Handle::edit`].
     pub async fn edit_status<T: Resource>(
         &self,
         namespace: &str,
@@ -306,8 +301,8 @@ impl Handle {
         self.client.write(writes, &WriteOptions { atomic: true, ..options() }).await
     }
 
-    /// Deletes an object and its dependents. Pods get their grace period, and finalizers must
-    /// complete first, so the object may exist for a while after the call.
+    /// Deletes an object and its dependents. Pods get their grace period and finalizers have to finish first, so the
+    /// object may still exist for a while after this returns.
     ///
     /// ```
     /// use steersman::domain::ConfigMap;
@@ -322,12 +317,12 @@ impl Handle {
     /// ```
     ///
     /// # Errors
-    /// [`ApiError::NotFound`] if there is no such object.
+    /// Returns [`ApiError::NotFound`] if the object does not exist.
     pub async fn delete<T: Resource>(&self, namespace: &str, name: &str) -> Result<(), ApiError> {
         self.client.delete(&key::<T>(namespace, name), &DeleteOptions::default()).await.map(drop)
     }
 
-    /// Watches the objects that match a query: first the existing ones, then every change.
+    /// Watches the objects that match a query. The watch yields the existing objects first, then every change.
     ///
     /// ```
     /// use steersman::domain::ConfigMap;
@@ -348,7 +343,7 @@ impl Handle {
     /// ```
     ///
     /// # Errors
-    /// [`ApiError::BadRequest`] if a selector is invalid.
+    /// Returns [`ApiError::BadRequest`] if a selector is invalid.
     pub fn watch<T: Resource>(&self, query: &Query) -> Result<Watch<T>, ApiError> {
         Ok(Watch::new(self.client.clone(), query.selection::<T>()?))
     }
@@ -356,7 +351,7 @@ impl Handle {
     /// Returns the address of a pod (`NAME` or `pod/NAME`) or a Service (`service/NAME`) whose pods
     /// run functions.
     ///
-    /// Keep the address and reuse it. It stays valid when pods restart or are replaced.
+    /// You can keep the address and reuse it. It stays valid when pods restart or are replaced.
     ///
     /// ```
     /// use std::time::Duration;
@@ -377,7 +372,7 @@ impl Handle {
     /// ```
     ///
     /// # Errors
-    /// [`MessageError::Form`] if `to` is not a valid name, or the cluster has no functions.
+    /// Returns [`MessageError::Form`] if `to` is not a valid name or the cluster has no functions.
     pub fn reach(&self, to: &str, namespace: &str) -> Result<Address, MessageError> {
         let recipient = Recipient::parse(to, namespace).map_err(MessageError::Form)?;
         let none = || MessageError::Form("this cluster has no functions".into());

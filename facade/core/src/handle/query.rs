@@ -1,11 +1,11 @@
-//! Selection of objects for lists and watches.
+//! Queries that select objects for lists and watches.
 
 use steersman_application::client::{ApiError, Selection};
 use steersman_domain::ports::Scope;
 use steersman_domain::selector::{FieldSelector, Selector};
 use steersman_domain::{Resource, Str};
 
-/// Selects objects of a kind to list or watch. By default all of them.
+/// Selects which objects of a kind to list or watch. The default query matches all of them.
 ///
 /// ```
 /// use steersman::Query;
@@ -32,22 +32,21 @@ impl Query {
         Query::default()
     }
 
-    /// Selects objects in one namespace. The empty name means `default`.
+    /// Selects objects in one namespace. An empty string means `default`.
     pub fn namespace(namespace: &str) -> Self {
         let namespace = if namespace.is_empty() { "default" } else { namespace };
         Query { namespace: Some(namespace.into()), ..Query::default() }
     }
 
-    /// Adds a label selector in the syntax of `kubectl --selector`: `app=web,tier!=db`. All
-    /// selectors must match.
+    /// Adds a label selector in `kubectl --selector` syntax, such as `app=web,tier!=db`. All selectors must match.
     #[must_use]
     pub fn label(mut self, selector: &str) -> Self {
         and(&mut self.labels, selector);
         self
     }
 
-    /// Adds a field selector in the syntax of `kubectl --field-selector`: `spec.nodeName=node-1`.
-    /// All selectors must match.
+    /// Adds a field selector in `kubectl --field-selector` syntax, such as `spec.nodeName=node-1`. All selectors must
+    /// match.
     #[must_use]
     pub fn field(mut self, selector: &str) -> Self {
         and(&mut self.fields, selector);

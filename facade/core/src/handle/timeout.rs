@@ -1,4 +1,4 @@
-//! Timeout errors that show the last state of the cluster.
+//! Timeout errors that include the cluster's last state.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -8,17 +8,17 @@ use steersman_domain::{Node, Pod};
 
 /// Maximum number of pods in the error: enough to see the cause, and short enough to read.
 const MAX_PODS_SHOWN: usize = 40;
-/// A condition did not hold in time.
+/// An error returned when a condition is not met in time.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not within {within:?}: {what}\n{state}{last}")]
 pub struct Timeout {
-    /// Description of the condition.
+    /// A description of the condition.
     pub what: String,
-    /// The timeout, by the cluster's clock.
+    /// The timeout, measured on the cluster's clock.
     pub within: Duration,
-    /// State of the nodes and pods at the timeout.
+    /// The state of the nodes and pods when the wait timed out.
     pub state: String,
-    /// The last changes, if the cluster records them.
+    /// The most recent changes, if the cluster records them.
     pub last: String,
 }
 
@@ -28,10 +28,10 @@ impl Timeout {
     }
 }
 
-/// The reason why a wait ended before its condition held.
+/// An error returned when a wait ends before its condition is met.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WaitError {
-    /// The condition did not hold in time.
+    /// The condition was not met in time.
     #[error(transparent)]
     Timeout(#[from] Timeout),
     /// The API is unavailable, or rejected the watch.

@@ -1,4 +1,4 @@
-//! Waits for a state of one object or of the whole cluster.
+//! Waiting for an object, or the whole cluster, to reach a given state.
 
 use super::{Handle, Query, WaitError, Watch, key};
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use steersman_domain::ports::StoreError;
 impl Handle {
     /// Waits until a condition holds for one object, and returns the object.
     ///
-    /// The condition is checked after every change. It gets `None` while the object does not exist.
-    /// `timeout` is measured by the cluster's clock.
+    /// The condition is checked after every change, and receives `None` while the object does not exist. `timeout` is
+    /// measured on the cluster's clock.
     ///
     /// ```
     /// use std::time::Duration;
@@ -27,7 +27,7 @@ impl Handle {
     /// ```
     ///
     /// # Errors
-    /// [`WaitError::Timeout`] with the condition and the last state of the cluster;
+    /// Returns [`WaitError::Timeout`] if time runs out, with the condition and the cluster's last state. Returns
     /// [`WaitError::Api`] if the API is unavailable.
     pub async fn wait_for<T: Resource>(
         &self,
@@ -75,7 +75,7 @@ impl Handle {
     /// ```
     ///
     /// # Errors
-    /// When the API is unavailable.
+    /// Fails if the API is unavailable.
     pub async fn snapshot(&self) -> Result<Snapshot, ApiError> {
         let page = self.client.list(&Selection::default()).await?;
         let mut snapshot = Snapshot::default();
@@ -84,12 +84,11 @@ impl Handle {
         Ok(snapshot)
     }
 
-    /// Waits until a condition holds for the whole cluster, and returns the snapshot in which it
-    /// did.
+    /// Waits until a condition holds for the whole cluster, and returns the snapshot that satisfied it.
     ///
-    /// The condition is checked after every change of any object. `timeout` is measured by the
-    /// cluster's clock, and `description` names it in the error. The first check lists all
-    /// objects; [`Handle::wait_for`] is cheaper for a single one.
+    /// The condition is checked whenever any object changes. `timeout` is measured on the cluster's clock, and
+    /// `description` identifies the condition in the error. The first check lists every object, so [`Handle::wait_for`]
+    /// is cheaper if you only care about one.
     ///
     /// ```
     /// use std::time::Duration;
@@ -106,7 +105,7 @@ impl Handle {
     /// ```
     ///
     /// # Errors
-    /// As [`Handle::wait_for`].
+    /// Same as [`Handle::wait_for`].
     pub async fn until(
         &self,
         description: &str,

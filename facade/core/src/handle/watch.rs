@@ -1,4 +1,4 @@
-//! Watches without gaps: they list again when the store has compacted the revision that they need.
+//! Gap-free watches, which relist if the store has compacted the revision they need.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -6,17 +6,17 @@ use steersman_application::client::{ApiError, Client, Selection};
 use steersman_domain::ports::{Change, StoreError, WatchStream};
 use steersman_domain::{Key, Resource};
 
-/// An event of a [`Watch`].
+/// An event from a [`Watch`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum WatchEvent<T> {
-    /// The object exists: it is new, or has changed.
+    /// The object exists, and is either new or changed.
     Applied(Arc<T>),
-    /// The object was deleted, or no longer matches the query. Holds its last state.
+    /// The object was deleted or no longer matches the query. Contains its last state.
     Deleted(Arc<T>),
 }
 
 impl<T> WatchEvent<T> {
-    /// Returns the object of the event.
+    /// Returns the object that this event is about.
     pub fn object(&self) -> &Arc<T> {
         match self {
             WatchEvent::Applied(object) | WatchEvent::Deleted(object) => object,
@@ -24,11 +24,10 @@ impl<T> WatchEvent<T> {
     }
 }
 
-/// A watch on the objects that match a query: delivers the existing ones first, then every change.
+/// A watch on the objects that match a query. It yields the existing objects first, then every change.
 ///
-/// If the store has compacted the revision that the watch needs, because `next` was not called for
-/// long, the watch lists again and delivers the difference. Only objects that were created and
-/// deleted in between are missed.
+/// If you don't call `next` for a long time, the store may compact the revision that the watch needs. The watch then
+/// relists and yields the differences. You only miss objects that were both created and deleted in the meantime.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -63,10 +62,10 @@ impl<T: Resource> Watch<T> {
         Watch { client, selection, changes: None, known: BTreeMap::new(), events: VecDeque::new() }
     }
 
-    /// Returns the next event, and waits until there is one. Cancel safe.
+    /// Waits for the next event. This method is cancel safe.
     ///
     /// # Errors
-    /// When the API is unavailable. The next call resumes at the same revision.
+    /// Fails if the API is unavailable. The next call resumes from the same revision.
     pub async fn next(&mut self) -> Result<WatchEvent<T>, ApiError> {
         loop {
             if let Some(event) = self.events.pop_front() {

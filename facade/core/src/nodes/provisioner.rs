@@ -1,4 +1,4 @@
-//! The choice of what creates further nodes.
+//! Selects how additional nodes are created.
 
 use std::ffi::OsString;
 use std::sync::Arc;
@@ -17,11 +17,10 @@ use steersman_domain::ports::NodeProvisioner;
 /// ```
 #[derive(Clone)]
 pub enum Provisioner {
-    /// Each node is a process on this machine. Holds the program and its first arguments, normally
-    /// `steer agent`. The nodes stop with the cluster.
+    /// Runs each node as a process on this machine. Contains the program and its leading arguments, normally
+    /// `steer agent`. The nodes stop when the cluster does.
     Processes(Vec<OsString>),
-    /// A provisioner of the host program, for example for cloud machines. Its nodes keep running
-    /// when the cluster stops.
+    /// Your own provisioner, for example for cloud machines. Its nodes keep running when the cluster stops.
     Own(Arc<dyn NodeProvisioner>),
 }
 

@@ -1,5 +1,5 @@
-//! A node that joins a cluster over the network. It exchanges a token for a certificate, stores
-//! that, and runs an agent, the process runtime and the Service proxy of its host.
+//! A node that joins a cluster over the network. It exchanges a token for a certificate, saves the certificate, and
+//! runs an agent, the process runtime and its host's Service proxy.
 
 mod credentials;
 mod options;
@@ -43,7 +43,7 @@ use tokio::task::JoinHandle;
 /// Time for pods to end that run without an agent on a revoked node.
 const REVOKED_GRACE: Duration = Duration::from_secs(30);
 
-/// The reason why a node did not join. Nothing is left running.
+/// An error returned when a node fails to join. Nothing is left running.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
     /// The data directory is unusable.
@@ -54,10 +54,10 @@ pub enum JoinError {
     Client {
         /// Address of the server.
         server: String,
-        /// The error of the request.
+        /// The error that the request failed with.
         source: ClientError,
     },
-    /// There is neither a token nor the certificate of an earlier join.
+    /// No token was given, and there is no certificate from an earlier join.
     #[error("no certificate of node {node} in {path}: join with a token (`steer token create`)")]
     NoToken {
         /// Name of the node.
@@ -95,7 +95,7 @@ pub enum JoinError {
     Path(#[from] PathError),
 }
 
-/// A node that has joined a cluster. [`JoinedNode::stop`] stops it in order. Dropping it leaves its
+/// A node that has joined a cluster. Call [`JoinedNode::stop`] to shut it down gracefully. Dropping it leaves its
 /// processes running.
 pub struct JoinedNode {
     name: Str,
@@ -145,21 +145,20 @@ fn meters(path: &dyn HostNetwork, certificate: &str, clock: Arc<dyn Clock>) -> (
 }
 
 impl JoinedNode {
-    /// Joins with a token, or reconnects with the certificate of an earlier join in the data
-    /// directory.
+    /// Joins with a token, or reconnects with the certificate that an earlier join saved in the data directory.
     ///
     /// # Errors
-    /// When the server is unreachable or belongs to another cluster; when the token is wrong, used
-    /// or expired; when the name is taken; and when the data directory is unusable. Also when the
-    /// certificate is revoked and the token cannot replace it: pods that were left running end then.
+    /// Fails if the server is unreachable or belongs to another cluster, if the token is wrong, used or expired, if the
+    /// name is taken, or if the data directory is unusable. Also fails if the certificate has been revoked and the
+    /// token cannot replace it. In that case, any pods that were left running are stopped.
     pub async fn join(options: NodeOptions) -> Result<Self, JoinError> {
         Self::join_with(options, NodeSettings::default()).await
     }
 
-    /// Joins as [`JoinedNode::join`] does, with further settings.
+    /// Like [`JoinedNode::join`], but with additional settings.
     ///
     /// # Errors
-    /// As [`JoinedNode::join`].
+    /// Same as [`JoinedNode::join`].
     pub async fn join_with(options: NodeOptions, settings: NodeSettings) -> Result<Self, JoinError> {
         let data_dir = Arc::new(DataDir::open(&options.data_dir)?);
         let addresses = data_dir.addresses()?;
@@ -244,8 +243,8 @@ impl JoinedNode {
         &self.name
     }
 
-    /// Waits until the cluster has revoked the certificate of this node and all its pods have ended.
-    /// Returns an error that says how to join again. The pods also end if this method is never called.
+    /// Waits until the cluster has revoked this node's certificate and all its pods have stopped. Returns an error that
+    /// explains how to rejoin. The pods stop even if you never call this method.
     pub async fn revoked(&mut self) -> JoinError {
         let reason = self.path.revoked().await;
         self.node.ended().await;
@@ -253,7 +252,7 @@ impl JoinedNode {
         end_leftovers(self.data_dir.clone(), &self.options, &reason).await
     }
 
-    /// Ends the pods within their grace periods, then the agent. The objects of the pods stay.
+    /// Stops the pods, within their grace periods, and then the agent. The Pod objects are kept.
     pub async fn stop(self) {
         self.stop_or_kill(std::future::pending()).await;
     }
@@ -265,7 +264,7 @@ impl JoinedNode {
         self.path.leave().await;
     }
 
-    /// Stops as [`JoinedNode::stop`] does, until `force` completes: then kills all remaining pods.
+    /// Stops like [`JoinedNode::stop`], but kills the remaining pods if `force` completes first.
     pub async fn stop_or_kill(mut self, force: impl Future<Output = ()>) {
         self.stop.send_replace(Stop::StopPods);
         let forced = tokio::select! {

@@ -1,4 +1,4 @@
-//! Autoscaling settings of an embedded cluster.
+//! Autoscaling settings for an embedded cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,8 +8,7 @@ use steersman_domain::ports::AutoScaler;
 
 /// The autoscaling algorithm, its sync period and its metrics window.
 ///
-/// By default: the Kubernetes algorithm, run every 15 seconds on pod usage averaged over 10
-/// seconds.
+/// By default, the Kubernetes algorithm runs every 15 seconds, using pod usage averaged over 10 seconds.
 ///
 /// ```
 /// use std::time::Duration;
@@ -55,15 +54,14 @@ impl Autoscaling {
         self
     }
 
-    /// Sets the sync period: the time between two evaluations of an autoscaler. At least one
-    /// second.
+    /// Sets the sync period, which is how often each autoscaler is evaluated. The minimum is one second.
     #[must_use]
     pub fn sync(mut self, period: Duration) -> Self {
         self.sync = period.max(MIN_INTERVAL);
         self
     }
 
-    /// Sets the window over which nodes average the usage of their pods. At least one second.
+    /// Sets the window over which nodes average pod usage. The minimum is one second.
     #[must_use]
     pub fn window(mut self, window: Duration) -> Self {
         self.window = window.max(MIN_INTERVAL);

@@ -1,4 +1,4 @@
-//! Healing settings of an embedded cluster.
+//! Healing settings for an embedded cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,8 +9,8 @@ use steersman_driver::api::EvictionTimeouts;
 
 /// The healing policy for failing pods, and the timeouts for nodes that stop sending heartbeats.
 ///
-/// By default as in Kubernetes: a node is lost after 50 seconds, and its pods are evicted after
-/// another 300. Pods with the compatibility rule for healing are evicted after 60 seconds in all.
+/// The defaults match Kubernetes: a node is considered lost after 50 seconds, and its pods are evicted 300 seconds
+/// later. Pods that use the compatibility healing rule are evicted after a total of 60 seconds.
 ///
 /// ```
 /// use std::time::Duration;
@@ -67,46 +67,46 @@ impl Healing {
         self
     }
 
-    /// Sets the limit and the backoff of node restarts, for provisioned nodes.
+    /// Sets the restart limit and backoff for provisioned nodes.
     #[must_use]
     pub fn recovery(mut self, rules: RecoveryRules) -> Self {
         self.recovery = rules;
         self
     }
 
-    /// Sets the time without heartbeats after which a node counts as lost
-    /// (`node-monitor-grace-period`), in whole seconds, at least one. Nodes receive the value with
-    /// the responses to their heartbeats, including joined ones.
+    /// Sets how long a node can go without a heartbeat before it is considered lost (`node-monitor-grace-period`).
+    ///
+    /// The value is in whole seconds, with a minimum of one. All nodes, including joined ones, receive it in their
+    /// heartbeat responses.
     #[must_use]
     pub fn node_grace(mut self, grace: Duration) -> Self {
         self.grace = whole_seconds(grace).max(MIN_DURATION);
         self
     }
 
-    /// Sets the time until pods are evicted from a lost node, in whole seconds. It applies to pods
-    /// without `tolerationSeconds` of their own.
+    /// Sets how long to wait before evicting pods from a lost node, in whole seconds. Applies to pods that don't set
+    /// their own `tolerationSeconds`.
     #[must_use]
     pub fn evacuate_after(self, timeout: Duration) -> Self {
         self.default_not_ready_toleration(timeout).default_unreachable_toleration(timeout)
     }
 
-    /// Sets the time until pods leave a node that is not ready, in whole seconds, unless they set
-    /// `tolerationSeconds`.
+    /// Sets how long pods stay on a node that is not ready, in whole seconds, unless they set `tolerationSeconds`.
     #[must_use]
     pub fn default_not_ready_toleration(mut self, toleration: Duration) -> Self {
         self.tolerations[0] = whole_seconds(toleration);
         self
     }
 
-    /// Sets the same for an unreachable node.
+    /// Sets how long pods stay on an unreachable node, in whole seconds, unless they set `tolerationSeconds`.
     #[must_use]
     pub fn default_unreachable_toleration(mut self, toleration: Duration) -> Self {
         self.tolerations[1] = whole_seconds(toleration);
         self
     }
 
-    /// Sets the total time without heartbeats until pods with the compatibility rule for healing
-    /// are evicted. Never less than the grace period of the node.
+    /// Sets the total time without heartbeats before pods that use the compatibility healing rule are evicted. It is
+    /// never shorter than the node's grace period.
     #[must_use]
     pub fn evacuate_compat_after(mut self, timeout: Duration) -> Self {
         self.compat = whole_seconds(timeout);

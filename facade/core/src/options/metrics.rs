@@ -14,22 +14,22 @@ use steersman_driver::node_agent::Unmeasured;
 /// ```
 #[derive(Clone, Default)]
 pub enum Metrics {
-    /// Each runtime measures its own pods. The process runtime reads their cgroups, or the
-    /// individual processes where the cgroups have no accounting.
+    /// Each runtime measures its own pods. The process runtime reads their cgroups, and falls back to individual
+    /// processes if cgroup accounting is unavailable.
     #[default]
     Runtimes,
-    /// As [`Metrics::Runtimes`], but the process runtime reads only cgroups. Values without
-    /// accounting are unknown.
+    /// Like [`Metrics::Runtimes`], but the process runtime only reads cgroups. Any value that the cgroup does not
+    /// account for is unknown.
     ControlGroups,
-    /// As [`Metrics::Runtimes`], but the process runtime reads individual processes, as `ps` does.
-    /// That excludes the page cache, which a cgroup counts as memory in use, and the CPU time of
-    /// children that were not waited for.
+    /// Like [`Metrics::Runtimes`], but the process runtime reads individual processes, as `ps` does.
+    ///
+    /// This leaves out the page cache, which a cgroup counts as used memory, and the CPU time of children that were
+    /// never waited for.
     Processes,
-    /// No metrics. Usage is unknown, and autoscalers that need it report that.
+    /// Disables metrics. Usage is unknown, and autoscalers that depend on it say so.
     Off,
-    /// A source that the host program provides, which must pass the conformance suite
-    /// `domain::testing::metrics`. It is queried for the pods of all nodes, and each node uses the
-    /// values of its own pods.
+    /// Your own source, which must pass the `domain::testing::metrics` conformance suite. It is queried for pods on all
+    /// nodes, and each node picks out the values for its own pods.
     Source(Arc<dyn MetricsSource>),
 }
 

@@ -1,5 +1,4 @@
-//! The scheduler, built-in or from the host program, with the profiles that pods select by
-//! `schedulerName`.
+//! The built-in or custom scheduler, and the profiles that pods select with `schedulerName`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +7,7 @@ use steersman_application::scheduling::{
 };
 use steersman_domain::{Str, ports};
 
-/// The scheduler of a cluster and its profiles.
+/// A cluster's scheduler and its profiles.
 ///
 /// ```
 /// use steersman::Scheduling;
@@ -41,7 +40,7 @@ impl Default for Scheduling {
 }
 
 impl Scheduling {
-    /// Replaces the built-in scheduler. The new one also gets the profiles, and may ignore them.
+    /// Replaces the built-in scheduler. The new scheduler also receives the profiles, but is free to ignore them.
     #[must_use]
     pub fn scheduler(mut self, scheduler: Arc<dyn Scheduler>) -> Self {
         self.scheduler = scheduler;
@@ -49,17 +48,17 @@ impl Scheduling {
         self
     }
 
-    /// Replaces the built-in scheduler by one that places a pod at a time. It gets the pods of all
-    /// profiles, and no filter runs before it.
+    /// Replaces the built-in scheduler with one that places one pod at a time. It receives the pods of every profile,
+    /// and no filters run before it.
     #[must_use]
     pub fn placed_by(self, scheduler: Arc<dyn ports::Scheduler>) -> Self {
         self.scheduler(Arc::new(PodByPod(scheduler)))
     }
 
-    /// Adds a profile, or replaces the one of the same name.
+    /// Adds a profile, replacing any existing profile with the same name.
     ///
     /// # Errors
-    /// When the name of the profile is not valid for `schedulerName`.
+    /// Fails if the profile's name is not a valid `schedulerName`.
     pub fn profile(mut self, profile: Profile) -> Result<Self, ProfileError> {
         profile.check_name()?;
         self.is_custom = true;

@@ -1,4 +1,4 @@
-//! The configuration of a simulation.
+//! Simulation configuration.
 
 mod start;
 
@@ -21,13 +21,13 @@ use steersman_domain::ports::{Change, Consensus, ContainerSpec, Runtime};
 use steersman_driver::node_agent::{SimulatedConfig, SimulatedLife};
 use steersman_driver::virtual_time::Order;
 
-/// The reason why a simulation did not start.
+/// An error returned when a simulation fails to start.
 #[derive(thiserror::Error)]
 pub enum StartError {
-    /// A setting needs the machine itself.
+    /// A setting requires a real machine.
     #[error("{0} is not available in virtual time: leave it out, or start a live cluster")]
     NeedsMachine(&'static str),
-    /// Settings contradict each other, a repository has failed, or the API rejected the initial objects.
+    /// The settings conflict, a repository failed, or the API rejected the initial objects.
     #[error("{}", describe_bootstrap(.0))]
     Bootstrap(#[from] ApiError),
     /// The nodes did not become ready in time.
@@ -38,14 +38,14 @@ pub enum StartError {
     Stalled(#[from] Stalled),
 }
 
-/// Shows the message, since a `main` that returns an error prints its `Debug`.
+/// Prints the error message, because returning an error from `main` prints its `Debug` output.
 impl std::fmt::Debug for StartError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         std::fmt::Display::fmt(self, f)
     }
 }
 
-/// Returns the resources of a node with this many cores and GiB of memory, and room for 110 pods.
+/// Returns the resources for a node with the given cores and GiB of memory, and a capacity of 110 pods.
 pub fn size(cores: u16, memory_gib: u16) -> Resources {
     Resources {
         cpu_milli: i64::from(cores) * 1000,
@@ -132,30 +132,29 @@ impl SimulationBuilder {
         }
     }
 
-    /// Sets the seed, which determines the run: generated UIDs and names, and the order of
-    /// concurrent events. By default 0.
+    /// Sets the seed, which determines generated UIDs and names and the order of concurrent events. Defaults to 0.
     #[must_use]
     pub fn seed(mut self, seed: u64) -> Self {
         self.seed = seed;
         self
     }
 
-    /// Sets the name of the only server. By default `simulation`.
+    /// Sets the name of the simulation's single server. Defaults to `simulation`.
     #[must_use]
     pub fn server_name(mut self, name: &str) -> Self {
         self.member = name.into();
         self
     }
 
-    /// Sets the order of concurrent events. By default the seed determines it. [`Order::Arrival`]
-    /// changes least when the code of the cluster changes, which keeps golden traces stable.
+    /// Sets how concurrent events are ordered. By default, the seed decides. [`Order::Arrival`] is the least sensitive
+    /// to changes in the cluster's code, so it keeps golden traces stable.
     #[must_use]
     pub fn order(mut self, order: Order) -> Self {
         self.order = Some(order);
         self
     }
 
-    /// Adds `count` nodes of one size, named `node-1`, `node-2` and so on, beside those of
+    /// Adds `count` nodes of the same size, named `node-1`, `node-2` and so on, in addition to any added with
     /// [`SimulationBuilder::node`].
     #[must_use]
     pub fn nodes(mut self, count: usize, size: Resources) -> Self {
@@ -164,8 +163,7 @@ impl SimulationBuilder {
         self
     }
 
-    /// Adds a node with this name and size. Without any nodes, the simulation has three with 8
-    /// cores and 16 GiB each.
+    /// Adds a node with the given name and size. If you add no nodes, you get three with 8 cores and 16 GiB each.
     #[must_use]
     pub fn node(self, name: &str, size: Resources) -> Self {
         self.machine(SimulatedNode::new(name, size))
@@ -178,56 +176,53 @@ impl SimulationBuilder {
         self
     }
 
-    /// Sets the interval between lease renewals of the nodes. A node is lost after five missed
-    /// renewals. By default 10 seconds, as in Kubernetes.
+    /// Sets how often nodes renew their leases. A node is considered lost after five missed renewals. Defaults to 10
+    /// seconds, as in Kubernetes.
     ///
-    /// Heartbeats are most of the work of a large cluster: a longer interval speeds up runs over
-    /// days.
+    /// Heartbeats account for most of the work in a large cluster, so a longer interval speeds up runs that span days.
     #[must_use]
     pub fn heartbeat(mut self, interval: Duration) -> Self {
         self.heartbeat = Some(interval);
         self
     }
 
-    /// Sets how simulated containers behave: when their ports open, and whether and how they end.
+    /// Sets how simulated containers behave: when their ports open, and whether and how they exit.
     ///
-    /// By default ports open at once, and containers run until they are stopped, which takes no
-    /// time. The annotations `steersman.io/simulated-run-for`, `-exit-code`, `-ready-after` and
-    /// `-stop-after` of a pod take precedence. Init containers without any such setting end at
-    /// once.
+    /// By default, ports open immediately, and containers run until they are told to stop and then exit instantly. A
+    /// pod's `steersman.io/simulated-run-for`, `-exit-code`, `-ready-after` and `-stop-after` annotations take
+    /// precedence. Init containers with none of these settings exit immediately.
     #[must_use]
     pub fn life(mut self, life: impl Fn(&ContainerSpec) -> SimulatedLife + Send + Sync + 'static) -> Self {
         self.life = Arc::new(life);
         self
     }
 
-    /// Sets the start time of simulated containers. By default one second.
+    /// Sets how long simulated containers take to start. Defaults to one second.
     #[must_use]
     pub fn start_delay(mut self, delay: Duration) -> Self {
         self.start_delay = delay;
         self
     }
 
-    /// Sets the maximum latency of a message between a node and the API. The seed determines each
-    /// value. By default 0.
+    /// Sets the maximum message latency between a node and the API. The seed determines each message's latency.
+    /// Defaults to 0.
     #[must_use]
     pub fn jitter(mut self, max: Duration) -> Self {
         self.jitter = max;
         self
     }
 
-    /// Simulates the pods of these runtimes, too, such as `process` and `container`. Manifests then
-    /// run whatever their runtime.
+    /// Also simulates pods that use these runtimes, such as `process` and `container`. This lets you run manifests
+    /// regardless of the runtime they ask for.
     #[must_use]
     pub fn stand_in_for(mut self, handlers: &[&'static str]) -> Self {
         self.stands_in_for = handlers.to_vec();
         self
     }
 
-    /// Calls `observer` for every revision as it is committed, in order, with the time of the
-    /// commit.
+    /// Calls `observer` with each revision and its commit time, in order, as the revision is committed.
     ///
-    /// It runs while the store is locked: it must be fast, and must not call the cluster.
+    /// The observer runs while the store is locked, so it must be fast and must not call back into the cluster.
     #[must_use]
     pub fn observe(mut self, observer: impl Fn(Duration, &Change) + Send + Sync + 'static) -> Self {
         self.recording.observer = Some(Arc::new(observer));
@@ -242,16 +237,16 @@ impl SimulationBuilder {
         self
     }
 
-    /// Adds a runtime to every node, beside the simulated one, which stays the default. It must use
-    /// only the timers and the spawner of its [`RuntimeSeat`].
+    /// Adds a runtime to every node, alongside the simulated runtime, which remains the default. The new runtime must
+    /// only use the timers and spawner from its [`RuntimeSeat`].
     #[must_use]
     pub fn runtime(mut self, make: impl Fn(&RuntimeSeat) -> Arc<dyn Runtime> + Send + Sync + 'static) -> Self {
         self.factories.push(Arc::new(make));
         self
     }
 
-    /// Sets the functions that pods of the runtime `task` can run, and enables that runtime on
-    /// every node. The functions must be async, and wait only through their context.
+    /// Enables the `task` runtime on every node and sets the functions that its pods can run. The functions must be
+    /// async, and must only wait through their context.
     #[must_use]
     pub fn functions(mut self, functions: Registry) -> Self {
         self.functions = Some(functions);
@@ -272,25 +267,25 @@ impl SimulationBuilder {
         self
     }
 
-    /// Sets the source of usage metrics. By default simulated pods use what their annotations and
-    /// [`SimulationBuilder::life`] say.
+    /// Sets the source of usage metrics. By default, a simulated pod's usage comes from its annotations and
+    /// [`SimulationBuilder::life`].
     #[must_use]
     pub fn metrics(mut self, metrics: Metrics) -> Self {
         self.metrics = metrics;
         self
     }
 
-    /// Sets how failing pods and the pods of lost nodes are healed.
+    /// Configures how the cluster heals failing pods and pods on lost nodes.
     #[must_use]
     pub fn healing(mut self, healing: Healing) -> Self {
         self.healing = healing;
         self
     }
 
-    /// Moves pods to even out the load when nodes join or pods end.
+    /// Enables rebalancing, which moves pods to even out the load when nodes join or pods terminate.
     ///
-    /// It moves a few at a time, within disruption budgets, and only pods that have other replicas.
-    /// By default pods stay where they are.
+    /// Rebalancing moves a few pods at a time, respects disruption budgets, and only moves pods that have other
+    /// replicas. By default, pods stay where they are.
     #[must_use]
     pub fn rebalancing(mut self, rebalancing: Rebalancing) -> Self {
         self.rebalancing = Some(rebalancing);
@@ -299,24 +294,24 @@ impl SimulationBuilder {
 
     /// Creates the nodes through a provisioner, which keeps them running.
     ///
-    /// A node whose agent exits or stops sending heartbeats is restarted, and given up after
-    /// several failures ([`Healing::recovery`]). By default nodes join by themselves, and a test
-    /// that loses one must bring it back.
+    /// If a node's agent exits or stops sending heartbeats, the node is restarted. After several failures, the cluster
+    /// gives up on it (see [`Healing::recovery`]). By default, nodes join on their own, and a test that loses a node
+    /// has to bring it back itself.
     #[must_use]
     pub fn provisioned(mut self) -> Self {
         self.provisioned = true;
         self
     }
 
-    /// Sets the runtime of pods without `runtimeClassName`. By default `simulated`.
+    /// Sets the runtime for pods that don't specify a `runtimeClassName`. Defaults to `simulated`.
     #[must_use]
     pub fn default_runtime(mut self, handler: &str) -> Self {
         self.default_runtime = handler.into();
         self
     }
 
-    /// Limits the virtual time of one run, so that a test which waits for something impossible
-    /// ends. By default 30 days.
+    /// Limits how much virtual time one run can take, so that a test can't wait forever for something that will never
+    /// happen. Defaults to 30 days.
     #[must_use]
     pub fn limit(mut self, limit: Duration) -> Self {
         self.limit = Some(limit);

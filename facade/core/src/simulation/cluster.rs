@@ -1,5 +1,5 @@
-//! The simulated cluster as tests see it: the client and the clock for the code under test,
-//! snapshots, and fault injection.
+//! A test's view of the simulated cluster: a client and a clock for the code under test, snapshots, and fault
+//! injection.
 
 use super::Resources;
 use super::nodes::{FaultError, Nodes, SharedNodeConfig};
@@ -55,12 +55,11 @@ struct Inner {
 /// Number of trace lines in the error of a failed wait.
 const MAX_TRACE_LINES: usize = 20;
 
-/// A simulated cluster, with fault injection. It dereferences to [`Handle`], which has the
-/// operations on objects.
+/// A simulated cluster with fault injection. It dereferences to [`Handle`], so you can work with objects directly.
 ///
-/// Clones are cheap and refer to the same cluster. It makes progress only while its
-/// [`Simulation`](super::Simulation) runs, so await its futures in
-/// [`Simulation::run`](super::Simulation::run) or in tasks that are spawned there.
+/// Clones are cheap and refer to the same cluster. The cluster only makes progress while its
+/// [`Simulation`](super::Simulation) is running, so await its futures inside
+/// [`Simulation::run`](super::Simulation::run) or in tasks spawned from there.
 ///
 /// ```
 /// use std::time::Duration;
@@ -164,19 +163,18 @@ impl SimulatedCluster {
         self.0.core.logs.clear();
     }
 
-    /// Returns the handle with the operations on objects. Clones are cheap and can be passed
-    /// around.
+    /// Returns the handle for working with objects. It is cheap to clone and pass around.
     pub fn handle(&self) -> &Handle {
         &self.0.handle
     }
 
-    /// Returns the use cases behind the API.
+    /// Returns the use cases that implement the API.
     pub fn api(&self) -> &Arc<Api> {
         &self.0.core.api
     }
 
-    /// Returns the webhooks that a live cluster would have called so far. A simulation admits and converts
-    /// objects without them.
+    /// Returns the webhooks that a live cluster would have called so far. A simulation skips webhooks when it admits
+    /// and converts objects.
     pub fn skipped_webhooks(&self) -> Vec<String> {
         self.0.core.server.skipped_webhooks()
     }
@@ -186,40 +184,40 @@ impl SimulatedCluster {
         Arc::new(self.0.spawner.clone())
     }
 
-    /// Returns a separate random number generator, derived from the seed and `purpose`. Equal
-    /// numbers give equal sequences.
+    /// Returns an independent random number generator derived from the seed and `purpose`. The same inputs always
+    /// produce the same sequence.
     pub fn entropy(&self, purpose: u32) -> Arc<dyn Entropy> {
         Arc::new(SeededRng::of(self.0.seed, RNG_STREAM_TESTS << 32 | u64::from(purpose)))
     }
 
-    /// Returns the seed of the simulation.
+    /// Returns the simulation's seed.
     pub fn seed(&self) -> u64 {
         self.0.seed
     }
 
-    /// Returns the store below the API.
+    /// Returns the store that backs the API.
     pub fn store(&self) -> Arc<dyn Store> {
         self.0.core.store.clone()
     }
 
-    /// Starts a task beside the cluster, such as an operator or a load generator. Dropping the
-    /// handle ends it. A panic in it ends the run.
+    /// Spawns a task alongside the cluster, such as an operator or a load generator. Dropping the handle cancels the
+    /// task. If the task panics, the run ends.
     pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) -> SpawnHandle {
         self.0.spawner.spawn(name, Box::pin(task))
     }
 
-    /// Returns the registry of functions that pods of the runtime `task` can run. It is empty if
-    /// the simulation has no functions.
+    /// Returns the registry of functions available to pods that use the `task` runtime. It is empty if the simulation
+    /// has no functions.
     pub fn functions(&self) -> Registry {
         self.0.functions.as_ref().map(|functions| functions.registry.clone()).unwrap_or_default()
     }
 
-    /// Returns the leader election: a group of one, or the consensus of the host program.
+    /// Returns the leader election: either a single-member group or the host program's consensus implementation.
     pub fn consensus(&self) -> &Arc<dyn Consensus> {
         &self.0.core.consensus
     }
 
-    /// Returns the time since the start of the cluster.
+    /// Returns the time elapsed since the cluster started.
     pub fn now(&self) -> Duration {
         self.0.clock.monotonic()
     }
@@ -234,18 +232,18 @@ impl SimulatedCluster {
         self.0.recorder.snapshot()
     }
 
-    /// Returns the history up to now.
+    /// Returns the history so far.
     pub fn trace(&self) -> Trace {
         self.0.recorder.trace()
     }
 
-    /// Waits until a condition holds, and returns the snapshot in which it did.
+    /// Waits until a condition holds, and returns the snapshot that satisfied it.
     ///
-    /// The condition is checked after every commit. `timeout` is in virtual time, and
-    /// `description` names the condition in the error.
+    /// The condition is checked after every commit. `timeout` is in virtual time, and `description` identifies the
+    /// condition in the error.
     ///
     /// # Errors
-    /// [`Timeout`] with the last state of the cluster and its last changes.
+    /// Returns [`Timeout`] if time runs out, with the cluster's last state and most recent changes.
     pub async fn until(
         &self,
         description: &str,
@@ -281,7 +279,7 @@ impl SimulatedCluster {
     /// Waits until nothing but heartbeats has been written for `quiet`. Fails after `timeout`.
     ///
     /// # Errors
-    /// [`Timeout`] if the cluster keeps writing.
+    /// Returns [`Timeout`] if the cluster keeps writing.
     pub async fn wait_until_idle(&self, quiet: Duration, timeout: Duration) -> Result<(), Timeout> {
         let deadline = self.now() + timeout;
         loop {
@@ -296,17 +294,17 @@ impl SimulatedCluster {
         }
     }
 
-    /// Returns the names of all machines in order, including those without power.
+    /// Returns the names of all machines in order, including those that are powered off.
     pub fn nodes(&self) -> Vec<String> {
         self.0.nodes.names()
     }
 
-    /// Adds a machine with an agent. Does nothing if the name exists.
+    /// Adds a machine that runs an agent. Does nothing if the name is already taken.
     pub fn add_node(&self, name: &str, size: Resources) {
         self.add_machine(SimulatedNode::new(name, size));
     }
 
-    /// Adds a machine with labels and taints. Does nothing if the name exists.
+    /// Adds a machine with labels and taints. Does nothing if the name is already taken.
     pub fn add_machine(&self, node: SimulatedNode) {
         self.0.nodes.add(node);
     }
@@ -317,8 +315,7 @@ impl SimulatedCluster {
         self.0.nodes.add_idle(node);
     }
 
-    /// Returns a provisioner that turns the machines of this cluster into nodes, and reports
-    /// changes of them.
+    /// Returns a provisioner that turns this cluster's machines into nodes and reports when they change.
     pub fn provisioner(&self) -> Arc<dyn NodeProvisioner> {
         Arc::new(SimulatedProvisioner(self.0.nodes.clone()))
     }
@@ -337,24 +334,23 @@ impl SimulatedCluster {
         Ok(())
     }
 
-    /// Makes the next `times` starts of a node by the provisioner fail.
+    /// Makes the provisioner's next `times` attempts to start a node fail.
     ///
     /// # Errors
-    /// When there is no such machine.
+    /// Fails if the machine does not exist.
     pub fn fail_starts(&self, node: &str, times: u32) -> Result<(), FaultError> {
         self.0.nodes.fail_starts(node, times)
     }
 
-    /// Cuts the power of a machine: its agent and all its pods are gone. Its volumes are back when
-    /// it returns.
+    /// Cuts the power to a machine, killing its agent and all its pods. Its volumes are still there when it comes back.
     ///
     /// # Errors
-    /// When there is no such machine. The same applies to the other faults.
+    /// Fails if the machine does not exist, as do the other fault injection methods.
     pub fn lose_node(&self, node: &str) -> Result<(), FaultError> {
         self.0.nodes.power_off(node)
     }
 
-    /// Restores a machine: its network link is up, and its agent starts.
+    /// Brings a machine back: restores its network link and starts its agent.
     pub fn return_node(&self, node: &str) -> Result<(), FaultError> {
         self.0.nodes.set_link(node, true)?;
         self.0.nodes.start_agent(node)
@@ -370,13 +366,12 @@ impl SimulatedCluster {
         self.0.nodes.set_link(node, true)
     }
 
-    /// Adds a latency to every message between an agent and the API, in each direction. Zero
-    /// removes it.
+    /// Delays every message between an agent and the API, in both directions. Pass zero to remove the delay.
     pub fn slow_agent(&self, node: &str, delay: Duration) -> Result<(), FaultError> {
         self.0.nodes.set_latency(node, delay)
     }
 
-    /// Kills the agent of a machine. Its pods keep running, unsupervised.
+    /// Kills a machine's agent. Its pods keep running unsupervised.
     pub fn kill_agent(&self, node: &str) -> Result<(), FaultError> {
         self.0.nodes.kill_agent(node)
     }
@@ -386,42 +381,41 @@ impl SimulatedCluster {
         self.0.nodes.stop_agents().await;
     }
 
-    /// Starts the agent of a machine if it is not running. It adopts the existing pods.
+    /// Starts a machine's agent if it isn't already running. The agent adopts the existing pods.
     pub fn start_agent(&self, node: &str) -> Result<(), FaultError> {
         self.0.nodes.start_agent(node)
     }
 
-    /// Restarts the agent of a machine with other resources.
+    /// Restarts a machine's agent with different resources.
     pub fn resize_node(&self, node: &str, size: Resources) -> Result<(), FaultError> {
         self.0.nodes.resize(node, size)
     }
 
-    /// Returns the pod sandboxes of a machine's simulated runtime, whatever the API knows about
-    /// them.
+    /// Returns the pod sandboxes in a machine's simulated runtime, whether or not the API knows about them.
     pub async fn sandboxes(&self, node: &str) -> Result<Vec<SandboxRecord>, FaultError> {
         self.0.nodes.sandboxes(node).await
     }
 
-    /// Ends all running simulated containers of a pod with this exit code.
+    /// Makes all of a pod's running simulated containers exit with the given code.
     ///
     /// # Errors
-    /// When no container of the pod is running.
+    /// Fails if the pod has no running containers.
     pub async fn crash_pod(&self, namespace: &str, name: &str, exit_code: i32) -> Result<(), FaultError> {
         self.0.nodes.crash(namespace, name, exit_code).await
     }
 
-    /// Returns the disk of a machine, whose volumes and standbys each have a text as their content.
+    /// Returns a machine's disk, where the content of each volume and standby is modelled as a string.
     #[doc(hidden)]
     pub fn directories(&self, node: &str) -> Result<Arc<SimulatedDirectories>, FaultError> {
         self.0.nodes.directories(node)
     }
 
-    /// Kills the scheduler, whatever it is doing.
+    /// Kills the scheduler, even in the middle of an operation.
     pub fn kill_scheduler(&self) {
         self.loops().scheduler = None;
     }
 
-    /// Starts a scheduler with an empty cache, and replaces a running one.
+    /// Starts a scheduler with an empty cache, replacing any that is already running.
     pub fn start_scheduler(&self) {
         let mut loops = self.loops();
         loops.scheduler = None;
@@ -430,20 +424,20 @@ impl SimulatedCluster {
         loops.scheduler = Some(self.spawn_loop("scheduler", move |core, term| core.scheduler(term, entropy.clone())));
     }
 
-    /// Returns the number of reconciliations by the built-in controllers so far.
+    /// Returns how many reconciliations the built-in controllers have run so far.
     #[doc(hidden)]
     pub fn reconciliations(&self) -> u64 {
         self.0.core.controller_meter.reconciliations()
     }
 
-    /// Kills the controllers, whatever they are doing.
+    /// Kills the controllers, even in the middle of an operation.
     pub fn kill_controllers(&self) {
         let mut loops = self.loops();
         loops.controllers = None;
         loops.volume_jobs = None;
     }
 
-    /// Starts controllers with empty caches, and replaces running ones.
+    /// Starts the controllers with empty caches, replacing any that are already running.
     pub fn start_controllers(&self) {
         let mut loops = self.loops();
         loops.controllers = None;

@@ -1,4 +1,4 @@
-//! The simulation of the cluster that a `ClusterBuilder` describes.
+//! Turns a `ClusterBuilder` configuration into a simulation.
 
 use super::{Simulation, SimulationBuilder};
 use crate::nodes::declared::simulated_size;
@@ -17,14 +17,13 @@ impl ClusterBuilder {
         }
     }
 
-    /// Returns a builder for the same cluster in virtual time, for tests: a deterministic function
-    /// of `seed`.
+    /// Returns a builder that runs the same cluster in virtual time, for tests. The run is fully determined by `seed`.
     ///
-    /// It takes over the functions, the adapters and the number of simulated nodes, or of nodes
-    /// if there are none. Adapters must wait only on the simulation's clock. The store and the provisioner
-    /// are always those of the simulation. [`SimulationBuilder`] has further settings.
+    /// The simulation inherits the functions, the adapters and the number of simulated nodes (or of regular nodes, if
+    /// there are no simulated ones). Adapters must only wait on the simulation's clock. The simulation always uses its
+    /// own store and provisioner. See [`SimulationBuilder`] for more settings.
     ///
-    /// Settings that need the machine cannot be simulated, and the start rejects them: a data
+    /// Settings that require a real machine cannot be simulated, and are rejected at startup. These are a data
     /// directory, a database, a listen address and processes.
     ///
     /// ```

@@ -1,12 +1,12 @@
-//! A whole cluster in virtual time: the API, controllers, scheduler, compaction and any number of
-//! node agents, in one thread, without sockets, processes or files.
+//! Runs a whole cluster in virtual time. The API, controllers, scheduler, compaction and any number of node agents all
+//! share one thread, and use no sockets, processes or files.
 //!
-//! Time advances when no task can run, so an hour of rollouts and backoffs takes milliseconds. A
-//! run is deterministic: the same seed gives the same revisions at the same times, and another seed
-//! gives another interleaving of concurrent tasks.
+//! Time skips ahead whenever no task can run, so an hour of rollouts and backoffs takes milliseconds. Runs are
+//! deterministic: the same seed produces the same revisions at the same times, and a different seed interleaves
+//! concurrent tasks differently.
 //!
-//! It is for tests of operators, platforms and Steersman itself. Tests are ordinary async code
-//! against the same [`Handle`](crate::Handle) as that of a live cluster.
+//! Use it to test operators, platforms or Steersman itself. Tests are ordinary async code, and use the same
+//! [`Handle`](crate::Handle) as a live cluster.
 //!
 //! ```
 //! use std::time::Duration;
@@ -41,11 +41,11 @@
 //! # Ok::<(), Box<dyn std::error::Error + Send + Sync>>(())
 //! ```
 //!
-//! Limits:
+//! Limitations:
 //!
 //! - Containers are simulated ([`SimulationBuilder::life`]); real programs do not run.
-//! - Code in a simulation must not await sockets, timers or threads of the machine.
-//! - `tokio::select!` must be `biased`, since its random order does not come from the seed.
+//! - Code in a simulation must not await real sockets, timers or threads.
+//! - `tokio::select!` must be `biased`, because the seed does not control its random polling order.
 
 mod builder;
 mod cluster;
@@ -82,7 +82,7 @@ pub use trace::{Entry, Names, Trace, TraceHash};
 /// of a test thread.
 const STACK_SIZE: usize = 16 << 20;
 
-/// A simulated cluster and its executor. It makes progress only during calls of its methods.
+/// A simulated cluster and its executor. The cluster only makes progress while you are calling one of these methods.
 ///
 /// ```
 /// use std::time::Duration;
@@ -112,13 +112,13 @@ impl std::fmt::Debug for Simulation {
     }
 }
 
-/// The reason why a simulation did not reach the requested state.
+/// An error returned when a simulation does not reach the requested state.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
     /// No task can run any more, or the run never ends.
     #[error(transparent)]
     Stalled(#[from] Stalled),
-    /// The condition did not hold in time.
+    /// The condition was not met in time.
     #[error(transparent)]
     Timeout(#[from] Timeout),
 }
@@ -133,7 +133,7 @@ fn on_large_stack<T: Send>(run: impl FnOnce() -> T + Send) -> T {
 }
 
 impl Simulation {
-    /// Returns a builder. By default three nodes, and the seed 0.
+    /// Returns a builder that defaults to three nodes and a seed of 0.
     pub fn builder() -> SimulationBuilder {
         SimulationBuilder::new()
     }
@@ -143,27 +143,26 @@ impl Simulation {
         &self.cluster
     }
 
-    /// Runs a test, or a part of one, against the cluster, and returns its result. The cluster
-    /// makes progress only during this call; a later run continues from there.
+    /// Runs a test, or part of one, against the cluster and returns its result. The cluster only makes progress during
+    /// this call, and the next run picks up where this one left off.
     ///
-    /// It runs on a separate thread and blocks the caller, so it can be called from `main`, a
-    /// `#[test]` or a `#[tokio::test]`. A panic in the test is propagated.
+    /// The test runs on a separate thread while the caller blocks, so you can call this from `main`, a `#[test]` or a
+    /// `#[tokio::test]`. If the test panics, the panic propagates to the caller.
     ///
     /// # Errors
-    /// When the test cannot end, because no task can run any more or the limit of virtual time is
-    /// reached.
+    /// Fails if the test cannot finish, either because no task can run or because the virtual time limit is reached.
     ///
     /// # Panics
-    /// When the thread cannot be started.
+    /// Panics if the thread cannot be spawned.
     pub fn run<T: Send>(&mut self, test: impl AsyncFnOnce(&SimulatedCluster) -> T + Send) -> Result<T, Stalled> {
         let Simulation { executor, cluster, .. } = self;
         on_large_stack(move || executor.run(test(cluster)))
     }
 
-    /// Runs the cluster for this long in virtual time.
+    /// Runs the cluster for `duration` of virtual time.
     ///
     /// # Errors
-    /// As [`Simulation::run`].
+    /// Same as [`Simulation::run`].
     pub fn run_for(&mut self, duration: Duration) -> Result<(), Stalled> {
         self.run(async |cluster| cluster.sleep(duration).await)
     }
@@ -171,7 +170,7 @@ impl Simulation {
     /// Runs the cluster until a condition holds. `timeout` is in virtual time.
     ///
     /// # Errors
-    /// As [`SimulatedCluster::until`] and [`Simulation::run`].
+    /// Same as [`SimulatedCluster::until`] and [`Simulation::run`].
     pub fn run_until(
         &mut self,
         description: &str,
@@ -181,8 +180,7 @@ impl Simulation {
         Ok(self.run(async |cluster| cluster.until(description, timeout, &condition).await)??)
     }
 
-    /// Returns the history up to now. Its [`hash`](Trace::hash) depends only on the seed and on the
-    /// test.
+    /// Returns the history so far. Its [`hash`](Trace::hash) depends only on the seed and the test.
     pub fn trace(&self) -> Trace {
         self.cluster.trace()
     }

@@ -11,22 +11,22 @@ use steersman_domain::{Kind, Str};
 /// One committed revision.
 #[derive(Clone, Debug)]
 pub struct Entry {
-    /// Time of the commit, since the start of the cluster.
+    /// The commit time, relative to the start of the cluster.
     pub at: Duration,
     /// The change.
     pub change: Change,
-    /// True if this is the last change of its transaction. Invariants across objects hold only
-    /// then, not between the changes of one transaction.
+    /// Whether this is the last change in its transaction. Cross-object invariants only hold at that point, not partway
+    /// through a transaction.
     pub ends_transaction: bool,
 }
 
-/// The naming of objects with generated names in the lines of a trace.
+/// How trace lines display objects that have generated names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Names {
     /// Real names: `web-6d4cf56db6-x7k2p`.
     Real,
-    /// Prefix and number, in the order of creation: `web-6d4cf56db6-1`. UIDs are omitted. These
-    /// names stay the same when other random values change.
+    /// The prefix plus a counter in creation order, such as `web-6d4cf56db6-1`. UIDs are omitted. These names stay
+    /// stable when other random values change.
     Counted,
 }
 
@@ -59,8 +59,8 @@ impl Trace {
 
     /// Returns the 64-bit FNV-1a hash of all revisions.
     ///
-    /// It covers the time of each commit, its revision and key, the type of the change, and the
-    /// bytes of the object. Source: <http://www.isthe.com/chongo/tech/comp/fnv/>.
+    /// The hash covers each commit's time, revision and key, the type of change, and the object's bytes. See
+    /// <http://www.isthe.com/chongo/tech/comp/fnv/> for the algorithm.
     pub fn hash(&self) -> TraceHash {
         let mut hash = Fnv(0xcbf2_9ce4_8422_2325);
         for Entry { at, change, .. } in &self.entries {
@@ -82,9 +82,10 @@ impl Trace {
         lines::lines(&self.entries, names)
     }
 
-    /// Returns the real name of the object of this kind that lines with [`Names::Counted`] call
-    /// `counted`. If several namespaces have one, returns the first. Names that were not generated
-    /// are returned unchanged.
+    /// Maps `counted`, a name in the [`Names::Counted`] style, back to the real name of an object of this kind.
+    ///
+    /// If there is a match in several namespaces, returns the first. Names that were not generated are returned
+    /// unchanged.
     pub fn real_name(&self, kind: Kind, counted: &str) -> Option<Str> {
         let of_kind = |entry: &&Entry| entry.change.key().kind == kind;
         let names = self.names();
@@ -93,7 +94,7 @@ impl Trace {
         keys.find(|key| key.name == real).map(|key| key.name.clone())
     }
 
-    /// Replaces generated names in a text as lines with [`Names::Counted`] do.
+    /// Rewrites the generated names in `text` in the [`Names::Counted`] style.
     pub fn counted(&self, text: &str) -> String {
         self.names().rewrite(text)
     }

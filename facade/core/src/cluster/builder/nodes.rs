@@ -1,4 +1,4 @@
-//! The methods of the builder that choose the nodes of a cluster, and their runtimes.
+//! Builder methods that configure a cluster's nodes and their runtimes.
 
 use super::ClusterBuilder;
 use crate::Provisioner;
@@ -8,8 +8,7 @@ use steersman_application::eviction::EvictionSettings;
 use steersman_domain::Str;
 
 impl ClusterBuilder {
-    /// Sets the number of nodes in this process; each gets an equal share of the machine. By
-    /// default 1.
+    /// Sets the number of nodes in this process. Each gets an equal share of the machine. Defaults to 1.
     ///
     /// ```
     /// use steersman::domain::Node;
@@ -27,8 +26,8 @@ impl ClusterBuilder {
         self
     }
 
-    /// Limits the number of pods per node of this process. By default 110, as in Kubernetes. A node
-    /// has addresses for 254 pods with processes.
+    /// Limits the number of pods on each node in this process. Defaults to 110, as in Kubernetes. A node has enough
+    /// addresses for 254 pods that run processes.
     #[must_use]
     pub fn max_pods(mut self, pods: u16) -> Self {
         self.max_pods = Some(pods);
@@ -37,11 +36,10 @@ impl ClusterBuilder {
 
     /// Adds nodes that a provisioner creates and keeps running.
     ///
-    /// A node whose agent exits or stops sending heartbeats is restarted and adopts its pods. After
-    /// several failed restarts the node is given up and its pods move (see
-    /// [`Healing::recovery`](crate::Healing::recovery)).
-    /// The nodes join through the API, so it must listen on an address. Nodes on this machine get
-    /// equal shares of it.
+    /// If a node's agent exits or stops sending heartbeats, the node is restarted and adopts its pods. After several
+    /// failed restarts, the cluster gives up on the node and moves its pods (see
+    /// [`Healing::recovery`](crate::Healing::recovery)). Provisioned nodes join through the API, so the cluster needs a
+    /// listen address. Nodes on this machine each get an equal share of it.
     ///
     /// ```
     /// use std::sync::Arc;
@@ -86,8 +84,8 @@ impl ClusterBuilder {
         self
     }
 
-    /// Adds simulated nodes, which run nothing: 32 cores and 64 GiB each, for pods of the runtime
-    /// `simulated`.
+    /// Adds simulated nodes for pods that use the `simulated` runtime. Each node reports 32 cores and 64 GiB of memory,
+    /// but does not actually run anything.
     ///
     /// ```
     /// use std::time::Duration;
@@ -107,10 +105,10 @@ impl ClusterBuilder {
         self
     }
 
-    /// Adds a node with declared resources, whatever the machine has.
+    /// Adds a node with the resources you declare, regardless of what the machine really has.
     ///
-    /// It runs functions, processes if there is a data directory, and pods of the runtime
-    /// `simulated`. [`ClusterBuilder::nodes`] is ignored if there are declared nodes.
+    /// The node runs functions, pods that use the `simulated` runtime and, if there is a data directory, processes.
+    /// Once you declare a node, [`ClusterBuilder::nodes`] is ignored.
     #[must_use]
     pub fn declared_node(mut self, node: SimulatedNode) -> Self {
         self.declared.push(node);
@@ -121,10 +119,11 @@ impl ClusterBuilder {
         !self.declared.is_empty()
     }
 
-    /// Sets the runtime of pods without `runtimeClassName`.
+    /// Sets the runtime for pods that don't specify a `runtimeClassName`.
     ///
-    /// By default `container`, as Kubernetes manifests expect, or `task` if all images of the pod name
-    /// registered functions. Without a data directory: `simulated` if there are simulated nodes, else `task`.
+    /// Defaults to `container`, as Kubernetes manifests expect, or to `task` if every image in the pod refers to a
+    /// registered function. Without a data directory, it defaults to `simulated` if there are simulated nodes, and to
+    /// `task` otherwise.
     #[must_use]
     pub fn default_runtime(mut self, handler: &str) -> Self {
         self.default_runtime = Some(handler.into());
@@ -141,17 +140,18 @@ impl ClusterBuilder {
         self.default_runtime.clone().unwrap_or_else(|| default.into())
     }
 
-    /// Sets the runtime of pods with neither a `runtimeClassName` nor an image, if it differs from
-    /// the default runtime.
+    /// Sets the runtime for pods that specify neither a `runtimeClassName` nor an image. You only need this if it
+    /// should differ from the default runtime.
     #[must_use]
     pub fn imageless_runtime(mut self, handler: &str) -> Self {
         self.imageless_runtime = Some(handler.into());
         self
     }
 
-    /// Limits the runtimes of the nodes in this process to these, out of `container`, `process` and
-    /// `task`. By default all that the nodes support. Pods of other runtimes stay pending until a node that
-    /// offers them joins. `NAME=container` gives that runtime a further handler name.
+    /// Restricts the nodes in this process to the given runtimes: any of `container`, `process` and `task`.
+    ///
+    /// By default, nodes offer every runtime they support. A pod that needs another runtime stays pending until a node
+    /// that offers it joins. Use `NAME=container` to give that runtime an additional handler name.
     #[must_use]
     pub fn runtimes(mut self, handlers: &[&str]) -> Self {
         self.runtimes = Some(handlers.iter().map(|handler| Str::from(*handler)).collect());
@@ -165,16 +165,15 @@ impl ClusterBuilder {
         self
     }
 
-    /// Sets the name of the first node, which is also the prefix of the others. By default the host
-    /// name.
+    /// Sets the first node's name, which is also the prefix for the other nodes' names. Defaults to the host name.
     #[must_use]
     pub fn node_name(mut self, name: &str) -> Self {
         self.node_name = Some(name.into());
         self
     }
 
-    /// Sets the functions that pods of the runtime `task` can run. By default an empty registry.
-    /// [`Cluster::functions`](crate::Cluster::functions) registers more at any time.
+    /// Sets the functions available to pods that use the `task` runtime. Defaults to an empty registry. You can
+    /// register more at any time through [`Cluster::functions`](crate::Cluster::functions).
     ///
     /// ```
     /// use std::time::Duration;
@@ -199,8 +198,8 @@ impl ClusterBuilder {
         self
     }
 
-    /// Sets the executor that runs functions. By default the one that starts the cluster. With a
-    /// separate executor, a function that blocks does not delay the controllers.
+    /// Sets the executor that runs functions. Defaults to the executor that starts the cluster. Use a separate one to
+    /// keep a blocking function from delaying the controllers.
     #[must_use]
     pub fn functions_on(mut self, executor: tokio::runtime::Handle) -> Self {
         self.functions_on = Some(executor);

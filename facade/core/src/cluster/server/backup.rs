@@ -1,5 +1,5 @@
-//! Backup, restore and migration of all objects of a cluster. They are saved as one file; an empty
-//! cluster can start from such a file, and a cluster can move to another store.
+//! Backs up, restores and migrates all of a cluster's objects. Objects are saved to a single file that an empty cluster
+//! can start from, and a cluster can move to another store.
 
 use super::old_state::OldState;
 use super::storage::{self, Opener};
@@ -249,11 +249,11 @@ pub(super) fn service_address(state: &StateFile, keys: &KeyRing) -> Option<Ipv4A
 }
 
 impl ClusterBuilder {
-    /// Saves the objects of this cluster while it is stopped. For a running cluster, use
+    /// Saves this cluster's objects while it is stopped. For a running cluster, use
     /// [`Cluster::admin`](super::Cluster::admin).
     ///
     /// # Errors
-    /// When the data directory or the store is in use, or cannot be read.
+    /// Fails if the data directory or the store is in use or cannot be read.
     pub async fn save_state(self, secrets: SavedSecrets) -> Result<SavedState, StartError> {
         storage::ensure_exists(&self)?;
         let data_dir = self.data_dir.as_deref().map(|path| DataDirLease::open(path, None)).transpose()?;
@@ -263,14 +263,13 @@ impl ClusterBuilder {
         Ok(saved?)
     }
 
-    /// Restores saved objects into this cluster, which must be empty. Starts nothing.
+    /// Loads saved objects into this cluster, which must be empty. Does not start the cluster.
     ///
-    /// UIDs, owners and the order of revisions are preserved. The next start in the same data
-    /// directory adopts running pods; elsewhere it restarts them. Encrypted Secrets need their
-    /// key among the keys of this cluster.
+    /// UIDs, owners and revision order are preserved. If the cluster next starts in the same data directory, it adopts
+    /// the running pods. Anywhere else, it restarts them. To load encrypted Secrets, this cluster must have their key.
     ///
     /// # Errors
-    /// When the cluster has objects already, or a key is missing. Nothing is written then.
+    /// Fails if the cluster already has objects or a key is missing. In that case, nothing is written.
     pub async fn load_state(self, state: &StateFile) -> Result<(), StartError> {
         let keys = crate::cluster::storage::keys(&self).ok_or(StartError::NoPlace)??;
         #[cfg(any(feature = "postgres", feature = "replication"))]
@@ -288,15 +287,15 @@ impl ClusterBuilder {
         }
     }
 
-    /// Copies this cluster to another store, which must be empty, while no server runs.
+    /// Copies this cluster to another store, which must be empty. No server may be running.
     ///
-    /// Objects, revisions and the retained history are copied, read back and compared. The old
-    /// store stays as it is; a store in a file gets a marker beside it that names the new one.
-    /// Start the cluster with the new store and the same keys from then on.
+    /// Objects, revisions and the retained history are copied, then read back and compared. The old store is left
+    /// unchanged. If it is a file, a marker that points to the new store is written next to it. From then on, start the
+    /// cluster with the new store and the same keys.
     ///
     /// # Errors
-    /// When a server uses the store, or the new one has objects or cannot be written. Nothing has
-    /// changed then.
+    /// Fails if a server is using the store, or if the new store already has objects or cannot be written. In that
+    /// case, nothing is changed.
     pub async fn move_state(self, to: Storage) -> Result<(), StartError> {
         storage::ensure_exists(&self)?;
         let data_dir = self.data_dir.as_deref().map(|path| DataDirLease::open(path, None)).transpose()?;

@@ -15,10 +15,11 @@ use steersman_network::host_routes::{self, HostRoute};
 const ALTERNATIVES: [&str; 5] = ["10.184.0.0/13", "10.168.0.0/13", "172.24.0.0/13", "100.88.0.0/13", "198.18.0.0/15"];
 
 impl ClusterBuilder {
-    /// Sets the range from which each node of a new cluster gets a /24 for its containers. By default it is
-    /// 10.216.0.0/13, or another one if this host has a route there.
+    /// Sets the address range for a new cluster's containers. Each node gets a /24 from it. Defaults to 10.216.0.0/13,
+    /// or to another range if this host already has a route to that one.
     ///
-    /// The start fails if the range overlaps a route of this host, or if the cluster exists with another range.
+    /// Startup fails if the range overlaps one of this host's routes, or if the cluster already exists with a different
+    /// range.
     ///
     /// ```
     /// let builder = steersman::Cluster::builder().cluster_cidr("10.42.0.0/16".parse()?);

@@ -123,13 +123,13 @@ impl Drop for Server {
 }
 
 impl Cluster {
-    /// Returns the listen address of the API, if it listens.
+    /// Returns the API's listen address, if it is listening.
     pub fn address(&self) -> Option<SocketAddr> {
         self.server.endpoint.as_ref().map(|endpoint| endpoint.listener.address)
     }
 
-    /// Returns the IP addresses by which clients reach another socket of this process, the one for
-    /// other hosts first.
+    /// Returns the IP addresses at which clients can reach another socket in this process. The address for other hosts
+    /// comes first.
     pub fn addresses_of(&self, socket: SocketAddr) -> Vec<IpAddr> {
         if !socket.ip().is_unspecified() {
             return vec![socket.ip()];
@@ -141,15 +141,16 @@ impl Cluster {
         all
     }
 
-    /// Returns the URL of the API for other hosts, `https://HOST:PORT`, if it listens.
+    /// Returns the URL that other hosts use to reach the API, as `https://HOST:PORT`, if it is listening.
     pub fn url(&self) -> Option<String> {
         Some(self.server.endpoint.as_ref()?.url.clone())
     }
 
-    /// Returns the kubeconfig of an administrator as YAML, if the API listens.
+    /// Returns an admin kubeconfig as YAML, if the API is listening.
     ///
-    /// It holds a private key: treat it as a secret. Its certificate is valid for one year from the
-    /// start of the cluster, or until the authority is replaced. The one in the file ([`Cluster::kubeconfig_path`]) is renewed.
+    /// It contains a private key, so treat it as a secret. Its certificate is valid for one year from when the cluster
+    /// started, or until the certificate authority is replaced. The certificate in the file at
+    /// [`Cluster::kubeconfig_path`] is renewed automatically.
     pub fn kubeconfig(&self) -> Option<&str> {
         self.server.endpoint.as_ref()?.kubeconfig.as_deref()
     }
@@ -171,12 +172,12 @@ impl Cluster {
         HttpApi::new(self.server.service.clone())
     }
 
-    /// Returns a client of the crate `kube` that calls this cluster in process, as an
-    /// administrator. Operators that are written with `kube` run unchanged.
+    /// Returns a `kube` client that calls this cluster in-process, as an administrator. Operators written with `kube`
+    /// run unchanged.
     ///
-    /// Call it within a tokio runtime.
+    /// Must be called from within a tokio runtime.
     ///
-    /// Needs the feature `kube`.
+    /// Requires the `kube` feature.
     #[cfg(feature = "kube")]
     pub fn kube_client(&self) -> kube::Client {
         let api = self.http().as_user(steersman_http::User::master("steersman-kube-client"));
@@ -186,18 +187,17 @@ impl Cluster {
     /// Returns the content of `/metrics`: all metrics in the Prometheus text format.
     ///
     /// # Errors
-    /// When nodes and pods cannot be listed.
+    /// Fails if nodes and pods cannot be listed.
     pub async fn metrics_text(&self) -> Result<String, ApiError> {
         self.server.service.metrics_text().await
     }
 
-    /// Issues a token with which one server can join this one within `lifetime`; see
-    /// [`ClusterBuilder::join`].
+    /// Issues a token that lets one server join this one within `lifetime`. See [`ClusterBuilder::join`].
     ///
-    /// Needs the feature `raft`.
+    /// Requires the `raft` feature.
     ///
     /// # Errors
-    /// When the store is not replicated ([`Storage::Raft`]), or the token cannot be written.
+    /// Fails if the store is not replicated (see [`Storage::Raft`]) or the token cannot be written.
     #[cfg(feature = "replication")]
     pub async fn invite(&self, lifetime: std::time::Duration) -> Result<steersman_http::JoinToken, ApiError> {
         let authority = self.server.authority.as_deref().filter(|_| self.membership.is_some());
@@ -211,23 +211,21 @@ impl Cluster {
         steersman_http::create_join_token(&self.api, authority, (steersman_http::Joins::Server, lifetime)).await
     }
 
-    /// Returns the reason why this server left the Raft cluster, once [`Cluster::removed`] has
-    /// completed.
+    /// Returns why this server left the Raft cluster. Call it after [`Cluster::removed`] completes.
     ///
-    /// Needs the feature `raft`.
+    /// Requires the `raft` feature.
     #[cfg(feature = "replication")]
     pub fn removal_reason(&self) -> StartError {
         let failure = self.membership.as_ref().and_then(|group| group.failure());
         failure.map_or(crate::GroupError::Dismissed, crate::GroupError::replaced).into()
     }
 
-    /// Returns the port for backup, migration and key rotation. It works while the cluster runs.
+    /// Returns the interface for backups, migration and key rotation. It works while the cluster is running.
     pub fn admin(&self) -> &Arc<dyn ClusterAdmin> {
         &self.server.admin
     }
 
-    /// Returns the certificate authority of the cluster, if the cluster listens or persists its
-    /// state.
+    /// Returns the cluster's certificate authority, if the cluster is listening or persists its state.
     pub fn authority(&self) -> Option<&Authority> {
         self.server.authority.as_deref()
     }

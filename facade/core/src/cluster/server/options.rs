@@ -1,4 +1,4 @@
-//! The methods of the builder for the parts of a server.
+//! Builder methods that configure the server components.
 
 use super::{ClusterBuilder, TlsSan};
 use crate::Backups;
@@ -45,14 +45,13 @@ pub(crate) struct ServerOptions {
 }
 
 impl ClusterBuilder {
-    /// Joins the cluster of the server at `https://HOST:PORT`, and replicates its store by Raft.
+    /// Joins the cluster that the server at `https://HOST:PORT` belongs to, and replicates its store with Raft.
     ///
-    /// `steer cluster add` or [`Cluster::invite`](crate::Cluster::invite) on that server issues the
-    /// token. The data directory must be empty, and this server must listen on an address that the
-    /// others reach. A server that has joined rejoins at every later start, with or without this
-    /// call, and needs no token.
+    /// To get a token, run `steer cluster add` or call [`Cluster::invite`](crate::Cluster::invite) on that server. The
+    /// data directory must be empty, and this server must listen on an address that the others can reach. Once a server
+    /// has joined, it rejoins on every start without a token, whether or not you call this method.
     ///
-    /// Needs the feature `raft`.
+    /// Requires the `raft` feature.
     #[cfg(feature = "replication")]
     #[must_use]
     pub fn join(mut self, server: &str, token: impl Into<Option<JoinToken>>) -> Self {
@@ -62,8 +61,8 @@ impl ClusterBuilder {
 
     /// Sets the directory in which the cluster persists its state.
     ///
-    /// It enables nodes that run containers and processes, and Services with addresses. Without one the state is
-    /// in memory and lost with the cluster, and nodes run only functions.
+    /// A data directory enables nodes that run containers and processes, and gives Services addresses. Without one,
+    /// state is kept in memory and lost when the cluster stops, and nodes can only run functions.
     #[must_use]
     pub fn data_dir(mut self, data_dir: impl Into<PathBuf>) -> Self {
         self.data_dir = Some(data_dir.into());
@@ -89,27 +88,30 @@ impl ClusterBuilder {
         self
     }
 
-    /// Sets the IP address by which other nodes reach the nodes of this process. By default that of
-    /// the API, or, if the API listens on all addresses, the one of the default route, or else the
-    /// host's only one.
+    /// Sets the IP address that other nodes use to reach the nodes in this process.
     ///
-    /// The address may be one that NAT translates, such as the public address of a cloud machine. The nodes then listen
-    /// on the default address, and publish this one as their `ExternalIP`.
+    /// Defaults to the API's address. If the API listens on all addresses, defaults to the address of the default
+    /// route, or failing that, the host's only address.
+    ///
+    /// You can use a NAT address, such as a cloud machine's public address. The nodes then listen on the default
+    /// address and publish this one as their `ExternalIP`.
     #[must_use]
     pub fn address(mut self, address: IpAddr) -> Self {
         self.address = Some(address);
         self
     }
 
-    /// Sets the port of that address that accepts pod traffic from other nodes, over mutual TLS. By
-    /// default 6450, or a free port if that is in use or the address is a loopback address.
+    /// Sets the port on the [advertised address](Self::address) that accepts pod traffic from other nodes over mutual
+    /// TLS.
+    ///
+    /// Defaults to 6450. If that port is in use, or the address is a loopback address, defaults to a free port.
     #[must_use]
     pub fn tunnel_port(mut self, port: u16) -> Self {
         self.tunnel_port = port;
         self
     }
 
-    /// Sets the network of this host. By default, containers are not routed.
+    /// Configures this host's networking. By default, containers are not routed.
     ///
     /// ```
     /// let mut network = steersman::NetworkSettings::default();
@@ -122,8 +124,8 @@ impl ClusterBuilder {
         self
     }
 
-    /// Sets the bearer tokens that the API accepts. By default none. Members of the group
-    /// `system:monitoring` may read `/metrics`.
+    /// Sets the bearer tokens that the API accepts. There are none by default. Members of the `system:monitoring` group
+    /// may read `/metrics`.
     ///
     /// ```
     /// use steersman::Cluster;
@@ -143,15 +145,17 @@ impl ClusterBuilder {
         self
     }
 
-    /// Records the requests to the HTTP API in a log. By default there is none.
+    /// Records HTTP API requests in an audit log. Disabled by default.
     #[must_use]
     pub fn audit_log(mut self, log: AuditLog) -> Self {
         self.server.audit_log = Some(Arc::new(log));
         self
     }
 
-    /// Sets the interval of the diagnosis for `/metrics`, and the webhooks that get its findings as alerts. Servers without
-    /// a webhook take over the settings of another server, as they do for [`Self::acme`] and [`Self::backup_repository`].
+    /// Sets how often diagnosis runs for `/metrics`, and which webhooks receive its findings as alerts.
+    ///
+    /// A server with no webhook inherits another server's settings, as it does for [`Self::acme`] and
+    /// [`Self::backup_repository`].
     ///
     /// ```
     /// let mut findings = steersman::http::FindingsSettings::default();
@@ -166,15 +170,17 @@ impl ClusterBuilder {
         self
     }
 
-    /// Limits the HTTP requests that run at once; a list counts as ten. By default 600. One user
-    /// gets at most half, and nodes and servers are not limited.
+    /// Limits the number of concurrent HTTP requests. Defaults to 600.
+    ///
+    /// A list request counts as ten. A single user can take at most half of the limit. Nodes and servers are exempt.
     #[must_use]
     pub fn max_requests(mut self, requests: usize) -> Self {
         self.server.max_requests = Some(requests);
         self
     }
 
-    /// Gets the missing certificates of Ingresses and Gateways by ACME, and renews them. By default none are ordered.
+    /// Uses ACME to obtain and renew missing certificates for Ingresses and Gateways. By default, no certificates are
+    /// ordered.
     ///
     /// ```
     /// let acme = steersman::AcmeSettings::new("https://acme.example.com/directory");
@@ -186,23 +192,23 @@ impl ClusterBuilder {
         self
     }
 
-    /// Sets the lifetime of the certificates of joined nodes. By default one year. Nodes renew them
-    /// after about two thirds of it.
+    /// Sets the certificate lifetime for joined nodes. Defaults to one year. Nodes renew their certificates about two
+    /// thirds of the way through.
     #[must_use]
     pub fn node_certificate_lifetime(mut self, lifetime: Duration) -> Self {
         self.node_certificate_lifetime = lifetime;
         self
     }
 
-    /// Sets scheduled backups. Default: none. [`ClusterBuilder::restore_state`] restores one.
+    /// Enables scheduled backups, which are off by default. Use [`ClusterBuilder::restore_state`] to restore one.
     #[must_use]
     pub fn backups(mut self, backups: Backups) -> Self {
         self.server.backups = Some(backups);
         self
     }
 
-    /// Sets a repository, to which the leader writes objects and volumes on the schedule of [`ClusterBuilder::backups`].
-    /// It needs a data directory. Default: none.
+    /// Sets the repository that the leader backs up objects and volumes to, on the [`ClusterBuilder::backups`]
+    /// schedule. Requires a data directory. There is no repository by default.
     ///
     /// ```
     /// use steersman::{BackupRepository, Backups, Cluster};
@@ -221,38 +227,37 @@ impl ClusterBuilder {
         self
     }
 
-    /// Sets the name by which pods can run this program, whatever its file is called. By default
-    /// the file name.
+    /// Sets the name that pods use to run this program, regardless of its file name. Defaults to the file name.
     #[must_use]
     pub fn program_name(mut self, name: &str) -> Self {
         self.program_name = Some(name.into());
         self
     }
 
-    /// Limits the number of processes and threads in each container on the nodes of this process. By
-    /// default 4,096; 0 is no limit.
+    /// Limits the number of processes and threads per container on the nodes in this process. Defaults to 4,096. Use 0
+    /// for no limit.
     #[must_use]
     pub fn pod_max_pids(mut self, pids: u32) -> Self {
         self.pod_max_pids = Some(pids);
         self
     }
 
-    /// Sets for how long and in how much space each node of this process keeps the logs of deleted pods. By default a
-    /// week and 1 GiB.
+    /// Sets how long each node in this process keeps the logs of deleted pods, and how much space they may use.
+    /// Defaults to one week and 1 GiB.
     #[must_use]
     pub fn log_retention(mut self, retention: LogRetention) -> Self {
         self.server.log_retention = retention;
         self
     }
 
-    /// Lets the containers on the nodes of this process set these sysctls, beside the safe ones.
+    /// Allows containers on the nodes in this process to set these sysctls, in addition to the safe ones.
     #[must_use]
     pub fn allowed_unsafe_sysctls(mut self, allowed: impl IntoIterator<Item = AllowedSysctl>) -> Self {
         self.allowed_unsafe_sysctls = allowed.into_iter().collect();
         self
     }
 
-    /// Offers devices of this host to the containers on the first node, as extended resources.
+    /// Exposes host devices as extended resources to containers on the first node.
     ///
     /// ```
     /// # fn main() -> Result<(), steersman::InvalidDeviceSetting> {
@@ -273,15 +278,15 @@ impl ClusterBuilder {
         self
     }
 
-    /// Sets the command that starts the shim, the process that supervises a pod. The program must
-    /// call [`crate::init`] first. By default this program with the argument `__shim`.
+    /// Sets the command that starts the shim, the process that supervises a pod. The program it runs must call
+    /// [`crate::init`] first. Defaults to the current program with the `__shim` argument.
     #[must_use]
     pub fn shim(mut self, command: Vec<OsString>) -> Self {
         self.shim = command;
         self
     }
 
-    /// Serves the [store](Self::store) as the read-only copy of another cluster: nothing else writes an object to it.
+    /// Serves the [store](Self::store) as a read-only copy of another cluster. Nothing else writes objects to it.
     #[doc(hidden)]
     #[must_use]
     pub fn mirror(mut self, source: Mirrored, history_bytes: u64) -> Self {
@@ -296,16 +301,17 @@ impl ClusterBuilder {
         self.api_server_only()
     }
 
-    /// Sets the OIDC providers whose users may sign in, and the issuer and keys of the tokens of service accounts.
+    /// Sets the OIDC providers that users can sign in with, and the issuer and keys for service account tokens.
     #[must_use]
     pub fn authentication(mut self, settings: Authentication) -> Self {
         self.server.authentication = settings;
         self
     }
 
-    /// Adds DNS names and IP addresses to the certificate of the API, such as those of a load balancer. The
-    /// certificate always has the name and the addresses of the host, and the [advertised one](Self::address).
-    /// Each server of a cluster has a certificate of its own, so each needs this call.
+    /// Adds DNS names and IP addresses to the API's certificate, for example those of a load balancer.
+    ///
+    /// The certificate always includes the host's name and addresses, and the [advertised address](Self::address).
+    /// Every server has its own certificate, so call this on each of them.
     ///
     /// ```
     /// let builder = steersman::Cluster::builder().tls_sans(["k8s.example.com".parse()?]);
@@ -317,8 +323,8 @@ impl ClusterBuilder {
         self
     }
 
-    /// Serves the API with certificates of another authority. The cluster then has no kubeconfig,
-    /// and no node or server can join it.
+    /// Serves the API with certificates from an external authority. The cluster then has no kubeconfig, and no node or
+    /// server can join it.
     #[must_use]
     pub fn serving_tls(mut self, tls: ServingTls) -> Self {
         self.server.tls = Some(tls);

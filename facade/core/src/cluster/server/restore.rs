@@ -16,34 +16,35 @@ use steersman_store::{InitialState, KeyRing, StateFile};
 /// Result of a restore.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Restored {
-    /// Location of the old state, if there was one: a directory, or a schema of the database.
+    /// Where the old state was kept, if there was any. This is a directory or a database schema.
     pub former: Option<String>,
     /// Names of the other servers that replicated the store. They must join again.
     pub others: Vec<String>,
 }
 
 impl ClusterBuilder {
-    /// Replaces the objects of a stopped cluster with a saved state. The old state is kept, whatever
-    /// version wrote it. Servers that replicate the store start over with this one alone; the others
-    /// join it again with new data directories.
+    /// Replaces a stopped cluster's objects with a saved state.
     ///
-    /// After a crash or cancellation no server starts until the restore is repeated.
+    /// The old state is kept, regardless of which version wrote it. A replicated cluster starts over with just this
+    /// server, and the others must rejoin with new data directories.
+    ///
+    /// If the restore crashes or is cancelled, no server will start until you run it again.
     ///
     /// # Errors
-    /// When the state or its keys are unusable, a server uses the store, or a write fails. The old
-    /// state stays in place then.
+    /// Fails if the state or its keys are unusable, a server is using the store, or a write fails. In that case, the
+    /// old state stays in place.
     pub async fn restore_state(self, state: &StateFile, now: Time) -> Result<Restored, StartError> {
         Box::pin(self.replace_state(state, now, true)).await
     }
 
-    /// Like [`ClusterBuilder::restore_state`], with the state that the server has itself. So the volumes that it has yet
-    /// to restore stay in its queue.
+    /// Like [`ClusterBuilder::restore_state`], but for the server's own state. Any volumes that it still has to restore
+    /// therefore stay in its queue.
     #[doc(hidden)]
     pub async fn continue_alone(self, state: &StateFile, now: Time) -> Result<Restored, StartError> {
         Box::pin(self.replace_state(state, now, false)).await
     }
 
-    /// Returns the names of the other servers that replicate the store of a stopped server.
+    /// Returns the names of the other servers that replicate a stopped server's store.
     #[doc(hidden)]
     pub async fn other_servers_of_store(&self) -> Result<Vec<String>, StartError> {
         storage::ensure_exists(self)?;

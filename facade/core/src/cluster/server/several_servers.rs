@@ -1,5 +1,4 @@
-//! Several servers of one cluster in one process, for tests of server failures and for
-//! demonstrations.
+//! Runs a multi-server cluster in one process, for server failure tests and demos.
 
 use super::{Cluster, ClusterBuilder, Storage};
 use crate::error::{GroupError, StartError};
@@ -14,10 +13,10 @@ const JOIN_TOKEN_LIFETIME: Duration = Duration::from_secs(600);
 /// Poll interval while waiting for a state of the servers.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Servers that replicate their store by Raft, numbered from 0. Needs the feature `raft`.
+/// Servers that replicate their store with Raft, numbered from 0. Requires the `raft` feature.
 ///
-/// Each can be stopped, crashed, restarted and cut off from the others. Each has the nodes of the
-/// builder. Dropping them ends all.
+/// You can stop, crash, restart or partition each server. Every server runs the nodes configured on the builder.
+/// Dropping this value stops them all.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -49,11 +48,10 @@ fn name(server: usize) -> String {
 }
 
 impl ServersBuilder {
-    /// Starts the servers one after the other. Returns once the cluster tolerates the loss of any
-    /// minority.
+    /// Starts the servers one at a time, and returns once the cluster can survive losing any minority of them.
     ///
     /// # Errors
-    /// When a server does not start. Nothing is left running.
+    /// Fails if a server does not start. Nothing is left running.
     pub async fn start(self) -> Result<Servers, StartError> {
         let ServersBuilder { options, count } = self;
         let (dir, temporary) = match &options.data_dir {
@@ -94,26 +92,26 @@ impl Servers {
     /// Returns a running server.
     ///
     /// # Panics
-    /// When the server is stopped, or the number is out of range.
+    /// Panics if the server is stopped or the number is out of range.
     pub fn server(&self, number: usize) -> &Cluster {
         self.running[number].as_ref().expect("the server is running")
     }
 
-    /// Returns the handle of any running server.
+    /// Returns a handle to one of the running servers.
     ///
     /// # Panics
-    /// When all servers are stopped.
+    /// Panics if all servers are stopped.
     pub fn handle(&self) -> &Handle {
         self.running.iter().flatten().next().expect("a server is running").handle()
     }
 
-    /// Returns the number of the leader, or `None` during an election.
+    /// Returns the leader's number, or `None` during an election.
     pub fn leader(&self) -> Option<usize> {
         let is_leader = |server: &Option<Cluster>| server.as_ref().is_some_and(|s| s.consensus().leadership().is_self);
         self.running.iter().position(is_leader)
     }
 
-    /// Waits until a server leads and reaches a majority, and returns its number.
+    /// Waits for a leader that can reach a majority, and returns its number.
     pub async fn wait_for_leader(&self) -> usize {
         loop {
             if let Some(leader) = self.leader()
@@ -163,24 +161,24 @@ impl Servers {
         }
     }
 
-    /// Shuts down a server in order. Its pods end.
+    /// Shuts a server down gracefully, stopping its pods.
     pub async fn stop(&mut self, number: usize) {
         if let Some(server) = self.running[number].take() {
             server.stop().await;
         }
     }
 
-    /// Ends a server at once, as a crash would. Returns when its files are free.
+    /// Stops a server abruptly, as a crash would. Returns once its files have been released.
     pub async fn crash(&mut self, number: usize) {
         if let Some(server) = self.running[number].take() {
             server.crash().await;
         }
     }
 
-    /// Restarts a server that was stopped or crashed, with the state on its disk.
+    /// Restarts a stopped or crashed server from its on-disk state.
     ///
     /// # Errors
-    /// As [`ClusterBuilder::start`].
+    /// Same as [`ClusterBuilder::start`].
     pub async fn start(&mut self, number: usize) -> Result<&Cluster, StartError> {
         if self.running[number].is_none() {
             let server = self.builder(number, self.addresses[number]).start().await?;
@@ -189,8 +187,7 @@ impl Servers {
         Ok(self.server(number))
     }
 
-    /// Partitions the network: these servers on one side, all others on the other. Replaces any
-    /// earlier partition. Clients reach every server.
+    /// Partitions these servers from the rest, replacing any earlier partition. Clients can still reach every server.
     pub fn cut_off(&self, numbers: &[usize]) {
         self.partitions.cut_off(numbers.iter().map(|number| name(*number).as_str().into()).collect());
     }

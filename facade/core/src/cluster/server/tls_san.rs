@@ -1,11 +1,11 @@
-//! Further names and addresses in the certificate of the API.
+//! Additional names and addresses for the API's certificate.
 
 use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 use steersman_domain::names;
 
-/// A DNS name or an IP address by which clients reach the API; see
+/// A DNS name or IP address that clients use to reach the API. See
 /// [`ClusterBuilder::tls_sans`](super::ClusterBuilder::tls_sans).
 ///
 /// ```
@@ -22,14 +22,14 @@ pub(super) enum Subject {
     Address(IpAddr),
 }
 
-/// The reason why a text is no [`TlsSan`].
+/// An error returned when a string is not a valid [`TlsSan`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidTlsSan {
-    /// The text is `0.0.0.0` or `::`.
+    /// The string is `0.0.0.0` or `::`.
     #[error("{0} means all addresses, so clients cannot connect to it: specify one address")]
     Unspecified(IpAddr),
-    /// The text has another form, such as that of a URL.
+    /// The string is something else, such as a URL.
     #[error("write a DNS name or an IP address without scheme and port, such as k8s.example.com or 203.0.113.7")]
     Form,
 }

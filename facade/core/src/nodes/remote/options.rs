@@ -1,4 +1,4 @@
-//! The options of a node that joins a cluster.
+//! Options for a node that joins a cluster.
 
 use crate::nodes::declared::SimulatedNode;
 use crate::nodes::local::processes::{Mailboxes, ProcessSettings};
@@ -18,23 +18,23 @@ use steersman_runtime::{DeviceSetting, ImageSettings};
 /// The configuration of a node that joins a cluster.
 #[derive(Clone, Debug)]
 pub struct NodeOptions {
-    /// URL of a server, `https://HOST:PORT`. Separate several servers of one cluster with commas;
-    /// the node uses one that responds.
+    /// A server URL, as `https://HOST:PORT`. You can list several servers from the same cluster, separated by commas,
+    /// and the node uses one that responds.
     pub server: String,
-    /// Join token, which is valid for one use. A node that has joined before needs none.
+    /// A single-use join token. Not needed if the node has joined before.
     pub token: Option<JoinToken>,
-    /// IP address by which other nodes reach this one. `None`: the local address of the route to
-    /// the server. If NAT translates it, the node listens on that local address.
+    /// The IP address that other nodes use to reach this one. `None` uses the local address of the route to the server.
+    /// If you set a NAT address, the node listens on that local address.
     pub address: Option<IpAddr>,
-    /// Port of that address for traffic from other nodes. 0 takes 6450, or a free one if that is in use.
+    /// The port on that address for traffic from other nodes. 0 means 6450, or a free port if 6450 is in use.
     pub tunnel_port: u16,
-    /// Name of the node. `None`: the host name.
+    /// The node's name. `None` uses the host name.
     pub name: Option<String>,
     /// Directory for the node's certificate and the state of its runtimes.
     pub data_dir: PathBuf,
     /// See [`crate::ClusterBuilder::shim`].
     pub shim: Vec<OsString>,
-    /// Number of equal nodes that share this machine, including this one. 1: the node has the whole
+    /// The number of nodes that share this machine equally, including this one. With 1, the node gets the whole
     /// machine.
     pub machine_parts: u16,
     /// Window over which the usage of pods is averaged; see [`crate::Autoscaling::window`].
@@ -43,11 +43,11 @@ pub struct NodeOptions {
     pub metrics: Metrics,
 }
 
-/// Further settings of a node, beside those in [`NodeOptions`].
+/// Additional node settings, beyond those in [`NodeOptions`].
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct NodeSettings {
-    /// Maximum number of pods. `None`: 110, as in Kubernetes.
+    /// The maximum number of pods. `None` means 110, as in Kubernetes.
     pub max_pods: Option<u16>,
     /// See [`crate::ClusterBuilder::pod_max_pids`].
     pub pod_max_pids: Option<u32>,
@@ -59,16 +59,16 @@ pub struct NodeSettings {
     pub devices: Vec<DeviceSetting>,
     /// See [`crate::ClusterBuilder::program_name`].
     pub program_name: Option<String>,
-    /// Declared resources and labels of the node, which replace those of the machine. Its name is
-    /// ignored. The node also runs pods of the runtime `simulated`.
+    /// Declared resources and labels that override the machine's own. The name in this value is ignored. The node also
+    /// runs pods that use the `simulated` runtime.
     pub declared: Option<SimulatedNode>,
-    /// Runtimes to offer, out of `container` and `process`. `None`: both.
+    /// The runtimes to offer, out of `container` and `process`. `None` offers both.
     pub runtimes: Option<Vec<String>>,
-    /// Access to registries, and the place of images.
+    /// How to reach registries, and where to store images.
     pub images: ImageSettings,
-    /// Thresholds of eviction, and resources for the host.
+    /// Eviction thresholds, and the resources reserved for the host.
     pub eviction: EvictionSettings,
-    /// The network of this host.
+    /// This host's network settings.
     pub network: NetworkSettings,
 }
 

@@ -1,5 +1,5 @@
-//! Servers that replicate their store by Raft, in virtual time. Each has the production code from the
-//! log up to its nodes. Only disks, network and clock are simulated.
+//! Servers that replicate their store with Raft, in virtual time. Each server runs the production code, from the log
+//! all the way up to its nodes. Only the disks, network and clock are simulated.
 
 mod acknowledged;
 mod clock;
@@ -63,11 +63,10 @@ impl Drop for RaftSimulation {
 }
 
 impl ServersBuilder {
-    /// Starts the same servers in virtual time, as a deterministic function of `seed`. It needs the
-    /// feature `testing`.
+    /// Starts the same servers in virtual time. The run is fully determined by `seed`. Requires the `testing` feature.
     ///
     /// # Errors
-    /// When a setting needs the machine: see [`ClusterBuilder::simulated_time`].
+    /// Fails if a setting requires a real machine. See [`ClusterBuilder::simulated_time`].
     pub fn simulated_time(self, seed: u64) -> Result<RaftSimulation, StartError> {
         RaftSimulation::start(self.options, self.count.max(1).into(), seed)
     }
@@ -97,24 +96,24 @@ impl RaftSimulation {
         Ok(simulation)
     }
 
-    /// Sets how long a test may wait in virtual time, unless it sleeps or the wait has a timeout. By default ten
-    /// minutes.
+    /// Sets how long a test may wait in virtual time. Sleeps and waits with their own timeout are exempt. Defaults to
+    /// ten minutes.
     pub fn set_wait_limit(&mut self, limit: Duration) {
         self.executor.set_wait_limit(limit);
     }
 
-    /// Runs a test until it returns. Time passes only while every task waits.
+    /// Runs a test to completion. Time only advances while every task is waiting.
     ///
     /// # Errors
-    /// When the test waits for something that does not happen; see [`Self::set_wait_limit`].
+    /// Fails if the test waits for something that never happens. See [`Self::set_wait_limit`].
     pub fn run<T: Send>(&mut self, test: impl AsyncFnOnce(&SimulatedServers) -> T + Send) -> Result<T, Stalled> {
         let RaftSimulation { servers, executor, .. } = self;
         on_large_stack(move || executor.run(test(servers)))
     }
 }
 
-/// The servers of a [`RaftSimulation`], numbered from 0. Methods panic for a number out of range.
-/// Clones share the servers.
+/// The servers in a [`RaftSimulation`], numbered from 0. Methods panic if a server number is out of range. Clones refer
+/// to the same servers.
 #[derive(Clone)]
 pub struct SimulatedServers {
     options: Arc<ClusterBuilder>,
@@ -149,18 +148,19 @@ impl SimulatedServers {
         first.api.bootstrap().await
     }
 
-    /// Returns the handle of a running server. [`Self::lost_writes`] checks the writes through it.
+    /// Returns a handle to a running server. Writes made through it are checked by [`Self::lost_writes`].
     ///
     /// # Panics
-    /// When the server has crashed or was removed.
+    /// Panics if the server has crashed or been removed.
     pub fn server(&self, number: usize) -> Handle {
         self.machines.lock()[number].handle.clone().unwrap_or_else(|| not_running(number))
     }
 
-    /// Returns the Raft member of a running server, with its term and its log. After a crash of the server, ask again.
+    /// Returns a running server's Raft member, including its term and log. If the server crashes, call this again to
+    /// get the new member.
     ///
     /// # Panics
-    /// When the server has crashed or was removed.
+    /// Panics if the server has crashed or been removed.
     pub fn consensus(&self, number: usize) -> Arc<dyn Consensus> {
         Arc::new(self.network.server(number).unwrap_or_else(|| not_running(number)).member)
     }
@@ -170,13 +170,12 @@ impl SimulatedServers {
         &self.options.functions
     }
 
-    /// Returns the server that takes itself for the leader, if one does. It may have been cut off a moment ago.
+    /// Returns the server that believes it is the leader, if any. It may have just been partitioned from the others.
     pub fn leader(&self) -> Option<usize> {
         self.network.running().iter().find(|server| server.member.leadership().is_self).map(|server| server.number)
     }
 
-    /// Waits until a server leads and reaches a majority, and returns it. If none ever does, the run ends with an
-    /// error.
+    /// Waits for a leader that can reach a majority, and returns it. If that never happens, the run fails.
     pub async fn wait_for_leader(&self) -> usize {
         let began = self.now();
         loop {
@@ -207,44 +206,44 @@ impl SimulatedServers {
         self.clock.sleep(duration).await;
     }
 
-    /// Returns the virtual time since the start.
+    /// Returns the virtual time elapsed since the start.
     pub fn now(&self) -> Duration {
         self.clock.monotonic()
     }
 
-    /// Cuts these servers off from the others, and restores all other links.
+    /// Partitions these servers from the rest, and restores all other links.
     pub fn cut_off(&self, numbers: &[usize]) {
         let others = self.numbers().filter(|number| !numbers.contains(number));
         self.cut_links(others.flat_map(|other| numbers.iter().flat_map(move |one| [(*one, other), (other, *one)])));
     }
 
-    /// Blocks the messages from the first to the second server of each pair, and restores all other links.
+    /// Blocks messages from the first server in each pair to the second, and restores all other links.
     pub fn cut_links(&self, links: impl IntoIterator<Item = (usize, usize)>) {
         self.network.block(links.into_iter().collect());
     }
 
-    /// Has each message take up to this long, which also reorders them. By default 5 ms.
+    /// Delays each message by up to `max_delay`, which also reorders messages. Defaults to 5 ms.
     pub fn delay_messages(&self, max_delay: Duration) {
         self.network.change_quality(|quality| quality.max_delay = max_delay);
     }
 
-    /// Loses each message with a probability from 0 to 1.
+    /// Drops each message with the given probability, from 0 to 1.
     pub fn lose_messages(&self, probability: f64) {
         self.network.change_quality(|quality| quality.loss = probability);
     }
 
-    /// Delivers each request of Raft twice with a probability from 0 to 1.
+    /// Delivers each Raft request twice with the given probability, from 0 to 1.
     pub fn duplicate_messages(&self, probability: f64) {
         self.network.change_quality(|quality| quality.duplication = probability);
     }
 
-    /// Restores all links, ends loss and duplication, and sets the default delay.
+    /// Restores all links, stops dropping and duplicating messages, and resets the delay to its default.
     pub fn repair_network(&self) {
         self.cut_links([]);
         self.network.change_quality(|quality| *quality = Quality::HEALTHY);
     }
 
-    /// Cuts the power of a server and its nodes. Its disk loses any part of what was not synced.
+    /// Cuts the power to a server and its nodes. Its disk may lose any data that was not synced.
     pub fn crash(&self, number: usize) {
         let _handle = self.machines.lock()[number].handle.take();
         if let Some(server) = self.network.detach(number) {
@@ -253,7 +252,8 @@ impl SimulatedServers {
         }
     }
 
-    /// Suspends a running server and its nodes for a while, and returns at once. Its clock continues.
+    /// Suspends a running server and its nodes for `duration`, and returns immediately. The server's clock keeps
+    /// running.
     pub fn pause(&self, number: usize, duration: Duration) {
         let Some(server) = self.network.server(number) else { return };
         self.hooks.trace(format_args!("server {number} pauses for {duration:?}"));
@@ -267,37 +267,37 @@ impl SimulatedServers {
         self.spawner.spawn("pause", Box::pin(resume)).detach();
     }
 
-    /// Sets the wall clock of a server and its nodes this many seconds ahead, or behind if negative.
+    /// Moves the wall clock of a server and its nodes ahead by `seconds`, or behind if the value is negative.
     pub fn skew_clock(&self, number: usize, seconds: f64) {
         self.hooks.trace(format_args!("the clock of server {number} is wrong by {seconds} s"));
         self.machines.lock()[number].clock.set_offset(seconds);
     }
 
-    /// Has the timers of a server and its nodes run at this rate: at 1.04 they are 4 % too fast.
+    /// Sets how fast the timers of a server and its nodes run. For example, at 1.04 they run 4% too fast.
     ///
     /// # Panics
-    /// When the rate is not between 0.1 and 10.
+    /// Panics if the rate is not between 0.1 and 10.
     pub fn clock_rate(&self, number: usize, rate: f64) {
         assert!((0.1..=10.0).contains(&rate), "the rate of a clock must be between 0.1 and 10, not {rate}");
         self.machines.lock()[number].clock.set_rate(rate);
     }
 
-    /// Has each operation of a server's disk take up to this long. By default 5 ms.
+    /// Makes each disk operation on a server take up to `delay`. Defaults to 5 ms.
     pub fn slow_disk(&self, number: usize, delay: Duration) {
         *self.machines.lock()[number].disk_delay.lock() = delay;
     }
 
-    /// Has the disk of a server confirm syncs without doing them, until its next crash. No log survives
-    /// that on a majority, so it shows that a test notices lost writes.
+    /// Makes a server's disk acknowledge syncs without performing them, until the server next crashes.
+    ///
+    /// No log can survive this on a majority of servers, so you can use it to prove that a test detects lost writes.
     pub fn ignore_syncs(&self, number: usize) {
         self.disk(number).iter().for_each(|disk| disk.inject(Fault::LyingSync));
     }
 
-    /// Returns the objects for which a running member lacks the last write that a handle has
-    /// acknowledged.
+    /// Returns the objects whose last write was acknowledged through a handle but is missing from a running member.
     ///
     /// # Errors
-    /// When a running member cannot reach a leader: reconnect them first.
+    /// Fails if a running member cannot reach a leader. Reconnect the servers first.
     pub async fn lost_writes(&self) -> Result<Vec<Key>, ApiError> {
         let mut lost = std::collections::BTreeSet::new();
         let members = self.members();
@@ -307,8 +307,8 @@ impl SimulatedServers {
         Ok(lost.into_iter().collect())
     }
 
-    /// Returns a hash of all messages between the servers so far, with their times. It is the same in
-    /// every run of a test with the same seed.
+    /// Returns a hash of all messages between the servers so far, including their timing. Running the same test with
+    /// the same seed always gives the same hash.
     pub fn trace_hash(&self) -> u64 {
         self.network.trace_hash()
     }
