@@ -1,11 +1,11 @@
-//! Exact amounts by resource name, sorted by name. They hold totals over many objects.
+//! Exact resource amounts, sorted by resource name. Used for totals across many objects.
 
 use crate::entity::Omit;
 use crate::quantity::Amount;
 use crate::{Container, Map, Pod, Quantity, Str};
 use serde::{Deserialize, Serialize};
 
-/// Amounts by resource name. A resource with amount zero differs from a missing one.
+/// Amounts by resource name. A zero amount is not the same as a missing resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Amounts(Map<Amount>);
@@ -39,7 +39,7 @@ impl Amounts {
         self.0.insert(name, sum);
     }
 
-    /// Iterates over the amounts in the order of names.
+    /// Iterates over the amounts in name order.
     pub fn iter(&self) -> impl Iterator<Item = (&Str, Amount)> {
         self.0.iter().map(|(name, amount)| (name, *amount))
     }
@@ -93,9 +93,10 @@ impl Container {
 }
 
 impl Pod {
-    /// Returns the effective total of the containers: their sum or the largest init container,
-    /// whichever is larger. Sidecars count in addition to both. The runtime overhead is not
-    /// included. Source: Kubernetes "Resource sharing within containers".
+    /// Returns the containers' effective total: their sum or the largest init container, whichever is larger.
+    ///
+    /// Sidecars are added to both. Runtime overhead is not included. See "Resource sharing within containers" in the
+    /// Kubernetes documentation.
     pub fn together(&self, amounts_of: impl Fn(&Container) -> Amounts) -> Amounts {
         let mut sidecars = Amounts::default();
         let mut init_peak = Amounts::default();

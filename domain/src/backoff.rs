@@ -1,4 +1,4 @@
-//! Delays that double.
+//! Exponential backoff.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ impl Backoff {
         self.first.saturating_mul(factor.unwrap_or(u32::MAX)).min(self.max)
     }
 
-    /// Returns the delay that follows another one.
+    /// Returns the delay that comes after `delay`.
     pub fn after(self, delay: Duration) -> Duration {
         delay.saturating_mul(2).min(self.max)
     }

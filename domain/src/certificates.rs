@@ -1,4 +1,4 @@
-//! ClusterTrustBundles, PodCertificateRequests, and the sources of projected volumes that refer to them.
+//! ClusterTrustBundles, PodCertificateRequests, and the projected volume sources that refer to them.
 
 mod pem;
 mod projections;
@@ -14,11 +14,11 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// The signer of pod certificates that every cluster has.
+/// The pod certificate signer that is built into every cluster.
 pub const CLUSTER_SIGNER: &str = "steersman.io/pod";
-/// The types of keys that nodes can generate. Kubernetes has three more, which the library for cryptography lacks.
+/// The key types that nodes can generate. Kubernetes has three more, which the cryptography library does not support.
 pub const GENERATED_KEY_TYPES: [&str; 3] = ["ECDSAP256", "ECDSAP384", "ED25519"];
-/// The `maxExpirationSeconds` of a request that sets none.
+/// The default `maxExpirationSeconds` for a request.
 pub const DEFAULT_EXPIRATION_SECONDS: i64 = 24 * 3600;
 /// Maximum size of `spec.trustBundle`.
 pub const MAX_BUNDLE_BYTES: usize = 1024 * 1024;
@@ -27,11 +27,11 @@ pub const MAX_CHAIN_BYTES: usize = 100 * 1024;
 /// Maximum size of `spec.stubPKCS10Request`.
 pub const MAX_STUB_BYTES: usize = 10 * 1024;
 
-/// The condition of a request that has its certificate.
+/// The condition set on a request once its certificate is issued.
 pub const ISSUED: &str = "Issued";
-/// The condition of a request that the signer does not grant.
+/// The condition set on a request that the signer denies.
 pub const DENIED: &str = "Denied";
-/// The condition of a request for which the signer cannot issue a certificate.
+/// The condition set on a request if the signer cannot issue a certificate.
 pub const FAILED: &str = "Failed";
 
 /// The spec of a ClusterTrustBundle.
@@ -39,14 +39,14 @@ pub const FAILED: &str = "Failed";
 #[serde(default, rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct TrustBundle {
-    /// The signer that the bundle belongs to; empty: none.
+    /// The signer that the bundle belongs to, or empty if there is none.
     pub signer_name: Str,
-    /// The certificates of authorities, as PEM.
+    /// The CA certificates, as PEM.
     pub trust_bundle: String,
 }
 
 impl TrustBundle {
-    /// Returns the spec of an object, unless the object has another kind.
+    /// Returns an object's spec, or `None` if the object is of another kind.
     pub fn of(object: &Object) -> Option<Self> {
         if CLUSTER_TRUST_BUNDLE.contains(&object.key()) { spec_of(object) } else { None }
     }
@@ -63,7 +63,7 @@ pub struct PodRequest {
 }
 
 impl PodRequest {
-    /// Decodes an object, unless it has another kind.
+    /// Decodes an object, or returns `None` if it is of another kind.
     pub fn of(object: &Object) -> Option<Self> {
         if !POD_CERTIFICATE_REQUEST.contains(&object.key()) {
             return None;
@@ -80,7 +80,7 @@ impl PodRequest {
 pub struct RequestSpec {
     /// The signer that is to answer.
     pub signer_name: Str,
-    /// Name of the pod, in the namespace of the request.
+    /// The pod's name, in the request's namespace.
     pub pod_name: Str,
     /// Uid of the pod.
     #[serde(rename = "podUID")]
@@ -97,10 +97,10 @@ pub struct RequestSpec {
     pub node_uid: Uid,
     /// The longest lifetime that the pod accepts.
     pub max_expiration_seconds: i64,
-    /// A certificate request (PKCS #10) in base64. Only its public key has a meaning.
+    /// A base64-encoded certificate request (PKCS #10). Only its public key is used.
     #[serde(rename = "stubPKCS10Request")]
     pub stub_request: String,
-    /// Wishes of the pod's author, which only the signer interprets.
+    /// Annotations from the pod's author, which only the signer interprets.
     #[serde(skip_serializing_if = "Map::is_empty")]
     pub unverified_user_annotations: Map<Str>,
 }
@@ -125,13 +125,13 @@ pub struct RequestStatus {
     /// The verdict, once the signer has answered.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
-    /// The certificate of the pod, followed by intermediate ones, as PEM.
+    /// The pod's certificate followed by any intermediates, as PEM.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub certificate_chain: String,
     /// Start of the certificate's validity.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub not_before: Option<Time>,
-    /// The time from which the node asks for the next certificate.
+    /// When the node should start requesting the next certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub begin_refresh_at: Option<Time>,
     /// End of the certificate's validity.
@@ -145,7 +145,7 @@ impl RequestStatus {
         Self::deserialize(status).unwrap_or_default()
     }
 
-    /// Returns the condition [`ISSUED`], [`DENIED`] or [`FAILED`]. The status cannot change once it has one.
+    /// Returns the [`ISSUED`], [`DENIED`] or [`FAILED`] condition. Once one is set, the status cannot change.
     pub fn verdict(&self) -> Option<&Condition> {
         let mut verdicts = self.conditions.iter().filter(|it| [ISSUED, DENIED, FAILED].contains(&it.kind.as_str()));
         verdicts.find(|condition| condition.is_true())

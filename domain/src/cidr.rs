@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 /// An IPv4 or IPv6 address with a prefix length, such as `10.0.0.0/8`.
 ///
-/// The address stays as it was written, so it may have bits beyond the prefix. An IPv4-mapped address counts as IPv6.
+/// The address is kept as written, so it may have host bits set. An IPv4-mapped address counts as IPv6.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cidr {
     address: IpAddr,
@@ -14,12 +14,12 @@ pub struct Cidr {
 }
 
 impl Cidr {
-    /// Parses `ADDRESS/LENGTH` as Kubernetes' validation does: the length has no sign and no leading zero.
+    /// Parses `ADDRESS/LENGTH` like Kubernetes' validation does, rejecting a length with a sign or leading zero.
     pub fn parse_strict(text: &str) -> Option<Self> {
         Self::parse_lenient(text).filter(|cidr| text.ends_with(&format!("/{}", cidr.prefix)))
     }
 
-    /// Parses `ADDRESS/LENGTH`, and also takes lengths such as `08` and `+8`. Spaces are for the caller to trim.
+    /// Parses `ADDRESS/LENGTH`, also accepting lengths such as `08` and `+8`. The caller must trim any spaces.
     pub fn parse_lenient(text: &str) -> Option<Self> {
         let (address, prefix) = text.split_once('/')?;
         let cidr = Cidr { address: address.parse().ok()?, prefix: prefix.parse().ok()? };
@@ -37,7 +37,7 @@ impl Cidr {
         self.prefix
     }
 
-    /// Returns the addresses of the network, from the first to the last.
+    /// Returns the network's addresses, from first to last.
     pub fn range(self) -> RangeInclusive<IpAddr> {
         match self.address {
             IpAddr::V4(address) => {
@@ -51,23 +51,23 @@ impl Cidr {
         }
     }
 
-    /// Returns the same network without the bits of the address that are beyond the prefix.
+    /// Returns the same network with its host bits cleared.
     #[must_use]
     pub fn masked(self) -> Self {
         Cidr { address: *self.range().start(), ..self }
     }
 
-    /// Returns whether the address has bits beyond the prefix, as in `10.0.0.1/8`.
+    /// Returns whether the address has host bits set, as in `10.0.0.1/8`.
     pub fn has_host_bits(self) -> bool {
         self != self.masked()
     }
 
-    /// Returns whether the network has an address. It has no address of the other IP version.
+    /// Returns whether the network contains an address. An address of the other IP version never matches.
     pub fn contains(self, address: IpAddr) -> bool {
         self.range().contains(&address)
     }
 
-    /// Returns whether the network has all addresses of another network.
+    /// Returns whether the network contains every address in another network.
     pub fn contains_network(self, other: Cidr) -> bool {
         self.prefix <= other.prefix && self.contains(other.address)
     }

@@ -1,5 +1,5 @@
-//! The annotations that give objects the behaviour of Docker Compose where Kubernetes has no field for it.
-//! `docs/reference/docker-behaviour.md` describes each. Kubernetes and earlier releases ignore them.
+//! Annotations that give objects Docker Compose behaviour that Kubernetes has no field for. See
+//! `docs/reference/docker-behaviour.md` for details. Kubernetes and earlier releases ignore them.
 
 mod image_pin;
 mod lines;
@@ -14,128 +14,132 @@ use serde::Deserialize;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 pub use stop_order::{first_to_stop, needed_services, stop_turns};
 
-/// The label of the objects and the pods of a Compose project. Its value is the name of the project.
+/// The label on a Compose project's objects and pods. Its value is the project name.
 pub const PROJECT_LABEL: &str = "steersman.io/project";
 
-/// The label of the objects and the pods of one service. Its value is the name of the service's workload.
+/// The label on one service's objects and pods. Its value is the name of the service's workload.
 pub const SERVICE_LABEL: &str = "app.kubernetes.io/name";
 
-/// On a workload: the name of its service in the Compose file, if that differs from its own.
+/// On a workload: its service name in the Compose file, if that differs from the workload's name.
 pub const SERVICE_KEY: &str = "steersman.io/service";
 
 /// On a workload: the paths of the Compose files from which it was applied, as a JSON list.
 pub const FILES: &str = "steersman.io/compose-files";
 
-/// On the workloads and the claims of a Compose project, with the value `2`: the project has the defaults of Docker.
+/// On a Compose project's workloads and claims, with the value `2`: the project uses Docker's defaults.
 pub const EDITION: &str = "steersman.io/compose-edition";
 
-/// The prefix of the label that puts a pod into a network of Compose. The name of the network follows.
+/// The prefix of the label that puts a pod on a Compose network. It is followed by the network name.
 pub const NETWORK_LABEL_PREFIX: &str = "network.steersman.io/";
 
-/// The address of Docker's resolver, at which the pods of a project reach the cluster's DNS too.
+/// Docker's resolver address, where a project's pods can also reach the cluster DNS.
 pub const DOCKER_RESOLVER: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(127, 0, 0, 11), 53);
 
-/// On a Service with [`STABLE_ADDRESS`]: the networks, separated by commas, whose pods resolve its names from any namespace.
+/// On a Service with [`STABLE_ADDRESS`]: a comma-separated list of networks whose pods can resolve the Service's names
+/// from any namespace.
 pub const NETWORKS: &str = "steersman.io/networks";
 
-/// On a Service with [`STABLE_ADDRESS`]: the pods of a project get the addresses of its pods for its names. Each of those
-/// pods also has a name, which is this value, a hyphen and a number from 1.
+/// On a Service with [`STABLE_ADDRESS`]: for a project's pods, the Service's names resolve to its pod addresses. Each
+/// of the Service's pods also gets its own name, made of this value, a hyphen and a number starting at 1.
 pub const CONTAINER_NAMES: &str = "steersman.io/container-names";
 
-/// On a pod: entries of `/etc/hosts` whose names `hostAliases` refuses, as `NAME=ADDRESS`, separated by commas.
+/// On a pod: `/etc/hosts` entries with names that `hostAliases` rejects, as comma-separated `NAME=ADDRESS` pairs.
 pub const EXTRA_HOSTS: &str = "steersman.io/extra-hosts";
 
 /// On a pod: the domain that follows its host name in `/etc/hosts`, where `hostname -f` finds it.
 pub const DOMAIN_NAME: &str = "steersman.io/domain-name";
 
-/// On a Service: further names in the DNS domain of its namespace, separated by commas. They may have underscores and
-/// dots. On a pod: names that `/etc/hosts` gives to the pod's own address.
+/// On a Service: a comma-separated list of additional names in its namespace's DNS domain, which may contain
+/// underscores and dots. On a pod: names that `/etc/hosts` maps to the pod's own address.
 pub const ALIASES: &str = "steersman.io/aliases";
 
-/// On a headless Service, with the value `true`: its name has one address, which leads to all ports of its pods and
-/// stays when they are replaced.
+/// On a headless Service, with the value `true`: its name resolves to a single address, which forwards to every port on
+/// its pods and stays the same when they are replaced.
 pub const STABLE_ADDRESS: &str = "steersman.io/stable-address";
 
-/// On a pod: the workloads of its namespace for which its containers wait, such as
+/// On a pod: the workloads in its namespace that its containers wait for, such as
 /// `statefulset/db=healthy,deployment/cache=started,job/migrate=completed`.
 pub const DEPENDS_ON: &str = "steersman.io/depends-on";
 
-/// The condition of a pod with [`DEPENDS_ON`]. Its containers start when the condition is true.
+/// The condition on a pod with [`DEPENDS_ON`]. Its containers start once the condition is true.
 pub const DEPENDENCIES_MET: &str = "steersman.io/DependenciesMet";
 
-/// The reason of that condition, and of the containers' state, while a dependency may still be met by itself.
+/// The reason on that condition, and on the containers' state, while a dependency may still be met without
+/// intervention.
 pub const WAITING_FOR_DEPENDENCY: &str = "WaitingForDependency";
 
-/// The reason in place of [`WAITING_FOR_DEPENDENCY`] when a Job has failed.
+/// The reason used instead of [`WAITING_FOR_DEPENDENCY`] if a Job has failed.
 pub const DEPENDENCY_FAILED: &str = "DependencyFailed";
 
-/// The condition of a pod on which others depend. After its deletion, its node briefly awaits theirs.
+/// The condition on a pod that other pods depend on. When the pod is deleted, its node briefly waits for them to be
+/// deleted too.
 pub const HAS_DEPENDENTS: &str = "steersman.io/HasDependents";
 
-/// The reason of that condition while the pod is deleted, and keeps running for dependents that terminate.
+/// The reason on that condition while a deleted pod keeps running until its dependents terminate.
 pub const DEPENDENTS_STOPPING: &str = "DependentsStopping";
 
-/// On a pod: a container without a readiness probe gets the `HEALTHCHECK` of its image, and the first success of
-/// either is noticed early. The value is a JSON object whose `periodSeconds`, `timeoutSeconds` and `failureThreshold`
-/// replace the settings of the image, and is usually `{}`.
+/// On a pod: a container with no readiness probe uses its image's `HEALTHCHECK`, and the first success of either check
+/// is detected early. The value is a JSON object, usually `{}`, in which `periodSeconds`, `timeoutSeconds` and
+/// `failureThreshold` override the image's settings.
 pub const HEALTH_CHECK: &str = "steersman.io/health-check";
 
 /// On a pod with `restartPolicy: Always`: `no`, `on-failure` or `on-failure:RETRIES`. A container that does not
 /// restart stays in its pod, so that no controller replaces the pod.
 pub const RESTART: &str = "steersman.io/restart";
 
-/// On a pod: the names of its volumes, separated by commas, that get the image's files at their mount path while they
-/// are empty.
+/// On a pod: a comma-separated list of volumes that, while empty, are populated with the image's files at their mount
+/// path.
 pub const FILL_VOLUMES: &str = "steersman.io/fill-volumes";
 
 /// On a pod, with the value `true`: the directories that an image declares as `VOLUME` keep their files when the
 /// container restarts.
 pub const ANONYMOUS_VOLUMES: &str = "steersman.io/anonymous-volumes";
 
-/// The condition of a pod with [`ANONYMOUS_VOLUMES`], whose message names the directories that end with the pod. It is
-/// false or absent.
+/// The condition on a pod with [`ANONYMOUS_VOLUMES`]. Its message lists the directories that are deleted with the pod.
+/// It is either false or absent.
 pub const VOLUMES_KEPT: &str = "steersman.io/VolumesKept";
 
-/// The reason of that condition, and of its Event.
+/// The reason on that condition and its Event.
 pub const UNLISTED_VOLUME: &str = "UnlistedVolume";
 
-/// The advice that follows the message of that condition.
+/// The advice that follows that condition's message.
 pub const UNLISTED_VOLUME_REMEDY: &str =
     "Add a named volume for each path to `volumes` of the service. That is an update too, so first save the data.";
 
-/// On a pod: `USER` or `USER:GROUP`, by names in the image or by numbers, in place of the image's user. `runAsUser` and
-/// `runAsGroup` take precedence.
+/// On a pod: overrides the image's user with `USER` or `USER:GROUP`, given as numbers or as names from the image.
+/// `runAsUser` and `runAsGroup` take precedence.
 pub const USER: &str = "steersman.io/user";
 
-/// On a pod: the signal that stops its containers, in place of the `STOPSIGNAL` of their images.
+/// On a pod: the signal that stops its containers, overriding the `STOPSIGNAL` in their images.
 pub const STOP_SIGNAL: &str = "steersman.io/stop-signal";
 
-/// On a pod: the ID of the image of its first container.
+/// On a pod: the image ID for its first container.
 ///
 /// See [`ImagePin`].
 pub const IMAGE_ID: &str = "steersman.io/image-id";
 
-/// Beside [`IMAGE_ID`]: the `image` for which the ID holds. For an image from a registry, `@` and its digest follow.
+/// Alongside [`IMAGE_ID`]: the `image` that the ID applies to. For an image from a registry, this is followed by `@`
+/// and the digest.
 pub const IMAGE_SOURCE: &str = "steersman.io/image-source";
 
-/// On a pod, with the value `true`: its containers keep their files as long as the pod exists. One that has ended for
-/// good stays so when its node starts again.
+/// On a pod, with the value `true`: its containers keep their files for as long as the pod exists. A container that has
+/// exited permanently stays stopped when its node restarts.
 pub const KEEP_CONTAINERS: &str = "steersman.io/keep-containers";
 
-/// On a pod: `stop` or `stop:SECONDS` ends its containers, which stay in the pod with their files and logs.
-/// `start:ATTEMPT` starts them at once, unless their `restartCount` has reached that number.
+/// On a pod: `stop` or `stop:SECONDS` stops its containers, which stay in the pod with their files and logs.
+/// `start:ATTEMPT` starts them immediately, unless their `restartCount` has already reached that number.
 ///
 /// See [`RunRequest`].
 pub const RUN: &str = "steersman.io/run";
 
-/// On a pod, with the value `true`: the output of a container waits up to a minute for a client to attach, and so does
-/// the report of its end. That client then gets all of it.
+/// On a pod, with the value `true`: a container's output and exit status are held for up to a minute until a client
+/// attaches, so that the client receives everything.
 pub const AWAIT_ATTACH: &str = "steersman.io/await-attach";
 
-/// The reason in the state of a container that [`RUN`] has stopped.
+/// The reason in the state of a container that was stopped by [`RUN`].
 pub const STOPPED: &str = "Stopped";
 
-/// Returns the items of an annotation that is a list.
+/// Returns the items in a list-valued annotation.
 pub fn items<'a>(metadata: &'a ObjectMeta, annotation: &str) -> Vec<&'a str> {
     let list = metadata.annotations.get(annotation).map_or("", Str::as_str);
     list.split(',').map(str::trim).filter(|item| !item.is_empty()).collect()
@@ -157,7 +161,7 @@ pub fn extra_host(item: &str) -> Option<(&str, IpAddr)> {
     if is_host_name(name) { Some((name, address.parse().ok()?)) } else { None }
 }
 
-/// Returns whether a text is a name as Docker's resolver takes it. Unlike the names of Kubernetes, it may have underscores.
+/// Returns whether Docker's resolver accepts a string as a name. Unlike Kubernetes names, it may contain underscores.
 pub fn is_host_name(name: &str) -> bool {
     /// Limits of DNS.
     const MAX_NAME_BYTES: usize = 253;
@@ -167,20 +171,20 @@ pub fn is_host_name(name: &str) -> bool {
     name.len() <= MAX_NAME_BYTES && name.split('.').all(is_label)
 }
 
-/// Returns whether the pods of a project may set a sysctl on any node. These concern only the pod's own network. The
-/// kernel hides the settings of the whole host below `net.ipv4` and `net.ipv6` from other namespaces.
+/// Returns whether a project's pods may set a sysctl on any node, because it only affects the pod's own network. The
+/// kernel hides the host-wide settings under `net.ipv4` and `net.ipv6` from other namespaces.
 pub fn is_sysctl_of_own_network(name: &str) -> bool {
     name.starts_with("net.ipv4.") || name.starts_with("net.ipv6.") || name == "net.core.somaxconn"
 }
 
-/// Returns whether [`FILL_VOLUMES`] may name a volume. The copy is made as root, so it must not reach a path of the
-/// host, or a claim that the pod may only read.
+/// Returns whether a volume may be listed in [`FILL_VOLUMES`]. The copy runs as root, so it must not be able to write
+/// to a host path or a read-only claim.
 pub fn can_be_filled(volume: &Volume) -> bool {
     let is_writable_claim = volume.persistent_volume_claim.as_ref().is_some_and(|claim| !claim.read_only);
     is_writable_claim || volume.empty_dir.is_some() || volume.ephemeral.is_some()
 }
 
-/// The state that a pod awaits of a workload.
+/// The workload state that a pod waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Awaited {
@@ -225,7 +229,7 @@ impl<'a> Dependency<'a> {
     }
 }
 
-/// The value of [`RESTART`]. Whatever its limit, a container that has succeeded does not restart.
+/// The value of [`RESTART`]. A container that succeeded never restarts, regardless of the limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RestartLimit {
     max_restarts: u32,
@@ -242,18 +246,18 @@ impl RestartLimit {
         Some(RestartLimit { max_restarts })
     }
 
-    /// Returns the limit of a pod, if it has one.
+    /// Returns a pod's limit, if it has one.
     pub fn of(pod: &Pod) -> Option<Self> {
         Self::parse(pod.metadata.annotations.get(RESTART)?)
     }
 
-    /// Returns whether a container that has restarted so often does so again after an exit.
+    /// Returns whether a container that has already restarted `restarts` times restarts again after this exit.
     pub fn allows(self, exit_code: i32, restarts: u32) -> bool {
         exit_code != 0 && restarts < self.max_restarts
     }
 }
 
-/// The value of [`HEALTH_CHECK`]. A missing field keeps the setting of the image.
+/// The value of [`HEALTH_CHECK`]. A missing field keeps the image's setting.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 #[non_exhaustive]
@@ -272,7 +276,7 @@ impl CheckTimings {
         serde_json::from_str(value).ok()
     }
 
-    /// Returns the timings of a pod, if it has the annotation.
+    /// Returns a pod's timings, if it has the annotation.
     pub fn of(pod: &Pod) -> Option<Self> {
         Self::parse(pod.metadata.annotations.get(HEALTH_CHECK)?)
     }

@@ -5,22 +5,22 @@ mod cidr;
 pub use cidr::{ClusterCidr, InvalidClusterCidr};
 use std::net::Ipv4Addr;
 
-/// The node condition that is true while a route of the node's host overlaps the [`ClusterCidr`].
+/// The node condition that is true while a route on the node's host overlaps the [`ClusterCidr`].
 pub const ROUTE_CONFLICT: &str = "RouteConflict";
 
-/// The name by which containers reach the loopback address of their host.
+/// The name that containers use to reach their host's loopback address.
 pub const HOST_ALIAS_NAME: &str = "host.steersman.internal";
 /// The address of [`HOST_ALIAS_NAME`].
 pub const HOST_ALIAS: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 1);
 
-/// The address of a node that has only loopback. Unlike 127.0.0.1, it leads to the host from a container too.
+/// The address of a node that only has loopback. Unlike 127.0.0.1, it also reaches the host from inside a container.
 pub const NODE_LOOPBACK: Ipv4Addr = Ipv4Addr::new(127, 128, 0, 1);
 
-/// The annotation of a pod whose containers do not reach the listeners on the loopback of their host. It stays for
-/// the life of the pod.
+/// The annotation on a pod whose containers cannot reach listeners on their host's loopback interface. It stays for the
+/// life of the pod.
 pub const NO_HOST_LOOPBACK: &str = "steersman.io/no-host-loopback";
 
-/// A Service port that the proxy lacks the privilege to bind is served this much higher.
+/// The offset added to a Service port that the proxy is not privileged to bind.
 pub const LOW_PORT_OFFSET: u16 = 10_000;
 
 /// Distance of the second octets of 10.216.0.0/13 and 127.72.0.0/13, the range of processes.
@@ -31,41 +31,41 @@ pub fn is_container_address(ip: Ipv4Addr) -> bool {
     ClusterCidr::default().contains(ip)
 }
 
-/// Returns whether the proxy serves an address: that of a Service, or of a pod on another host.
+/// Returns whether the proxy serves an address, meaning that it belongs to a Service or to a pod on another host.
 pub fn is_proxied_address(ip: Ipv4Addr) -> bool {
     matches!(ip.octets(), [127, 64..=71 | 96..=127, ..])
 }
 
-/// Returns whether an address is on the loopback of a host, and belongs to no process pod, node or Service.
+/// Returns whether an address is a host loopback address that does not belong to a process pod, node or Service.
 pub fn is_private_to_host(ip: Ipv4Addr) -> bool {
     ip.is_loopback() && !matches!(ip.octets(), [127, 64..=127, ..]) && ip != NODE_LOOPBACK
 }
 
-/// Returns whether an address is that of a cloud's metadata service, which has the credentials of the
-/// host. It could not tell a pod from the host. Some clouds have their DNS server there.
+/// Returns whether an address belongs to a cloud metadata service, which holds the host's credentials and cannot tell a
+/// pod from the host. Some clouds also run their DNS server there.
 pub fn is_metadata_service(remote: std::net::SocketAddrV4) -> bool {
     remote.ip().octets() == [169, 254, 169, 254] && remote.port() != 53
 }
 
-/// Returns the first address of the /24 of a pod. It stands for the pod's node, and no pod has it.
+/// Returns the first address in a pod's /24. It represents the pod's node, and is never assigned to a pod.
 pub fn range_of(pod: Ipv4Addr) -> Ipv4Addr {
     Ipv4Addr::from(pod.to_bits() & !0xff)
 }
 
-/// Returns the range of a node's containers, from that of its processes.
+/// Returns a node's container range, given its process range.
 pub fn container_subnet(process_subnet: Ipv4Addr) -> Ipv4Addr {
     let [_, second, third, _] = process_subnet.octets();
     Ipv4Addr::new(10, second.wrapping_add(RANGE_DISTANCE), third, 0)
 }
 
-/// Returns the range of processes on the node of a container; `None` for other addresses.
+/// Returns the process range of the node that a container address belongs to, or `None` for other addresses.
 pub fn process_subnet(container: Ipv4Addr) -> Option<Ipv4Addr> {
     let [_, second, third, _] = container.octets();
     is_container_address(container).then(|| Ipv4Addr::new(127, second - RANGE_DISTANCE, third, 0))
 }
 
-/// Returns the address by which a container reaches one of its host. Within the container,
-/// 127.0.0.0/24 is its own, so that of the host appears as 169.254.1.0/24.
+/// Returns the address that a container uses to reach an address on its host. A container has its own 127.0.0.0/24, so
+/// the host's appears as 169.254.1.0/24.
 pub fn seen_from_container(on_host: Ipv4Addr) -> Ipv4Addr {
     match on_host.octets() {
         [127, 0, 0, last] => Ipv4Addr::new(169, 254, 1, last),

@@ -28,7 +28,7 @@ const MAX_CLOCK_CHANGES: usize = 8;
 const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const DAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
-/// Reason why a schedule or a time zone is invalid.
+/// An error returned for an invalid schedule or time zone.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CronError {
     /// The number of fields is not five.
@@ -103,7 +103,7 @@ impl fmt::Debug for Cron {
 /// Returns a time zone by its IANA name. The database is compiled in, so that all machines agree.
 ///
 /// # Errors
-/// A message that explains why the name is invalid.
+/// Returns a message that explains why the name is invalid.
 pub fn time_zone(name: &str) -> Result<TimeZone, String> {
     if name.is_empty() {
         return Ok(TimeZone::UTC);
@@ -120,7 +120,7 @@ impl Cron {
     /// Parses a schedule.
     ///
     /// # Errors
-    /// When a field is invalid, or the schedule never fires.
+    /// Fails if a field is invalid or the schedule never fires.
     pub fn parse(line: &str) -> Result<Self, CronError> {
         let line = line.trim();
         if line.starts_with("TZ=") || line.starts_with("CRON_TZ=") {
@@ -198,9 +198,10 @@ impl Cron {
         best.map(|best| Time::from_micros(best.as_microsecond()))
     }
 
-    /// Returns the first run after `after` and up to `until` that is skipped because clocks go
-    /// forward: the time of the change and the skipped local time. Schedules that run every hour
-    /// are ignored.
+    /// Returns the first run after `after` and up to `until` that is skipped because the clocks go forward.
+    ///
+    /// The result contains the time of the change and the skipped local time. Schedules that run every hour are
+    /// ignored.
     pub fn skipped(&self, after: Time, until: Time, zone: &TimeZone) -> Option<(Time, DateTime)> {
         if self.every.is_some() || self.hour.any {
             return None;
@@ -218,8 +219,7 @@ impl Cron {
         })
     }
 
-    /// Returns the last run after `after` and up to `now`, and whether there are more than `limit`
-    /// of them.
+    /// Returns the last run after `after` and up to `now`, and whether that interval contains more than `limit` runs.
     pub fn last(&self, after: Time, now: Time, zone: &TimeZone, limit: usize) -> Option<(Time, bool)> {
         const HOUR: i64 = 3600;
         // Short ranges first, so that a schedule that fires every minute is not evaluated over

@@ -1,4 +1,4 @@
-//! Accounts at registries in the format of Docker's `config.json`, which pull secrets have, too.
+//! Registry credentials in Docker's `config.json` format, which pull secrets also use.
 
 use crate::ImageReference;
 use crate::ports::{IDENTITY_TOKEN_USER, RegistryCredential, registry_key_matches};
@@ -35,7 +35,7 @@ impl DockerConfig {
     /// Parses a `config.json`, or the older `.dockercfg`, which has only the entries.
     ///
     /// # Errors
-    /// The position of invalid JSON. The message has no content of the file.
+    /// Returns the position of the invalid JSON. The message never includes the file's content.
     pub fn parse(bytes: &[u8]) -> Result<Self, String> {
         let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
         if bytes.trim_ascii().is_empty() {
@@ -48,7 +48,7 @@ impl DockerConfig {
         Ok(config)
     }
 
-    /// Returns the accounts for an image, the most specific first.
+    /// Returns the credentials for an image, most specific first.
     pub fn credentials(&self, reference: &ImageReference) -> Vec<RegistryCredential> {
         let entries = self.auths.iter().flatten().rev().filter(|(key, _)| registry_key_matches(key, reference));
         entries.filter_map(|(_, entry)| entry.credential()).collect()

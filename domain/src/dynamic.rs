@@ -1,9 +1,9 @@
 //! Dynamic objects: custom resources, and the [`builtin`] kinds that have no Rust type. Each has
 //! typed metadata and is otherwise JSON.
 //!
-//! Stores see all of them as one internal kind, [`Kind::DYNAMIC`], so a new kind needs no change of
-//! a store or a format, and servers of an earlier release replicate it (ADR 0032). The key names the
-//! real kind in place of the namespace:
+//! Stores see all of them as a single internal kind, [`Kind::DYNAMIC`]. Adding a kind therefore doesn't change any
+//! store or format, and servers on an earlier release can still replicate it (ADR 0032). The key holds the real kind
+//! where the namespace would normally be:
 //!
 //! ```
 //! use serde_json::json;

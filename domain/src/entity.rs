@@ -1,6 +1,7 @@
-//! The macro that declares all entities: structs with typed known fields, and unknown fields as raw
-//! JSON text, so that objects of clients are preserved completely. It defines no semantics or
-//! defaults.
+//! The macro that declares all entities.
+//!
+//! An entity is a struct with typed known fields, plus unknown fields kept as raw JSON so that clients' objects are
+//! preserved in full. The macro does not define any semantics or defaults.
 
 use crate::Str;
 use serde::de::{Deserialize, Deserializer, Error, Visitor};
@@ -9,8 +10,8 @@ use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
-/// Unknown fields of an entity, which Steersman stores without interpreting them: raw, compact JSON
-/// text by field name, in name order. When empty, they take the space of one pointer.
+/// An entity's unknown fields, which Steersman stores without interpreting. They are kept as raw, compact JSON, sorted
+/// by field name. An empty value is the size of one pointer.
 #[derive(Clone, Default)]
 pub struct Extra(Option<Box<Fields>>);
 
@@ -66,7 +67,7 @@ impl Extra {
             .unwrap_or_default()
     }
 
-    /// Replaces a field by that of another entity, with the same text.
+    /// Replaces a field with an exact copy of the same field from another entity.
     #[doc(hidden)]
     pub fn copy_from(&mut self, from: &Extra, field: &str) {
         match from.entries().find(|(name, _)| *name == field) {

@@ -1,7 +1,8 @@
-//! Fencing of unique pods, which must never run twice. The cluster cannot stop a pod on a
-//! partitioned node, and cannot see whether it has ended. Both sides therefore use timeouts: the
-//! node ends the pod some time after its last lease renewal, and the cluster waits slightly longer
-//! before it starts a replacement.
+//! Fencing for unique pods, which must never run twice.
+//!
+//! The cluster cannot stop a pod on a partitioned node, or tell whether it has stopped. So both sides use timeouts: the
+//! node stops the pod some time after its last lease renewal, and the cluster waits slightly longer before starting a
+//! replacement.
 //!
 //! The node counts from when it *sent* its last renewal, the cluster from when it *received* it.
 //! Both use monotonic clocks, so no clocks are compared.
@@ -9,8 +10,8 @@
 use crate::{Pod, Str, Taint};
 use std::time::Duration;
 
-/// On a pod, with the value `true`: the pod is fenced, so that it never runs beside its replacement. Pods of
-/// StatefulSets, and those with a claim with the access mode `ReadWriteOncePod`, are always unique.
+/// On a pod, with the value `true`: the pod is fenced, so it never runs at the same time as its replacement.
+/// StatefulSet pods, and pods with a `ReadWriteOncePod` claim, are always unique.
 pub const UNIQUE: &str = "steersman.io/unique";
 
 /// The taint of unreachable nodes.
@@ -27,8 +28,7 @@ impl Pod {
             || self.metadata.controller().is_some_and(|owner| owner.kind == "StatefulSet")
     }
 
-    /// Returns how long the pod stays on an unreachable node according to its tolerations; `None`
-    /// means without a limit.
+    /// Returns how long the pod's tolerations let it stay on an unreachable node, or `None` if there is no limit.
     pub fn patience(&self) -> Option<Duration> {
         let taint = Taint { key: UNREACHABLE.into(), effect: "NoExecute".into(), ..Taint::default() };
         match self.spec.tolerations.iter().find(|toleration| toleration.tolerates(&taint)) {
@@ -39,15 +39,16 @@ impl Pod {
         }
     }
 
-    /// Returns the time after the node's last sent renewal at which a unique pod has ended there,
-    /// for a lease of duration `lease`. `None` means that the pod may run without a limit, because
-    /// it is not unique or is never replaced.
+    /// Returns how long after the node sent its last renewal a unique pod is guaranteed to have stopped, given a lease
+    /// duration of `lease`.
+    ///
+    /// Returns `None` if the pod may run indefinitely, because it is not unique or is never replaced.
     pub fn ends_after(&self, lease: Duration) -> Option<Duration> {
         if self.is_unique() { Some(lease + self.patience()?) } else { None }
     }
 
-    /// Returns the time after the last received heartbeat of the node at which a replacement may
-    /// start. `None` means that the pod is never evicted automatically.
+    /// Returns how long after the node's last received heartbeat a replacement may start, or `None` if the pod is never
+    /// evicted automatically.
     pub fn is_over_after(&self, lease: Duration) -> Option<Duration> {
         let deadline = self.ends_after(lease)?;
         Some(deadline + deadline / 20 + SAFETY_MARGIN)

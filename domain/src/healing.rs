@@ -1,6 +1,6 @@
-//! Annotations and events of self-healing: the rule that applies to a pod, its earlier nodes, and
-//! records of each action. Healing events are normal Events with a label, so API clients can read
-//! them and no second store is needed.
+//! Self-healing annotations and events: which rule applies to a pod, where it ran before, and a record of each action.
+//!
+//! Healing events are ordinary Events with a label, so API clients can read them and no second store is needed.
 
 use crate::{Event, EventSource, Kind, Map, MicroTime, ObjectMeta, ObjectReference, Pod, Str, Time};
 use serde::{Deserialize, Serialize};
@@ -15,20 +15,20 @@ pub const HEALING: &str = "steersman.io/healing";
 /// silent for a minute.
 pub const COMPAT: &str = "founding";
 
-/// On a pod that was moved: its earlier nodes, as a JSON list.
+/// On a pod that was moved: the nodes it previously ran on, as a JSON list.
 ///
 /// See [`Departure`].
 pub const DEPARTURES: &str = "steersman.io/departures";
 
-/// Maximum stored departures; the oldest are dropped first. More would not lengthen the delays
+/// The maximum number of departures stored. The oldest are dropped first. Keeping more would not lengthen the delay
 /// between moves.
 pub const MAX_DEPARTURES: usize = 16;
 
-/// The finalizer of a pod that is evicted to be moved. Once the node's agent has released the pod,
-/// a pod with the same name replaces it on another node.
+/// The finalizer on a pod that is being evicted so that it can move. Once the node's agent has released the pod, a pod
+/// with the same name replaces it on another node.
 pub const MOVE: &str = "steersman.io/move";
 
-/// The label of the Events about healing. Its value is the type of the reaction.
+/// The label on healing Events. Its value is the type of action.
 ///
 /// See [`HealingKind`].
 pub const HEALING_EVENT: &str = "steersman.io/healing-event";
@@ -42,9 +42,9 @@ pub const MAX_HEALING_EVENTS: usize = 1000;
 /// The rule that decides how a pod is healed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum HealingRule {
-    /// Restarts containers with increasing back-off and without a limit, according to the restart
-    /// policy. If that does not help and another node has capacity, a pod with a controller is
-    /// moved. With `restartPolicy: Always` the pod never fails permanently.
+    /// Restarts containers indefinitely with increasing backoff, according to the restart policy. If that does not help
+    /// and another node has capacity, a pod that has a controller is moved. With `restartPolicy: Always`, the pod never
+    /// fails permanently.
     #[default]
     Kubernetes,
     /// See [`COMPAT`].
@@ -73,7 +73,7 @@ impl Pod {
         }
     }
 
-    /// Returns the earlier nodes of the pod, oldest first.
+    /// Returns the nodes that the pod previously ran on, oldest first.
     pub fn departures(&self) -> Vec<Departure> {
         let text = self.metadata.annotations.get(DEPARTURES);
         text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
@@ -87,7 +87,7 @@ impl Pod {
         self.set_departures(&all[surplus..]);
     }
 
-    /// Removes the last departure, because the pod has not left.
+    /// Removes the last departure, because the pod did not actually leave.
     pub fn stays(&mut self) {
         let mut all = self.departures();
         all.pop();
@@ -171,7 +171,7 @@ pub struct HealingEvent {
     pub action_taken: Str,
     /// True if the action succeeded.
     pub success: bool,
-    /// Further details by name: `uid`, `container`, `exit_code`, `restart_count`, `to`.
+    /// Additional details by name: `uid`, `container`, `exit_code`, `restart_count`, `to`.
     pub metadata: BTreeMap<Str, Str>,
 }
 

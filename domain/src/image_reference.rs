@@ -1,20 +1,19 @@
-//! Names of container images, by the grammar of the OCI distribution specification with Docker's
-//! defaults.
+//! Container image names, following the OCI distribution specification's grammar with Docker's defaults.
 
 use crate::Str;
 use std::fmt;
 use std::str::FromStr;
 
-/// The registry of names that have none.
+/// The registry used when a name does not specify one.
 pub const DEFAULT_REGISTRY: &str = "docker.io";
-/// The tag of names that have neither a tag nor a digest.
+/// The tag used when a name has neither a tag nor a digest.
 pub const DEFAULT_TAG: &str = "latest";
 
 /// Maximum length of registry and repository together, and of a tag, as in registries.
 const MAX_NAME_BYTES: usize = 255;
 const MAX_TAG_BYTES: usize = 128;
 
-/// The complete name of an image. All spellings of one image are equal.
+/// A fully qualified image name. Different spellings of the same image compare equal.
 ///
 /// ```
 /// # use steersman_domain::ImageReference;
@@ -29,7 +28,7 @@ pub struct ImageReference {
     version: Str,
 }
 
-/// A text that is not the name of an image.
+/// An error returned when a string is not a valid image name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid image name {name:?}: {reason}")]
 pub struct InvalidImageName {
@@ -38,7 +37,7 @@ pub struct InvalidImageName {
 }
 
 impl ImageReference {
-    /// Returns the host of the registry, with its port if the name has one.
+    /// Returns the registry host, including the port if the name has one.
     pub fn registry(&self) -> &str {
         &self.registry
     }
@@ -122,7 +121,7 @@ pub fn canonical_registry(host: &str) -> String {
     }
 }
 
-/// Returns whether a text is a SHA-256 digest. It is then also safe as a file name.
+/// Returns whether a string is a SHA-256 digest. If so, it is also safe to use as a file name.
 pub fn is_digest(text: &str) -> bool {
     let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
     text.strip_prefix("sha256:").is_some_and(|digits| digits.len() == 64 && digits.bytes().all(is_digit))

@@ -7,7 +7,7 @@ use std::fmt;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Indexes(Vec<(i32, i32)>);
 
-/// Reason why a text is not a set of indexes.
+/// An error returned when a string is not a valid set of indexes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid index or range {part:?}: write indexes in ascending order, such as 0,2-5,9")]
 pub struct IndexesError {
@@ -15,10 +15,10 @@ pub struct IndexesError {
 }
 
 impl Indexes {
-    /// Parses indexes and ranges in ascending order; an empty text is the empty set.
+    /// Parses indexes and ranges in ascending order. An empty string is the empty set.
     ///
     /// # Errors
-    /// When a part is invalid or not above the previous one.
+    /// Fails if a part is invalid or is not greater than the previous one.
     pub fn parse(text: &str) -> Result<Self, IndexesError> {
         let mut ranges: Vec<(i32, i32)> = Vec::new();
         for part in text.split(',').filter(|_| !text.is_empty()) {
@@ -54,7 +54,7 @@ impl Indexes {
         Indexes::from_ranges(ranges)
     }
 
-    /// Returns the set without the indexes from `end` on.
+    /// Returns the set with only the indexes below `end`.
     #[must_use]
     pub fn below(&self, end: i32) -> Self {
         let ranges = self.0.iter().filter(|(first, _)| *first < end);

@@ -1,49 +1,50 @@
-//! A look into a pod from its node, for a diagnosis. It runs nothing in the pod, and changes nothing.
+//! Pod inspection, which a node performs for diagnosis. It does not run or change anything in the pod.
 
 use crate::{Key, Protocol, Str, Time};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
-/// The paths of one query: those of a message, and the mounts of a usual container.
+/// The maximum number of paths per query, enough for the paths in a message plus a typical container's mounts.
 pub const MAX_PATHS: usize = 16;
-/// The bytes of such a path, so that all of them fit into a URL.
+/// The maximum length of each path in bytes, so that they all fit in a URL.
 pub const MAX_PATH_BYTES: usize = 255;
 
-/// The subject of a look. The default asks for the sockets of the pod.
+/// What to inspect. The default query asks for the pod's sockets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Query {
-    /// The container whose program and `paths` are wanted, in place of the sockets.
+    /// The container whose program and `paths` to inspect, instead of the sockets.
     pub container: Str,
-    /// Absolute paths, or paths from the working directory.
+    /// Absolute paths, or paths relative to the working directory.
     pub paths: Vec<String>,
 }
 
 impl Query {
-    /// Returns whether it keeps the limits on its paths.
+    /// Returns whether the query is within the path limits.
     pub fn is_bounded(&self) -> bool {
         self.paths.len() <= MAX_PATHS && self.paths.iter().all(|path| path.len() <= MAX_PATH_BYTES)
     }
 }
 
-/// The result of a look. A part that the node cannot see is absent.
+/// The result of an inspection. Anything that the node cannot see is omitted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Inspection {
-    /// The sockets of the pod, while one of its containers runs.
+    /// The pod's sockets, if one of its containers is running.
     pub sockets: Option<Sockets>,
     /// The user of the container.
     pub user: Option<Account>,
-    /// The program of the container, without the names of other files.
+    /// The container's program, without the names of other files.
     pub program: Option<FileFacts>,
     /// The facts of the paths of the query.
     pub files: Vec<FileFacts>,
-    /// True if the paths were left out, since the user may not run commands in the pod.
+    /// Whether the paths were omitted because the user is not allowed to run commands in the pod.
     pub are_files_withheld: bool,
 }
 
 impl Inspection {
-    /// Returns the path of the endpoint for a pod. Its parameters are `container`, and `path` for each path.
+    /// Returns the endpoint path for a pod. The endpoint takes a `container` parameter, and one `path` parameter per
+    /// path.
     pub fn path(pod: &Key) -> String {
         format!("/apis/steersman.io/v1/namespaces/{}/inspections/{}", pod.namespace, pod.name)
     }
@@ -57,9 +58,9 @@ pub struct Sockets {
     pub listeners: Vec<Listener>,
     /// Some addresses that have not answered a TCP connection for several seconds.
     pub unanswered: Vec<SocketAddr>,
-    /// The TCP connections that were begun in the pod's own network. Zero in the network of the host.
+    /// The number of TCP connection attempts in the pod's own network. Zero on the host network.
     pub attempts: u64,
-    /// The attempts that have failed. The kernel does not keep their addresses.
+    /// The number of attempts that failed. The kernel does not record their addresses.
     pub failed_attempts: u64,
 }
 
@@ -69,7 +70,7 @@ pub struct Listener {
     /// TCP or UDP.
     #[serde(default)]
     pub protocol: Protocol,
-    /// An IPv4 address is never in the form of IPv6.
+    /// The address. An IPv4 address is never given in IPv6 form.
     pub address: SocketAddr,
 }
 
@@ -83,7 +84,7 @@ pub struct Account {
     pub groups: Vec<u32>,
 }
 
-/// The type of a file, after all symbolic links.
+/// A file's type, after following all symbolic links.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FileType {
     /// A regular file.
@@ -102,36 +103,36 @@ pub enum FileType {
 pub struct FileFacts {
     /// The path as it was asked for.
     pub path: String,
-    /// The absolute path of the file, without links. If the file is missing, that of its nearest parent that exists.
-    /// The other fields describe `found`, except for `in_image`.
+    /// The file's absolute path, with links resolved. If the file is missing, this is its nearest existing ancestor.
+    /// All other fields except `in_image` describe `found`.
     pub found: String,
-    /// The name that `found` lacks; empty if the file exists.
+    /// The name that is missing from `found`, or empty if the file exists.
     pub missing: String,
     /// Its type.
     pub file_type: FileType,
     /// Its permissions.
     pub mode: u32,
-    /// Its user, by the IDs of the container.
+    /// Its owner, as seen from inside the container.
     pub owner: Option<u32>,
-    /// Its group, by the IDs of the container.
+    /// Its group, as seen from inside the container.
     pub group: Option<u32>,
     /// Its size in bytes.
     pub size: u64,
     /// The time of its last modification.
     pub modified: Option<Time>,
-    /// The bytes that are free on its file system.
+    /// The free space on its file system, in bytes.
     pub free_bytes: Option<u64>,
-    /// The target of the mount on which it lies; empty if there is none.
+    /// The target of the mount that contains it, or empty if there is none.
     pub mount: String,
-    /// The type that the image has at `path`, below all mounts.
+    /// The type of the image's own file at `path`, underneath all mounts.
     pub in_image: Option<FileType>,
     /// Some names in a directory.
     pub names: Vec<String>,
-    /// Some names that the image has in that directory, and that its mount hides.
+    /// Some of the image's entries in that directory that are hidden by the mount.
     pub hidden: Vec<String>,
     /// True for a script whose first line ends with a carriage return.
     pub has_carriage_return: bool,
-    /// The interpreter or loader in the system's directories that a program needs, if the container lacks it.
+    /// The system interpreter or loader that a program needs, if it is missing from the container.
     pub missing_interpreter: String,
 }
 

@@ -1,4 +1,4 @@
-//! Keys and revisions: what identifies an object in a store, and a state of it.
+//! Keys, which identify an object in a store, and revisions, which identify a version of it.
 
 use crate::entity::Omit;
 use crate::{Kind, Str};
@@ -60,7 +60,7 @@ impl Key {
         self.namespace_and_name().1
     }
 
-    /// Returns the names of the kind of a typed or dynamic object.
+    /// Returns the names for a typed or dynamic object's kind.
     pub fn kind_names(&self) -> KindNames<'_> {
         if !self.is_dynamic() {
             let info = self.kind.info();

@@ -51,7 +51,7 @@ impl fmt::Display for KubernetesVersion {
     }
 }
 
-/// A text that names no version that can be served.
+/// An error returned when a string is not a version that a cluster can serve.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "cannot serve Kubernetes {text:?}: choose a version from {oldest} to {latest}",

@@ -7,9 +7,10 @@ use crate::entity::Omit;
 use crate::{Container, Map, NodeLedger, Pod, Quantity, Str};
 use serde::{Deserialize, Serialize};
 
-/// Amounts of resources: CPU in thousandths of a core, memory and ephemeral storage in bytes, pods,
-/// and other resources by name in whole units. The fields that every pod requests come first, since
-/// schedulers read them for many nodes.
+/// Resource amounts: CPU in millicores, memory and ephemeral storage in bytes, pods, and other named resources in whole
+/// units.
+///
+/// The fields that every pod requests come first, because schedulers read them for many nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[repr(C)]
 #[serde(rename_all = "camelCase", default)]
@@ -62,7 +63,7 @@ impl Resources {
         sum
     }
 
-    /// Returns the requests of a container. A limit without a request counts as the request.
+    /// Returns a container's requests. A limit without a request counts as the request.
     pub fn of_container(container: &Container) -> Self {
         let r = &container.resources;
         if r.limits.is_empty() {
@@ -78,12 +79,12 @@ impl Resources {
         self.combine(other, i64::saturating_add);
     }
 
-    /// Subtracts `other`, with a minimum of zero.
+    /// Subtracts `other`, saturating at zero.
     pub fn subtract(&mut self, other: &Resources) {
         self.combine(other, |a, b| a.saturating_sub(b).max(0));
     }
 
-    /// Raises each amount to that of `other` if it is larger.
+    /// Raises each amount to the corresponding amount in `other`, if that is larger.
     pub fn max_with(&mut self, other: &Resources) {
         self.combine(other, i64::max);
     }
@@ -99,9 +100,8 @@ impl Resources {
         }
     }
 
-    /// Returns the resources of `request` that exceed `allocatable` minus `self`, the current
-    /// usage. Only requested resources count, so a node that shrank keeps its pods but accepts no
-    /// new ones.
+    /// Returns the resources in `request` that don't fit in `allocatable`, given that `self` is the current usage. Only
+    /// requested resources count, so a node that has shrunk keeps its pods but does not accept new ones.
     pub fn shortages(&self, allocatable: &Resources, request: &Resources) -> Vec<Shortage> {
         let mut list = Vec::new();
         let mut check = |resource: &str, taken: i64, of: i64, requested: i64| {
@@ -167,7 +167,7 @@ pub fn host_port_conflict(taken: &[Str], wanted: &str) -> bool {
 }
 
 impl NodeLedger {
-    /// Adds a pod. The caller has checked that it fits.
+    /// Adds a pod. The caller must have checked that it fits.
     pub fn enter(&mut self, pod: &Pod) {
         self.allocated.add(&pod.requests());
         self.host_ports.extend(host_port_keys(pod));

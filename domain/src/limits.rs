@@ -1,4 +1,4 @@
-//! LimitRange defaults and checks for pods. Source of the rules and messages: Kubernetes
+//! LimitRange defaults and checks for pods. The rules and messages come from Kubernetes'
 //! `plugin/pkg/admission/limitranger/admission.go`.
 
 use crate::amounts::Amounts;
@@ -9,7 +9,7 @@ use crate::{Container, LimitRange, LimitRangeItem, Map, PersistentVolumeClaim, P
 const ANNOTATION: &str = "kubernetes.io/limit-ranger";
 
 impl LimitRange {
-    /// Sets missing requests and limits of a pod's containers, and records them in an annotation.
+    /// Fills in missing requests and limits on a pod's containers, and records them in an annotation.
     pub fn complete(&self, pod: &mut Pod) {
         let Some(item) = self.spec.limits.iter().find(|item| item.kind == "Container") else { return };
         let mut applied = Vec::new();
@@ -37,7 +37,7 @@ impl LimitRange {
         }
     }
 
-    /// Returns the violations of a pod as messages; empty if it is valid.
+    /// Returns a message for each limit that a pod violates. Empty if the pod is valid.
     pub fn breaches(&self, pod: &Pod) -> Vec<String> {
         let mut violations = Vec::new();
         for item in &self.spec.limits {
@@ -56,8 +56,7 @@ impl LimitRange {
         violations
     }
 
-    /// Returns the violations of a persistent volume claim. An unchanged request is not checked
-    /// again.
+    /// Returns the limits that a persistent volume claim violates. An unchanged request is not checked again.
     pub fn claim_breaches(&self, new: &PersistentVolumeClaim, old: Option<&PersistentVolumeClaim>) -> Vec<String> {
         let requests = Amounts::of(&new.spec.resources.requests);
         let before = old.map(|old| Amounts::of(&old.spec.resources.requests)).unwrap_or_default();
@@ -123,7 +122,7 @@ fn text(name: &str, amount: Amount) -> Quantity {
     if is_bytes(name) { amount.bytes() } else { amount.quantity() }
 }
 
-/// Returns whether the unit of a resource is bytes.
+/// Returns whether a resource is measured in bytes.
 pub fn is_bytes(name: &str) -> bool {
     name.ends_with("memory") || name.ends_with("storage") || name.contains("hugepages-")
 }

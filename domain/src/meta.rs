@@ -1,5 +1,5 @@
-//! Metadata of all objects: names, UIDs, labels, owners, finalizers and conditions, and the label
-//! selector of the API.
+//! The metadata that all objects share: names, UIDs, labels, owners, finalizers and conditions. Also includes the API's
+//! label selector.
 
 use crate::entity::{Omit, entity};
 use crate::{Key, Kind, Map, Revision, Str, Time};
@@ -69,8 +69,8 @@ entity! {
         /// Number of changes to the desired state, from 1.
         generation: i64 = "generation",
         creation_timestamp: Option<Time> = "creationTimestamp",
-        /// Latest time of removal: the time of the request plus the grace period. If set, the
-        /// object is being deleted.
+        /// The removal deadline, which is the time of the request plus the grace period. If set, the object is being
+        /// deleted.
         deletion_timestamp: Option<Time> = "deletionTimestamp",
         deletion_grace_period_seconds: Option<i64> = "deletionGracePeriodSeconds",
         labels: Map<Str> = "labels",
@@ -85,7 +85,7 @@ entity! {
         kind: Str = "kind",
         name: Str = "name",
         uid: Uid = "uid",
-        /// True for the controller of the dependent; at most one owner is.
+        /// True if this owner is the dependent's controller. At most one owner can be.
         controller: Option<bool> = "controller",
         block_owner_deletion: Option<bool> = "blockOwnerDeletion",
     }
@@ -121,8 +121,8 @@ entity! {
 }
 
 impl OwnerReference {
-    /// Returns the key of this owner, for an object in a namespace. `None` if the kind is unknown,
-    /// or if a cluster-scoped object names a namespaced owner.
+    /// Returns this owner's key, given the dependent's namespace. Returns `None` if the kind is unknown, or if a
+    /// cluster-scoped object refers to a namespaced owner.
     pub fn key(&self, namespace: &Str) -> Option<Key> {
         let kind = Kind::find_api(&self.api_version, &self.kind).filter(|kind| kind.info().served)?;
         if !kind.info().namespaced {
@@ -173,8 +173,8 @@ pub fn condition<'a>(list: &'a [Condition], kind: &str) -> Option<&'a Condition>
     list.iter().find(|c| c.kind == kind)
 }
 
-/// Sets a condition in a list. The transition time only changes with the status. Returns whether
-/// anything changed.
+/// Sets a condition in a list, and returns whether anything changed. The transition time is only updated when the
+/// status changes.
 pub fn set_condition(list: &mut Vec<Condition>, mut new: Condition) -> bool {
     match list.iter_mut().find(|c| c.kind == new.kind) {
         None => {

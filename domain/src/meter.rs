@@ -1,5 +1,4 @@
-//! Metrics: atomic counters that cost a hot path a few nanoseconds, and snapshots that can be
-//! merged and sent.
+//! Metrics: atomic counters that add only a few nanoseconds to a hot path, and snapshots that can be merged and sent.
 
 use crate::Str;
 #[doc(hidden)]
@@ -164,8 +163,8 @@ impl<T: Default> NamedMetrics<T> {
     }
 }
 
-/// The metric sources of a cluster in this process; components add theirs when they start. Clones
-/// share them.
+/// The metric sources for a cluster in this process. Components add theirs when they start. Clones share the same
+/// sources.
 #[derive(Clone, Default)]
 pub struct Meters(Arc<Mutex<Vec<Arc<dyn Meter>>>>);
 
@@ -201,8 +200,7 @@ impl Meter for LabelledMeter {
     }
 }
 
-/// A snapshot of metrics by family name. Equal families are merged, and series with equal labels
-/// are added.
+/// A snapshot of metrics by family name. Matching families are merged, and series with the same labels are summed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct MetricsSnapshot(BTreeMap<Str, FamilySnapshot>);
 
@@ -295,8 +293,7 @@ impl MetricsSnapshot {
         self.len() == 0
     }
 
-    /// Returns whether all names are valid in Prometheus: letters, digits and underscores, with no
-    /// digit first.
+    /// Returns whether all names are valid in Prometheus: letters, digits and underscores, not starting with a digit.
     pub fn is_well_named(&self) -> bool {
         let is_valid = |name: &str| {
             let first = name.bytes().next().is_some_and(|b| b.is_ascii_alphabetic() || b == b'_');

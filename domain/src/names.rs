@@ -1,7 +1,7 @@
 //! The Kubernetes rules for names, label keys and label values (RFC 1123, RFC 1035 and the API
 //! conventions). Each check returns Kubernetes' own message for the violated rule.
 
-/// Result of a check: `Ok` or the reason why the text is invalid.
+/// The result of a check: `Ok`, or the reason the string is invalid.
 pub type CheckResult = Result<(), String>;
 
 const SUBDOMAIN: &str = "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', \
@@ -125,8 +125,8 @@ pub fn path_segment(text: &str) -> CheckResult {
     Err(fault.into())
 }
 
-/// Joins `prefix` and a suffix to a name of at most 63 bytes. The prefix is shortened if needed, as
-/// the API server does for `generateName`.
+/// Joins `prefix` and a suffix into a name of at most 63 bytes. The prefix is truncated if necessary, as the API server
+/// does for `generateName`.
 pub fn generated(prefix: &str, suffix: &str) -> String {
     let keep = 63_usize.saturating_sub(suffix.len());
     let cut = prefix.char_indices().map(|(at, c)| at + c.len_utf8()).take_while(|&end| end <= keep).last().unwrap_or(0);
@@ -136,7 +136,7 @@ pub fn generated(prefix: &str, suffix: &str) -> String {
 /// Alphabet of generated suffixes, as in Kubernetes: without vowels and similar-looking characters.
 const ALPHABET: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
 
-/// Converts a random number to a suffix of five characters for generated names.
+/// Converts a random number to a five-character suffix for generated names.
 pub fn suffix(mut random: u64) -> String {
     let mut text = String::with_capacity(5);
     for _ in 0..5 {

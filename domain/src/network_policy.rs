@@ -1,15 +1,15 @@
-//! NetworkPolicy rules as addresses and ports. The packet filter of a host, its proxy and
-//! `steer why` all follow [`allows`].
+//! NetworkPolicy rules, expressed as addresses and ports. A host's packet filter, its proxy and `steer why` all follow
+//! [`allows`].
 
 use crate::{Cidr, Protocol};
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// The node condition that is true if the node routes its containers, and so enforces policies. Agents
-/// of earlier releases do not report it.
+/// The node condition that is true if the node routes its containers, and therefore enforces policies. Agents from
+/// earlier releases do not report it.
 pub const POD_NETWORK: &str = "PodNetwork";
-/// The reason of that condition on a host that should have a router, and cannot.
+/// The reason on that condition if a host should have a router but cannot run one.
 pub const ROUTER_UNAVAILABLE: &str = "RouterUnavailable";
 
 /// The address of the cluster DNS in egress rules. It is not a pod, so no selector matches it.
@@ -25,13 +25,13 @@ impl AddressSet {
         AddressSet(Arc::new([(0, u32::MAX)]))
     }
 
-    /// Returns whether the set has an address.
+    /// Returns whether the set contains an address.
     pub fn contains(&self, address: Ipv4Addr) -> bool {
         let after = self.0.partition_point(|(first, _)| *first <= address.to_bits());
         self.0[..after].last().is_some_and(|(_, last)| address.to_bits() <= *last)
     }
 
-    /// Returns the ranges in ascending order. No two of them touch.
+    /// Returns the ranges in ascending order. They never overlap or touch.
     pub fn ranges(&self) -> impl Iterator<Item = RangeInclusive<Ipv4Addr>> {
         self.0.iter().map(|(first, last)| Ipv4Addr::from(*first)..=Ipv4Addr::from(*last))
     }
@@ -77,7 +77,7 @@ pub struct PortRange {
 pub struct Rule {
     /// The other ends.
     pub peers: AddressSet,
-    /// The ports of the destination. `None`: all traffic, also that without ports.
+    /// The destination ports. `None` allows all traffic, including protocols without ports.
     pub ports: Option<Vec<PortRange>>,
 }
 
@@ -93,7 +93,7 @@ impl Rule {
     }
 }
 
-/// The rules of all policies that select one pod. `None`: no policy isolates that direction.
+/// The rules from all policies that select a pod. `None` means that no policy isolates that direction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Isolation {
     /// Connections to the pod.
@@ -111,7 +111,7 @@ pub struct End<'a> {
     pub isolation: Option<&'a Isolation>,
 }
 
-/// Returns whether a new connection is allowed. `port` is `None` for ICMP. A pod always reaches itself.
+/// Returns whether a new connection is allowed. `port` is `None` for ICMP. A pod can always reach itself.
 pub fn allows(source: End<'_>, destination: End<'_>, port: Option<(Protocol, u16)>) -> bool {
     let passes =
         |rules: Option<&Vec<Rule>>, peer| rules.is_none_or(|all| all.iter().any(|rule| rule.matches(peer, port)));

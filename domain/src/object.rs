@@ -169,8 +169,8 @@ pub trait Resource: Clone + Default + PartialEq + fmt::Debug + Serialize + Send 
     }
 }
 
-/// An object as stored at a revision, which its metadata contains. Its JSON is encoded on first use
-/// and cached until the store drops it.
+/// An object as stored at a given revision, which is recorded in its metadata. Its JSON is encoded on first use and
+/// cached until the store drops it.
 #[derive(Debug)]
 pub struct Stored {
     /// Key in the store.
@@ -205,8 +205,8 @@ impl Stored {
         json.get_or_insert_with(|| self.object.encode().into_boxed_slice().into()).clone()
     }
 
-    /// Returns the JSON that is sent to clients, shared by all readers. The first reader creates it
-    /// from [`Object::manifest`], so `make` must be the same for all.
+    /// Returns the JSON that is sent to clients, shared by all readers. The first reader builds it from
+    /// [`Object::manifest`], so every caller must pass an equivalent `make`.
     pub fn served(&self, make: impl FnOnce(&[u8]) -> Vec<u8>) -> Bytes {
         let mut served = self.served.lock().unwrap_or_else(PoisonError::into_inner);
         served.get_or_insert_with(|| make(&self.object.manifest()).into_boxed_slice().into()).clone()
@@ -222,7 +222,7 @@ impl Stored {
         }
     }
 
-    /// Drops the cached texts, which are as large as the object. Later readers encode it again.
+    /// Drops the cached JSON, which is as large as the object itself. Later readers encode it again.
     pub fn forget_json(&self) {
         *self.json.lock().unwrap_or_else(PoisonError::into_inner) = None;
         *self.served.lock().unwrap_or_else(PoisonError::into_inner) = None;

@@ -1,6 +1,7 @@
-//! Resource quantities in Kubernetes notation (`500m`, `1.5`, `64Mi`, `1e3`). The original text is
-//! kept, arithmetic uses integers, and different spellings of an amount are equal. Source of the
-//! grammar: the Kubernetes API reference, "Quantity".
+//! Resource quantities in Kubernetes notation (`500m`, `1.5`, `64Mi`, `1e3`).
+//!
+//! The original text is kept, arithmetic uses integers, and different spellings of an amount compare equal. The grammar
+//! comes from "Quantity" in the Kubernetes API reference.
 
 use crate::Str;
 use crate::entity::Omit;
@@ -69,8 +70,7 @@ impl Quantity {
         saturate(div_ceil(self.nano, NANO))
     }
 
-    /// Returns the exact amount without its text. Amounts above the 64-bit maximum are limited to
-    /// it, so that sums stay exact.
+    /// Returns the exact amount without its text. Amounts are clamped to the 64-bit maximum so that sums stay exact.
     pub fn amount(&self) -> Amount {
         Amount(self.nano.clamp(-MAX_NANO, MAX_NANO))
     }
@@ -162,7 +162,7 @@ impl Amount {
         Some((millionths / 1_000_000, millionths % 1_000_000))
     }
 
-    /// Like [`Amount::quantity`], but with binary suffixes if that is as short. For bytes.
+    /// Like [`Amount::quantity`], but for bytes: uses a binary suffix if the result is no longer.
     pub fn bytes(self) -> Quantity {
         let decimal = self.quantity();
         match i64::try_from(self.0 / NANO) {

@@ -1,6 +1,7 @@
-//! Quota usage of objects. A [`QuotaLedger`] counts the usage by class of pod, so that new or
-//! changed quotas find their total in it. Source of the rules and messages: Kubernetes
-//! `pkg/quota/v1/evaluator/core` and `apiserver/pkg/admission/plugin/resourcequota`.
+//! The quota usage of objects.
+//!
+//! A [`QuotaLedger`] tracks usage by pod class, so a new or changed quota can look up its total there. The rules and
+//! messages come from Kubernetes' `pkg/quota/v1/evaluator/core` and `apiserver/pkg/admission/plugin/resourcequota`.
 
 mod check;
 #[cfg(test)]
@@ -19,11 +20,11 @@ pub use check::{ExceededQuota, ExceededResource};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// The condition of a terminating pod that is long overdue and whose node does not confirm its end.
-/// It no longer counts towards quotas, so that a replacement can start.
+/// The condition on a terminating pod that is long overdue and whose node has not confirmed that it stopped. The pod no
+/// longer counts towards quotas, so a replacement can start.
 pub const RELEASED: &str = "steersman.io/ReleasedFromQuota";
 
-/// Properties by which quota scopes distinguish pods.
+/// The properties that quota scopes use to distinguish pods.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PodClass {
@@ -43,7 +44,7 @@ impl Omit for PodClass {
     }
 }
 
-/// Properties by which quota scopes distinguish objects.
+/// The properties that quota scopes use to distinguish objects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Class {
     /// Class of a pod.
@@ -52,8 +53,8 @@ pub enum Class {
     Claim(Str),
 }
 
-/// Quota usage of one object. Resources have their long names: `requests.cpu`, not `cpu`;
-/// `count/secrets`, not `secrets`.
+/// One object's quota usage. Resources use their long names: `requests.cpu` rather than `cpu`, and `count/secrets`
+/// rather than `secrets`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Charge {
     /// Class of the object, if scopes distinguish it.

@@ -1,6 +1,7 @@
-//! Recovery state of provisioned nodes. It is stored in two annotations of the node, so that a new
-//! leader can continue: [`RECOVERY`] with the desired state and [`INSTANCE`] with the observed
-//! state. Each has a single writer.
+//! The recovery state of provisioned nodes.
+//!
+//! It is stored in two node annotations so that a new leader can pick it up: [`RECOVERY`] holds the desired state, and
+//! [`INSTANCE`] the observed state. Each has a single writer.
 
 use crate::meta::set_condition;
 #[doc(hidden)]
@@ -9,12 +10,13 @@ use crate::{Condition, MicroTime, Node, Str, Time};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// On a provisioned node: the desired state of its recovery, as JSON. Nodes without it are not restarted automatically.
+/// On a provisioned node: its desired recovery state, as JSON. Nodes without this annotation are not restarted
+/// automatically.
 ///
 /// See [`Recovery`].
 pub const RECOVERY: &str = "steersman.io/recovery";
 
-/// On a provisioned node: its state as its provisioner has last reported it, as JSON.
+/// On a provisioned node: the state that its provisioner last reported, as JSON.
 ///
 /// See [`Instance`].
 pub const INSTANCE: &str = "steersman.io/instance";
@@ -22,9 +24,9 @@ pub const INSTANCE: &str = "steersman.io/instance";
 /// The condition that shows the lifecycle state of a node; its reason is the [`NodeLife`].
 pub const HEALTHY: &str = "Healthy";
 
-/// The taint of nodes that no longer run anything and whose pods are evicted immediately. As in
-/// Kubernetes, users set it on machines that are known to be off. Steersman sets it with the value
-/// [`PERMANENTLY_FAILED`] on permanently failed nodes.
+/// The taint on nodes that no longer run anything, and whose pods are evicted immediately. As in Kubernetes, users set
+/// it on machines that are known to be off. Steersman sets it with the value [`PERMANENTLY_FAILED`] on permanently
+/// failed nodes.
 pub const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 /// Taint value for permanently failed nodes; see [`OUT_OF_SERVICE`].
@@ -34,13 +36,13 @@ pub const PERMANENTLY_FAILED: &str = "permanently-failed";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum NodeLife {
-    /// The agent was started and has sent no heartbeat yet.
+    /// The agent was started but has not sent a heartbeat yet.
     Initializing,
     /// The agent runs and sends heartbeats.
     Healthy,
     /// The agent has ended or is silent.
     Failed,
-    /// The agent was restarted and has sent no heartbeat since.
+    /// The agent was restarted and has not sent a heartbeat since.
     Recovering,
     /// All allowed restarts failed, so the pods move to other nodes.
     PermanentlyFailed,
@@ -59,7 +61,7 @@ pub enum NodeEvent {
     GivenUp,
 }
 
-/// An event that is illegal in the state of a node.
+/// An error returned for an event that is not allowed in the node's current state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("illegal event {sign:?} for a node in state {state}")]
 pub struct IllegalNodeEvent {
@@ -82,7 +84,7 @@ impl NodeLife {
     /// Returns the state after an event.
     ///
     /// # Errors
-    /// When the event is illegal in this state.
+    /// Fails if the event is not allowed in this state.
     pub fn on(self, sign: NodeEvent) -> Result<Self, IllegalNodeEvent> {
         use NodeLife::{Failed, Healthy, Initializing, PermanentlyFailed, Recovering};
         match (self, sign) {
@@ -123,11 +125,11 @@ pub struct Recovery {
     pub state: NodeLife,
     /// Time of the last state change.
     pub since: MicroTime,
-    /// Desired start number of the agent, from 1. If it differs from the current one, the
-    /// provisioner starts the agent.
+    /// The desired start number for the agent, counting from 1. If it differs from the current one, the provisioner
+    /// starts the agent.
     pub start: u32,
-    /// If true, remains of an earlier node with this name are removed before the start; otherwise
-    /// its pods continue.
+    /// If true, anything left from an earlier node with this name is removed before the start. Otherwise, its pods keep
+    /// running.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub fresh: bool,
     /// True if the node is no longer needed. It is removed once its pods have moved.
@@ -136,8 +138,8 @@ pub struct Recovery {
     /// Number of restarts since the node was last healthy for a long time.
     #[serde(default)]
     pub attempts: u32,
-    /// Renewal time of the lease at the last state change. Any other value is a new heartbeat.
-    /// Times are only compared for equality, since the node's clock may be wrong.
+    /// The lease's renewal time at the last state change. Any other value means there was a new heartbeat. Times are
+    /// only compared for equality, because the node's clock may be wrong.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heard: Option<MicroTime>,
     /// Reason for the state as text.
@@ -150,7 +152,7 @@ pub struct Recovery {
 pub struct Instance {
     /// Start number of the agent; 0 if it was never started.
     pub start: u32,
-    /// Reason why the agent ended or could not start; `None` while it runs.
+    /// Why the agent exited or could not start. `None` while it is running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<Str>,
     /// True if neither the node nor its pods run any more.

@@ -1,5 +1,4 @@
-//! Custom and external metrics, which hosts, functions and tools report and autoscalers read. Plain
-//! data.
+//! Plain data types for custom and external metrics. Hosts, functions and tools report them, and autoscalers read them.
 
 use crate::selector::Selector;
 use crate::{Map, Str, Time};
@@ -7,8 +6,8 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::time::Duration;
 
-/// Lifetime of a report. Reporters must send more often, and a value without updates must not
-/// control scaling forever.
+/// How long a report stays valid, so that a stale value cannot control scaling forever. Reporters must send updates
+/// more often than this.
 pub const REPORT_LIFETIME: Duration = Duration::from_secs(300);
 
 /// Maximum number of series.
@@ -92,7 +91,7 @@ pub struct ReportedValue {
 }
 
 impl ReportedValue {
-    /// Returns whether the value is still valid. Values with a future time were reported before the
+    /// Returns whether the value is still valid. A timestamp in the future means that the value was reported before the
     /// clock was set back.
     pub fn counts(&self, now: Time) -> bool {
         self.at <= now && now.since(self.at) < REPORT_LIFETIME
@@ -120,10 +119,10 @@ pub struct ReportedMetrics {
 }
 
 impl ReportedMetrics {
-    /// Stores a report, replacing the last one of its series.
+    /// Stores a report, replacing the previous one in its series.
     ///
     /// # Errors
-    /// When the report is incomplete, or there are too many series.
+    /// Fails if the report is incomplete or there are too many series.
     pub fn take(&mut self, report: MetricReport, now: Time) -> Result<(), ReportError> {
         let series = report.series;
         let missing = [(&series.namespace, "a namespace"), (&series.metric, "the name of its metric")];

@@ -45,14 +45,14 @@ impl StoreRepository {
         Ok(found.and_then(|s| s.typed::<T>().cloned()))
     }
 
-    /// Returns all objects of one namespace or of all.
+    /// Returns all objects in one namespace, or in every namespace.
     pub async fn list<T: Resource>(&self, namespace: Option<Str>) -> Result<Vec<Arc<T>>, RepositoryError> {
         let scope = Scope { kind: Some(T::KIND), namespace, node: None };
         let page = self.store.list(ListQuery { scope, ..ListQuery::default() }).await.map_err(unavailable)?;
         Ok(page.items.iter().filter_map(|s| s.typed::<T>().cloned()).collect())
     }
 
-    /// Creates the object if its revision is 0, else replaces it.
+    /// Creates the object if its revision is 0, and replaces it otherwise.
     pub async fn save<T: Resource>(&self, object: T) -> Result<Arc<T>, RepositoryError> {
         let key = object.key();
         let revision = object.meta().resource_version;

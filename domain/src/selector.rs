@@ -1,5 +1,5 @@
-//! Label and field selectors: parser for the query form (`a=b,c in (d,e),!f`) and matching. Source
-//! of the grammar: `k8s.io/apimachinery/pkg/labels`.
+//! Parses and matches label and field selectors in query form (`a=b,c in (d,e),!f`). The grammar comes from
+//! `k8s.io/apimachinery/pkg/labels`.
 
 use crate::{LabelSelector, Map, Str, names};
 
@@ -76,8 +76,8 @@ impl Selector {
         Selector::default()
     }
 
-    /// Converts a label selector of an object. An empty one matches everything; callers handle
-    /// absent ones.
+    /// Converts an object's label selector. An empty selector matches everything. Callers must handle absent selectors
+    /// themselves.
     pub fn from_labels(selector: &LabelSelector) -> Result<Self, String> {
         let mut list: Vec<Requirement> =
             selector.match_labels.iter().map(|(k, v)| Requirement::In(k.clone(), vec![v.clone()])).collect();

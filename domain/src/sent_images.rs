@@ -1,13 +1,14 @@
-//! The images that users send through the API (ADR 0063).
+//! Images that users upload through the API (ADR 0063).
 //!
-//! Nodes store such an image under a name that has its namespace, such as `shop.sent.invalid/docker.io/library/web:1`.
-//! No pod may write that name, so the image replaces no other one, and only the pods of its namespace reach it.
+//! Nodes store an uploaded image under a name that includes its namespace, such as
+//! `shop.sent.invalid/docker.io/library/web:1`. Pods are not allowed to specify that name, so the image cannot replace
+//! any other, and only pods in its namespace can use it.
 
 use crate::ports::ImageAudience;
 pub use crate::ports::image_uploads::{IMAGE_QUOTA, ImageUploads, MissingBlob, UploadError};
 use crate::{ImageReference, Str};
 
-/// Maximum bytes of a layer in one request. They fit into the body of a request even if gzip cannot shrink them.
+/// The maximum number of layer bytes per request. This fits in a request body even if gzip cannot compress it.
 pub const CHUNK_BYTES: usize = 2 << 20;
 
 /// The end of the registry in a stored name. RFC 2606 keeps `.invalid` from ever being resolved.
@@ -15,8 +16,8 @@ const REGISTRY_SUFFIX: &str = ".sent.invalid";
 /// Stands for the colon before the port of a registry, which a repository cannot have.
 const PORT_SEPARATOR: &str = "__";
 
-/// Returns the name under which nodes store an image of a namespace. A name with a digest has none: it promises a
-/// content that the sender cannot prove.
+/// Returns the name that nodes store a namespace's image under. Returns `None` for a name with a digest, because the
+/// sender cannot prove that the content matches it.
 pub fn stored_name(namespace: &str, image: &ImageReference) -> Option<ImageReference> {
     if image.digest().is_some() || owner(image).is_some() {
         return None;
@@ -26,7 +27,7 @@ pub fn stored_name(namespace: &str, image: &ImageReference) -> Option<ImageRefer
     text.parse().ok().filter(|stored| owner(stored) == Some(namespace))
 }
 
-/// Returns the namespace of an image, if its name is a [`stored_name`].
+/// Returns an image's namespace, if its name is a [`stored_name`].
 pub fn owner(stored: &ImageReference) -> Option<&str> {
     stored.registry().strip_suffix(REGISTRY_SUFFIX)
 }
@@ -38,12 +39,13 @@ pub fn written_name(stored: &ImageReference) -> Option<ImageReference> {
     format!("{}/{repository}:{}", registry.replace(PORT_SEPARATOR, ":"), stored.version()).parse().ok()
 }
 
-/// Returns the pull secret that every pod of a namespace has for [`audience`]. No Secret has an empty name.
+/// Returns the implicit pull secret that every pod in a namespace has for [`audience`]. A real Secret never has an
+/// empty name.
 pub fn namespace_secret(namespace: &str) -> Str {
     format!("{namespace}/").into()
 }
 
-/// Returns the audience of the images of a namespace, in a form that the nodes of earlier releases enforce too.
+/// Returns the audience for a namespace's images, in a form that nodes on earlier releases also enforce.
 pub fn audience(namespace: &str) -> ImageAudience {
     ImageAudience::Secret(namespace_secret(namespace))
 }

@@ -1,6 +1,5 @@
-//! Deduplication of equal subtrees of stored objects: the containers, volumes, tolerations,
-//! affinities and security contexts of pods and templates. Each store passes new objects through
-//! its own [`Sharing`].
+//! Deduplicates identical subtrees in stored objects: the containers, volumes, tolerations, affinities and security
+//! contexts in pods and templates. Each store passes new objects through its own [`Sharing`].
 //!
 //! Subtrees that are already shared, as in pods from one template, are skipped. Only data from
 //! clients is examined.
@@ -31,7 +30,7 @@ pub struct Sharing {
 }
 
 impl Sharing {
-    /// Replaces subtrees of the object with equal ones of earlier objects. The object stays equal.
+    /// Replaces the object's subtrees with identical ones from earlier objects. The object's value does not change.
     pub fn share(&mut self, object: &mut Object) {
         match object {
             Object::Pod(pod) if is_unshared(&pod.spec) => {

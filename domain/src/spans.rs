@@ -1,11 +1,12 @@
-//! Durations in Go notation, and in days of 24 hours: `90s`, `1m30s`, `1.5h`, `250ms`, `30d`. A plain number is in seconds.
+//! Durations in Go notation, extended with 24-hour days: `90s`, `1m30s`, `1.5h`, `250ms`, `30d`. A plain number means
+//! seconds.
 
 use std::time::Duration;
 
 /// Parses a duration.
 ///
 /// # Errors
-/// A message with the expected format.
+/// Returns a message that describes the expected format.
 pub fn read(text: &str) -> Result<Duration, String> {
     let bad = || format!("invalid duration {text:?}: write 90s, 1m30s, 1.5h or 30d");
     if text.is_empty() {

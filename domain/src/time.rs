@@ -8,8 +8,8 @@ use serde::ser::{Serialize, Serializer};
 use std::fmt;
 use std::time::Duration;
 
-/// A timestamp in microseconds since 1970-01-01T00:00:00Z. It is written in whole seconds
-/// (`metav1.Time`), but computed in microseconds.
+/// A timestamp in microseconds since 1970-01-01T00:00:00Z. It is serialized in whole seconds (`metav1.Time`), but
+/// arithmetic uses microseconds.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Time(i64);
 
@@ -34,7 +34,7 @@ impl Time {
         self.0.div_euclid(1_000_000)
     }
 
-    /// Truncates to whole seconds, as writing and reading the timestamp does.
+    /// Truncates to whole seconds, just as a serialization round trip would.
     pub const fn truncated(self) -> Self {
         Time::from_secs(self.secs())
     }

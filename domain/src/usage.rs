@@ -1,11 +1,11 @@
-//! Resource usage of pods, measured by the agents. Each agent writes it to the lease of its node in
-//! `kube-node-lease`, under [`USAGE`].
+//! Pod resource usage, as measured by the agents. Each agent writes it to its node's lease in `kube-node-lease`, under
+//! [`USAGE`].
 
 use crate::{Lease, MicroTime, Str, Uid};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// On the lease of a node: the measured usage of the node and its pods, as JSON.
+/// On a node's lease: the measured usage of the node and its pods, as JSON.
 ///
 /// See [`NodeUsage`].
 pub const USAGE: &str = "steersman.io/usage";
@@ -24,7 +24,7 @@ pub struct NodeUsage {
     pub pods: Vec<PodUsage>,
 }
 
-/// Usage of a machine, including everything besides pods.
+/// A machine's usage, including everything that is not a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachineUsage {
     /// Average CPU usage in billionths of a core.
@@ -80,8 +80,8 @@ impl NodeUsage {
         Duration::from_millis(self.window_ms)
     }
 
-    /// Returns CPU in billionths of a core and memory in bytes, of the machine if known, else of
-    /// all pods.
+    /// Returns CPU in billionths of a core and memory in bytes. Uses the machine's usage if known, and the sum over all
+    /// pods otherwise.
     pub fn sum(&self) -> (u64, u64) {
         if let Some(machine) = &self.machine {
             return (machine.cpu_nano_cores, machine.memory_bytes);
@@ -94,7 +94,7 @@ impl NodeUsage {
 }
 
 impl PodUsage {
-    /// Returns the total CPU in billionths of a core and memory in bytes of all containers.
+    /// Returns the totals across all containers: CPU in billionths of a core, and memory in bytes.
     pub fn sum(&self) -> (u64, u64) {
         let cpu = self.containers.iter().map(|c| c.cpu_nano_cores).sum();
         (cpu, self.containers.iter().filter_map(|c| c.memory_bytes).sum())

@@ -1,9 +1,10 @@
-//! Validation of objects before they are stored. Each error has a path and a reason. The rules and
-//! messages are those of Kubernetes (`pkg/apis/*/validation`), for the fields that Steersman
-//! supports. Rules that involve other objects, such as unique names or addresses, are not checked
-//! here.
+//! Validates objects before they are stored. Each error has a path and a reason.
 //!
-//! The functions apply the rules of the latest Kubernetes. Those that end with `_in` take another version.
+//! The rules and messages match Kubernetes (`pkg/apis/*/validation`) for the fields that Steersman supports. Rules that
+//! involve other objects, such as unique names or addresses, are not checked here.
+//!
+//! These functions apply the rules from the latest Kubernetes version. The ones that end in `_in` let you choose
+//! another version.
 
 mod advice;
 mod autoscaling;
@@ -132,13 +133,13 @@ impl fmt::Display for FieldError {
     }
 }
 
-/// Returns the validation errors of a new object; empty if it is valid. Objects created by
-/// controllers come from templates that were accepted earlier, so newer rules do not apply to them.
+/// Returns the validation errors for a new object, or an empty list if it is valid. Objects that controllers create
+/// come from templates that were already accepted, so newer rules do not apply to them.
 pub fn validate_create(object: &Object) -> Vec<FieldError> {
     validate_create_in(KubernetesVersion::LATEST, object)
 }
 
-/// Like [`validate_create`], for a version of Kubernetes.
+/// Like [`validate_create`], but for a specific Kubernetes version.
 pub fn validate_create_in(version: KubernetesVersion, object: &Object) -> Vec<FieldError> {
     let mut errors = Errors::of(version);
     validate_object(object, &mut errors);
@@ -155,25 +156,25 @@ pub fn validate_create_in(version: KubernetesVersion, object: &Object) -> Vec<Fi
     violations
 }
 
-/// Returns the tolerated validation errors of an object that was stored before the rules existed.
+/// Returns the validation errors that are tolerated in an object that was stored before the rules existed.
 pub fn tolerated(object: &Object) -> Vec<FieldError> {
     tolerated_in(KubernetesVersion::LATEST, object)
 }
 
-/// Like [`tolerated`], for a version of Kubernetes.
+/// Like [`tolerated`], but for a specific Kubernetes version.
 pub fn tolerated_in(version: KubernetesVersion, object: &Object) -> Vec<FieldError> {
     let mut errors = Errors::of(version);
     validate_object(object, &mut errors);
     errors.ratcheting
 }
 
-/// Returns the validation errors of replacing `old` with `new`, including the rules for new
-/// objects. Tolerated errors that `old` already has are omitted.
+/// Validates replacing `old` with `new`, including the rules for new objects. Tolerated errors that `old` already has
+/// are omitted.
 pub fn validate_update(new: &Object, old: &Object) -> Vec<FieldError> {
     validate_update_in(KubernetesVersion::LATEST, new, old)
 }
 
-/// Like [`validate_update`], for a version of Kubernetes.
+/// Like [`validate_update`], but for a specific Kubernetes version.
 pub fn validate_update_in(version: KubernetesVersion, new: &Object, old: &Object) -> Vec<FieldError> {
     let mut errors = Errors::of(version);
     validate_object(new, &mut errors);
@@ -245,7 +246,7 @@ fn changes_cluster_cidr(new: &crate::Namespace, old: &crate::Namespace) -> bool 
         && ClusterCidr::recorded_in(&new.metadata) != ClusterCidr::recorded_in(&old.metadata)
 }
 
-/// Returns the validation errors of an update that changes only the ephemeral containers of a pod.
+/// Validates an update that only changes a pod's ephemeral containers.
 pub fn validate_ephemeral_update(new: &crate::Pod, old: &crate::Pod) -> Vec<FieldError> {
     let mut errors = Errors::default();
     ephemeral::update(new, old, &mut errors);
@@ -253,12 +254,12 @@ pub fn validate_ephemeral_update(new: &crate::Pod, old: &crate::Pod) -> Vec<Fiel
     errors.strict
 }
 
-/// Returns the validation errors of an update that changes only the resources of a pod's containers.
+/// Validates an update that only changes the resources of a pod's containers.
 pub fn validate_resize(new: &crate::Pod, old: &crate::Pod) -> Vec<FieldError> {
     validate_resize_in(KubernetesVersion::LATEST, new, old)
 }
 
-/// Like [`validate_resize`], for a version of Kubernetes.
+/// Like [`validate_resize`], but for a specific Kubernetes version.
 pub fn validate_resize_in(version: KubernetesVersion, new: &crate::Pod, old: &crate::Pod) -> Vec<FieldError> {
     let mut tolerated = Errors::of(version);
     pod::check(old, &mut tolerated);

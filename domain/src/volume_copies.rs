@@ -1,5 +1,7 @@
-//! The record of a local volume's copies on other nodes, and of its way to another node. It is an annotation of the
-//! volume that only the leader writes. Users ask for a move or a promotion by annotations of their own.
+//! Tracks a local volume's copies on other nodes, and its progress when it moves to another node.
+//!
+//! The record is a volume annotation that only the leader writes. Users request a move or a promotion with separate
+//! annotations.
 
 use crate::{PersistentVolume, Str, Time};
 use serde::{Deserialize, Serialize};
@@ -10,22 +12,22 @@ use std::time::Duration;
 ///
 /// See [`Copies`].
 pub const COPIES: &str = "steersman.io/copies";
-/// On a local volume: asks for a move to the node that it names. The controller removes it in the end.
+/// On a local volume: requests a move to the given node. The controller removes the annotation when it is done.
 pub const MOVE_TO: &str = "steersman.io/move-to";
-/// On a local volume: asks for a promotion of its standby. The value [`MIXED_MOMENTS`] also accepts standbys of one pod
-/// that show different moments. The controller removes it in the end.
+/// On a local volume: requests promotion of its standby. With the value [`MIXED_MOMENTS`], one pod's standbys may be
+/// from different points in time. The controller removes the annotation when it is done.
 pub const PROMOTE: &str = "steersman.io/promote";
-/// The value of [`PROMOTE`] that also accepts standbys of one pod that show different moments.
+/// The value of [`PROMOTE`] that allows one pod's standbys to be from different points in time.
 pub const MIXED_MOMENTS: &str = "mixed-moments";
-/// On a local volume: keeps its pods from starting until its files are restored. A restored Job has it until the
-/// status of that Job is restored.
+/// On a local volume: keeps its pods from starting until its files are restored. A restored Job carries it until the
+/// Job's status is restored.
 pub const RESTORING: &str = "steersman.io/restoring";
-/// The condition of a claim with a standby. Its `lastProbeTime` is the moment that the standby shows.
+/// The condition on a claim that has a standby. Its `lastProbeTime` is when the standby's copy was taken.
 pub const STANDBY_CONDITION: &str = "Standby";
-/// Number of failures in a row at which a move or a promotion is given up. A change of leader causes at most one.
+/// The number of consecutive failures after which a move or promotion is abandoned. A leader change causes at most one.
 pub const MAX_FAILURES: u8 = 3;
 
-/// The progress of a volume on its way to the node of its standby.
+/// A volume's progress in moving to its standby's node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Stage {
     /// The volume stays on its node.
@@ -35,50 +37,50 @@ pub enum Stage {
     Copying,
     /// Its pods are evicted.
     Stopping,
-    /// A round copies it while no pod can start.
+    /// A final round copies the volume while pods are blocked from starting.
     LastRound,
-    /// The standby has all data, and its node turns it into the volume's directory.
+    /// The standby has all the data, and its node is turning it into the volume's directory.
     Activating,
-    /// The same without a last round, since the volume is lost.
+    /// Like `Activating`, but without a final round, because the volume is lost.
     Promoting,
-    /// The controller gives the volume to that node, after [`Stage::Activating`].
+    /// The controller assigns the volume to that node, after [`Stage::Activating`].
     Moved,
     /// The same after [`Stage::Promoting`].
     Promoted,
 }
 
 impl Stage {
-    /// Returns whether the scheduler lets the volume's pods wait.
+    /// Returns whether the scheduler holds back the volume's pods.
     pub fn holds_scheduling(self) -> bool {
         self >= Stage::Stopping
     }
 
-    /// Returns whether the volume's node gives it to no further pod.
+    /// Returns whether the volume's node refuses to give it to any more pods.
     pub fn is_sealed(self) -> bool {
         self >= Stage::LastRound
     }
 
-    /// Returns whether the other node has the volume's directory, so that there is no way back.
+    /// Returns whether the other node now has the volume's directory, so the move cannot be undone.
     pub fn has_arrived(self) -> bool {
         self >= Stage::Moved
     }
 }
 
-/// The causes of a failure that decisions tell apart.
+/// The failure causes that decisions need to distinguish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FailureKind {
     /// The volume's node responds, but has lost the directory.
     Missing,
     /// The files could be copied, but not within a pause.
     Pause,
-    /// The standbys of one pod show different moments.
+    /// One pod's standbys are from different points in time.
     MixedMoments,
     /// Any other cause, such as a node that does not respond or a full disk.
     #[serde(other)]
     Other,
 }
 
-/// The failure of a round, or of another task of a node.
+/// A failed round, or another failed task on a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{message}")]
 pub struct Failure {
@@ -101,7 +103,7 @@ impl Failure {
 pub struct StandbyRecord {
     /// Its node.
     pub node: Str,
-    /// The standby shows this moment or a later one. Without a moment, it must not be promoted.
+    /// The standby's copy is at least this recent. If this is unset, the standby must not be promoted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub taken_at: Option<Time>,
     /// True if the volume's pods could not run on that node when it was chosen.
@@ -110,17 +112,17 @@ pub struct StandbyRecord {
     /// The failure of the last attempt.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<Failure>,
-    /// Failures in a row within this step, up to [`MAX_FAILURES`].
+    /// Consecutive failures in this step, up to [`MAX_FAILURES`].
     pub failures: u8,
 }
 
-/// A change that a node still has to make to its files of a volume.
+/// A change that a node still has to make to its local files for a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Cleanup {
-    /// The volume has moved away, and its former directory becomes the standby, which shows this moment.
+    /// The volume has moved away, and its old directory becomes the standby, with a copy from this time.
     Demote(Time),
-    /// The volume has moved away, and needs no standby.
+    /// The volume has moved away, and does not need a standby.
     RemoveDirectory,
     /// The standby on the node is no longer needed.
     RemoveStandby,
@@ -133,15 +135,15 @@ pub struct Leftover {
     pub node: Str,
     /// Its task.
     pub cleanup: Cleanup,
-    /// [`Copies::generation`] when the task was given. A restored backup can bring the task back, so the node keeps all
-    /// files of a later generation.
+    /// The value of [`Copies::generation`] when the task was assigned. Restoring a backup can bring the task back, so
+    /// the node keeps any files from a later generation.
     #[serde(default)]
     pub generation: u64,
 }
 
 impl Leftover {
-    /// Returns whether the task applies to a directory that was made from a standby of this generation. A directory that
-    /// has come back after the move has the move's generation, or a later one.
+    /// Returns whether the task applies to a directory that was created from a standby of this generation. A directory
+    /// that came back after the move has the move's generation or a later one.
     pub fn covers_directory(&self, generation: u64) -> bool {
         self.cleanup != Cleanup::RemoveStandby && generation < self.generation
     }
@@ -161,17 +163,17 @@ pub struct Ending {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Copies {
-    /// Number of times that the volume has changed its node. A standby refuses the rounds of a lower generation.
+    /// The number of times the volume has changed nodes. A standby rejects rounds from a lower generation.
     pub generation: u64,
-    /// Identifies the present stage, standby and group. Nodes refuse the commands of another step, and their results
-    /// are not recorded. [`Copies::write_to`] sets it.
+    /// Identifies the current stage, standby and group. Nodes reject commands from a different step, and results from a
+    /// different step are not recorded. Set by [`Copies::write_to`].
     pub step: u64,
     /// The present stage.
     pub stage: Stage,
-    /// The volumes of the node that share pods with this one, and this one, in order. They move together, and one round
-    /// covers their standbys.
+    /// This volume and the others on the node that share pods with it, in order. They move together, and a single round
+    /// covers all their standbys.
     pub group: Vec<Str>,
-    /// Interval between rounds; `None`: a standby serves only one move.
+    /// The interval between rounds. `None` means that a standby only exists for a single move.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub interval_millis: Option<u64>,
     /// Longest pause of a round.
@@ -179,25 +181,25 @@ pub struct Copies {
     /// The standby, which is also the target of a move.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub standby: Option<StandbyRecord>,
-    /// The former standby, which stays until the present one shows a moment.
+    /// The previous standby, which is kept until the current one holds a copy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub previous: Option<StandbyRecord>,
-    /// Pending cleanups. Each node does its own in this order.
+    /// Pending cleanups. Each node performs its own in this order.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub leftovers: Vec<Leftover>,
-    /// The reason why the volume does not get its standby, or does not move on.
+    /// Why the volume is not getting a standby, or why its move is not progressing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<String>,
     /// Time of the last change of node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub moved_at: Option<Time>,
-    /// The end of the last move or promotion.
+    /// How the last move or promotion ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ending: Option<Ending>,
 }
 
 impl Copies {
-    /// Returns the record of a volume, if it has one.
+    /// Returns a volume's record, if it has one.
     pub fn of(volume: &PersistentVolume) -> Option<Self> {
         serde_json::from_str(volume.metadata.annotations.get(COPIES)?).ok()
     }
@@ -207,8 +209,8 @@ impl Copies {
         Copies::of(volume).map_or(Stage::Settled, |copies| copies.stage)
     }
 
-    /// Puts the record into a volume that was read from the store, and sets or removes the finalizer. A new step gets the
-    /// revision of the volume as its number, which no earlier step had.
+    /// Writes the record to a volume that was read from the store, and adds or removes the finalizer. A new step is
+    /// numbered with the volume's revision, so it never matches an earlier step.
     pub fn write_to(mut self, volume: &mut PersistentVolume) {
         let old = Copies::of(volume).unwrap_or_default();
         if self.stage != old.stage || self.group != old.group || self.standby_node() != old.standby_node() {
@@ -237,7 +239,7 @@ impl Copies {
         self.standby.as_ref().map(|standby| &standby.node)
     }
 
-    /// Returns the moment that the standby shows.
+    /// Returns when the standby's copy was taken.
     pub fn taken_at(&self) -> Option<Time> {
         self.standby.as_ref()?.taken_at
     }
@@ -257,7 +259,7 @@ impl Copies {
         self.leftovers.iter().find(|leftover| leftover.node == node)
     }
 
-    /// Returns whether a node has the standby or a cleanup, and so may read the volume.
+    /// Returns whether a node holds the standby or has a pending cleanup, and is therefore allowed to read the volume.
     pub fn involves(&self, node: &str) -> bool {
         self.standby_node().is_some_and(|standby| standby == node) || self.next_leftover(node).is_some()
     }

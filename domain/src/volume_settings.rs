@@ -1,4 +1,5 @@
-//! The settings of a local volume: parameters of its StorageClass, which annotations of its claim override.
+//! A local volume's settings. They come from its StorageClass parameters, and annotations on its claim can override
+//! them.
 
 use crate::{LOCAL_PROVISIONER, Map, PersistentVolumeClaim, StorageClass, Str, spans};
 use std::time::Duration;
@@ -8,10 +9,10 @@ const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest pause that can be allowed. No pod expects to stand still for longer.
 const MAX_PAUSE: Duration = Duration::from_secs(600);
 
-/// The parameter of a class that allows a standby on a node which the selectors of the volume's pods exclude.
+/// The class parameter that allows a standby on a node that the volume's pods exclude with their selectors.
 pub const ANY_NODE_PARAMETER: &str = "standbyOnAnyNode";
-/// On a claim, with the value `true`: its standby may be on a node that the selectors of its pods exclude. It overrides
-/// the parameter [`ANY_NODE_PARAMETER`] of the StorageClass.
+/// On a claim, with the value `true`: its standby may be on a node that its pods' selectors exclude. Overrides the
+/// StorageClass parameter [`ANY_NODE_PARAMETER`].
 pub const ANY_NODE_ANNOTATION: &str = "steersman.io/standby-on-any-node";
 /// On a claim of a local volume: the interval at which its files are copied to a standby on another node, such as `5m`,
 /// or `off`. It overrides the parameter `standby` of the StorageClass.
@@ -26,14 +27,14 @@ const ON_NODE_LOSS_ANNOTATION: &str = "steersman.io/on-node-loss";
 /// the parameter `maxLoss` of the StorageClass. Default: `any`.
 const MAX_LOSS_ANNOTATION: &str = "steersman.io/max-loss";
 
-/// The reaction to the loss of the node of a volume with a standby.
+/// What to do when a volume with a standby loses its node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum OnNodeLoss {
     /// The pods wait for the node, or for `steer volume promote`.
     #[default]
     Wait,
-    /// The standby becomes the volume, and the writes since its round are lost.
+    /// The standby becomes the volume, and any writes since its last round are lost.
     Promote,
 }
 
@@ -41,13 +42,13 @@ pub enum OnNodeLoss {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct VolumeSettings {
-    /// Interval between the rounds to a standby on another node; `None`: the volume has no standby.
+    /// The interval between rounds to a standby on another node, or `None` if the volume has no standby.
     pub standby: Option<Duration>,
-    /// Longest time for which a round pauses the containers.
+    /// The longest that a round may pause the containers.
     pub max_pause: Duration,
-    /// Reaction to the loss of the volume's node.
+    /// What to do when the volume's node is lost.
     pub on_node_loss: OnNodeLoss,
-    /// Largest loss that an automatic promotion accepts; `None`: any.
+    /// The most data loss that an automatic promotion accepts, or `None` for no limit.
     pub max_loss: Option<Duration>,
 }
 
@@ -94,7 +95,7 @@ impl Setting {
     /// All settings.
     pub const ALL: [Setting; 4] = [Setting::Standby, Setting::MaxPause, Setting::OnNodeLoss, Setting::MaxLoss];
 
-    /// Returns its name among the parameters of a class.
+    /// Returns the setting's name as a class parameter.
     pub fn parameter(self) -> &'static str {
         match self {
             Setting::Standby => "standby",
@@ -104,7 +105,7 @@ impl Setting {
         }
     }
 
-    /// Returns its name among the annotations of a claim.
+    /// Returns the setting's name as a claim annotation.
     pub fn annotation(self) -> &'static str {
         match self {
             Setting::Standby => STANDBY_ANNOTATION,
@@ -115,13 +116,13 @@ impl Setting {
     }
 }
 
-/// Returns the parameters of a class whose volumes are directories of nodes. Those of other classes belong to their
-/// provisioners.
+/// Returns the parameters of a class whose volumes are node-local directories. Other classes' parameters belong to
+/// their provisioners.
 pub fn local_parameters(class: &StorageClass) -> Map<Str> {
     if class.provisioner == LOCAL_PROVISIONER { class.extra.parse("parameters") } else { Map::new() }
 }
 
-/// Returns whether the standby of a claim may be on a node which the selectors of its pods exclude.
+/// Returns whether a claim's standby may be on a node that its pods' selectors exclude.
 pub fn allows_any_node(claim: &PersistentVolumeClaim, class: Option<&StorageClass>) -> bool {
     let parameters = class.map(local_parameters).unwrap_or_default();
     let value = claim.metadata.annotations.get(ANY_NODE_ANNOTATION).or(parameters.get(ANY_NODE_PARAMETER));
@@ -129,8 +130,8 @@ pub fn allows_any_node(claim: &PersistentVolumeClaim, class: Option<&StorageClas
 }
 
 impl VolumeSettings {
-    /// Returns the settings of a claim with this class. Invalid values, which only an earlier release has accepted, do
-    /// not count.
+    /// Returns the settings for a claim with this class. Invalid values, which only earlier releases accepted, are
+    /// ignored.
     pub fn of(claim: &PersistentVolumeClaim, class: Option<&StorageClass>) -> Self {
         let parameters = class.map(local_parameters).unwrap_or_default();
         let mut settings = VolumeSettings::default();
@@ -143,10 +144,10 @@ impl VolumeSettings {
         settings
     }
 
-    /// Returns the settings with another value for one of them.
+    /// Returns the settings with one value changed.
     ///
     /// # Errors
-    /// If the setting does not accept the value.
+    /// Fails if the setting does not accept the value.
     pub fn with(mut self, setting: Setting, value: &str) -> Result<Self, InvalidSetting> {
         let duration = spans::read(value).ok();
         match (setting, value) {

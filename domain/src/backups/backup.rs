@@ -1,4 +1,4 @@
-//! A backup, as the list of a store shows it.
+//! A backup, as it appears in a store's listing.
 
 use crate::{MicroTime, Str, Time};
 use serde::{Deserialize, Serialize};
@@ -13,18 +13,18 @@ pub struct RepositoryBackup {
     pub series: String,
     /// The time at which the backup began.
     pub time: Time,
-    /// The UID of the cluster's namespace `kube-system`. A folder does not keep it.
+    /// The UID of the cluster's `kube-system` namespace. Folders do not record it.
     pub cluster: String,
-    /// The ID of the snapshot with the objects.
+    /// The ID of the snapshot that contains the objects.
     pub snapshot: String,
-    /// The copies of its volumes, some of which an earlier backup may have made.
+    /// Its volume copies, some of which may have been made by an earlier backup.
     pub copies: Vec<VolumeCopy>,
     /// The names of the volumes without a copy.
     pub missing: Vec<String>,
-    /// The data that it was not meant to have, each with the reason. Earlier releases did not record this.
+    /// The data that was deliberately left out, each with a reason. Earlier releases did not record this.
     #[serde(default)]
     pub left_out: Vec<String>,
-    /// True if it was meant to have the bind mounts of Compose projects.
+    /// Whether it was meant to include the bind mounts of Compose projects.
     #[serde(default)]
     pub has_binds: bool,
 }
@@ -33,23 +33,23 @@ pub struct RepositoryBackup {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct VolumeCopy {
-    /// The name of the volume, or the one that stands for a bind mount.
+    /// The volume's name, or the name that represents a bind mount.
     pub volume: String,
     /// `NAMESPACE/NAME` of its claim; empty if it had none.
     pub claim: String,
     /// The ID of the snapshot.
     pub snapshot: String,
-    /// The name of the backup at whose time the files were like this.
+    /// The name of the backup whose point in time these files reflect.
     pub backup: String,
     /// The place of a bind mount.
     #[serde(default)]
     pub bind: Option<Bind>,
-    /// The [fingerprint](super::Inventory::fingerprint) of the files from before the copy.
+    /// The files' [fingerprint](super::Inventory::fingerprint), taken before the copy.
     #[serde(default)]
     pub fingerprint: Option<String>,
 }
 
-/// A path of a host to which the pods of a Compose project write.
+/// A host path that a Compose project's pods write to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Bind {
     /// The node of that host.
@@ -61,7 +61,7 @@ pub struct Bind {
 }
 
 impl RepositoryBackup {
-    /// Returns a backup of a series that has nothing yet.
+    /// Returns an empty backup in the given series.
     pub fn new(series: &str, time: Time, cluster: &str) -> Self {
         RepositoryBackup {
             name: join_name(series, time),
@@ -81,7 +81,7 @@ impl RepositoryBackup {
         self.copies.iter().find(|copy| copy.volume == volume)
     }
 
-    /// Returns the number of volumes whose files of that time this backup lacks.
+    /// Returns the number of volumes for which this backup has no up-to-date copy.
     pub fn gaps(&self) -> usize {
         self.missing.len() + self.copies.iter().filter(|copy| copy.backup != self.name).count()
     }
@@ -93,7 +93,7 @@ impl VolumeCopy {
         VolumeCopy { volume: volume.to_owned(), backup: backup.to_owned(), ..VolumeCopy::default() }
     }
 
-    /// Returns the time at which the files were like this.
+    /// Returns the point in time that the files reflect.
     pub fn time(&self) -> Time {
         split_name(&self.backup).map(|(_, time)| time).unwrap_or_default()
     }

@@ -1,22 +1,23 @@
-//! The files on a node that a backup reads and a restore writes. [`crate::ports::VolumeDirectories`] has the operations.
+//! The files on a node that a backup reads and a restore writes. See [`crate::ports::VolumeDirectories`] for the
+//! operations.
 
 use crate::{Str, Time};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
-/// The place of such files.
+/// Where these files are located.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Place {
     /// The directory of the volume with this name.
     Volume(Str),
-    /// A directory or a file of the host. Its archive has that one entry below the top.
+    /// A directory or file on the host. It is the only entry at the top level of its archive.
     Host(PathBuf),
 }
 
 /// The state of a place on a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlaceState {
-    /// True if it has the directory of a volume, or data at a path of the host.
+    /// Whether it has the volume's directory, or data at the host path.
     pub has_files: bool,
     /// The [generation](crate::ports::VolumeDirectories::generation) of that directory.
     pub generation: u64,
@@ -24,7 +25,7 @@ pub struct PlaceState {
     pub standby: Option<StandbyMoment>,
 }
 
-/// The moment that a standby shows. Later ones compare as greater.
+/// The point in time of a standby's copy. Later ones compare as greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StandbyMoment {
     /// The generation of its last round.
@@ -33,24 +34,25 @@ pub struct StandbyMoment {
     pub taken_at: Time,
 }
 
-/// The result of a walk over the files of a place, which reads none of their content.
+/// The result of walking a location's files without reading their content.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inventory {
     /// The room that they take on the disk.
     pub bytes: u64,
     /// The number of files, directories and links.
     pub entries: u64,
-    /// A text that a later walk returns only if nothing has changed since this walk. `None` if a change could go unnoticed.
+    /// A string that a later walk only reproduces if nothing has changed in between. `None` if a change could go
+    /// unnoticed.
     pub fingerprint: Option<String>,
 }
 
-/// The result of putting unpacked files in their place.
+/// The result of moving unpacked files into place.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Swap {
-    /// They are there, and the place had none before.
+    /// The files are in place, and there were none before.
     Filled,
-    /// They are there, and the former ones are kept at this path.
+    /// The files are in place, and the old ones are kept at this path.
     Replaced(PathBuf),
-    /// No unpacked files wait beside the place.
+    /// There are no unpacked files staged for this location.
     NotUnpacked,
 }

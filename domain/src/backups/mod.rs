@@ -1,7 +1,7 @@
-//! Backups with the files of volumes: what a backup consists of, and the ports of the places that keep backups.
+//! Backups that include volume files: what a backup consists of, and the ports for storing backups.
 //!
-//! `steersman_application::backups` has the decisions, `steersman_driver::backups` the operations, and the crate
-//! `steersman-backup` the adapters for restic and for a folder.
+//! See `steersman_application::backups` for the decisions, `steersman_driver::backups` for the operations, and the
+//! `steersman-backup` crate for the restic and folder adapters.
 
 mod backup;
 mod files;

@@ -1,7 +1,7 @@
-//! The port for the files that a server has yet to bring to their nodes.
+//! The port for files that a server still has to restore to their nodes.
 //!
-//! The objects of a whole cluster are restored while its server is stopped, and only a running server reaches agents.
-//! So the work waits on the server's disk, from where it also goes on after a crash.
+//! A whole cluster's objects are restored while its server is stopped, but only a running server can reach the agents.
+//! So the remaining work is queued on the server's disk, which also lets it resume after a crash.
 
 use super::{ArchiveReader, Bind, StoreFailure};
 use crate::{Str, Time};
@@ -16,23 +16,23 @@ use serde::{Deserialize, Serialize};
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FillStage {
-    /// The node has yet to say whether it has the files. If it has, they stay.
+    /// The node has not yet reported whether it has the files. If it does, they are kept.
     IfMissing,
     /// The files are to be replaced.
     Staged,
-    /// The volume has the annotation that keeps further pods from starting. Those that run go on.
+    /// The volume has the annotation that stops new pods from starting. Running pods continue.
     Marked,
-    /// The node has the files of the backup beside the present ones.
+    /// The node has unpacked the backup's files next to the current ones.
     Unpacked,
-    /// The pods were replaced, so the former ones end.
+    /// The pods were replaced, so the old ones are stopping.
     Stopped,
-    /// The pods were replaced before the copy, since a node of an earlier release unpacks only in place.
+    /// The pods were replaced before the copy, because a node on an earlier release can only unpack in place.
     Blocked,
     /// The files are in their place.
     Copied,
 }
 
-/// The files of one volume or bind mount on their way from a backup to a node.
+/// The files for one volume or bind mount that are being restored from a backup to a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Fill {
@@ -40,7 +40,7 @@ pub struct Fill {
     pub volume: Str,
     /// The archive in the store of the queue.
     pub snapshot: String,
-    /// The name of the backup that has made the copy.
+    /// The name of the backup that made the copy.
     pub backup: String,
     /// The time of the copy.
     pub time: Time,
@@ -48,19 +48,19 @@ pub struct Fill {
     pub bind: Option<Bind>,
 }
 
-/// Keeps [`Fill`]s with their stages. Each change is on the disk when its call returns.
+/// Stores [`Fill`]s and their stages. Each change is on disk by the time its call returns.
 #[async_trait]
 pub trait RestoreQueue: Send + Sync {
-    /// Returns all that are left, by the names of their volumes.
+    /// Returns the remaining fills, by volume name.
     async fn pending(&self) -> Vec<(Fill, FillStage)>;
 
-    /// Adds one, in place of any other for its volume.
+    /// Adds a fill, replacing any existing one for the same volume.
     async fn add(&self, fill: &Fill, stage: FillStage) -> Result<(), StoreFailure>;
 
-    /// Takes the one for a volume from a stage to another, or with `None` removes it. Does nothing if it is no longer in
-    /// that stage.
+    /// Moves a volume's fill from one stage to another, or removes it if you pass `None`. Does nothing if it is no
+    /// longer in the expected stage.
     async fn advance(&self, volume: &str, from: FillStage, to: Option<FillStage>) -> Result<(), StoreFailure>;
 
-    /// Begins to read the archive for a volume.
+    /// Starts reading the archive for a volume.
     async fn read_archive(&self, volume: &str, stage: FillStage) -> Result<Box<dyn ArchiveReader>, StoreFailure>;
 }

@@ -1,4 +1,4 @@
-//! The backups that a store keeps.
+//! Which backups a store keeps.
 
 use crate::Time;
 use std::collections::BTreeSet;
@@ -7,10 +7,12 @@ use std::str::FromStr;
 
 const SECONDS_PER_DAY: i64 = 86_400;
 
-/// The backups of each series that a repository keeps: the last ones, and the newest
-/// one of each of the last days, weeks and months that have any, in UTC.
+/// Which backups a repository keeps from each series.
 ///
-/// Its text has the form of the default, `last=5,daily=7,weekly=4,monthly=6`.
+/// It keeps the latest few, plus the newest backup from each of the most recent days, weeks and months (in UTC) that
+/// have one.
+///
+/// The text format is the same as the default's: `last=5,daily=7,weekly=4,monthly=6`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BackupRetention {
     last: usize,
@@ -60,16 +62,16 @@ impl FromStr for BackupRetention {
 }
 
 impl BackupRetention {
-    /// Returns the retention of only the last backups.
+    /// Returns a policy that only keeps the last `count` backups.
     #[doc(hidden)]
     pub fn last(count: usize) -> Self {
         BackupRetention { last: count, daily: 0, weekly: 0, monthly: 0 }
     }
 
-    /// Returns the times to keep among those of one series.
+    /// Returns which backup times to keep from one series.
     ///
-    /// Times after `now` are kept and not counted. Either they or the clock are wrong, and a wrong clock must not cost a
-    /// backup.
+    /// Times after `now` are kept, but not counted. Either they are wrong or the clock is, and a wrong clock must never
+    /// cause a backup to be deleted.
     #[doc(hidden)]
     pub fn kept(&self, times: &BTreeSet<Time>, now: Time) -> BTreeSet<Time> {
         let (mut kept, past): (BTreeSet<Time>, BTreeSet<Time>) = times.iter().copied().partition(|time| *time > now);

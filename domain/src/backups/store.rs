@@ -1,4 +1,4 @@
-//! The port of a place that keeps backups.
+//! The port for backup storage.
 
 use super::{RepositoryBackup, VolumeCopy};
 use crate::ports::SavedState;
@@ -6,16 +6,16 @@ use crate::{Object, Time};
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
-/// Takes the messages of an operation as they come, for a client or for the log.
+/// Receives an operation's messages as they happen, for a client or the log.
 pub trait Report: Send + Sync {
     /// Reports a step that is done or under way.
     fn note(&self, text: String);
 
-    /// Reports a step that has failed, or has left something to do.
+    /// Reports a step that failed or needs follow-up.
     fn warn(&self, text: String);
 }
 
-/// The reason why an operation of a [`BackupStore`] has failed.
+/// An error from a [`BackupStore`] operation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreFailure {
     /// The store cannot be used. Other archives would fail too.
@@ -24,7 +24,7 @@ pub enum StoreFailure {
     /// One archive cannot be written or read.
     #[error("{0}")]
     Archive(String),
-    /// A check has found that data is missing or altered.
+    /// A check found missing or altered data.
     #[error("{0}")]
     Damaged(String),
 }
@@ -41,7 +41,7 @@ pub struct DataPart {
 impl DataPart {
     /// All data.
     pub const ALL: DataPart = DataPart { number: 1, count: 1 };
-    /// The largest number of parts that restic takes.
+    /// The maximum number of parts that restic accepts.
     pub const MAX_COUNT: u16 = 256;
 }
 
@@ -52,20 +52,20 @@ pub struct Written {
     pub snapshot: String,
     /// Its size.
     pub bytes: u64,
-    /// The bytes that the store did not have yet, if it stores equal data once.
+    /// The number of bytes that were new to the store, if it deduplicates data.
     pub new_bytes: Option<u64>,
 }
 
-/// Keeps backups. Archives are those of [`crate::ports::VolumeDirectories::pack`].
+/// Stores backups. Archives use the format produced by [`crate::ports::VolumeDirectories::pack`].
 ///
-/// A backup exists from its commit on. It names the archives that it consists of, so an interrupted backup changes no
-/// other. Dropping a future or a writer abandons its work.
+/// A backup only exists once it is committed. It lists the archives that it consists of, so an interrupted backup
+/// cannot affect any other. Dropping a future or a writer abandons its work.
 #[async_trait]
 pub trait BackupStore: Send + Sync {
     /// Returns the address or the path, for messages.
     fn location(&self) -> String;
 
-    /// Returns whether a backup may name a copy that an earlier backup has written.
+    /// Returns whether a backup may refer to a copy that an earlier backup wrote.
     fn shares_copies(&self) -> bool;
 
     /// Returns all backups, oldest first.
@@ -78,10 +78,10 @@ pub trait BackupStore: Send + Sync {
         copy: &VolumeCopy,
     ) -> Result<Box<dyn ArchiveWriter>, StoreFailure>;
 
-    /// Writes the objects of a backup, and the names of its copies. Returns the size of the objects as they are stored.
+    /// Writes a backup's objects and the names of its copies. Returns the stored size of the objects.
     async fn commit(&self, backup: &RepositoryBackup, state: SavedState) -> Result<u64, StoreFailure>;
 
-    /// Returns the objects of a listed backup. Secrets that are encrypted with the keys of the cluster are left out.
+    /// Returns the objects in a listed backup, leaving out Secrets that are encrypted with the cluster's keys.
     async fn read_objects(&self, backup: &RepositoryBackup) -> Result<Vec<Object>, StoreFailure>;
 
     /// Begins to read the archive of a copy.
@@ -108,17 +108,18 @@ pub trait ArchiveWriter: Send {
     /// Appends to the archive.
     async fn write(&mut self, data: &[u8]) -> Result<(), StoreFailure>;
 
-    /// Ends the archive, and returns once the store has it.
+    /// Finishes the archive, and returns once it is stored.
     async fn finish(self: Box<Self>) -> Result<Written, StoreFailure>;
 
-    /// Ends an archive that shows no single moment. No backup names it, but a store may keep it for a user, and then
-    /// returns its place.
+    /// Finishes an archive that is not a consistent point-in-time copy. No backup refers to it, but a store may keep it
+    /// for the user, in which case this returns its location.
     async fn finish_torn(self: Box<Self>) -> Option<String>;
 }
 
 /// An archive while it is read.
 #[async_trait]
 pub trait ArchiveReader: Send {
-    /// Returns the next part, or `None` after the last one. An archive that fails on the way is not one that a node takes.
+    /// Returns the next part, or `None` after the last one. A node will not accept an archive that fails partway
+    /// through.
     async fn next(&mut self) -> Result<Option<Vec<u8>>, StoreFailure>;
 }

@@ -1,4 +1,4 @@
-//! The blocks of PEM texts (RFC 7468).
+//! PEM blocks (RFC 7468).
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -27,7 +27,7 @@ impl PemBlock {
         PemBlock { label: CERTIFICATE.into(), has_headers: false, der: der.to_vec() }
     }
 
-    /// Returns the blocks of a text. As in Go, the text between them and malformed blocks are skipped.
+    /// Returns the blocks in a string. As in Go, malformed blocks and any text between blocks are skipped.
     pub fn all(text: &str) -> Vec<Self> {
         let mut blocks = Vec::new();
         let mut open_label = None;
@@ -69,7 +69,7 @@ impl fmt::Display for PemBlock {
     }
 }
 
-/// Returns each certificate of these texts once, in their order, without headers or comments.
+/// Returns the distinct certificates in these strings, in order, without headers or comments.
 pub fn distinct_certificates<'a>(texts: impl IntoIterator<Item = &'a str>) -> String {
     let mut seen = BTreeSet::new();
     let mut joined = String::new();

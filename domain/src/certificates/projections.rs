@@ -1,4 +1,4 @@
-//! The sources `clusterTrustBundle` and `podCertificate` of projected volumes.
+//! The `clusterTrustBundle` and `podCertificate` projected volume sources.
 
 use crate::{LabelSelector, Map, Pod, Str, Volume, VolumeProjection};
 use serde::Deserialize;
@@ -9,7 +9,7 @@ pub const BUNDLE_SOURCE: &str = "clusterTrustBundle";
 /// The field of a source that projects a key and its certificate.
 pub const CERTIFICATE_SOURCE: &str = "podCertificate";
 
-/// A file with the certificates of one ClusterTrustBundle, or of several of one signer.
+/// A file with the certificates from one ClusterTrustBundle, or from several that share a signer.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 #[non_exhaustive]
@@ -18,16 +18,16 @@ pub struct BundleProjection {
     pub name: Option<Str>,
     /// The signer of the bundles.
     pub signer_name: Option<Str>,
-    /// Selects among the bundles of the signer. `None` selects nothing, and an empty selector everything.
+    /// Selects among the signer's bundles. `None` selects nothing, and an empty selector selects everything.
     pub label_selector: Option<LabelSelector>,
-    /// True if the file may be empty for the lack of a bundle.
+    /// Whether the file may be empty if there is no bundle.
     pub optional: bool,
     /// Path of the file in the volume.
     pub path: Str,
 }
 
 impl BundleProjection {
-    /// Decodes a source, unless it has another type.
+    /// Decodes a source, or returns `None` if it is of another type.
     pub fn of(source: &VolumeProjection) -> Option<Self> {
         decode(source, BUNDLE_SOURCE)
     }
@@ -38,7 +38,7 @@ impl BundleProjection {
     }
 }
 
-/// Files with a key that the node generates, and with the certificate that a signer issues for it.
+/// Files that contain a node-generated key and the certificate that a signer issues for it.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 #[non_exhaustive]
@@ -49,18 +49,18 @@ pub struct CertificateProjection {
     pub key_type: Str,
     /// The longest lifetime that the pod accepts.
     pub max_expiration_seconds: Option<i64>,
-    /// Path of a file with the key, followed by the chain; empty: none.
+    /// The path of a file with the key followed by the chain, or empty for none.
     pub credential_bundle_path: Str,
-    /// Path of a file with the key; empty: none.
+    /// The path of a file with the key, or empty for none.
     pub key_path: Str,
-    /// Path of a file with the chain; empty: none.
+    /// The path of a file with the chain, or empty for none.
     pub certificate_chain_path: Str,
-    /// Wishes that the node passes to the signer.
+    /// Annotations that the node passes to the signer.
     pub user_annotations: Map<Str>,
 }
 
 impl CertificateProjection {
-    /// Decodes a source, unless it has another type.
+    /// Decodes a source, or returns `None` if it is of another type.
     pub fn of(source: &VolumeProjection) -> Option<Self> {
         decode(source, CERTIFICATE_SOURCE)
     }

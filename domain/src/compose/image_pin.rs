@@ -1,4 +1,4 @@
-//! The one image that the container of a service runs, known by its ID.
+//! Pins a service's container to one exact image, identified by its ID.
 //!
 //! A name such as `shop-web:latest` stands for another image after each build or pull. So nodes also store the image of
 //! a pod under a name that has its ID, and look there first.
@@ -21,12 +21,13 @@ pub struct ImagePin {
     pub name: ImageReference,
     /// The name with the digest, if the image is from a registry.
     pub in_registry: Option<ImageReference>,
-    /// False without [`IMAGE_SOURCE`]. The ID may then be that of an image which the container no longer names.
+    /// False if [`IMAGE_SOURCE`] is not set. In that case, the ID may belong to an image that the container no longer
+    /// refers to.
     pub is_binding: bool,
 }
 
 impl ImagePin {
-    /// Returns the pin of a container. Only the first container of a pod can have one.
+    /// Returns a container's pin. Only a pod's first container can have one.
     pub fn of(pod: &Pod, container: &Container) -> Option<Self> {
         if pod.spec.containers.first()?.name != container.name {
             return None;
@@ -34,8 +35,8 @@ impl ImagePin {
         Self::parse(&pod.metadata.namespace, &pod.metadata.annotations, &container.image)
     }
 
-    /// Returns the pin of a pod or a template with these annotations, whose container names `image`. There is none if
-    /// the image of the container has been changed since, as by `kubectl set image`.
+    /// Returns the pin for a pod or template with these annotations, whose container uses `image`. Returns `None` if
+    /// the container's image has since been changed, for example by `kubectl set image`.
     pub fn parse(namespace: &str, annotations: &Map<Str>, image: &str) -> Option<Self> {
         let id = annotations.get(IMAGE_ID).filter(|id| is_digest(id))?;
         let reference: ImageReference = image.parse().ok()?;

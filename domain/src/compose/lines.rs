@@ -1,10 +1,10 @@
-//! The places at which a service and its keys are written, as its objects record them.
+//! Where a service and its keys appear in the Compose files, as recorded on its objects.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// On the Service of a Compose service, or on its workload if it has no Service: the lines of its keys by their files,
-/// as JSON. Findings name these lines. A change of this annotation counts as no change of the object.
+/// On a Compose service's Service, or on its workload if it has no Service: the line number of each key, by file, as
+/// JSON. Findings point to these lines. Changing this annotation does not count as a change to the object.
 pub const LINES: &str = "steersman.io/compose-lines";
 
 /// The value of [`LINES`], such as `{"compose.yaml":{".":2,"image":3,"environment.MODE":5}}`.
@@ -17,12 +17,12 @@ impl Lines {
     /// The key that stands for the service itself.
     pub const SERVICE: &'static str = ".";
 
-    /// Records the place of a key. An entry of a mapping or a list follows its key after a dot.
+    /// Records a key's location. For an entry in a mapping or list, use the key followed by a dot and the entry.
     pub fn insert(&mut self, key: String, file: String, line: usize) {
         self.0.entry(file).or_default().insert(key, line);
     }
 
-    /// Returns the place of a key, such as `compose.yaml:4`.
+    /// Returns a key's location, such as `compose.yaml:4`.
     pub fn place(&self, key: &str) -> Option<String> {
         self.0.iter().find_map(|(file, keys)| Some(format!("{file}:{}", keys.get(key)?)))
     }

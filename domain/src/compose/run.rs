@@ -1,4 +1,4 @@
-//! The requests of `steer compose stop` and `start` to the node of a pod.
+//! The requests that `steer compose stop` and `start` send to a pod's node.
 
 use super::RUN;
 use crate::Pod;
@@ -7,14 +7,15 @@ use std::fmt;
 /// The value of [`RUN`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RunRequest {
-    /// The containers end, and stay in their pod with their files and logs.
+    /// The containers stop, but stay in their pod with their files and logs.
     Stop {
         /// Replaces the grace period of the pod.
         grace_seconds: Option<u32>,
     },
-    /// The containers start at once, unless they have had this attempt. So the request has its effect only once.
+    /// The containers start immediately, unless they have already made this attempt. The request therefore only takes
+    /// effect once.
     Start {
-        /// The `restartCount` that the containers are to reach.
+        /// The `restartCount` that the containers should reach.
         attempt: u32,
     },
 }
@@ -30,7 +31,7 @@ impl RunRequest {
         }
     }
 
-    /// Returns the request of a pod, if it has one.
+    /// Returns a pod's request, if it has one.
     pub fn of(pod: &Pod) -> Option<Self> {
         Self::parse(pod.metadata.annotations.get(RUN)?)
     }
@@ -46,7 +47,7 @@ impl fmt::Display for RunRequest {
     }
 }
 
-/// Returns whether the containers of a pod are to stay stopped.
+/// Returns whether a pod's containers should stay stopped.
 pub fn is_stopped(pod: &Pod) -> bool {
     matches!(RunRequest::of(pod), Some(RunRequest::Stop { .. }))
 }

@@ -1,4 +1,4 @@
-//! The order in which services stop: each before those that it depends on.
+//! The order in which services stop. Each one stops before the services it depends on.
 
 use super::{DEPENDS_ON, Dependency, SERVICE_LABEL, items};
 use crate::{ObjectMeta, Str};
@@ -13,8 +13,8 @@ fn dependencies(pod: &ObjectMeta) -> impl Iterator<Item = &str> {
     all.map(|dependency| dependency.name).filter(move |name| *name != service(pod))
 }
 
-/// Returns for each pod whether it may stop now, since none of the others depends on its service. Pods that depend on
-/// each other in a circle stop together.
+/// Returns whether each pod may stop now, because none of the others depend on its service. Pods in a dependency cycle
+/// stop together.
 pub fn first_to_stop(pods: &[&ObjectMeta]) -> Vec<bool> {
     let mut needed = BTreeSet::new();
     for pod in pods {
@@ -31,7 +31,7 @@ pub fn first_to_stop(pods: &[&ObjectMeta]) -> Vec<bool> {
     pods.iter().map(|pod| !is_needed(pod) || !advancing.contains(pod.namespace.as_str())).collect()
 }
 
-/// Returns the services that have to outlast the pods, which are of one namespace. Those of a circle are left out
+/// Returns the services that must outlive these pods, which all share a namespace. Services in a cycle are left out
 /// once no other pod remains.
 pub fn needed_services<'a>(pods: &[&'a ObjectMeta]) -> BTreeSet<&'a str> {
     let mut needed: BTreeSet<&str> = pods.iter().flat_map(|pod| dependencies(pod)).collect();
@@ -43,7 +43,7 @@ pub fn needed_services<'a>(pods: &[&'a ObjectMeta]) -> BTreeSet<&'a str> {
     needed
 }
 
-/// Returns the indexes of pods in groups, of which each stops when the one before it has ended.
+/// Returns the pods' indexes in groups. Each group stops after the previous one has finished stopping.
 pub fn stop_turns(pods: &[&ObjectMeta]) -> Vec<Vec<usize>> {
     let mut turns = Vec::new();
     let mut remaining: Vec<usize> = (0..pods.len()).collect();

@@ -18,7 +18,7 @@ const RESERVED: [(ClusterCidr, &str); 4] = [
     (ClusterCidr { network: Ipv4Addr::new(224, 0, 0, 0), prefix: 3 }, "multicast and future use"),
 ];
 
-/// The IPv4 range from which each node of a cluster gets a /24 for its containers. By default 10.216.0.0/13.
+/// The IPv4 range from which each node in a cluster gets a /24 for its containers. Defaults to 10.216.0.0/13.
 ///
 /// ```
 /// use steersman_domain::container_network::ClusterCidr;
@@ -34,7 +34,7 @@ pub struct ClusterCidr {
     prefix: u8,
 }
 
-/// The reason why a text is no [`ClusterCidr`].
+/// An error returned when a string is not a valid [`ClusterCidr`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidClusterCidr {
@@ -47,17 +47,17 @@ pub enum InvalidClusterCidr {
     /// It is larger than any private network.
     #[error("the range is too large: use a prefix of 8 to 24 bits")]
     TooLarge,
-    /// Its address is not the first one of this network.
+    /// The address has host bits set. Contains the network it belongs to.
     #[error("the address is not the first of its network: write {0}")]
     HostBits(ClusterCidr),
-    /// It overlaps this network, which has this purpose.
+    /// The range overlaps a reserved network. Contains that network and its purpose.
     #[error("the range overlaps {0}, which is for {1}: use a private network, such as 10.42.0.0/16")]
     Reserved(String, &'static str),
 }
 
 impl ClusterCidr {
-    /// On the namespace `kube-system`: the address range of the containers, if it is not the default. It is set when
-    /// the cluster is created, and never changes.
+    /// On the `kube-system` namespace: the container address range, if it is not the default. It is set when the
+    /// cluster is created, and never changes.
     pub const ANNOTATION: &str = "steersman.io/cluster-cidr";
 
     /// Returns the key of the object that has [`ClusterCidr::ANNOTATION`].
@@ -65,7 +65,7 @@ impl ClusterCidr {
         Key::cluster(Kind::Namespace, "kube-system")
     }
 
-    /// Returns the range of a cluster, from the metadata of the object with [`ClusterCidr::key`].
+    /// Returns a cluster's range, given the metadata of the object at [`ClusterCidr::key`].
     pub fn recorded_in(system: &ObjectMeta) -> Self {
         system.annotations.get(Self::ANNOTATION).and_then(|text| text.parse().ok()).unwrap_or_default()
     }
@@ -80,7 +80,7 @@ impl ClusterCidr {
         Ipv4Addr::from(mask(self.prefix))
     }
 
-    /// Returns the number of nodes that it has room for.
+    /// Returns the number of nodes that fit in the range.
     pub fn nodes(self) -> u32 {
         1 << (NODE_PREFIX - self.prefix)
     }
@@ -90,7 +90,7 @@ impl ClusterCidr {
         self.overlaps(ip, 32)
     }
 
-    /// Returns whether it has an address of another network.
+    /// Returns whether the range overlaps another network.
     pub fn overlaps(self, network: Ipv4Addr, prefix: u8) -> bool {
         (self.network.to_bits() ^ network.to_bits()) & mask(self.prefix.min(prefix)) == 0
     }

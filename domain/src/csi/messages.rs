@@ -1,4 +1,4 @@
-//! The input and the results of the calls of a driver.
+//! The inputs and results of driver calls.
 
 use crate::{Map, Str, Uid};
 use serde::{Deserialize, Serialize};
@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::path::PathBuf;
 
-/// A socket by which a driver asks to be registered.
+/// A socket through which a driver requests registration.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RegistrationSocket {
     /// The name of its file.
@@ -39,9 +39,9 @@ pub struct Driver {
     pub endpoint: PathBuf,
     /// Its name for this node.
     pub node_id: Str,
-    /// The number of volumes that it can provide on this node; 0: no limit.
+    /// The number of volumes that it can provide on this node, or 0 for no limit.
     pub max_volumes: i64,
-    /// The labels by which volumes select this node.
+    /// The labels that volumes use to select this node.
     pub topology: Map<Str>,
     /// The optional calls that it serves.
     pub capabilities: BTreeSet<Capability>,
@@ -54,8 +54,10 @@ impl Driver {
     }
 }
 
-/// The record of one volume of one pod. It is stored before each call that it may have to undo, and has all that is
-/// needed for that without the API. Its paths are those that drivers see. The names of its fields are a storage format.
+/// The record for one pod's use of one volume.
+///
+/// It is saved before each call that may have to be undone, and contains everything needed to undo it without the API.
+/// Its paths are as drivers see them. Its field names are part of the storage format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Publication {
@@ -79,7 +81,7 @@ pub struct Publication {
     pub may_be_published: bool,
 }
 
-/// The users that a volume may have at once, with the numbers of the specification.
+/// Who may use a volume at the same time. The numbers match the CSI specification.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AccessMode {
     /// Writers on one node, for drivers without [`Capability::MultiWriter`].
@@ -95,16 +97,16 @@ pub enum AccessMode {
     SingleNodeMultiWriter = 7,
 }
 
-/// The way in which a volume is staged, published or expanded.
+/// How a volume is staged, published or expanded.
 #[derive(Clone, Default, PartialEq)]
 pub struct MountRequest {
     /// True for a block device, which has no type, flags or group.
     pub is_block: bool,
-    /// The type of the file system; empty: the driver's choice.
+    /// The file system type, or empty to let the driver choose.
     pub fs_type: Str,
     /// The options of the mount.
     pub mount_flags: Vec<Str>,
-    /// The group that the driver gives the files to.
+    /// The group that the driver assigns to the files.
     pub group: Option<i64>,
     /// The users that the volume may have.
     pub mode: AccessMode,
@@ -149,10 +151,10 @@ fn code_name(code: usize) -> &'static str {
     CODES.get(code).copied().unwrap_or("Unknown")
 }
 
-/// A failed call of a driver, or a failure of the files around it.
+/// An error from a driver call, or from the file operations around it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DriverError {
-    /// The driver has answered with an error.
+    /// The driver returned an error.
     #[error("rpc error: code = {} desc = {message}", code_name(*code))]
     Status {
         /// The status code of gRPC.
@@ -160,10 +162,10 @@ pub enum DriverError {
         /// The message of the driver.
         message: String,
     },
-    /// The plugin behind a socket is no CSI driver that a node can use.
+    /// The plugin behind the socket is not a CSI driver that a node can use.
     #[error("{0}")]
     Unsupported(String),
-    /// There is no answer, so the call may or may not have had its effect.
+    /// There was no response, so the call may or may not have taken effect.
     #[error("{0}")]
     Unavailable(String),
 }
@@ -173,7 +175,7 @@ impl DriverError {
         matches!(self, DriverError::Status { code, .. } if names.contains(&code_name(*code)))
     }
 
-    /// Returns whether the call has ended without an effect, so that there is nothing to undo.
+    /// Returns whether the call finished without any effect, so there is nothing to undo.
     pub fn is_final(&self) -> bool {
         let may_go_on = ["Canceled", "DeadlineExceeded", "Unavailable", "ResourceExhausted", "Aborted"];
         matches!(self, DriverError::Status { .. }) && !self.has_code(&may_go_on)

@@ -1,5 +1,7 @@
 //! The Container Storage Interface: the objects that describe drivers and their volumes, and the port through which a
-//! node calls its drivers. Source of the terms: the CSI specification, and Kubernetes' `storage.k8s.io/v1`.
+//! node calls its drivers.
+//!
+//! The terminology comes from the CSI specification and Kubernetes' `storage.k8s.io/v1`.
 
 mod messages;
 mod objects;
@@ -14,11 +16,11 @@ pub use objects::{
 };
 pub use port::VolumeDrivers;
 
-/// The kinds that limit the nodes for a pod.
+/// The kinds that restrict which nodes a pod can run on.
 pub static SCHEDULING_KINDS: [&DynamicKind; 3] = [&CSI_DRIVER, &CSI_NODE, &CSI_STORAGE_CAPACITY];
 /// The directory in which drivers expect their sockets and volumes.
 pub const KUBELET_DIRECTORY: &str = "/var/lib/kubelet";
-/// The field of a node's status with the attached volumes that it may have mounted.
+/// The node status field that lists the attached volumes that the node may have mounted.
 pub const VOLUMES_IN_USE: &str = "volumesInUse";
-/// The field of a claim's status that names the party whose turn it is in an expansion.
+/// The claim status field that says who has to act next in an expansion.
 pub const RESIZE_STATUSES: &str = "allocatedResourceStatuses";

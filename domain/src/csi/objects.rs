@@ -33,7 +33,7 @@ entity! {
         path: Str = "devicePath",
     }
 
-    /// The spec of a CSIDriver. The default describes a driver without such an object.
+    /// A CSIDriver's spec. The default describes a driver that has no CSIDriver object.
     pub struct DriverSpec {
         /// Absent: true.
         attach_required: Option<bool> = "attachRequired",
@@ -47,11 +47,11 @@ entity! {
         tokens_in_secrets: bool = "serviceAccountTokenInSecrets",
         requires_republish: bool = "requiresRepublish",
         must_be_registered: bool = "preventPodSchedulingIfMissing",
-        /// The interval at which nodes ask for their limit again; absent: they do not.
+        /// How often nodes refresh their volume limit. If absent, they never do.
         limit_update_seconds: Option<u64> = "nodeAllocatableUpdatePeriodSeconds",
     }
 
-    /// A token of the pod that its driver asks for.
+    /// A pod token that the driver requests.
     pub struct DriverToken {
         /// Empty: the API.
         audience: Str = "audience",
@@ -76,7 +76,7 @@ entity! {
         count: Option<i32> = "count",
     }
 
-    /// A VolumeAttachment: the request to attach a volume to a node, and the answer of the driver's attacher.
+    /// A VolumeAttachment: a request to attach a volume to a node, and the response from the driver's attacher.
     pub struct Attachment {
         spec: AttachmentSpec = "spec",
         status: AttachmentStatus = "status",
@@ -97,7 +97,7 @@ entity! {
     /// The answer of an attacher.
     pub struct AttachmentStatus {
         attached: bool = "attached",
-        /// The input of the driver's calls on the node.
+        /// The input for the driver's calls on the node.
         metadata: Map<Str> = "attachmentMetadata",
         attach_error: Option<AttachmentError> = "attachError",
     }
@@ -107,7 +107,7 @@ entity! {
         message: Str = "message",
     }
 
-    /// A CSIStorageCapacity: the room for new volumes of a class on some nodes.
+    /// A CSIStorageCapacity: the capacity available for new volumes of a class on a set of nodes.
     pub struct StorageCapacity {
         /// Absent: no node.
         node_topology: Option<LabelSelector> = "nodeTopology",
@@ -117,12 +117,12 @@ entity! {
     }
 }
 
-/// Returns a field that its struct lacks, or the default of its type.
+/// Returns a field that the struct does not model, or its type's default value.
 pub fn field<T: Default + DeserializeOwned>(extra: &Extra, name: &str) -> T {
     extra.parse(name)
 }
 
-/// Sets a field that its struct lacks. The default of its type removes the field.
+/// Sets a field that the struct does not model. Setting the type's default value removes the field.
 pub fn set_field<T: Default + PartialEq + Serialize>(extra: &mut Extra, name: &str, value: &T) {
     if *value == T::default() {
         extra.remove(name);
@@ -151,8 +151,8 @@ impl CsiSource {
         volume.spec.extra.parse("csi")
     }
 
-    /// Returns the source of an inline volume, without a handle. Its Secret is in the namespace of the pod, whatever
-    /// the volume says.
+    /// Returns an inline volume's source, which has no handle. Its Secret is always in the pod's namespace, regardless
+    /// of what the volume specifies.
     pub fn inline(pod: &Pod, volume: &Volume) -> Option<Self> {
         let written = volume.extra.parse::<Option<CsiSource>>("csi")?;
         let namespace = pod.metadata.namespace.clone();

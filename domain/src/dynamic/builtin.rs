@@ -1,4 +1,4 @@
-//! The kinds of Kubernetes that are stored as dynamic objects.
+//! The Kubernetes kinds that are stored as dynamic objects.
 
 use super::kind::DynamicKind;
 use crate::{Key, Str};
@@ -21,7 +21,7 @@ macro_rules! kinds {
             namespaced: $namespaced,
         };)*
 
-        /// Group, kind, plural and scope of each, for constants.
+        /// Each kind's group, name, plural and scope, for use in constants.
         #[doc(hidden)]
         pub const NAMES: &[(&str, &str, &str, bool)] = &[$(($group, $kind, $plural, $namespaced)),*];
 
@@ -81,7 +81,7 @@ pub fn find(group: &str, kind: &str) -> Option<&'static DynamicKind> {
     ALL.iter().copied().find(|known| known.kind == kind && known.group == group)
 }
 
-/// Returns the kind of an object, unless it is typed or a custom resource.
+/// Returns an object's kind, or `None` if it is typed or a custom resource.
 pub fn of(key: &Key) -> Option<&'static DynamicKind> {
     let names = key.kind_names();
     find(names.group, names.kind).filter(|kind| kind.plural == names.plural)

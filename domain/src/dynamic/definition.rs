@@ -1,5 +1,5 @@
-//! The life cycle of a CustomResourceDefinition: the names that it gets, and its conditions. Its
-//! schemas belong to the wire format and are not read here.
+//! A CustomResourceDefinition's lifecycle: the names it is assigned, and its conditions. Its schemas belong to the wire
+//! format and are not read here.
 
 use super::builtin::{self, CUSTOM_RESOURCE_DEFINITION};
 use super::kind::DynamicKind;
@@ -10,7 +10,7 @@ use crate::{Condition, Key, Kind, Object, Str, Time};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// The finalizer of a deleted definition until its objects are gone.
+/// The finalizer that keeps a deleted definition until its objects are gone.
 pub const CLEANUP_FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
 
 /// Fields of `names` whose values must differ within a group, with the reason of a conflict.
@@ -43,13 +43,13 @@ fn spec(definition: Dynamic<'_>) -> Spec {
     serde_json::from_slice::<Content>(definition.content().as_bytes()).unwrap_or_default().spec
 }
 
-/// Returns the key of the definition of an object, if it is a custom resource.
+/// Returns the key of an object's definition, if the object is a custom resource.
 pub fn key_for(object: &Key) -> Option<Key> {
     let is_custom = object.is_dynamic() && builtin::of(object).is_none();
     is_custom.then(|| CUSTOM_RESOURCE_DEFINITION.key("", &object.qualified_plural()))
 }
 
-/// Returns the group of the definition with a name.
+/// Returns the API group, given a definition's name.
 pub fn group_of(name: &str) -> &str {
     name.split_once('.').map_or("", |(_, group)| group)
 }
@@ -70,7 +70,7 @@ fn builtin_names(spec: &Spec) -> Option<Value> {
     .map(|(_, kind, plural)| json!({"kind": kind, "plural": plural}))
 }
 
-/// Returns the kind of a definition, once it is established.
+/// Returns the kind that a definition defines, once it is established.
 pub fn defined_kind(definition: &Object) -> Option<DynamicKind> {
     let definition = Dynamic::of(definition).filter(|definition| is_established(&definition.status_value()))?;
     // Clients can write the status, so it proves nothing about built-in names.
@@ -83,7 +83,7 @@ pub fn defined_kind(definition: &Object) -> Option<DynamicKind> {
     })
 }
 
-/// Returns the name of the version in which the objects of a definition are stored when they are written.
+/// Returns the name of the version that a definition's objects are stored in when written.
 pub fn storage_version(definition: &Object) -> Option<Str> {
     let versions = spec(Dynamic::of(definition)?).versions;
     versions.into_iter().find(|version| version.storage).map(|version| version.name)

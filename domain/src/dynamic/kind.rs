@@ -5,7 +5,7 @@ use crate::ports::Scope;
 use crate::{Key, Kind, Str};
 use smol_str::format_smolstr;
 
-/// A kind of dynamic objects, in all of its versions.
+/// A dynamic object kind, across all its versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DynamicKind {
     /// API group; empty for the core group.
@@ -33,9 +33,9 @@ impl DynamicKind {
 
     /// Returns the name under which stores keep the objects: `plural.group/Kind`.
     ///
-    /// Built-in kinds that release 0.1.2 lacks have the form `.plural.group:Kind`. A leader of 0.1.1 or 0.1.2 would
-    /// otherwise delete their objects as custom resources without a definition. It reads a name without a slash as the
-    /// empty collection `/`, and continues its search after that. So the name must also sort before `/`.
+    /// Built-in kinds that release 0.1.2 lacks use the form `.plural.group:Kind`. Otherwise, a leader running 0.1.1 or
+    /// 0.1.2 would delete their objects as custom resources with no definition. Such a leader reads a name without a
+    /// slash as the empty collection `/`, and continues its search from there, so the name must also sort before `/`.
     pub fn collection(&self) -> Str {
         let dot = if self.group.is_empty() { "" } else { "." };
         if builtin::is_hidden(self) {

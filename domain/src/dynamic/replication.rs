@@ -1,5 +1,5 @@
-//! ReplicationControllers as ReplicaSets. The kinds differ only in the form of the selector, so
-//! they share their controller, as in Kubernetes.
+//! Treats ReplicationControllers as ReplicaSets. The two kinds differ only in their selector format, so they share a
+//! controller, as in Kubernetes.
 
 use super::builtin::REPLICATION_CONTROLLER;
 use super::view::Dynamic;
@@ -25,12 +25,12 @@ pub fn as_replica_set(object: &Object) -> Option<ReplicaSet> {
     })
 }
 
-/// Returns a ReplicationController with another status.
+/// Returns a ReplicationController with its status replaced.
 pub fn with_status(object: &Object, status: &ReplicaSetStatus) -> Option<Object> {
     Some(view(object)?.with_status(&serde_json::to_value(status).ok()?))
 }
 
-/// Returns a ReplicationController with another number of replicas.
+/// Returns a ReplicationController with its replica count replaced.
 pub fn with_replicas(object: &Object, replicas: i32) -> Option<Object> {
     let mut json = view(object)?.value();
     json.get_mut("spec")?.as_object_mut()?.insert("replicas".into(), replicas.into());

@@ -1,5 +1,5 @@
-//! The stored form of a dynamic object: its parts as raw fields of the internal kind. They are
-//! separate, so that the API compares and replaces them without parsing JSON.
+//! The stored form of a dynamic object, whose parts are raw fields of the internal kind. Keeping the parts separate
+//! lets the API compare and replace them without parsing JSON.
 
 use super::kind::DynamicKind;
 use crate::object::{DecodeError, encode, from_value};
@@ -20,7 +20,7 @@ const STATUS_IS_CONTENT: &str = "statusIsContent";
 pub struct Dynamic<'a>(&'a Carrier);
 
 impl<'a> Dynamic<'a> {
-    /// Returns the view of an object, unless it is typed.
+    /// Returns a view of an object, or `None` if it is typed.
     pub fn of(object: &'a Object) -> Option<Self> {
         match object {
             Object::AddressLedger(carrier) if carrier.extra.get(COLLECTION).is_some() => Some(Dynamic(carrier)),
@@ -58,12 +58,12 @@ impl<'a> Dynamic<'a> {
         self.status().and_then(|status| serde_json::from_slice(status.as_bytes()).ok()).unwrap_or_default()
     }
 
-    /// Returns whether `status` is a field like any other, as in kinds without that subresource.
+    /// Returns whether `status` is an ordinary field, as it is for kinds with no status subresource.
     pub fn status_is_content(self) -> bool {
         self.0.extra.get(STATUS_IS_CONTENT).is_some()
     }
 
-    /// Returns the JSON of the whole object, as clients know it.
+    /// Returns the whole object's JSON, as clients see it.
     pub fn json(self) -> Vec<u8> {
         let fields = self.content().strip_prefix('{').and_then(|text| text.strip_suffix('}')).unwrap_or_default();
         let mut json = Vec::with_capacity(fields.len() + 1024);
@@ -81,17 +81,17 @@ impl<'a> Dynamic<'a> {
         json
     }
 
-    /// Returns the whole object, as clients know it.
+    /// Returns the whole object, as clients see it.
     pub fn value(self) -> Value {
         serde_json::from_slice(&self.json()).unwrap_or_default()
     }
 
-    /// Returns the object with another status; null removes it.
+    /// Returns the object with its status replaced. Passing null removes the status.
     pub fn with_status(self, status: &Value) -> Object {
         self.with_field(STATUS, (!status.is_null()).then(|| raw(status)))
     }
 
-    /// Returns the object with the status of another.
+    /// Returns the object with its status copied from `other`.
     pub fn with_status_of(self, other: Dynamic<'_>) -> Object {
         let status = other.0.extra.entries().find(|(name, _)| *name == STATUS);
         self.with_field(STATUS, status.map(|(_, status)| status.to_owned()))
@@ -102,7 +102,7 @@ impl<'a> Dynamic<'a> {
         self.with_field(API_VERSION, Some(raw(&api_version.into())))
     }
 
-    /// Returns the object as one of a kind without a status subresource.
+    /// Returns the object as if its kind had no status subresource.
     pub fn with_status_as_content(self) -> Object {
         self.with_field(STATUS_IS_CONTENT, Some(raw(&Value::Bool(true))))
     }
@@ -131,14 +131,14 @@ fn is_deeper(value: &Value, max: usize) -> bool {
 }
 
 impl DynamicKind {
-    /// Maximum nesting of an object. JSON parsers stop at 128 levels, and lists, watch events and
-    /// managed fields add some.
+    /// The maximum nesting depth of an object. JSON parsers stop at 128 levels, and lists, watch events and managed
+    /// fields each add a few.
     pub const MAX_DEPTH: usize = 100;
 
     /// Creates an object of this kind from its JSON.
     ///
     /// # Errors
-    /// If the value is not an object, is nested too deeply, or has malformed metadata.
+    /// Fails if the value is not an object, is nested too deeply, or has malformed metadata.
     pub fn object(&self, json: Value) -> Result<Object, DecodeError> {
         let Value::Object(mut fields) = json else { return Err(DecodeError("expected an object".into())) };
         fields.remove("kind");

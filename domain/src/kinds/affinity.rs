@@ -25,7 +25,7 @@ entity! {
         /// namespace applies.
         namespaces: Vec<Str> = "namespaces",
         topology_key: Str = "topologyKey",
-        /// Namespaces by label, in addition to those by name; empty: all.
+        /// Selects namespaces by label, in addition to those listed by name. An empty selector matches all namespaces.
         namespace_selector: Option<LabelSelector> = "namespaceSelector",
         /// Labels whose values on the incoming pod are added to the selector.
         match_label_keys: Vec<Str> = "matchLabelKeys",
@@ -41,7 +41,7 @@ entity! {
 
     /// Limits how unevenly the selected pods may be distributed over the values of a node label.
     pub struct TopologySpreadConstraint {
-        /// Maximum difference in pods between a domain and the one with the fewest, at least 1.
+        /// The maximum difference in pod count between any domain and the one with the fewest pods. Must be at least 1.
         max_skew: i32 = "maxSkew",
         topology_key: Str = "topologyKey",
         /// `DoNotSchedule` or `ScheduleAnyway`.

@@ -4,14 +4,14 @@ use crate::entity::entity;
 use crate::healing::COMPAT;
 use crate::{AlwaysI32, Condition, Kind, LabelSelector, ObjectMeta, Quantity, Str, Time};
 
-/// On an autoscaler: the scaling rule. The value `founding` changes the replicas by one at a time, with at most one
-/// step in the period of a policy, in either direction. Default: the Kubernetes rule.
+/// On an autoscaler: the scaling rule. With the value `founding`, the replica count changes by one at a time, at most
+/// once per policy period in either direction. Defaults to the Kubernetes rule.
 ///
 /// That value is [`COMPAT`].
 pub const SCALING: &str = "steersman.io/scaling";
 
 entity! {
-    /// Adjusts the number of replicas of a workload to its metrics.
+    /// Scales a workload's replica count based on its metrics.
     pub struct HorizontalPodAutoscaler[Kind::HorizontalPodAutoscaler] {
         metadata: ObjectMeta = "metadata",
         spec: HorizontalPodAutoscalerSpec = "spec",
@@ -24,7 +24,7 @@ entity! {
         /// Absent: 1.
         min_replicas: Option<i32> = "minReplicas",
         max_replicas: i32 = "maxReplicas",
-        /// The metric that requires the most replicas decides.
+        /// The metrics to scale on. The one that requires the most replicas wins.
         metrics: Vec<MetricSpec> = "metrics",
         behavior: Option<ScalingBehavior> = "behavior",
     }
@@ -46,20 +46,20 @@ entity! {
         selector: Option<LabelSelector> = "selector",
     }
 
-    /// A metric of each pod, compared by its average.
+    /// A per-pod metric, averaged across pods.
     pub struct PodsMetricSource {
         metric: MetricIdentifier = "metric",
         target: MetricTarget = "target",
     }
 
-    /// A metric of one object of the namespace.
+    /// A metric for a single object in the namespace.
     pub struct ObjectMetricSource {
         described_object: CrossReference = "describedObject",
         target: MetricTarget = "target",
         metric: MetricIdentifier = "metric",
     }
 
-    /// A metric of something outside the cluster.
+    /// A metric from outside the cluster.
     pub struct ExternalMetricSource {
         metric: MetricIdentifier = "metric",
         target: MetricTarget = "target",
@@ -101,7 +101,7 @@ entity! {
         /// Policy to apply: `Max` (the default), `Min`, or `Disabled`.
         select_policy: Str = "selectPolicy",
         policies: Vec<ScalingPolicy> = "policies",
-        /// Relative deviation from the target that is ignored; absent: 0.1.
+        /// How far a metric may deviate from its target, as a fraction, before it counts. Defaults to 0.1.
         tolerance: Option<Quantity> = "tolerance",
     }
 
@@ -174,7 +174,7 @@ entity! {
 }
 
 entity! {
-    /// A reference to an object of the same namespace, by kind and name.
+    /// A reference to an object in the same namespace, by kind and name.
     pub struct CrossReference {
         kind: Str = "kind",
         name: Str = "name",

@@ -1,4 +1,4 @@
-//! The async form of the `KubernetesOrchestrator` interface, for any cluster, live or simulated.
+//! The async version of the `KubernetesOrchestrator` interface, for any live or simulated cluster.
 
 use super::model::{ClusterStats, Node, NodeState, Pod, RaftState, SelfHealingEvent};
 use super::objects::{self, id_of};
@@ -18,8 +18,8 @@ use steersman_driver::node_agent::LEASE_NAMESPACE;
 use steersman_http::HttpApi;
 use tokio::sync::Mutex;
 
-/// The async form of [`KubernetesOrchestrator`](super::KubernetesOrchestrator), which documents the
-/// methods. Clones are cheap and refer to the same cluster.
+/// The async version of [`KubernetesOrchestrator`](super::KubernetesOrchestrator); see that type for method
+/// documentation. Clones are cheap and refer to the same cluster.
 ///
 /// It works with any cluster: `AsyncOrchestrator::from(&cluster)` takes a [`Cluster`], or a
 /// [`SimulatedCluster`] in virtual time.
@@ -43,10 +43,10 @@ impl std::fmt::Debug for AsyncOrchestrator {
 
 #[cfg(any(feature = "raft", all(feature = "replication", feature = "testing")))]
 impl crate::simulation::SimulatedServers {
-    /// Returns the interface of `KubernetesOrchestrator` on a running server.
+    /// Returns the `KubernetesOrchestrator` interface for a running server.
     ///
     /// # Panics
-    /// When the server has crashed.
+    /// Panics if the server has crashed.
     pub fn orchestrator(&self, number: usize) -> AsyncOrchestrator {
         AsyncOrchestrator::new(&self.server(number), self.functions(), Some(&self.consensus(number)))
     }
@@ -69,7 +69,7 @@ impl From<&SimulatedCluster> for AsyncOrchestrator {
 }
 
 impl AsyncOrchestrator {
-    /// Drives the existing cluster of a handle from [`Handle::connect`]; see
+    /// Drives an existing cluster through a handle from [`Handle::connect`]. See
     /// [`KubernetesOrchestrator::connect`](super::KubernetesOrchestrator::connect).
     #[cfg(feature = "kube")]
     pub fn on_existing(handle: &Handle) -> Self {
@@ -88,7 +88,7 @@ impl AsyncOrchestrator {
         }
     }
 
-    /// Returns the handle of the cluster, for new code.
+    /// Returns the cluster's handle, for use in new code.
     pub fn handle(&self) -> &Handle {
         &self.handle
     }
@@ -99,7 +99,7 @@ impl AsyncOrchestrator {
         self.http.clone()
     }
 
-    /// Returns the registry of functions that images can name.
+    /// Returns the registry of functions that images can refer to.
     pub fn functions(&self) -> &Registry {
         self.images.functions()
     }

@@ -5,17 +5,16 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
-/// The program that an image runs: a function or a command that the host program provides. An image
-/// with the name of a registered function runs that function without further setup.
+/// The program that an image runs: a function or command that the host program provides. If an image has the same name
+/// as a registered function, it runs that function with no extra setup.
 ///
-/// All other images run nothing. Their pods only occupy resources of their node, and have the label
-/// [`RUNTIME`](super::RUNTIME) in their status.
+/// Any other image runs nothing. Its pods just take up resources on their node, and have the
+/// [`RUNTIME`](super::RUNTIME) label in their status.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Program {
-    /// A function of this process, by its registered name, with its parameters.
+    /// A function in this process, given by its registered name and its parameters.
     Function(String, Option<Value>),
-    /// An operating-system process: a program and its arguments. It needs a cluster with a data
-    /// directory.
+    /// An OS process, given by a program and its arguments. Requires a cluster with a data directory.
     Command(Vec<String>),
 }
 

@@ -1,4 +1,4 @@
-//! Client-side apply: parses YAML into objects, with the checks and defaults of the server.
+//! Client-side apply: parses YAML into objects, with the same checks and defaults as the server.
 
 use super::{MAX_ATTEMPTS, options};
 use serde_json::Value;
@@ -18,7 +18,7 @@ use steersman_kubernetes::{
     yaml_documents,
 };
 
-/// The reason why a manifest was not fully applied. The objects before the failed one are applied.
+/// An error returned when a manifest is not fully applied. Objects before the failing one stay applied.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ApplyError {
     /// The text is not valid YAML.

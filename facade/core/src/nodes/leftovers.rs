@@ -1,5 +1,4 @@
-//! Pods and agents that still run in a data directory after the server or agent that started them
-//! has ended.
+//! Pods and agents that are still running in a data directory after the server or agent that started them has exited.
 
 use crate::data_dir::{DataDir, DataDirError, stored_block};
 use crate::nodes::local::processes::node_cgroup;
@@ -17,10 +16,10 @@ use steersman_domain::{ObjectMeta, Str, Uid};
 use steersman_runtime::{LocalNodes, LocalNodesConfig, OpenError, ProcessConfig};
 use tokio::task::JoinSet;
 
-/// The reason why leftover pods and agents could not be found or ended.
+/// An error returned when leftover pods and agents cannot be found or stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum LeftoversError {
-    /// The data directory is unusable, or a running server or agent uses it.
+    /// The data directory is unusable, or is in use by a running server or agent.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
     /// The directory does not exist.
@@ -56,8 +55,8 @@ struct RunningPod {
     metadata: ObjectMeta,
 }
 
-/// Pods and agents that run in a data directory without a server or agent. The directory is locked
-/// while this value exists.
+/// Pods and agents that were left running in a data directory with no server or agent. The directory stays locked for
+/// as long as this value exists.
 pub struct Leftovers {
     pods: Vec<RunningPod>,
     /// The agents of provisioned nodes, which end their own pods, and the names of the running
@@ -84,12 +83,11 @@ fn subdirs(path: &Path) -> Result<Vec<PathBuf>, DataDirError> {
 }
 
 impl Leftovers {
-    /// Finds the running pods and agents. `shim` is the command of
-    /// [`ClusterBuilder::shim`](crate::ClusterBuilder::shim); `None` means this program.
+    /// Finds the running pods and agents. `shim` is the command passed to
+    /// [`ClusterBuilder::shim`](crate::ClusterBuilder::shim), or `None` for the current program.
     ///
     /// # Errors
-    /// When the directory does not exist, is in use by a server or agent, or has unreadable
-    /// records.
+    /// Fails if the directory does not exist, is in use by a server or agent, or contains unreadable records.
     pub async fn find(data_dir: &Path, shim: Option<Vec<OsString>>) -> Result<Self, LeftoversError> {
         if !data_dir.is_dir() {
             return Err(LeftoversError::Absent { path: data_dir.to_owned() });
@@ -127,23 +125,23 @@ impl Leftovers {
         Ok(Leftovers { pods, agents, data_dir: locked })
     }
 
-    /// Returns the running pods without an agent, as `NAMESPACE/NAME`.
+    /// Returns the running pods that have no agent, as `NAMESPACE/NAME`.
     pub fn pods(&self) -> impl Iterator<Item = &str> {
         self.pods.iter().filter(|pod| !pod.containers.is_empty()).map(|pod| pod.name.as_str())
     }
 
-    /// Returns the nodes whose agents still run.
+    /// Returns the nodes whose agents are still running.
     pub fn nodes(&self) -> impl Iterator<Item = &str> {
         self.agents.iter().flat_map(|(_, running)| running).map(Str::as_str)
     }
 
-    /// Ends all pods and agents concurrently.
+    /// Stops all pods and agents concurrently.
     ///
-    /// Each program gets a signal to end, and is killed after `grace`. Agents give their pods the
-    /// grace periods of the pods. The objects stay, so the next start runs the pods again.
+    /// Each program is signalled to exit, and is killed after `grace`. Agents honour each pod's own grace period. The
+    /// objects are kept, so the pods run again on the next start.
     ///
     /// # Errors
-    /// The error of the first pod that could not be ended. All others have ended.
+    /// Returns the error from the first pod that could not be stopped. All the other pods have stopped.
     pub async fn end(self, grace: Duration) -> Result<(), LeftoversError> {
         let agents = async {
             if let Some((agents, _)) = &self.agents {

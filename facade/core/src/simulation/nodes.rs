@@ -29,10 +29,10 @@ use tokio::sync::watch;
 /// Returns the behaviour of a simulated container.
 pub type Life = Arc<dyn Fn(&ContainerSpec) -> SimulatedLife + Send + Sync>;
 
-/// Creates a runtime for a node, beside the simulated one.
+/// Creates a runtime for a node, in addition to the simulated one.
 pub type RuntimeFactory = Arc<dyn Fn(&RuntimeSeat) -> Arc<dyn Runtime> + Send + Sync>;
 
-/// The environment of a runtime in a simulation.
+/// The environment that a simulation provides to a runtime.
 #[derive(Clone)]
 pub struct RuntimeSeat {
     /// Name of the node.
@@ -51,7 +51,7 @@ impl std::fmt::Debug for RuntimeSeat {
     }
 }
 
-/// The reason why a fault could not be injected.
+/// An error returned when a fault cannot be injected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FaultError {
     /// There is no such node.
@@ -70,7 +70,7 @@ pub enum FaultError {
         /// Name of the pod.
         name: String,
     },
-    /// The runtime of a node returned an error.
+    /// A node's runtime returned an error.
     #[error("cannot read node {0}: {1}")]
     Runtime(String, RuntimeError),
 }

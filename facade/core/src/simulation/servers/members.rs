@@ -1,15 +1,15 @@
-//! Changes of the members of a simulated Raft group.
+//! Membership changes in a simulated Raft group.
 
 use super::SimulatedServers;
 use super::server::{Server, member_id, number_of, peer};
 use steersman_application::client::ApiError;
 
 impl SimulatedServers {
-    /// Starts a further server with its nodes, makes it a voter once it has caught up, and returns its number.
+    /// Starts another server with its nodes, promotes it to voter once it has caught up, and returns its number.
     ///
     /// # Errors
-    /// When the group does not commit the change in time, as without a majority. The new server is then crashed. The
-    /// change can still take effect once the majority is back: ask [`Self::members`].
+    /// Fails if the group does not commit the change in time, for example because it has no majority. The new server is
+    /// then crashed. The change may still take effect once the majority is back, so check [`Self::members`].
     pub async fn add_member(&self) -> Result<usize, ApiError> {
         let asked = self.best_informed(None)?;
         let number = self.add_server();
@@ -24,11 +24,11 @@ impl SimulatedServers {
         Ok(number)
     }
 
-    /// Removes a server from the group, whether it runs or not, and then ends it. Its number is not used again.
+    /// Removes a server from the group, whether or not it is running, and then stops it. Its number is never reused.
     ///
     /// # Errors
-    /// When there is no such server, it is the last voter, or the group does not commit the change in time. In the last
-    /// case the change can still take effect: ask [`Self::members`].
+    /// Fails if the server does not exist, if it is the last voter, or if the group does not commit the change in time.
+    /// In the last case, the change may still take effect, so check [`Self::members`].
     pub async fn remove_member(&self, number: usize) -> Result<(), ApiError> {
         if number >= self.machines.lock().len() {
             return Err(ApiError::BadRequest(format!("there is no server {number}")));
@@ -41,7 +41,7 @@ impl SimulatedServers {
         Ok(())
     }
 
-    /// Returns the numbers of the members, as the leader knows them, or else another running server.
+    /// Returns the members' numbers according to the leader or, failing that, another running server.
     pub fn members(&self) -> Vec<usize> {
         self.best_informed(None).map(|server| members_of(&server)).unwrap_or_default()
     }
