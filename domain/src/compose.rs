@@ -192,7 +192,7 @@ pub enum Awaited {
     Started,
     /// The containers of one of its pods are ready.
     Healthy,
-    /// The Job is complete.
+    /// The containers in one of its pods have started.
     Completed,
 }
 

@@ -162,7 +162,7 @@ impl Amount {
         Some((millionths / 1_000_000, millionths % 1_000_000))
     }
 
-    /// Like [`Amount::quantity`], but for bytes: uses a binary suffix if the result is no longer.
+    /// Like [`Amount::quantity`], but for bytes: uses a binary suffix if the result is at least as short.
     pub fn bytes(self) -> Quantity {
         let decimal = self.quantity();
         match i64::try_from(self.0 / NANO) {

@@ -98,7 +98,7 @@ impl ReportedValue {
     }
 }
 
-/// Reason why a report was rejected.
+/// An error returned when a report is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReportError {
     /// A required part is missing.

@@ -58,13 +58,15 @@
 //! |---|---|
 //! | Start a cluster | [`Cluster`], [`ClusterBuilder`], [`Settings`], [`Storage`] |
 //! | Use objects, watches and messages | [`Handle`] (a [`Cluster`] dereferences to it), [`Query`], [`Watch`] |
-//! | Configure its behaviour | [`Scheduling`], [`Autoscaling`], [`Healing`], [`Metrics`], [`Backups`], [`Provisioner`] |
+//! | Configure it | [`Scheduling`], [`Autoscaling`], [`Healing`], [`Metrics`], [`Backups`], [`Provisioner`] |
 //! | Run async functions as pods | [`functions`]: `Context`, `Registry` |
 //! | Test with virtual time and fault injection | [`simulation`]: `Simulation`, `SimulatedCluster`, `RaftSimulation` |
 //! | Run several servers in one process | `Servers` (requires the `raft` feature) |
-//! | Schedule, autoscale and heal without a cluster | [`services`]: `PodScheduler`, `AutoScaler`, `HealthMonitor`, `SelfHealer`, backed by [`repositories`] |
-//! | Write your own adapters | The [six ports](guides::ports), and [others](guides::write_an_adapter) in [`domain::ports`] |
+//! | Schedule, autoscale and heal without a cluster | [`services`], backed by [`repositories`] |
+//! | Write adapters | The [six ports](guides::ports), and [others](guides::write_an_adapter) in [`domain::ports`] |
 //! | Run programs written for `KubernetesOrchestrator` | [`compat`] |
+//!
+//! The four services are `PodScheduler`, `AutoScaler`, `HealthMonitor` and `SelfHealer`.
 //!
 //! Each of these pages includes an example. See the [`guides`] for complete programs.
 //!

@@ -37,7 +37,7 @@ pub struct StandbyMoment {
 /// The result of walking a location's files without reading their content.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inventory {
-    /// The room that they take on the disk.
+    /// The disk space that they use.
     pub bytes: u64,
     /// The number of files, directories and links.
     pub entries: u64,

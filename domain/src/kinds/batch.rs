@@ -5,18 +5,18 @@ use crate::{
     Condition, Kind, LabelSelector, ObjectMeta, ObjectReference, Pod, PodTemplateSpec, Shared, Str, Time, Uid,
 };
 
-/// The finalizer that keeps a terminated pod of a Job until it is counted.
+/// The finalizer that keeps a Job's terminated pod until it has been counted.
 pub const JOB_TRACKING: &str = "batch.kubernetes.io/job-tracking";
-/// The annotation and label with the completion index of a pod.
+/// The annotation and label that hold a pod's completion index.
 pub const JOB_COMPLETION_INDEX: &str = "batch.kubernetes.io/job-completion-index";
-/// The annotation with the number of earlier failures of the index.
+/// The annotation that holds the number of previous failures for the index.
 pub const JOB_INDEX_FAILURES: &str = "batch.kubernetes.io/job-index-failure-count";
 /// The label with the UID of the Job.
 pub const JOB_CONTROLLER_UID: &str = "batch.kubernetes.io/controller-uid";
 /// The label with the name of the Job.
 pub const JOB_NAME: &str = "batch.kubernetes.io/job-name";
 
-/// The annotation with the scheduled time of a CronJob's Job.
+/// The annotation that holds the time a CronJob's Job was scheduled for.
 pub const CRON_JOB_TIME: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
 
 entity! {
@@ -31,17 +31,16 @@ entity! {
     pub struct JobSpec {
         /// Maximum concurrent pods; absent: 1.
         parallelism: Option<i32> = "parallelism",
-        /// Required successful pods; absent: one success is sufficient, and the other pods end by
-        /// themselves.
+        /// The number of pods that must succeed. If unset, one success is enough, and the other pods exit on their own.
         completions: Option<i32> = "completions",
-        /// Seconds since the start after which the Job fails.
+        /// How many seconds the Job may run before it fails.
         active_deadline_seconds: Option<i64> = "activeDeadlineSeconds",
         /// Rules for pod failures; the first match applies.
         pod_failure_policy: Option<PodFailurePolicy> = "podFailurePolicy",
         /// Conditions under which an indexed Job succeeds early.
         success_policy: Option<SuccessPolicy> = "successPolicy",
-        /// Maximum pod failures before the Job fails; absent: 6, or no limit with
-        /// `backoffLimitPerIndex`.
+        /// The maximum number of pod failures before the Job fails. Defaults to 6, or to no limit if
+        /// `backoffLimitPerIndex` is set.
         backoff_limit: Option<i32> = "backoffLimit",
         /// Maximum failures of an index before it fails.
         backoff_limit_per_index: Option<i32> = "backoffLimitPerIndex",
@@ -52,14 +51,13 @@ entity! {
         /// UID.
         manual_selector: Option<bool> = "manualSelector",
         template: Shared<PodTemplateSpec> = "template",
-        /// Seconds after completion until the Job is deleted; absent: never.
+        /// How many seconds after completion the Job is deleted. If unset, it is never deleted.
         ttl_seconds_after_finished: Option<i32> = "ttlSecondsAfterFinished",
         /// `NonIndexed` (the default) or `Indexed`.
         completion_mode: Str = "completionMode",
         /// While true, no pods run.
         suspend: Option<bool> = "suspend",
-        /// Time at which a terminating pod is replaced: `TerminatingOrFailed` (the default) or
-        /// `Failed`.
+        /// When a terminating pod is replaced: `TerminatingOrFailed` (the default) or `Failed`.
         pod_replacement_policy: Str = "podReplacementPolicy",
         /// Name of an external controller that manages the Job.
         managed_by: Str = "managedBy",
@@ -103,7 +101,7 @@ entity! {
     pub struct SuccessPolicyRule {
         /// Indexes such as `0,2-5`; empty: all.
         succeeded_indexes: Str = "succeededIndexes",
-        /// Required number of these indexes; absent: all of them.
+        /// How many of these indexes must succeed. Defaults to all of them.
         succeeded_count: Option<i32> = "succeededCount",
     }
 
@@ -143,10 +141,9 @@ entity! {
         schedule: Str = "schedule",
         /// IANA time zone; absent: UTC.
         time_zone: Option<Str> = "timeZone",
-        /// Maximum delay of a Job in seconds; absent: no limit.
+        /// How late a Job may start, in seconds. If unset, there is no limit.
         starting_deadline_seconds: Option<i64> = "startingDeadlineSeconds",
-        /// `Allow` (the default), `Forbid` or `Replace`: policy if the previous Job is still
-        /// running.
+        /// What to do if the previous Job is still running: `Allow` (the default), `Forbid` or `Replace`.
         concurrency_policy: Str = "concurrencyPolicy",
         suspend: Option<bool> = "suspend",
         job_template: JobTemplateSpec = "jobTemplate",

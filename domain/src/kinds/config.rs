@@ -4,7 +4,7 @@ use crate::entity::entity;
 use crate::{Condition, Kind, Map, ObjectMeta, Quantity, Str};
 
 entity! {
-    /// A namespace. After deletion it remains until all its objects are gone.
+    /// A namespace. Once deleted, it remains until all its objects are gone.
     pub struct Namespace[Kind::Namespace] {
         metadata: ObjectMeta = "metadata",
         spec: NamespaceSpec = "spec",
@@ -68,7 +68,7 @@ entity! {
 }
 
 impl Namespace {
-    /// Returns whether the namespace is being deleted, so that it rejects new objects.
+    /// Returns whether the namespace is being deleted, in which case it rejects new objects.
     pub fn is_terminating(&self) -> bool {
         self.metadata.is_deleting() || self.status.phase == "Terminating"
     }

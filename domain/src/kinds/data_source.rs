@@ -1,10 +1,10 @@
-//! The object whose data a new claim asks for.
+//! The object that a new claim is populated from.
 
 use crate::{PersistentVolumeClaimSpec, Str};
 use serde::Deserialize;
 use std::fmt;
 
-/// The `dataSource` or the `dataSourceRef` of a claim.
+/// A claim's `dataSource` or `dataSourceRef`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 #[non_exhaustive]
@@ -15,7 +15,7 @@ pub struct DataSource {
     pub kind: Str,
     /// The name of the object.
     pub name: Str,
-    /// Absent or empty for the namespace of the claim.
+    /// The source's namespace. Unset or empty means the claim's own namespace.
     pub namespace: Option<Str>,
 }
 
@@ -45,7 +45,7 @@ impl fmt::Display for DataSource {
 }
 
 impl PersistentVolumeClaimSpec {
-    /// Returns the object whose data the volume must begin with; `None`: it begins empty.
+    /// Returns the object that the volume must be populated from, or `None` if it starts out empty.
     pub fn source(&self) -> Option<DataSource> {
         self.data_source_ref().or_else(|| self.data_source())
     }

@@ -1,13 +1,14 @@
-//! Defaults for pods and Jobs, applied at creation by a client, a controller or the host program.
-//! Templates stay as they were written. Defaults that templates share with pods belong to the wire
-//! format and are applied during decoding.
+//! Defaults for pods and Jobs, applied when a client, a controller or the host program creates one.
+//!
+//! Templates are left as written. Defaults that templates share with pods belong to the wire format, and are applied
+//! during decoding.
 
 use crate::{Container, Job, Pod, ResourceRequirements, Shared, Str};
 use serde_json::value::to_raw_value;
 
 impl Pod {
-    /// Sets the defaults of a pod: requests from limits, host ports on the host network, service
-    /// links, and the deprecated service account field.
+    /// Fills in a pod's defaults: requests from limits, host ports on the host network, service links, and the
+    /// deprecated service account field.
     pub fn set_defaults(&mut self) {
         let spec = &mut self.spec;
         let on_host = spec.host_network();
@@ -53,8 +54,8 @@ fn lacks_host_ports(container: &Container) -> bool {
 }
 
 impl Job {
-    /// Sets the defaults of a Job: one completion, a failure limit that depends on how failures are
-    /// counted, and the labels of its pods if it has none.
+    /// Fills in a Job's defaults: one completion, a failure limit that depends on how failures are counted, and its
+    /// pods' labels if the Job has none.
     pub fn set_defaults(&mut self) {
         let spec = &mut self.spec;
         if spec.completions.is_none() && spec.parallelism.is_none() {

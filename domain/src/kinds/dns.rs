@@ -1,4 +1,4 @@
-//! DNS settings and host names of pods.
+//! Pod DNS settings and host names.
 
 use crate::entity::entity;
 use crate::{Pod, Str, names};
@@ -42,8 +42,8 @@ impl Pod {
         (is_allowed && names::subdomain(&name).is_ok()).then_some(name)
     }
 
-    /// Returns the host name of the pod: `hostnameOverride`, `hostname`, or else its object name, shortened to the
-    /// maximum length.
+    /// Returns the pod's host name, truncated to the maximum length. Uses `hostnameOverride`, then `hostname`, then the
+    /// object name.
     pub fn hostname(&self) -> Str {
         let own = if self.spec.hostname.is_empty() { &self.metadata.name } else { &self.spec.hostname };
         let name = self.overridden_hostname().unwrap_or_else(|| own.clone());
@@ -51,7 +51,7 @@ impl Pod {
         cut.trim_end_matches(['-', '.']).into()
     }
 
-    /// Returns the fully qualified domain name of the pod, if it has one below a service.
+    /// Returns the pod's fully qualified domain name, if it has one under a service.
     pub fn full_name(&self) -> Option<String> {
         let spec = &self.spec;
         let namespace = &self.metadata.namespace;

@@ -1,4 +1,4 @@
-//! Fields of pods for interactive use: standard input, terminals and ephemeral containers.
+//! Pod fields for interactive use: standard input, terminals and ephemeral containers.
 
 use crate::ports::ContainerStdio;
 use crate::{Container, ContainerStatus, Pod, PodSpec, PodStatus, Shared};
@@ -7,14 +7,14 @@ const CONTAINERS: &str = "ephemeralContainers";
 const STATUSES: &str = "ephemeralContainerStatuses";
 
 impl Container {
-    /// Returns the fields `stdin`, `stdinOnce` and `tty`.
+    /// Returns the `stdin`, `stdinOnce` and `tty` fields.
     pub fn stdio(&self) -> ContainerStdio {
         ContainerStdio { stdin: self.stdin(), stdin_once: self.stdin_once(), tty: self.tty() }
     }
 }
 
 impl PodSpec {
-    /// Replaces the ephemeral containers by those of another spec.
+    /// Replaces the ephemeral containers with those from another spec.
     pub fn copy_ephemeral_containers(&mut self, from: &PodSpec) {
         self.extra.copy_from(&from.extra, CONTAINERS);
     }
@@ -26,7 +26,7 @@ impl PodSpec {
 }
 
 impl PodStatus {
-    /// Replaces the statuses of the ephemeral containers, unless they are equal.
+    /// Replaces the ephemeral container statuses if they have changed.
     pub fn set_ephemeral_container_statuses(&mut self, statuses: &[ContainerStatus]) {
         if self.ephemeral_container_statuses() != statuses
             && let Ok(raw) = serde_json::value::to_raw_value(statuses)

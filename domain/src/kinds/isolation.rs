@@ -1,14 +1,14 @@
-//! Fields of pods that concern only their node, such as images, namespaces and seccomp.
+//! Pod fields that only matter to the node, such as images, namespaces and seccomp.
 
 use crate::{Container, DEFAULT_TAG, ImageReference, PodSpec, Str};
 use serde::Deserialize;
 
-/// The image of containers that run a program of the host.
+/// The image name for containers that run a host program.
 pub const NO_IMAGE: &str = "none";
-/// The field of pods and service accounts that names Secrets with accounts at registries.
+/// The pod and service account field that lists Secrets with registry credentials.
 pub const IMAGE_PULL_SECRETS: &str = "imagePullSecrets";
 
-/// The condition under which a node contacts the registry before a container starts.
+/// When a node contacts the registry before starting a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PullPolicy {
     /// Before every start.
@@ -30,19 +30,19 @@ impl PullPolicy {
         }
     }
 
-    /// Returns whether an image from an archive may run under this policy. For the tag `latest`, `Always` is the
-    /// default, and so does not show that the pod insists on its registry.
+    /// Returns whether an image loaded from an archive may run under this policy. `Always` is the default for the
+    /// `latest` tag, so in that case it does not mean that the pod insists on the registry.
     pub fn accepts_loaded(self, image: &ImageReference) -> bool {
         self != PullPolicy::Always || image.version() == DEFAULT_TAG
     }
 }
 
-/// The files of an image as a read-only volume.
+/// An image's files, mounted as a read-only volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct ImageVolumeSource {
-    /// Name of the image, as in the `image` of a container.
+    /// The image name, in the same format as a container's `image`.
     pub reference: Str,
     pull_policy: Str,
 }
@@ -55,7 +55,7 @@ impl ImageVolumeSource {
 }
 
 impl Container {
-    /// Returns whether the container names an image, as opposed to a program of the host.
+    /// Returns whether the container uses an image rather than a host program.
     pub fn has_image(&self) -> bool {
         !self.image.is_empty() && self.image != NO_IMAGE
     }
@@ -111,8 +111,7 @@ impl PodSpec {
         sysctls.map(|sysctl| (sysctl.name, sysctl.value)).collect()
     }
 
-    /// Returns the type of a container's seccomp profile, else that of the pod; empty if neither has
-    /// one.
+    /// Returns a container's seccomp profile type, falling back to the pod's. Empty if neither has one.
     pub fn seccomp_type(&self, container: &Container) -> Str {
         let of_container = container.security_context.iter().map(|context| context.seccomp_profile());
         let profiles = of_container.chain(self.security_context.iter().map(|context| context.seccomp_profile()));

@@ -1,5 +1,5 @@
-//! Fields with an effect that are no members of their structs. Released structs cannot grow, and few
-//! objects have these fields, so they stay in `extra` and are parsed on demand.
+//! Fields that Steersman acts on but that are not struct members. Released structs cannot gain fields, and few objects
+//! use these ones, so they stay in `extra` and are parsed on demand.
 
 use super::data_source::DataSource;
 use super::resize::ResizePolicy;
@@ -30,7 +30,7 @@ macro_rules! lazy {
             }
         )*})*
 
-        /// Struct and wire name of each such field, for a comparison with Kubernetes' schema.
+        /// The struct and wire name of each lazy field, for comparison with Kubernetes' schema.
         #[doc(hidden)]
         pub const LAZY_FIELDS: &[(&str, &str)] = &[$($((stringify!($entity), $wire),)*)*];
     };

@@ -7,8 +7,7 @@ use crate::quota::PodClass;
 use crate::{Kind, ObjectMeta, Str};
 
 entity! {
-    /// Resources used on a node by bound pods that have not terminated. It has the name of the
-    /// node.
+    /// The resources used on a node by bound pods that have not terminated. The ledger is named after the node.
     pub struct NodeLedger[Kind::NodeLedger] {
         metadata: ObjectMeta = "metadata",
         allocated: Resources = "allocated",
@@ -25,25 +24,24 @@ entity! {
         node_ports: Vec<Str> = "nodePorts",
     }
 
-    /// Quota usage of a namespace. It has the name of the namespace, and exists while the namespace
-    /// has a quota. Every write that changes the usage updates it in the same transaction; see
-    /// `crate::quota`.
+    /// A namespace's quota usage. The ledger is named after the namespace, and exists while the namespace has a quota.
+    /// Every write that changes the usage updates it in the same transaction; see `crate::quota`.
     pub struct QuotaLedger[Kind::QuotaLedger] {
         metadata: ObjectMeta = "metadata",
-        /// True if objects older than the ledger are included. Until then, it only records changes
-        /// and enforces nothing.
+        /// Whether objects that predate the ledger have been counted. Until they are, it only records changes and does
+        /// not enforce anything.
         counted: bool = "counted",
         /// Names of the quotas, sorted.
         quotas: Vec<Str> = "quotas",
         /// Usage of pods by class, sorted.
         pods: Vec<PodShare> = "pods",
-        /// Usage of claims by VolumeAttributesClass, sorted; only claims that have one.
+        /// Claim usage by VolumeAttributesClass, sorted. Claims without a class are not included.
         claims: Vec<ClaimShare> = "claims",
         /// Usage of all other objects.
         others: Amounts = "others",
     }
 
-    /// Usage of the claims of one VolumeAttributesClass.
+    /// The usage of all claims with one VolumeAttributesClass.
     pub struct ClaimShare {
         class: Str = "class",
         used: Amounts = "used",

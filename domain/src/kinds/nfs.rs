@@ -1,4 +1,4 @@
-//! The volumes of the type `nfs`.
+//! Volumes of type `nfs`.
 
 use crate::Str;
 use serde::Deserialize;

@@ -26,7 +26,7 @@ entity! {
     /// State reported by the node's agent.
     pub struct NodeStatus {
         capacity: Map<Quantity> = "capacity",
-        /// Capacity available to pods, without the part reserved for the system.
+        /// The capacity available to pods, excluding what is reserved for the system.
         allocatable: Map<Quantity> = "allocatable",
         conditions: Vec<Condition> = "conditions",
         addresses: Vec<NodeAddress> = "addresses",
@@ -82,8 +82,10 @@ entity! {
 }
 
 impl Node {
-    /// The type of the condition that is true while a process or loop of the node has ended or hangs. A node gets the
-    /// condition with its first such fault. A runtime may return any number of them, which the agent combines.
+    /// The condition type that is true while one of the node's processes or loops has exited or is hung.
+    ///
+    /// A node only gets this condition after its first such fault. A runtime may return any number of them, and the
+    /// agent combines them.
     pub const PART_DOWN: &'static str = "PartDown";
 
     /// Returns whether the agent reports the node as ready.
@@ -91,7 +93,7 @@ impl Node {
         meta::condition(&self.status.conditions, "Ready").is_some_and(Condition::is_true)
     }
 
-    /// Returns the label of a node whose container runtime also takes the pods of a handler.
+    /// Returns the label for a node whose container runtime also accepts pods that use this handler.
     pub fn container_handler_label(handler: &str) -> String {
         format!("{HANDLER_LABEL_PREFIX}{handler}")
     }
@@ -101,8 +103,8 @@ impl Node {
         self.status.runtime_handlers.iter().any(|h| h.name == handler)
     }
 
-    /// Returns whether this version differs from an earlier one in nothing but the heartbeat times of its conditions, which
-    /// every agent writes periodically.
+    /// Returns whether this version differs from an earlier one only in its conditions' heartbeat times, which every
+    /// agent updates periodically.
     #[doc(hidden)]
     pub fn only_renews(&self, earlier: &Node) -> bool {
         let mut renewed = earlier.clone();

@@ -1,4 +1,4 @@
-//! Pods and their containers, with the rules that live on them.
+//! Pods, their containers, and the rules that apply to them.
 
 use crate::entity::{Omit, entity};
 use crate::ledger::Resources;
@@ -23,19 +23,19 @@ entity! {
         init_containers: Vec<Shared<Container>> = "initContainers",
         containers: Vec<Shared<Container>> = "containers",
         restart_policy: RestartPolicy = "restartPolicy",
-        /// Seconds between SIGTERM and SIGKILL; absent: 30.
+        /// Seconds between SIGTERM and SIGKILL. Defaults to 30.
         termination_grace_period_seconds: Option<i64> = "terminationGracePeriodSeconds",
-        /// Seconds after the start at which the pod fails.
+        /// How many seconds the pod may run before it fails.
         active_deadline_seconds: Option<i64> = "activeDeadlineSeconds",
         node_selector: Map<Str> = "nodeSelector",
         service_account_name: Str = "serviceAccountName",
-        /// The node that the pod is bound to; empty: not scheduled yet.
+        /// The node that the pod is bound to, or empty if it is not scheduled yet.
         node_name: Str = "nodeName",
         security_context: Option<Shared<PodSecurityContext>> = "securityContext",
         hostname: Str = "hostname",
-        /// The headless service below which the pod has a DNS name.
+        /// The headless service under which the pod has a DNS name.
         subdomain: Str = "subdomain",
-        /// If true, the host name in containers is the fully qualified name; absent: only its first
+        /// If true, containers use the fully qualified name as their host name. By default, they only use its first
         /// label.
         set_hostname_as_fqdn: Option<bool> = "setHostnameAsFQDN",
         /// `ClusterFirst` (the default), `ClusterFirstWithHostNet` (equivalent here), `Default` (as
@@ -44,12 +44,12 @@ entity! {
         dns_config: Option<Shared<PodDnsConfig>> = "dnsConfig",
         host_aliases: Vec<HostAlias> = "hostAliases",
         affinity: Option<Shared<Affinity>> = "affinity",
-        /// The scheduler profile; empty: `default-scheduler`.
+        /// The scheduler profile. Defaults to `default-scheduler`.
         scheduler_name: Str = "schedulerName",
         tolerations: Vec<Shared<Toleration>> = "tolerations",
-        /// The runtime; empty: the cluster's default.
+        /// The runtime. Defaults to the cluster's default runtime.
         runtime_class_name: Str = "runtimeClassName",
-        /// Name of the priority class; empty: the default class, if there is one.
+        /// The name of the priority class. If empty, the default class applies, if there is one.
         priority_class_name: Str = "priorityClassName",
         /// Value of the priority class, set by the server.
         priority: Option<i32> = "priority",
@@ -59,9 +59,9 @@ entity! {
         /// class.
         overhead: Map<Quantity> = "overhead",
         topology_spread_constraints: Vec<Shared<TopologySpreadConstraint>> = "topologySpreadConstraints",
-        /// The pod is not scheduled while this list is not empty.
+        /// The pod is not scheduled until this list is empty.
         scheduling_gates: Vec<PodSchedulingGate> = "schedulingGates",
-        /// If true, the environment contains service addresses; absent: true.
+        /// Whether the environment contains service addresses. Defaults to true.
         enable_service_links: Option<bool> = "enableServiceLinks",
     }
 
@@ -93,7 +93,7 @@ entity! {
         startup_probe: Option<Shared<Probe>> = "startupProbe",
         lifecycle: Option<Lifecycle> = "lifecycle",
         security_context: Option<SecurityContext> = "securityContext",
-        /// File with the termination message of the container.
+        /// The file that holds the container's termination message.
         termination_message_path: Str = "terminationMessagePath",
         /// `FallbackToLogsOnError` uses the end of the log if the file is empty.
         termination_message_policy: Str = "terminationMessagePolicy",
@@ -102,7 +102,7 @@ entity! {
     /// A port that a container listens on.
     pub struct ContainerPort {
         name: Str = "name",
-        /// A port of the host itself, which the scheduler considers; 0: none.
+        /// A port on the host itself, which the scheduler takes into account. 0 means none.
         host_port: i32 = "hostPort",
         container_port: i32 = "containerPort",
         protocol: Protocol = "protocol",
@@ -177,7 +177,7 @@ entity! {
         pre_stop: Option<LifecycleHandler> = "preStop",
     }
 
-    /// Action of a hook; exactly one field is set.
+    /// A hook's action. Exactly one field is set.
     pub struct LifecycleHandler {
         exec: Option<ExecAction> = "exec",
         http_get: Option<HttpGetAction> = "httpGet",
@@ -203,7 +203,7 @@ entity! {
         seconds: i64 = "seconds",
     }
 
-    /// User, group and security limits of all containers of a pod.
+    /// The user, group and security restrictions for all containers in a pod.
     pub struct PodSecurityContext {
         run_as_user: Option<i64> = "runAsUser",
         run_as_group: Option<i64> = "runAsGroup",
@@ -212,7 +212,7 @@ entity! {
         fs_group: Option<i64> = "fsGroup",
     }
 
-    /// User, group and security limits of one container; they override those of the pod.
+    /// The user, group and security restrictions for one container. These override the pod's settings.
     pub struct SecurityContext {
         capabilities: Option<Capabilities> = "capabilities",
         privileged: Option<bool> = "privileged",
@@ -230,7 +230,7 @@ entity! {
     }
 }
 
-/// Policy for restarts of exited containers.
+/// The policy for restarting exited containers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RestartPolicy {
     /// Restarts containers after every exit.
@@ -259,15 +259,15 @@ impl RestartPolicy {
     }
 }
 
-/// The annotation with the name of a pod's gang. The pods of a gang in one namespace are scheduled
-/// together or not at all.
+/// The annotation that holds the name of a pod's gang. Pods in the same gang and namespace are scheduled together or
+/// not at all.
 pub const GANG: &str = "scheduling.steersman.io/gang";
-/// The annotation with the number of pods that the gang needs.
+/// The annotation that holds the number of pods the gang needs.
 pub const GANG_SIZE: &str = "scheduling.steersman.io/gang-size";
-/// The annotation that controls whether a pod may be moved to balance the load: `true` or `false`.
-/// By default only pods of ReplicaSets may, since they are replaceable and have no data.
+/// The annotation that controls whether a pod may be moved to balance the load: `true` or `false`. By default, only
+/// ReplicaSet pods are moved, because they are replaceable and hold no data.
 pub const REBALANCE: &str = "steersman.io/rebalance";
-/// Maximum size of a gang, since all its pods are bound in one transaction.
+/// The maximum gang size. It is limited because all of a gang's pods are bound in one transaction.
 pub const MAX_GANG_SIZE: usize = 10_000;
 
 /// The gang of a pod.
@@ -330,13 +330,13 @@ impl Pod {
         self.spec.priority.unwrap_or(0)
     }
 
-    /// Returns whether the pod may preempt pods of lower priority.
+    /// Returns whether the pod may preempt lower-priority pods.
     pub fn preempts(&self) -> bool {
         self.spec.preemption_policy.as_deref() != Some("Never")
     }
 
-    /// Returns the gang of the pod from the annotations [`GANG`] and [`GANG_SIZE`], or `None` if it
-    /// is scheduled individually.
+    /// Returns the pod's gang from the [`GANG`] and [`GANG_SIZE`] annotations, or `None` if it is scheduled
+    /// individually.
     #[inline]
     pub fn gang(&self) -> Option<Gang<'_>> {
         if self.metadata.annotations.is_empty() { None } else { self.annotated_gang() }
@@ -355,10 +355,12 @@ impl Pod {
         self.spec.termination_grace_period_seconds.unwrap_or(30).max(0)
     }
 
-    /// Returns the resources that the pod uses on its node: the sum over containers or the largest
-    /// init container, whichever is larger. Sidecars and the runtime overhead count in addition.
-    /// The pod count is one. Source: Kubernetes "Resource sharing within containers".
-    /// During a resize, the former requests count as long as the node holds them.
+    /// Returns the resources that the pod uses on its node: the sum over its containers or the largest init container,
+    /// whichever is larger.
+    ///
+    /// Sidecars and runtime overhead are added on top, and the pod count is one. See "Resource sharing within
+    /// containers" in the Kubernetes documentation. During a resize, the old requests count for as long as the node
+    /// holds them.
     pub fn requests(&self) -> Resources {
         self.sum_requests(|container| self.held_by(container))
     }
@@ -393,7 +395,7 @@ impl Pod {
         total
     }
 
-    /// Iterates over the volumes that are claims, with the names of the claims.
+    /// Iterates over the claim-backed volumes and their claim names.
     pub fn claims(&self) -> impl Iterator<Item = (&Volume, Str)> {
         self.spec.volumes.iter().filter_map(|volume| Some((&**volume, volume.claim_of(&self.metadata.name)?)))
     }

@@ -48,7 +48,7 @@ entity! {
         terminated: Option<ContainerStateTerminated> = "terminated",
     }
 
-    /// Reason why a container is not running yet.
+    /// Why a container is not running yet.
     pub struct ContainerStateWaiting {
         reason: Str = "reason",
         message: Str = "message",
@@ -71,7 +71,7 @@ entity! {
     }
 }
 
-/// A boolean that is written even if it is false.
+/// A boolean that is serialized even if it is false.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct AlwaysBool(pub bool);
@@ -82,7 +82,7 @@ impl Omit for AlwaysBool {
     }
 }
 
-/// A string that is written even if it is empty.
+/// A string that is serialized even if it is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct AlwaysStr(pub Str);
@@ -101,7 +101,7 @@ pub enum PodPhase {
     Pending,
     /// The pod is bound, and its containers have started.
     Running,
-    /// All containers exited successfully and are not restarted.
+    /// All containers exited successfully and will not be restarted.
     Succeeded,
     /// All containers exited, at least one with an error.
     Failed,

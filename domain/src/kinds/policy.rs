@@ -13,23 +13,22 @@ entity! {
         status: PodDisruptionBudgetStatus = "status",
     }
 
-    /// The limits of a budget; only one of the two bounds is set.
+    /// A budget's limits. Only one of the two bounds is set.
     pub struct PodDisruptionBudgetSpec {
         /// Minimum healthy pods, as a number or a percentage, rounded up.
         min_available: Option<IntOrString> = "minAvailable",
-        /// Absent: matches no pod; empty: matches all pods of the namespace.
+        /// Selects the pods. If unset, it matches no pods. If empty, it matches every pod in the namespace.
         selector: Option<LabelSelector> = "selector",
         /// Maximum unavailable pods, as a number or a percentage, rounded up.
         max_unavailable: Option<IntOrString> = "maxUnavailable",
-        /// Policy for the eviction of unhealthy pods: `IfHealthyBudget` (the default) or
-        /// `AlwaysAllow`.
+        /// The policy for evicting unhealthy pods: `IfHealthyBudget` (the default) or `AlwaysAllow`.
         unhealthy_pod_eviction_policy: Str = "unhealthyPodEvictionPolicy",
     }
 
     /// Current state of a budget.
     pub struct PodDisruptionBudgetStatus {
         observed_generation: i64 = "observedGeneration",
-        /// Pods with a pending eviction, and its start time.
+        /// Pods with a pending eviction, and when each eviction started.
         disrupted_pods: Map<Time> = "disruptedPods",
         disruptions_allowed: AlwaysI32 = "disruptionsAllowed",
         current_healthy: AlwaysI32 = "currentHealthy",
@@ -40,14 +39,14 @@ entity! {
 }
 
 impl PodDisruptionBudget {
-    /// Returns whether the budget applies to a pod of its namespace.
+    /// Returns whether the budget applies to a pod in its namespace.
     pub fn covers(&self, pod: &Pod) -> bool {
         let selector = self.spec.selector.as_ref();
         selector.is_some_and(|s| Selector::from_labels(s).is_ok_and(|s| s.matches(&pod.metadata.labels)))
     }
 
-    /// Returns whether the eviction of a covered pod uses up a disruption. Unhealthy pods do not,
-    /// as long as enough others are healthy.
+    /// Returns whether evicting a covered pod uses up a disruption. Evicting an unhealthy pod does not, as long as
+    /// enough other pods are healthy.
     pub fn is_charged(&self, pod: &Pod) -> bool {
         let current = self.status.current_healthy.0;
         let desired = self.status.desired_healthy.0;

@@ -1,4 +1,4 @@
-//! Priority classes of pods.
+//! Pod priority classes.
 
 use crate::entity::entity;
 use crate::{Kind, ObjectMeta, Str};
@@ -9,7 +9,7 @@ entity! {
         metadata: ObjectMeta = "metadata",
         /// Maximum 1,000,000,000, except for system classes.
         value: i32 = "value",
-        /// True for the default class of pods without one; at most one class is the default.
+        /// Whether this is the default class for pods that don't specify one. At most one class can be the default.
         global_default: bool = "globalDefault",
         description: Str = "description",
         /// `PreemptLowerPriority` (the default) or `Never`.
@@ -17,7 +17,7 @@ entity! {
     }
 }
 
-/// Highest priority of a class that is not a system class.
+/// The highest priority that a non-system class can have.
 pub const HIGHEST_USER_PRIORITY: i32 = 1_000_000_000;
 
 /// The built-in priority classes: name, priority.

@@ -1,12 +1,11 @@
-//! Health probes of containers, and their intervals.
+//! Container health probes and their intervals.
 
 use crate::entity::entity;
 use crate::{Container, ExecAction, HttpGetAction, IntOrString, Shared, Str};
 use std::time::Duration;
 
 entity! {
-    /// A periodic health check; exactly one action is set. Numbers that are 0 stand for their
-    /// defaults.
+    /// A periodic health check. Exactly one action is set. A numeric field that is 0 uses its default.
     pub struct Probe {
         exec: Option<ExecAction> = "exec",
         http_get: Option<HttpGetAction> = "httpGet",
@@ -22,7 +21,7 @@ entity! {
         success_threshold: i32 = "successThreshold",
         /// Consecutive failures after which the container counts as unhealthy; default 3.
         failure_threshold: i32 = "failureThreshold",
-        /// Grace period when this probe ends the container; overrides that of the pod.
+        /// The grace period when this probe kills the container. Overrides the pod's grace period.
         termination_grace_period_seconds: Option<i64> = "terminationGracePeriodSeconds",
     }
 
@@ -36,7 +35,7 @@ entity! {
     /// A gRPC server that must respond to `grpc.health.v1.Health/Check` with SERVING.
     pub struct GrpcAction {
         port: i32 = "port",
-        /// Service to check; empty: the whole server.
+        /// The service to check, or empty for the whole server.
         service: Option<Str> = "service",
     }
 

@@ -1,4 +1,4 @@
-//! Resource limits of a namespace: in total (ResourceQuota) and per object (LimitRange).
+//! A namespace's resource limits, both in total (ResourceQuota) and per object (LimitRange).
 
 use crate::entity::entity;
 use crate::{Kind, Map, ObjectMeta, Quantity, Str};
@@ -15,7 +15,7 @@ entity! {
     pub struct ResourceQuotaSpec {
         /// Maximum by resource: `requests.cpu`, `pods`, `count/deployments.apps`.
         hard: Map<Quantity> = "hard",
-        /// Restricts the quota to pods that match all these scopes; empty: all objects.
+        /// Restricts the quota to pods that match all these scopes. If empty, the quota applies to all objects.
         scopes: Vec<Str> = "scopes",
         /// Additional scopes with operators.
         scope_selector: Option<ScopeSelector> = "scopeSelector",
@@ -40,7 +40,7 @@ entity! {
         used: Map<Quantity> = "used",
     }
 
-    /// Limits and defaults for each object of a namespace.
+    /// Limits and defaults for each object in a namespace.
     pub struct LimitRange[Kind::LimitRange] {
         metadata: ObjectMeta = "metadata",
         spec: LimitRangeSpec = "spec",

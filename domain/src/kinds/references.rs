@@ -1,4 +1,4 @@
-//! References of a pod to other objects. A node's agent may read these objects, and no others.
+//! A pod's references to other objects. These are the only objects that a node's agent may read.
 
 use crate::csi::CsiSource;
 use crate::{Container, Key, Kind, Pod, Str};

@@ -1,16 +1,16 @@
-//! Changes of the resources of a running pod. The spec has the desired resources. The status of a
-//! container has those that its node has allocated, and those that it runs with.
+//! Resizing a running pod. The spec holds the desired resources. Each container's status holds the resources that its
+//! node has allocated, and those it is actually running with.
 
 use crate::ledger::Resources;
 use crate::{Container, ContainerStatus, Map, Pod, Quantity, ResourceRequirements, Str, meta};
 use serde::Deserialize;
 use serde_json::value::to_raw_value;
 
-/// The condition of a pod whose node has not allocated the desired resources.
+/// The condition on a pod whose node has not allocated the desired resources.
 pub const RESIZE_PENDING: &str = "PodResizePending";
-/// The reason of [`RESIZE_PENDING`] if they exceed the whole node.
+/// The reason on [`RESIZE_PENDING`] if the desired resources exceed the node's total capacity.
 pub const RESIZE_INFEASIBLE: &str = "Infeasible";
-/// The condition of a pod whose containers do not have the allocated resources yet.
+/// The condition on a pod whose containers do not have the allocated resources yet.
 pub const RESIZE_IN_PROGRESS: &str = "PodResizeInProgress";
 /// The resources that can change.
 pub const RESIZABLE: [&str; 2] = ["cpu", "memory"];
@@ -24,7 +24,7 @@ pub(crate) struct ResizePolicy {
 }
 
 impl Container {
-    /// Returns whether its `resizePolicy` demands a restart for the change from other resources.
+    /// Returns whether the container's `resizePolicy` requires a restart when its resources change from `before`.
     pub fn restarts_after(&self, before: &ResourceRequirements) -> bool {
         let now = &self.resources;
         let differs = |name: &str| {
@@ -33,7 +33,7 @@ impl Container {
         self.resize_policy().iter().any(|p| p.restart_policy == "RestartContainer" && differs(&p.resource_name))
     }
 
-    /// Replaces the resources and the `resizePolicy` by those of another container.
+    /// Replaces the resources and `resizePolicy` with those from another container.
     pub fn copy_resources(&mut self, from: &Container) {
         self.resources = from.resources.clone();
         self.extra.copy_from(&from.extra, "resizePolicy");

@@ -1,4 +1,4 @@
-//! The restart policy and rules of a single container, which take precedence over the policy of its pod.
+//! Per-container restart policy and rules, which take precedence over the pod's policy.
 
 use crate::{Container, Str};
 use serde::Deserialize;
@@ -37,7 +37,8 @@ impl Container {
         self.restart_policy.as_deref() == Some("Always")
     }
 
-    /// Returns whether its own rules or policy restart it after an exit. `None`: it follows the policy of its pod.
+    /// Returns whether the container's own rules or policy restart it after an exit, or `None` if it follows the pod's
+    /// policy.
     pub fn restarts_on(&self, exit_code: i32) -> Option<bool> {
         let by_policy = match self.restart_policy.as_deref()? {
             "Always" => true,

@@ -18,7 +18,7 @@ entity! {
         preferred: Vec<PreferredSchedulingTerm> = "preferredDuringSchedulingIgnoredDuringExecution",
     }
 
-    /// Terms of which at least one must match.
+    /// A list of terms, at least one of which must match.
     pub struct NodeSelector {
         node_selector_terms: Vec<NodeSelectorTerm> = "nodeSelectorTerms",
     }
@@ -52,7 +52,7 @@ entity! {
         value: Str = "value",
         /// Empty: every effect.
         effect: Str = "effect",
-        /// Seconds for which a `NoExecute` taint is tolerated; absent: no limit.
+        /// How many seconds a `NoExecute` taint is tolerated for. If unset, there is no limit.
         toleration_seconds: Option<i64> = "tolerationSeconds",
     }
 }

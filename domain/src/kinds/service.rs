@@ -54,7 +54,7 @@ entity! {
         kind: Str = "type",
         selector: Map<Str> = "selector",
         ports: Vec<ServicePort> = "ports",
-        /// The virtual IP address; `None` for a headless service; empty: the server assigns one.
+        /// The virtual IP address, or `None` for a headless service. If empty, the server assigns one.
         cluster_ip: Str = "clusterIP",
         cluster_ips: Vec<Str> = "clusterIPs",
         /// `None` (the default) or `ClientIP`.
@@ -82,10 +82,9 @@ entity! {
         /// endpoint drains.
         app_protocol: Option<Str> = "appProtocol",
         port: i32 = "port",
-        /// A port number or a port name of the pods; absent: the same as `port`.
+        /// The port number or name on the pods. Defaults to `port`.
         target_port: Option<IntOrString> = "targetPort",
-        /// Port on every host for a service of type NodePort; 0: the server assigns one, or there
-        /// is none.
+        /// The port on every host, for a NodePort service. 0 means that the server assigns one, or that there is none.
         node_port: i32 = "nodePort",
     }
 
@@ -106,7 +105,7 @@ entity! {
     pub struct Endpoint {
         addresses: Vec<Str> = "addresses",
         conditions: EndpointConditions = "conditions",
-        /// Host name below the name of the service.
+        /// The host name under the service's name.
         hostname: Option<Str> = "hostname",
         target_ref: Option<ObjectReference> = "targetRef",
         node_name: Option<Str> = "nodeName",
@@ -152,12 +151,12 @@ entity! {
 }
 
 impl Service {
-    /// Returns whether the type of the service is `NodePort`.
+    /// Returns whether this is a `NodePort` service.
     pub fn is_node_port(&self) -> bool {
         self.spec.kind == "NodePort"
     }
 
-    /// Returns whether the type of the service is `LoadBalancer`.
+    /// Returns whether this is a `LoadBalancer` service.
     pub fn is_load_balancer(&self) -> bool {
         self.spec.kind == "LoadBalancer"
     }
@@ -167,8 +166,8 @@ impl Service {
         self.is_node_port() || self.is_load_balancer()
     }
 
-    /// Returns whether the hosts are the load balancer of the service. A service with a
-    /// `loadBalancerClass` belongs to another implementation.
+    /// Returns whether the hosts act as the service's load balancer. A service with a `loadBalancerClass` belongs to
+    /// another implementation.
     pub fn is_balanced_by_hosts(&self) -> bool {
         self.is_load_balancer() && self.spec.load_balancer_class().is_none()
     }
@@ -183,12 +182,12 @@ impl Service {
         self.spec.external_traffic_policy() == "Local"
     }
 
-    /// Returns whether the service has a port on which each node says if it has endpoints.
+    /// Returns whether the service has a port on which each node reports whether it has endpoints.
     pub fn needs_health_check_port(&self) -> bool {
         self.is_load_balancer() && self.is_local_externally()
     }
 
-    /// Returns the clients that the load balancer admits, by `loadBalancerSourceRanges` or the older
+    /// Returns the clients that the load balancer admits, according to `loadBalancerSourceRanges` or the older
     /// annotation.
     #[doc(hidden)]
     pub fn admitted_clients(&self) -> AddressSet {
@@ -200,13 +199,13 @@ impl Service {
         }
     }
 
-    /// Returns the target of a service of type `ExternalName`, without a final dot.
+    /// Returns an `ExternalName` service's target, without the trailing dot.
     pub fn external_name(&self) -> Option<String> {
         let name = (self.spec.kind == "ExternalName").then(|| self.spec.external_name())?;
         Some(name.strip_suffix('.').unwrap_or(&name).into())
     }
 
-    /// Returns a field of the spec that has no member; null if it is absent.
+    /// Returns a spec field that the struct does not model, or null if it is absent.
     pub fn spec_field(&self, name: &str) -> Value {
         self.spec.extra.parse(name)
     }

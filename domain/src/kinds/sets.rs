@@ -8,11 +8,11 @@ use crate::{
 };
 use std::sync::Arc;
 
-/// The label with the template revision of a pod.
+/// The label that holds a pod's template revision.
 pub const REVISION_HASH: &str = "controller-revision-hash";
-/// The label with the name of a StatefulSet's pod.
+/// The label that holds a StatefulSet pod's name.
 pub const STATEFUL_SET_POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
-/// The label with the ordinal of a StatefulSet's pod.
+/// The label that holds a StatefulSet pod's ordinal.
 pub const POD_INDEX: &str = "apps.kubernetes.io/pod-index";
 
 entity! {
@@ -40,7 +40,7 @@ entity! {
         rolling_update: Option<RollingUpdateDaemonSet> = "rollingUpdate",
     }
 
-    /// Limits of a rolling update, as numbers or percentages of nodes; one of the two is 0.
+    /// Rolling update limits, as numbers or percentages of nodes. One of the two is 0.
     pub struct RollingUpdateDaemonSet {
         /// Rounded up; absent: 1.
         max_unavailable: Option<IntOrString> = "maxUnavailable",
@@ -108,9 +108,9 @@ entity! {
 
     /// Limits of a rolling update.
     pub struct RollingUpdateStatefulSet {
-        /// Pods with lower ordinals are not updated; absent: 0.
+        /// Pods with lower ordinals are not updated. Defaults to 0.
         partition: Option<i32> = "partition",
-        /// Maximum unavailable pods, as a number or a percentage, rounded up; absent: 1.
+        /// The maximum number of unavailable pods, as a number or a percentage, rounded up. Defaults to 1.
         max_unavailable: Option<IntOrString> = "maxUnavailable",
     }
 
@@ -146,7 +146,7 @@ impl StatefulSet {
         self.spec.ordinals.as_ref().map_or(0, |ordinals| ordinals.start)
     }
 
-    /// Returns the ordinal in the name of a pod, or `None` if the name does not belong to this set.
+    /// Returns the ordinal in a pod's name, or `None` if the name does not belong to this set.
     pub fn ordinal_of(&self, pod: &Pod) -> Option<i32> {
         self.ordinal_in(&pod.metadata.name)
     }
@@ -170,8 +170,8 @@ impl StatefulSet {
         self.spec.volume_claim_templates.iter().any(|template| of(template).is_some())
     }
 
-    /// Returns the volumes of the pod with this ordinal: those of the pod template, where created
-    /// claims replace volumes with the same name.
+    /// Returns the volumes for the pod with this ordinal. These are the pod template's volumes, except that the set's
+    /// claims replace any with the same name.
     pub fn volumes_of(&self, template: &PodTemplateSpec, ordinal: i32) -> Vec<Shared<Volume>> {
         let mut volumes = template.spec.volumes.clone();
         // Validation reports templates without a name.

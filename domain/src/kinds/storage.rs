@@ -14,13 +14,13 @@ pub const VOLUME_PROTECTION: &str = "kubernetes.io/pv-protection";
 pub const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 /// The provisioner that creates a directory on a node for each claim.
 pub const LOCAL_PROVISIONER: &str = "steersman.io/local";
-/// The node annotation with the directory for provisioned volumes. Nodes without it provision none.
+/// The node annotation that holds the directory for provisioned volumes. Nodes without it do not provision volumes.
 pub const VOLUMES_DIRECTORY: &str = "steersman.io/volumes-directory";
-/// The label with the node name of a provisioned volume.
+/// The label that holds a provisioned volume's node name.
 pub const VOLUME_NODE: &str = "steersman.io/node";
 /// The finalizer that keeps a volume until its node has removed the directory.
 pub const DIRECTORY: &str = "steersman.io/directory";
-/// The volume annotation with the name of its provisioner.
+/// The volume annotation that holds the name of its provisioner.
 pub const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 
 entity! {
@@ -40,12 +40,12 @@ entity! {
         access_modes: Vec<Str> = "accessModes",
         /// The bound claim, or the claim that the volume is reserved for (without a UID).
         claim_ref: Option<ObjectReference> = "claimRef",
-        /// Policy after its claim is deleted: `Retain` (the default) or `Delete`.
+        /// What happens to the volume after its claim is deleted: `Retain` (the default) or `Delete`.
         reclaim_policy: Str = "persistentVolumeReclaimPolicy",
         storage_class_name: Str = "storageClassName",
         /// `Filesystem` (the default) or `Block`.
         volume_mode: Str = "volumeMode",
-        /// Nodes that can access the volume; absent: all.
+        /// The nodes that can access the volume. If unset, all nodes can.
         node_affinity: Option<VolumeNodeAffinity> = "nodeAffinity",
     }
 
@@ -82,7 +82,8 @@ entity! {
         resources: VolumeResourceRequirements = "resources",
         /// The bound or requested volume.
         volume_name: Str = "volumeName",
-        /// Absent: the default class, once there is one; empty: only volumes without a class.
+        /// The storage class. If unset, the claim gets the default class once there is one. If empty, it only matches
+        /// volumes without a class.
         storage_class_name: Option<Str> = "storageClassName",
         /// `Filesystem` (the default) or `Block`.
         volume_mode: Str = "volumeMode",
@@ -129,7 +130,7 @@ entity! {
         allow_volume_expansion: Option<bool> = "allowVolumeExpansion",
         /// `Immediate` (the default) or `WaitForFirstConsumer`.
         volume_binding_mode: Str = "volumeBindingMode",
-        /// Node labels that restrict where volumes are created; empty: no restriction.
+        /// Node labels that restrict where volumes are created. If empty, there is no restriction.
         allowed_topologies: Vec<TopologySelectorTerm> = "allowedTopologies",
     }
 
@@ -178,9 +179,10 @@ impl PersistentVolume {
         self.metadata.labels.get(VOLUME_NODE).filter(|_| is_local)
     }
 
-    /// Returns why the volume does not satisfy the claim, even if it were free; `None` if it
-    /// does. The text continues a sentence that starts with "it". A volume that is reserved for the
-    /// claim may have another class, as in Kubernetes.
+    /// Returns why the volume would not satisfy the claim even if it were free, or `None` if it would.
+    ///
+    /// The text completes a sentence that starts with "it". As in Kubernetes, a volume that is reserved for the claim
+    /// may have a different class.
     pub fn lacks(&self, claim: &PersistentVolumeClaim) -> Option<String> {
         let own = &self.spec;
         let wanted = &claim.spec;
@@ -209,7 +211,7 @@ impl PersistentVolumeClaim {
         self.spec.resources.requests.get(STORAGE).map_or(0, Quantity::value)
     }
 
-    /// Returns the required storage class; empty: none.
+    /// Returns the required storage class, or an empty string for none.
     pub fn class(&self) -> &str {
         self.spec.storage_class_name.as_deref().unwrap_or_default()
     }
@@ -234,8 +236,7 @@ impl StorageClass {
     }
 }
 
-/// Returns the default storage class. As in Kubernetes, the newest one wins, and among equally old
-/// ones the first by name.
+/// Returns the default storage class. As in Kubernetes, the newest one wins, and ties go to the first by name.
 pub fn default_class<'a>(
     classes: impl IntoIterator<Item = &'a std::sync::Arc<StorageClass>>,
 ) -> Option<&'a std::sync::Arc<StorageClass>> {

@@ -1,4 +1,4 @@
-//! The volumes of a pod and their sources.
+//! A pod's volumes and their sources.
 
 use crate::entity::entity;
 use crate::{
@@ -21,7 +21,7 @@ entity! {
         downward_api: Option<Shared<DownwardApiVolumeSource>> = "downwardAPI",
     }
 
-    /// An empty directory with the lifetime of the pod.
+    /// An empty directory that lives as long as the pod.
     pub struct EmptyDirVolumeSource {
         medium: Str = "medium",
         size_limit: Option<Quantity> = "sizeLimit",
@@ -64,7 +64,7 @@ entity! {
         mode: Option<i32> = "mode",
     }
 
-    /// Several sources as files of one directory.
+    /// Several sources projected as files into one directory.
     pub struct ProjectedVolumeSource {
         sources: Vec<VolumeProjection> = "sources",
         default_mode: Option<i32> = "defaultMode",

@@ -58,7 +58,7 @@ entity! {
         /// Old ReplicaSets to keep; absent: 10.
         revision_history_limit: Option<i32> = "revisionHistoryLimit",
         paused: bool = "paused",
-        /// Seconds without progress after which a rollout counts as failed; absent: 600.
+        /// How many seconds a rollout may go without progress before it counts as failed. Defaults to 600.
         progress_deadline_seconds: Option<i32> = "progressDeadlineSeconds",
     }
 
@@ -68,7 +68,7 @@ entity! {
         rolling_update: Option<RollingUpdateDeployment> = "rollingUpdate",
     }
 
-    /// Limits of a rolling update, as numbers or percentages of the replicas. Absent: 25 %.
+    /// Rolling update limits, as numbers or percentages of the replicas. Each defaults to 25%.
     pub struct RollingUpdateDeployment {
         /// Rounded down.
         max_unavailable: Option<IntOrString> = "maxUnavailable",
@@ -103,7 +103,7 @@ impl Deployment {
     }
 }
 
-/// An integer that is written even if it is zero.
+/// An integer that is serialized even if it is zero.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 #[serde(transparent)]
 pub struct AlwaysI32(pub i32);

@@ -1,8 +1,10 @@
-//! Logs that outlive their pods. The unit is a run: one start of one container. A node lists the runs that it has, of
-//! live and of deleted pods alike, and gives out their text in pages.
+//! Logs that outlive their pods.
 //!
-//! A page is a plain request with a bounded reply. So a client can merge any number of runs without holding a stream
-//! for each, and a run may move into the archive between two pages.
+//! Logs are organized by run, which is one start of one container. A node lists the runs that it has, for both live and
+//! deleted pods, and serves their text in pages.
+//!
+//! Each page is a plain request with a bounded response. This lets a client merge any number of runs without holding a
+//! stream open for each, and lets a run move into the archive between pages.
 
 mod page;
 mod retention;
@@ -13,17 +15,17 @@ pub use page::{InvalidPosition, LogPage, LogPosition, PageQuery};
 pub use retention::{KeptRun, LogRetention, take_portion};
 use serde::{Deserialize, Serialize};
 
-/// The facts by which the logs of a pod are found when its object is gone.
+/// The metadata used to find a pod's logs after its object is gone.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LogOrigin {
-    /// The UID of the namespace, since a later namespace may have the same name.
+    /// The namespace's UID, because a later namespace may reuse the name.
     pub namespace_uid: Uid,
     /// The name of the pod.
     pub pod: Str,
-    /// The controller of the pod and its Deployment, each as `KIND/NAME`.
+    /// The pod's controller and its Deployment, each as `KIND/NAME`.
     pub owners: Vec<Str>,
-    /// The container that is read if none is named.
+    /// The container to read if none is specified.
     pub default_container: Str,
 }
 
@@ -45,7 +47,7 @@ impl LogOrigin {
     }
 }
 
-/// Returns a workload as [`LogOrigin::owners`] has it.
+/// Formats a workload as it appears in [`LogOrigin::owners`].
 pub fn owner(kind: &str, name: &str) -> Str {
     format!("{kind}/{name}").into()
 }
@@ -57,7 +59,7 @@ pub struct RunId {
     pub uid: Uid,
     /// The name of the container.
     pub container: Str,
-    /// The number of earlier starts of the container.
+    /// The number of times the container had started before.
     pub attempt: u32,
 }
 
@@ -65,7 +67,7 @@ pub struct RunId {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LogRun {
-    /// The node that has it. The server that has asked the node sets it.
+    /// The node that holds the run. Set by the server that queried the node.
     #[serde(default)]
     pub node: Str,
     /// The run.
@@ -76,25 +78,25 @@ pub struct LogRun {
     pub origin: LogOrigin,
     /// The time of its first line, or of its start if it has none.
     pub first: MicroTime,
-    /// A time that none of its lines is newer than.
+    /// An upper bound on the timestamps of its lines.
     pub last: MicroTime,
     /// The size of its files; 0 if it has no output.
     pub bytes: u64,
 }
 
-/// A selection of the runs of a namespace. Empty fields select all.
+/// Selects runs in a namespace. An empty field matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunFilter {
     /// The name of the pod.
     pub pod: Str,
     /// One of [`LogOrigin::owners`].
     pub owner: Str,
-    /// Leaves out the runs whose lines are all older.
+    /// Excludes runs whose lines are all older than this.
     pub since: Option<MicroTime>,
 }
 
 impl RunFilter {
-    /// Returns whether the runs of a pod may be selected.
+    /// Returns whether the filter can match a pod's runs.
     pub fn selects_pod(&self, namespace: &Uid, origin: &LogOrigin) -> bool {
         origin.namespace_uid == *namespace
             && (self.pod.is_empty() || origin.pod == self.pod)
@@ -107,30 +109,30 @@ impl RunFilter {
     }
 }
 
-/// The runs that the nodes of a cluster have.
+/// The runs stored on a cluster's nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct RunList {
     /// The time of the server.
     pub now: MicroTime,
-    /// The runs, in the order of their first lines.
+    /// The runs, ordered by the time of their first line.
     pub runs: Vec<LogRun>,
-    /// The number of older runs that the list has no room for.
+    /// The number of older runs that did not fit in the list.
     pub omitted: usize,
     /// The nodes that did not answer.
     pub silent_nodes: Vec<Str>,
-    /// The nodes of a release that keeps no logs.
+    /// The nodes that run a release that does not retain logs.
     pub outdated_nodes: Vec<Str>,
 }
 
 impl RunList {
-    /// Returns the path of the runs of a namespace in the API.
+    /// Returns the API path for a namespace's runs.
     pub fn path(namespace: &str) -> String {
         format!("/apis/steersman.io/v1/namespaces/{namespace}/logs")
     }
 }
 
-/// The logs of one node. Its runtimes add a run when they delete it, if the pod has an origin.
+/// One node's logs. When a runtime deletes a run, it adds the run here if the pod has an origin.
 #[async_trait::async_trait]
 pub trait NodeLogs: Send + Sync {
     /// Returns whether a pod has a sandbox whose logs could be kept, but no origin yet.
@@ -139,22 +141,23 @@ pub trait NodeLogs: Send + Sync {
     /// Stores the origin of a pod with its sandbox.
     async fn set_origin(&self, pod: &Uid, origin: LogOrigin) -> Result<(), RuntimeError>;
 
-    /// Returns runs of a namespace. A run that moves into the archive meanwhile is returned once.
+    /// Returns runs in a namespace. A run that moves into the archive during the call is only returned once.
     async fn runs(&self, namespace: &Uid, filter: RunFilter) -> Result<Vec<LogRun>, RuntimeError>;
 
-    /// Reads a page. A run of another namespace or pod is [`RuntimeError::NotFound`].
+    /// Reads a page. Fails with [`RuntimeError::NotFound`] for a run from another namespace or pod.
     async fn page(&self, namespace: &Uid, query: PageQuery) -> Result<LogPage, RuntimeError>;
 
-    /// Deletes the runs that exceed the retention.
+    /// Deletes the runs that exceed the retention limits.
     async fn expire(&self);
 
-    /// Deletes a part of the kept runs for a disk that is full. Returns false if there are none.
+    /// Deletes some retained runs to free up a full disk. Returns false if there are none.
     async fn give_way(&self) -> bool;
 }
 
-/// Returns the attempt of `lastState`: the one before the latest start, or the latest itself while
-/// the container waits for a restart. Source: the kubelet, which reads the log of
-/// `lastState.terminated`.
+/// Returns the attempt that `lastState` refers to.
+///
+/// This is the attempt before the latest start, or the latest attempt itself while the container is waiting to restart.
+/// It matches the kubelet, which reads the log for `lastState.terminated`.
 pub fn last_terminated_attempt(status: &ContainerStatus) -> Option<u32> {
     let starts = u32::try_from(status.restart_count.0).ok()?;
     if status.state.waiting.is_some() {

@@ -14,7 +14,7 @@ use std::str::FromStr;
 pub struct PageQuery {
     /// The node that has the run.
     pub node: Str,
-    /// The name of the pod, for which the caller is authorized.
+    /// The name of the pod that the caller is authorized for.
     pub pod: Str,
     /// The run.
     pub run: RunId,
@@ -22,16 +22,16 @@ pub struct PageQuery {
     pub since: Option<MicroTime>,
     /// Leaves out newer lines.
     pub until: Option<MicroTime>,
-    /// Begins this many lines before the end, or before `until`.
+    /// Starts this many lines before the end, or before `until`.
     pub tail: Option<u64>,
     /// If true, each line starts with its time.
     pub timestamps: bool,
-    /// The [`LogPage::next`] of the page before. It replaces `tail`.
+    /// The previous page's [`LogPage::next`]. Overrides `tail`.
     pub position: Option<LogPosition>,
 }
 
 impl PageQuery {
-    /// Returns the path and the query of the page in the API. No name or time needs to be escaped.
+    /// Returns the page's API path and query string. Names and times never need escaping.
     pub fn path(&self, namespace: &str) -> String {
         let PageQuery { node, pod, run: RunId { uid, container, attempt }, timestamps, .. } = self;
         let mut path = RunList::path(namespace);
@@ -45,7 +45,7 @@ impl PageQuery {
     }
 }
 
-/// A part of the text of a run. It may end inside a line.
+/// Part of a run's text. It may end in the middle of a line.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogPage {
     /// The bytes as the program wrote them; base64 in JSON.
@@ -57,7 +57,8 @@ pub struct LogPage {
 }
 
 impl LogPage {
-    /// The size from which a page ends. A client that merges runs holds one page of each that overlaps in time.
+    /// A page ends once it reaches this size. A client that merges runs holds one page for each run that overlaps in
+    /// time.
     pub const BYTES: usize = 256 * 1024;
 }
 
@@ -69,7 +70,7 @@ fn from_base64<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D:
     STANDARD.decode(String::deserialize(deserializer)?).map_err(D::Error::custom)
 }
 
-/// A place in the files of a run. Clients pass it on as text.
+/// A position in a run's files. Clients pass it along as a string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct LogPosition {

@@ -1,5 +1,7 @@
-//! Decides which kept runs a node deletes. When room is short, the namespace that uses the most loses its oldest run.
-//! So a noisy namespace may fill all room that the others leave, but pushes out none that uses less than itself.
+//! Decides which retained runs a node deletes.
+//!
+//! When space is short, the namespace that uses the most loses its oldest run. A noisy namespace can therefore fill
+//! whatever space the others leave, but cannot push out a namespace that uses less than it does.
 
 use super::LogRun;
 use crate::{MicroTime, Time, Uid};
@@ -13,13 +15,13 @@ const OVERHEAD_BYTES: u64 = 12 * 1024;
 /// The number of runs that a node keeps. It limits their inodes, their records in memory, and the replies that list them.
 const MAX_RUNS: u64 = 5000;
 
-/// The time and the space for which a node keeps the logs of deleted pods, and of earlier runs of containers.
+/// How long a node keeps the logs of deleted pods and earlier container runs, and how much space they may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LogRetention {
-    /// The time after the deletion of the pod, or after the restart of the container. By default a week.
+    /// How long logs are kept after the pod is deleted or the container restarts. Defaults to one week.
     pub age: Duration,
-    /// The size of all kept logs of the node. By default 1 GiB.
+    /// The total size of the node's retained logs. Defaults to 1 GiB.
     pub bytes: u64,
 }
 
@@ -45,12 +47,12 @@ impl KeptRun {
 }
 
 impl LogRetention {
-    /// Creates a retention. If either value is zero, nothing is kept.
+    /// Creates a retention policy. If either value is zero, nothing is kept.
     pub fn new(age: Duration, bytes: u64) -> Self {
         LogRetention { age, bytes }
     }
 
-    /// Removes the runs that exceed the retention from a list, and returns them.
+    /// Removes the runs that exceed the retention limits from a list, and returns them.
     #[doc(hidden)]
     pub fn take_surplus(&self, runs: &mut Vec<KeptRun>, now: Time) -> Vec<KeptRun> {
         // A run that can never fit must not push out the other runs of its namespace first.
@@ -62,7 +64,7 @@ impl LogRetention {
     }
 }
 
-/// Removes at least a quarter of the size of a list, and returns those runs.
+/// Removes runs that make up at least a quarter of a list's total size, and returns them.
 pub fn take_portion(runs: &mut Vec<KeptRun>) -> Vec<KeptRun> {
     let size: u64 = runs.iter().map(KeptRun::size).sum();
     take_above(runs, size / 4 * 3, KeptRun::size)

@@ -78,7 +78,7 @@ impl ResourceQuota {
         (!resources.is_empty()).then(|| ExceededQuota { quota: self.metadata.name.clone(), resources })
     }
 
-    /// Returns missing requests and limits that this quota requires of a new pod's containers:
+    /// Returns the requests and limits that this quota requires but a new pod's containers omit, such as
     /// `limits.cpu for: a,b`. As in Kubernetes, only CPU and memory are required.
     pub fn unsaid(&self, class: &Charge, pod: &Pod) -> Option<String> {
         if !self.covers(class.class.as_ref()) {

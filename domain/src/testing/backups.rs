@@ -1,4 +1,4 @@
-//! The conformance suite of [`BackupStore`].
+//! Conformance suite for [`BackupStore`].
 
 use crate::backups::{BackupStore, DataPart, RepositoryBackup, StoreFailure, VolumeCopy};
 use crate::ports::SavedState;
@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 const CLUSTER: &str = "cluster";
 
-/// The formats that a store takes.
+/// The formats that a store accepts.
 pub trait Formats: Sync {
     /// Returns an archive with a text.
     fn archive(&self, text: &str) -> Vec<u8>;
 
-    /// Reverses [`Self::archive`], even if the store has packed the archive anew.
+    /// Reverses [`Self::archive`], even if the store has repacked the archive.
     fn text(&self, archive: &[u8]) -> String;
 
     /// Returns a state with one object.
@@ -28,10 +28,10 @@ fn day(number: i64) -> Time {
     Time::from_secs(1_700_000_000 + number * 86_400)
 }
 
-/// Checks an empty store. `damage` alters or removes a part of the data of every archive that the store has.
+/// Checks an empty store. `damage` alters or removes some of the data in every archive in the store.
 ///
 /// # Panics
-/// When the store does not conform.
+/// Panics if the store does not conform.
 pub async fn conformance(store: &dyn BackupStore, formats: &dyn Formats, damage: impl FnOnce()) {
     let suite = Suite { store, formats };
     let mut first = RepositoryBackup::new("suite", day(1), CLUSTER);

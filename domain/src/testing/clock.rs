@@ -16,7 +16,7 @@ fn is_ready(sleep: &mut Pin<Box<dyn Future<Output = ()> + Send + '_>>) -> bool {
 /// Runs all cases. `advance` advances manual clocks and does nothing for others.
 ///
 /// # Panics
-/// When the clock does not conform; the message says how.
+/// Panics with an explanation if the clock does not conform.
 pub async fn conformance(clock: &dyn Clock, advance: impl Fn(Duration)) {
     let mut last = clock.monotonic();
     for _ in 0..1000 {

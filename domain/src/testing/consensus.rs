@@ -14,7 +14,7 @@ pub type Group = Vec<Arc<dyn Consensus>>;
 /// elected leader.
 ///
 /// # Panics
-/// When the group does not conform; the message says how.
+/// Panics with an explanation if the group does not conform.
 pub async fn conformance<F, Fut>(open: F)
 where
     F: Fn() -> Fut,

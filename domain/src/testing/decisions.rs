@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// Fills two nodes, one pod at a time.
 ///
 /// # Panics
-/// When the scheduler does not conform; the message says how.
+/// Panics with an explanation if the scheduler does not conform.
 pub fn scheduler(scheduler: &dyn Scheduler) {
     let nowhere = scheduler.place(&pod("p", 1), &NodeList::default());
     assert!(matches!(&nowhere, Placement::Unschedulable(reason) if !reason.is_empty()), "no nodes: {nowhere:?}");
@@ -32,10 +32,10 @@ pub fn scheduler(scheduler: &dyn Scheduler) {
     assert_eq!(used, ["a", "b", "b"], "pods go where there is room, and nowhere else");
 }
 
-/// Asks for a workload without metrics, below, within and above its limits.
+/// Checks the decisions for a workload with no metrics that is below, within and above its limits.
 ///
 /// # Panics
-/// When the autoscaler does not conform; the message says how.
+/// Panics with an explanation if the autoscaler does not conform.
 pub fn autoscaler(scaler: &dyn AutoScaler) {
     let mut autoscaler = HorizontalPodAutoscaler::default();
     autoscaler.spec.min_replicas = Some(2);
@@ -58,10 +58,10 @@ pub fn autoscaler(scaler: &dyn AutoScaler) {
     }
 }
 
-/// Asks for a pod that fails again and again, with and without another node.
+/// Checks the decisions for a pod that keeps failing, both with and without another node available.
 ///
 /// # Panics
-/// When the healer does not conform; the message says how.
+/// Panics with an explanation if the healer does not conform.
 pub fn healer(healer: &dyn SelfHealer) {
     let now = Time::from_secs(1000);
     let failure = |restart| Failure { at: now, container: "main".into(), exit_code: 1, restart };

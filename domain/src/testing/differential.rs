@@ -1,6 +1,8 @@
-//! Differential suite for stores: a store and a reference get the same random commands and must
-//! return the same results, revisions and watch events, including across restarts. The conformance
-//! suite defines correct behaviour; this one finds differences between conforming stores.
+//! Differential test suite for stores.
+//!
+//! A store and a reference store receive the same random commands, and must return the same results, revisions and
+//! watch events, including across restarts. The conformance suite defines correct behaviour, while this suite finds
+//! differences between conforming stores.
 
 use super::SeededEntropy;
 use super::store::poll_next;
@@ -17,12 +19,13 @@ use std::task::Poll;
 /// Number of concurrent watches.
 const MAX_WATCHES: usize = 6;
 
-/// Compares a store with a reference for `steps` random commands of a seed. `open` returns the
-/// store, empty at first, and reopens it on later calls. The suite then holds no reference to the
-/// previous instance.
+/// Compares a store with a reference over `steps` random commands generated from a seed.
+///
+/// `open` returns an empty store on the first call, and reopens it on later calls. By then, the suite has dropped all
+/// references to the previous instance.
 ///
 /// # Panics
-/// When they differ; the message contains the seed, the step, the command and both results.
+/// Panics if the stores differ. The message includes the seed, the step, the command and both results.
 pub async fn differential<F, Fut>(seed: u64, steps: usize, reference: Arc<dyn Store>, mut open: F)
 where
     F: FnMut() -> Fut,

@@ -6,7 +6,7 @@ use crate::ports::{RoundRequest, RuntimeError, VolumeDirectories};
 /// Runs all cases on an empty root.
 ///
 /// # Panics
-/// When a case fails.
+/// Panics if a case fails.
 pub async fn conformance(directories: &dyn VolumeDirectories) {
     let exists = async |name: &str| directories.exists(name).await.expect("the lookup succeeds");
     assert!(!exists("pvc-a").await);
@@ -35,10 +35,10 @@ pub async fn conformance(directories: &dyn VolumeDirectories) {
     assert!(exists("pvc-b").await);
 }
 
-/// Runs the cases for rounds and standbys on an empty root. The default implementations of the port do not pass them.
+/// Runs the round and standby cases on an empty root. The port's default implementations do not pass them.
 ///
 /// # Panics
-/// When a case fails.
+/// Panics if a case fails.
 pub async fn rounds(directories: &dyn VolumeDirectories) {
     let shown = async |name: &str| {
         let standby = directories.standby(name).await.expect("the lookup succeeds");

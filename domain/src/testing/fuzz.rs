@@ -1,4 +1,4 @@
-//! Changed inputs for parsers. Tests use the seed 0, and `cargo xtask suite fuzz` repeats them with others.
+//! Mutated inputs for parsers. Tests use seed 0, and `cargo xtask suite fuzz` reruns them with other seeds.
 
 use super::SeededEntropy;
 use crate::ports::Entropy as _;
@@ -8,10 +8,10 @@ const INPUTS_PER_SEED: usize = 500;
 /// Bytes that end tokens, or make lengths extreme.
 const SPECIAL: &[u8] = b"\x00\x01\x7f\x80\xff0179-+.,:/~$\\\"'()[]{}?\n ";
 
-/// Calls a parser with changed copies of valid inputs.
+/// Calls a parser with mutated copies of valid inputs.
 ///
 /// # Panics
-/// With the input, if the parser does.
+/// Panics if the parser does, and includes the input in the message.
 pub fn fuzz(corpus: &[impl AsRef<[u8]>], parse: impl Fn(&[u8])) {
     let seed = std::env::var("STEERSMAN_FUZZ_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(0);
     let entropy = SeededEntropy::new(seed);

@@ -11,7 +11,7 @@ pub struct ProbeTargets {
     pub well: Vec<HealthCheck>,
     /// Checks that must fail: a closed port, status 500, a stopped container.
     pub unwell: Vec<HealthCheck>,
-    /// Checks without a response; the suite waits for the timeout of each.
+    /// Checks that never get a response. The suite waits for each one to time out.
     pub silent: Vec<HealthCheck>,
     /// True if checks use the network. The suite then tests forbidden hosts.
     pub by_network: bool,
@@ -26,7 +26,7 @@ const MARGIN: Duration = Duration::from_secs(2);
 /// Runs all cases.
 ///
 /// # Panics
-/// When the monitor does not conform; the message says how.
+/// Panics with an explanation if the monitor does not conform.
 pub async fn conformance(monitor: &dyn HealthMonitor, clock: &dyn Clock, targets: &ProbeTargets) {
     assert!(!targets.well.is_empty() && !targets.unwell.is_empty(), "no targets to check");
     let probe = async |check: &HealthCheck| {

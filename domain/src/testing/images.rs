@@ -10,7 +10,7 @@ use bytes::Bytes;
 /// Runs all cases on an empty store. A registry must serve `present`, and must not have `missing`.
 ///
 /// # Panics
-/// When a case fails.
+/// Panics if a case fails.
 pub async fn conformance(store: &dyn ImageStore, present: &ImageReference, missing: &ImageReference) {
     let pull = async |reference: &ImageReference| store.pull(&PullRequest::new(reference.clone()), &|_| {}).await;
     let find = async |reference: &ImageReference| store.find(reference).await.expect("the lookup succeeds");
@@ -35,11 +35,10 @@ pub async fn conformance(store: &dyn ImageStore, present: &ImageReference, missi
     pull(present).await.expect("a removed image can be pulled again");
 }
 
-/// Runs the cases of copies between nodes on two empty stores. A registry must serve `present` to both, without an
-/// account.
+/// Runs the node-to-node copy cases on two empty stores. A registry must serve `present` to both, without credentials.
 ///
 /// # Panics
-/// When a case fails.
+/// Panics if a case fails.
 pub async fn copy_conformance(first: &dyn ImageStore, second: &dyn ImageStore, present: &ImageReference) {
     assert_eq!(first.describe(present).await, Ok(None));
     let request = PullRequest::new(present.clone());

@@ -22,7 +22,7 @@ const LONG: Duration = Duration::from_secs(20);
 /// Runs all cases.
 ///
 /// # Panics
-/// When the messenger does not conform; the message says how.
+/// Panics with an explanation if the messenger does not conform.
 pub async fn conformance(messenger: &dyn Messenger, clock: &dyn Clock, recipients: &TestRecipients) {
     for value in [json!("text\nof two lines"), json!({"a": [1, 2.5, null]}), Value::Null, json!("x".repeat(100_000))] {
         let response = wait_for(clock, "a response", messenger.ask(&recipients.echo, value.clone(), LONG)).await;

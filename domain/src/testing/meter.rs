@@ -65,10 +65,10 @@ impl Page for MeterChecks {
     }
 }
 
-/// Runs all cases; values may change meanwhile.
+/// Runs all cases. Values may change while the suite is running.
 ///
 /// # Panics
-/// When the meter does not conform; the message says how.
+/// Panics with an explanation if the meter does not conform.
 pub fn conformance(meter: &dyn Meter) {
     let read = || {
         let mut checks = MeterChecks::default();

@@ -11,10 +11,10 @@ const READING_INTERVAL: Duration = Duration::from_millis(200);
 /// CPU time by pod, container and attempt.
 type CpuTimes = BTreeMap<(Uid, Str, u32), u64>;
 
-/// Runs all cases. The given containers must run during the whole suite.
+/// Runs all cases. The given containers must keep running for the whole suite.
 ///
 /// # Panics
-/// When the source does not conform; the message says how.
+/// Panics with an explanation if the source does not conform.
 pub async fn conformance(source: &dyn MetricsSource, clock: &dyn Clock, running: &[(Uid, Str)]) {
     let mut before = CpuTimes::new();
     let mut machine_before = None::<MachineReading>;

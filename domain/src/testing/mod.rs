@@ -1,5 +1,5 @@
-//! Test support for adapters: conformance suites, a manual clock and seeded randomness. Every
-//! effect port has a suite, which panics with the reason for a failure.
+//! Test support for adapters: conformance suites, a manual clock and seeded randomness. Every effect port has a suite,
+//! which panics with an explanation if it fails.
 
 #[doc(hidden)]
 pub mod backups;

@@ -3,7 +3,7 @@
 use crate::{Node, Pod};
 use serde_json::json;
 
-/// Returns a ready node with so many cores, 4 GiB for each, and room for 110 pods.
+/// Returns a ready node with the given number of cores, 4 GiB of memory per core, and a capacity of 110 pods.
 pub fn node(name: &str, cores: u32) -> Node {
     let size = json!({"cpu": cores.to_string(), "memory": format!("{}Gi", 4 * cores), "pods": "110"});
     let status = json!({"capacity": size, "allocatable": size, "conditions": [{"type": "Ready", "status": "True"}]});
@@ -11,7 +11,7 @@ pub fn node(name: &str, cores: u32) -> Node {
         .expect("the fields are those of a node")
 }
 
-/// Returns a pod in the namespace `default` with one container, `main`, that requests so many cores.
+/// Returns a pod in the `default` namespace with one container, `main`, that requests the given number of cores.
 pub fn pod(name: &str, cores: u32) -> Pod {
     let container = json!({"name": "main", "image": "app", "resources": {"requests": {"cpu": cores.to_string()}}});
     let pod = json!({"metadata": {"name": name, "namespace": "default"}, "spec": {"containers": [container]}});

@@ -3,11 +3,10 @@
 use crate::Str;
 use crate::ports::{Fleet, NodeProvisioner, NodeRequest, ProvisionError, ProvisionedNode};
 
-/// Runs all cases on an empty provisioner that can create two nodes, `a` and `b`. `kill` ends the
-/// agent of a node like a crash.
+/// Runs all cases on an empty provisioner that can create two nodes, `a` and `b`. `kill` crashes a node's agent.
 ///
 /// # Panics
-/// When the provisioner does not conform; the message says how.
+/// Panics with an explanation if the provisioner does not conform.
 pub async fn conformance(provisioner: &dyn NodeProvisioner, kill: impl AsyncFn(&str)) {
     assert_eq!(fleet(provisioner).await.nodes, [], "there is nothing yet");
     provisioner.remove("a").await.expect("removing a missing node succeeds");

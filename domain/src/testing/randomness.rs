@@ -9,7 +9,7 @@ const DRAWS: usize = 1000;
 /// Runs all cases.
 ///
 /// # Panics
-/// When the numbers are not random enough for names and IDs.
+/// Panics if the numbers are not random enough for names and IDs.
 pub fn conformance(entropy: &dyn Entropy) {
     let numbers: BTreeSet<u64> = (0..DRAWS).map(|_| entropy.random()).collect();
     assert_eq!(numbers.len(), DRAWS, "a number came twice");

@@ -1,4 +1,4 @@
-//! Conformance suite for the repositories of pods and of nodes.
+//! Conformance suite for pod and node repositories.
 
 use super::{node, pod};
 use crate::ports::{NodeRepository, PodRepository, RepositoryError};
@@ -9,7 +9,7 @@ macro_rules! suite {
         $(#[$doc])*
         ///
         /// # Panics
-        /// When the repository does not conform; the message says how.
+        /// Panics with an explanation if the repository does not conform.
         pub async fn $name(repository: &dyn $port) {
             let new: fn(&str) -> $entity = $new;
             let namespace = new("a").metadata.namespace;
@@ -57,10 +57,10 @@ fn idle_pod(name: &str) -> Pod {
 }
 
 suite!(
-    /// Runs the suite against an empty repository of pods.
+    /// Runs the suite against an empty pod repository.
     pods, PodRepository, Pod, idle_pod
 );
 suite!(
-    /// Runs the suite against an empty repository of nodes.
+    /// Runs the suite against an empty node repository.
     nodes, NodeRepository, Node, |name| node(name, 1)
 );

@@ -1,4 +1,4 @@
-//! Conformance suite for runtimes, with the guarantees that agents rely on.
+//! Conformance suite for runtimes, covering the guarantees that agents rely on.
 
 use super::{metrics, wait_for, with_timeout};
 use crate::ports::{
@@ -14,7 +14,7 @@ use std::time::Duration;
 /// Test programs for a runtime. The suite sets pod, name and attempt.
 #[derive(Clone, Debug)]
 pub struct Programs {
-    /// Runs until it is stopped, and then ends within a second.
+    /// Runs until it is stopped, and then exits within a second.
     pub stays: ContainerSpec,
     /// Ends by itself.
     pub ends: ContainerSpec,
@@ -34,7 +34,7 @@ struct Suite<'a> {
 /// Runs the whole suite; `open` creates an empty runtime for each part.
 ///
 /// # Panics
-/// When the runtime does not conform; the message says how.
+/// Panics with an explanation if the runtime does not conform.
 pub async fn conformance<F, Fut>(open: F, clock: &dyn Clock, programs: &Programs)
 where
     F: Fn() -> Fut,

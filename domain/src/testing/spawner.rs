@@ -46,7 +46,7 @@ impl Drop for Guard {
 /// Runs all cases.
 ///
 /// # Panics
-/// When the spawner does not conform; the message says how.
+/// Panics with an explanation if the spawner does not conform.
 pub async fn conformance(spawner: &dyn Spawner, clock: &dyn Clock) {
     let signals = || (Signal::default(), Signal::default(), Signal::default());
 

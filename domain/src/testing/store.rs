@@ -1,5 +1,4 @@
-//! Conformance suite for stores. Every adapter runs it, so that all return equal results for equal
-//! commands.
+//! Conformance suite for stores. Every adapter runs it, so they all return the same results for the same commands.
 
 mod stress;
 
@@ -14,7 +13,7 @@ use std::task::{Context, Poll, Waker};
 /// Runs the whole suite; `open` creates an empty store for each part.
 ///
 /// # Panics
-/// When the store does not conform; the message says how.
+/// Panics with an explanation if the store does not conform.
 pub async fn conformance<F, Fut>(open: F)
 where
     F: Fn() -> Fut,

@@ -29,7 +29,7 @@ impl ManualClock {
         }
     }
 
-    /// Changes the wall clock by this many seconds, as users and time servers do; wakes no tasks.
+    /// Shifts the wall clock by this many seconds, as a user or time server might. Does not wake any tasks.
     pub fn set(&self, seconds: i64) {
         self.set.fetch_add(seconds, Ordering::Relaxed);
     }

@@ -1,13 +1,13 @@
-//! Conformance suite for the port of CSI drivers.
+//! Conformance suite for the CSI driver port.
 
 use crate::csi::{Capability, KUBELET_DIRECTORY, MountRequest, Publication, VolumeDrivers};
 use std::path::Path;
 
-/// Runs all cases on a node without records. It has one driver, which stages, expands and measures any volume except
-/// the one with the handle `missing`.
+/// Runs all cases on a node with no records. The node has one driver, which stages, expands and measures any volume
+/// except the one whose handle is `missing`.
 ///
 /// # Panics
-/// When a case fails.
+/// Panics if a case fails.
 pub async fn conformance(drivers: &dyn VolumeDrivers) {
     let sockets = drivers.sockets().await.expect("the sockets are listed");
     assert_eq!(sockets.len(), 1, "{sockets:?}");

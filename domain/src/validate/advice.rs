@@ -8,7 +8,7 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// Returns probable mistakes in an object with their paths; usually empty.
+/// Returns an object's likely mistakes and their paths. Usually empty.
 pub fn advice(object: &Object) -> Vec<String> {
     if let Object::StorageClass(class) = object {
         let mut found = unknown_parameters(class);
@@ -62,7 +62,7 @@ fn check_key_types(spec: &PodSpec, path: &str, found: &mut Vec<String>) {
     }
 }
 
-/// Returns the warnings of a version of Kubernetes about the deprecated fields that an object has.
+/// Returns the warnings that a Kubernetes version gives for an object's deprecated fields.
 pub fn deprecations(version: KubernetesVersion, object: &Object) -> Vec<String> {
     let Object::Service(service) = object else { return Vec::new() };
     let spec = &service.spec;

@@ -1,11 +1,12 @@
-//! The conditions in the status of an object of any kind.
+//! Status conditions for objects of any kind.
 
 use super::decode::if_valid;
 use crate::{Str, Time};
 use serde::Deserialize;
 use serde_json::Value;
 
-/// A condition of any kind. [`crate::Condition`] would refuse the whole condition for one malformed field.
+/// A condition on any kind of object. Unlike [`crate::Condition`], one malformed field does not invalidate the whole
+/// condition.
 #[derive(Clone, Default, PartialEq, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Condition {
@@ -15,14 +16,14 @@ pub struct Condition {
     #[serde(deserialize_with = "if_valid")]
     pub reason: Option<Str>,
     pub message: Str,
-    /// The time stays JSON, so that a controller can write it back unchanged.
+    /// The transition time, kept as JSON so that a controller can write it back unchanged.
     pub last_transition_time: Value,
-    /// Knative and Cluster API mark a condition that is false without harm as `Info`.
+    /// Knative and Cluster API set this to `Info` on a condition that is false but harmless.
     pub severity: Str,
 }
 
 impl Condition {
-    /// Returns the reason, or an empty text if there is none.
+    /// Returns the reason, or an empty string if there is none.
     pub fn reason(&self) -> &str {
         self.reason.as_deref().unwrap_or_default()
     }

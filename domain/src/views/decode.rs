@@ -1,9 +1,9 @@
-//! Decodes the JSON of an object without ever failing.
+//! Decodes an object's JSON without ever failing.
 //!
-//! The kinds of the Gateway API are custom resources. Their definitions are installed by users, in any version and
-//! with any schema, so nothing guarantees the type of a field. If one wrong field made an object undecodable, a route
-//! would vanish, and its requests would go to a broader rule of another route. The client and the diagnosis also read
-//! the objects of other clusters, and of dumps that nothing has validated. So a wrong field affects only itself:
+//! Gateway API kinds are custom resources. Users install their definitions, in any version and with any schema, so a
+//! field's type is never guaranteed. If one bad field made an object undecodable, a route would vanish, and its
+//! requests would go to a broader rule in another route. The client and diagnosis code also read objects from other
+//! clusters and from unvalidated dumps. So a bad field only affects itself:
 //!
 //! | Type of the field | Absent or null | A value of another type |
 //! |---|---|---|
@@ -22,12 +22,12 @@ use serde::{Deserialize, Deserializer, Serialize, forward_to_deserialize_any};
 use serde_json::Value;
 use std::fmt;
 
-/// Decodes a value by the rules of this module.
+/// Decodes a value using this module's rules.
 pub fn decode<T: DeserializeOwned + Default>(json: &Value) -> T {
     T::deserialize(Lenient(json)).unwrap_or_default()
 }
 
-/// Decodes JSON text by the rules of this module.
+/// Decodes JSON text using this module's rules.
 pub fn decode_text<T: DeserializeOwned + Default>(json: &str) -> T {
     decode(&parse(json))
 }
@@ -55,7 +55,7 @@ fn parse(json: &str) -> Value {
     serde_json::from_str(json).unwrap_or_default()
 }
 
-/// Decodes an optional field by the strict rules of its type. An invalid value counts as absent.
+/// Decodes an optional field using its type's strict rules. An invalid value counts as absent.
 pub fn if_valid<'de, D: Deserializer<'de>, T: DeserializeOwned>(field: D) -> Result<Option<T>, D::Error> {
     let json = Value::deserialize(field)?;
     Ok(serde_json::from_value(json).ok())
@@ -71,8 +71,10 @@ where
     Ok(if json.is_object() { Some(decode(&json)) } else { None })
 }
 
-/// A name or a port as its author wrote it. The controller compares such a field with its counterpart in another
-/// object, or repeats it in a status or a message, so an absent field must differ from an empty one.
+/// A name or port, exactly as its author wrote it.
+///
+/// The controller compares these fields with their counterparts in other objects, or echoes them in a status or
+/// message, so it has to distinguish an absent field from an empty one.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Verbatim(Value);
 
@@ -89,7 +91,7 @@ impl Verbatim {
         self.0.as_str()
     }
 
-    /// Returns the text of the field, which is empty if the field is no string.
+    /// Returns the field's text, or an empty string if the field is not a string.
     pub fn text(&self) -> &str {
         self.as_str().unwrap_or_default()
     }
@@ -98,7 +100,7 @@ impl Verbatim {
         self.0.as_i64()?.try_into().ok()
     }
 
-    /// Returns the field as the name or the number of a port.
+    /// Returns the field as a port name or number.
     pub fn as_port(&self) -> Option<IntOrString> {
         match self.as_str() {
             Some(name) => Some(IntOrString::Text(name.into())),

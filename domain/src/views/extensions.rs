@@ -1,4 +1,4 @@
-//! The kinds that extend the API with the help of a server: webhook configurations and APIServices.
+//! The kinds that extend the API through another server: webhook configurations and APIServices.
 
 use super::decode::{WithJson, if_object, if_valid};
 use crate::Str;
@@ -11,7 +11,7 @@ pub struct WebhookConfiguration {
     pub webhooks: Vec<WebhookSpec>,
 }
 
-/// One webhook of a configuration, without the fields that select its requests.
+/// One webhook in a configuration, without the fields that select its requests.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct WebhookSpec {
@@ -25,7 +25,7 @@ pub struct WebhookSpec {
 }
 
 impl WebhookSpec {
-    /// Returns whether the API accepts a request although the webhook cannot be called.
+    /// Returns whether the API accepts a request even if the webhook cannot be called.
     pub fn ignores_failure(&self) -> bool {
         self.failure_policy == "Ignore"
     }

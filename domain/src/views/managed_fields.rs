@@ -14,7 +14,7 @@ pub struct ManagedFieldsEntry {
     #[serde(deserialize_with = "if_valid")]
     pub time: Option<Time>,
     pub subresource: Str,
-    /// A tree in the shape of the object, whose keys are the names of fields after the prefix `f:`.
+    /// A tree with the same shape as the object, whose keys are field names prefixed with `f:`.
     fields_v1: Value,
 }
 

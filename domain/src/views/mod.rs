@@ -1,10 +1,10 @@
 //! Typed views of the kinds that are stored as dynamic objects.
 //!
-//! A kind has one view, so `steer why` reads a field just as the controller, the authorizer or the admission does. A
-//! view has the fields that Steersman reads, under their names in the API. It is never stored.
+//! Each kind has a single view, so `steer why` reads a field exactly as the controller, the authorizer and admission
+//! do. A view contains the fields that Steersman reads, under their API names, and is never stored.
 //!
-//! The caller chooses how strict the decoding is. [`decode()`] and the functions beside it never fail, and a field of a
-//! wrong type affects only itself. The authorizer calls [`rbac::Role::parse`] instead, which refuses the whole object.
+//! The caller chooses how strictly to decode. [`decode()`] and its sibling functions never fail, and a field with the
+//! wrong type only affects itself. The authorizer calls [`rbac::Role::parse`] instead, which rejects the whole object.
 
 #![allow(missing_debug_implementations, reason = "only the crates of this workspace use these types")]
 

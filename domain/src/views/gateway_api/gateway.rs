@@ -31,7 +31,7 @@ pub struct GatewaySpec {
 }
 
 impl GatewaySpec {
-    /// Returns how the certificates of clients are validated on a port, if they are.
+    /// Returns how client certificates are validated on a port, if at all.
     pub fn client_validation(&self, port: &Verbatim) -> Option<&ClientValidation> {
         let frontend = &self.tls.frontend;
         match frontend.per_port.iter().find(|item| item.port == *port) {
@@ -50,14 +50,14 @@ pub struct Address {
 }
 
 impl Address {
-    /// Returns false for a host name, an IPv6 address, and any other type of address but IPv4.
+    /// Returns false for a host name, an IPv6 address, or any other address type except IPv4.
     pub fn is_supported(&self) -> bool {
         self.kind.as_deref().is_none_or(|kind| kind == "IPAddress") && !self.value.contains(':')
     }
 }
 
-/// The settings for the Service of a Gateway. Its labels and annotations stay JSON, because a value that is no string
-/// is reported in the status.
+/// The settings for a Gateway's Service. Its labels and annotations are kept as JSON, because non-string values have to
+/// be reported in the status.
 #[derive(Clone, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Infrastructure {
@@ -79,7 +79,8 @@ pub struct AllowedListeners {
 pub struct NamespaceRule {
     #[serde(deserialize_with = "if_valid")]
     pub from: Option<Str>,
-    /// A malformed selector is `None` as a whole. Without its malformed part, it would admit too many namespaces.
+    /// `None` if any part of the selector is malformed. Dropping just the malformed part would admit too many
+    /// namespaces.
     #[serde(deserialize_with = "if_valid")]
     pub selector: Option<LabelSelector>,
 }

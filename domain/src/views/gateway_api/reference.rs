@@ -1,4 +1,4 @@
-//! References between the objects of the Gateway API, and the grants that permit them across namespaces.
+//! References between Gateway API objects, and the grants that allow them across namespaces.
 
 use crate::Str;
 use crate::views::decode::{Verbatim, if_valid};
@@ -33,7 +33,7 @@ impl Reference {
         self.group.as_deref().is_none_or(str::is_empty)
     }
 
-    /// Returns whether the group is that of the Gateway API, which is the default for parents and kinds of routes.
+    /// Returns whether the group is the Gateway API group, which is the default for parents and route kinds.
     pub fn is_in_gateway_group(&self) -> bool {
         self.group.as_deref().is_none_or(|group| group == GATEWAY_GROUP)
     }
@@ -47,7 +47,7 @@ pub struct ReferenceGrantSpec {
 }
 
 impl ReferenceGrantSpec {
-    /// Returns whether the grant is for the objects of a kind of the Gateway API in a namespace.
+    /// Returns whether the grant applies to objects of the given Gateway API kind in a namespace.
     pub fn has_referrer(&self, kind: &str, namespace: &str) -> bool {
         self.from.iter().any(|item| {
             item.group.as_deref() == Some(GATEWAY_GROUP)
@@ -56,7 +56,7 @@ impl ReferenceGrantSpec {
         })
     }
 
-    /// Returns whether the grant lets its referrers refer to an object of the core group.
+    /// Returns whether the grant allows references to an object in the core group.
     pub fn has_target(&self, kind: &str, name: &str) -> bool {
         self.to.iter().any(|item| {
             let has_name = item.name.is_absent() || item.name.as_str() == Some(name);

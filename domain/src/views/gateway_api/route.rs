@@ -63,7 +63,7 @@ pub struct PathSpec {
     pub value: Option<Str>,
 }
 
-/// The field `method` of a match, which is a string in an HTTPRoute and an object in a GRPCRoute.
+/// A match's `method` field, which is a string in an HTTPRoute and an object in a GRPCRoute.
 #[derive(Default, Deserialize)]
 #[serde(from = "Value")]
 pub enum Method {
@@ -94,7 +94,7 @@ pub struct GrpcMethod {
     pub method: Option<Str>,
 }
 
-/// A condition for a header or for a parameter of the query.
+/// A condition on a header or query parameter.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct ValueMatch {
@@ -185,7 +185,7 @@ pub struct Fraction {
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct CorsSpec {
-    /// An item that is no string must not become the empty origin.
+    /// Kept verbatim so that a non-string item does not turn into the empty origin.
     pub allow_origins: Vec<Verbatim>,
     pub allow_methods: Vec<Str>,
     pub allow_headers: Vec<Str>,

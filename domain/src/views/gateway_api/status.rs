@@ -1,5 +1,5 @@
-//! The status that an object of the Gateway API has now. Other programs write parts of it, and these parts keep their
-//! JSON so that the controller can write them back unchanged.
+//! A Gateway API object's current status. Other programs write parts of it, and those parts are kept as JSON so that
+//! the controller can write them back unchanged.
 
 use super::reference::Reference;
 use crate::Str;
@@ -55,7 +55,7 @@ impl StoredConditions {
         self.find(kind, "True").is_some()
     }
 
-    /// Returns the conditions of other programs. Their types begin with a domain, as in `example.com/Ready`.
+    /// Returns the conditions set by other programs. Their types start with a domain, as in `example.com/Ready`.
     pub fn foreign(&self) -> impl Iterator<Item = &Value> {
         self.0.iter().filter(|condition| condition.fields.kind.contains('/')).map(|condition| &condition.json)
     }

@@ -19,7 +19,7 @@ pub struct Role {
 }
 
 impl Role {
-    /// Decodes a role strictly. Without a malformed field, such as `resourceNames`, a rule could allow too much.
+    /// Decodes a role strictly. Ignoring a malformed field, such as `resourceNames`, could make a rule allow too much.
     pub fn parse(object: &Object) -> Option<Self> {
         serde_json::from_str(Dynamic::of(object)?.content()).ok()
     }
@@ -57,7 +57,7 @@ impl Reference {
         if self.kind == "ServiceAccount" && !self.name.is_empty() { Some(&self.name) } else { None }
     }
 
-    /// Returns the namespace of a ServiceAccount, which is by default the namespace of the binding.
+    /// Returns a ServiceAccount's namespace, which defaults to the binding's namespace.
     pub fn namespace_or<'a>(&'a self, of_binding: &'a str) -> &'a str {
         if self.namespace.is_empty() { of_binding } else { &self.namespace }
     }

@@ -26,10 +26,10 @@ pub(super) fn nullable<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>
     Option::deserialize(from).map(Option::unwrap_or_default)
 }
 
-/// A single action. A wildcard in it is allowed only by a wildcard in a rule.
+/// A single action. If it contains a wildcard, only a rule with a wildcard allows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Permission<'a> {
-    /// An action on a resource. Without a name it stands for all objects.
+    /// An action on a resource. Without a name, it applies to all objects.
     Resource { verb: &'a str, group: &'a str, resource: &'a str, subresource: &'a str, name: Option<&'a str> },
     /// A request to a path that is not a resource.
     Path { verb: &'a str, path: &'a str },
@@ -46,7 +46,7 @@ fn has(list: &[Str], wanted: &str) -> bool {
     list.iter().any(|item| item == ANY || item == wanted)
 }
 
-/// Returns whether a path equals a pattern, or starts with it up to a final `*`.
+/// Returns whether a path matches a pattern, either exactly or by prefix if the pattern ends in `*`.
 pub fn path_matches(pattern: &str, path: &str) -> bool {
     pattern == path || pattern.ends_with('*') && path.starts_with(pattern.trim_end_matches('*'))
 }

@@ -29,7 +29,7 @@ use tokio::task::JoinHandle;
 const ENDED: &str = "its loops have ended, with the cluster or with the tokio runtime that has started it";
 
 impl ClusterBuilder {
-    /// Starts the cluster. Returns once the API responds and the nodes of this process are registered.
+    /// Starts the cluster, and returns once the API is responding and the nodes in this process are registered.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -41,7 +41,7 @@ impl ClusterBuilder {
     /// ```
     ///
     /// # Errors
-    /// When the data directory, an address or a key is unavailable. Nothing is left running.
+    /// Fails if the data directory, an address or a key is unavailable. Nothing is left running.
     pub async fn start(mut self) -> Result<Cluster, StartError> {
         self.history.memory = steersman_system::available_memory();
         #[cfg(feature = "postgres")]

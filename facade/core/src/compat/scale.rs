@@ -23,13 +23,13 @@ const EVALUATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Fraction of the target below which a pod is removed, in thousandths.
 const HALF: i64 = 500;
 
-/// The reason why a configuration was rejected.
+/// An error returned when a configuration is rejected.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum NotConfigured {
     /// The deployment name is empty.
     #[error("deployment_name is empty: use the name that pods are scheduled under")]
     NoName,
-    /// The API rejected the configuration. The error names the fields of a HorizontalPodAutoscaler.
+    /// The API rejected the configuration. The error refers to HorizontalPodAutoscaler fields.
     #[error(transparent)]
     Api(#[from] ApiError),
 }

@@ -18,10 +18,10 @@ const START_TIMEOUT: Duration = Duration::from_secs(5);
 /// another writer made progress.
 const MAX_ATTEMPTS: usize = 20;
 
-/// The reason why a pod was not scheduled. Nothing of it is left.
+/// An error returned when a pod cannot be scheduled. Nothing is left behind.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum NotScheduled {
-    /// No node has room for it. Holds the reasons of the nodes.
+    /// The pod does not fit on any node. Contains the reasons that the nodes were rejected.
     #[error("{0}")]
     NoNode(String),
     /// The number of replicas is 0 or too high.

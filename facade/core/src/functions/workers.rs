@@ -1,4 +1,4 @@
-//! Small functions that come with Steersman, to try things out and as examples.
+//! Small built-in functions that serve as examples and for trying things out.
 
 use super::{Context, RegisterError, Registry, Reply};
 use serde::Deserialize;
@@ -10,7 +10,7 @@ use steersman_domain::ports::MessageError;
 /// `calculator_worker`.
 ///
 /// # Errors
-/// When one of the names is already registered.
+/// Fails if one of the names is already registered.
 pub fn register(registry: &Registry) -> Result<(), RegisterError> {
     registry.register("workers/echo_worker", echo)?;
     registry.register("workers/processor_worker", process)?;

@@ -29,12 +29,10 @@ const READY_TIMEOUT: Duration = Duration::from_secs(300);
 const MAX_MISSED_HEARTBEATS: u32 = 5;
 
 impl SimulationBuilder {
-    /// Starts the cluster, and runs it until all nodes are ready. It takes only the time of the
-    /// computation.
+    /// Starts the cluster and runs it until all nodes are ready. This costs only CPU time, with no real waiting.
     ///
     /// # Errors
-    /// When the nodes do not become ready, because of a setting of the builder, or when a setting
-    /// needs the machine.
+    /// Fails if a builder setting keeps the nodes from becoming ready, or if a setting requires a real machine.
     pub fn start(mut self) -> Result<Simulation, StartError> {
         let loans = Loans::of(HostAdapters {
             scheduling: &mut self.scheduling,

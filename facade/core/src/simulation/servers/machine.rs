@@ -59,10 +59,10 @@ impl SimulatedServers {
         machines.len() - 1
     }
 
-    /// Starts a server that has crashed, with the data on its disk. A running one stays as it is.
+    /// Restarts a crashed server from the data on its disk. Does nothing if the server is already running.
     ///
     /// # Errors
-    /// When its log is damaged.
+    /// Fails if the server's log is damaged.
     pub async fn start(&self, number: usize) -> Result<(), ApiError> {
         let tasks = TaskGroup::new(self.spawner.clone());
         let (clock, disk, rng) = {
