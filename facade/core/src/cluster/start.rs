@@ -30,7 +30,7 @@ const ENDED: &str =
     "its control loops ended when the cluster stopped, or when the tokio runtime that started it shut down";
 
 impl ClusterBuilder {
-    /// Starts the cluster. Returns once the API responds and the nodes of this process are registered.
+    /// Starts the cluster, and returns once the API is responding and the nodes in this process are registered.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -42,7 +42,7 @@ impl ClusterBuilder {
     /// ```
     ///
     /// # Errors
-    /// When the data directory, an address or a key is unavailable. Nothing is left running.
+    /// Fails if the data directory, an address or a key is unavailable. Nothing is left running.
     pub async fn start(mut self) -> Result<Cluster, StartError> {
         self.history.memory = steersman_system::available_memory();
         #[cfg(feature = "postgres")]
