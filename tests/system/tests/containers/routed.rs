@@ -4,7 +4,7 @@ mod addresses;
 mod outside;
 
 use crate::network::{check_cluster_network, check_egress, pod_ip, server, service};
-use crate::{TIMEOUT, apply, catalog, get_until, has, pod, shell, shell_until, start, try_shell};
+use crate::{TIMEOUT, apply, catalog, get_until, has, pod, shell, shell_until, start};
 use serde_json::{Value, json};
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
@@ -189,7 +189,8 @@ pub(crate) fn check_two_hosts(hosts: &Hosts, k: &Kubectl) {
     let unused = Ipv4Addr::from(far.to_bits() + 100);
     shell_until(k, "near", &format!("timeout 5 wget -qO- {unused} 2>&1"), "No route to host");
     shell_until(k, "far", "wget -qO- local:8080", "far");
-    has(&try_shell(k, "near", "wget -qO- local:8080").stderr, "Connection refused");
+    // Under load, kubectl can discard the output of a command that ends this quickly.
+    shell_until(k, "near", "wget -qO- local:8080 2>&1", "Connection refused");
 
     // A pod on the network of `b` has no routed address, and `b` takes no connection for a tunnel.
     let command = json!({"command": ["sh", "-c", "hostname > /tmp/index.html; exec httpd -f -p 8090 -h /tmp"]});
