@@ -193,6 +193,14 @@ VOLUMES = [
         "cannot get the new image",
         options=DEFAULTS,
     ),
+    caught(
+        "drops-start-first-missing-tag",
+        compose(nginx(OLD) | START_FIRST),
+        compose(nginx(NEW) | VOLUME | {"image": f"{REGISTRY}/nginx:1.82"}),
+        "downtime for deployment/web",
+        "cannot get the new image",
+        options=DEFAULTS,
+    ),
     undone(
         "stop-first-fails",
         compose(nginx(OLD) | VOLUME),

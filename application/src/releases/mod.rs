@@ -175,6 +175,9 @@ pub struct Status {
     /// A step that was skipped. The message of a successful release includes it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<Message>,
+    /// True if the release was kept although its site is down, because the previous version was no better.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_site_down: bool,
     /// What `steer why` found just before a failed release was rolled back.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<Message>,

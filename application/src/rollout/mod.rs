@@ -10,4 +10,4 @@ mod workload;
 pub use obstacle::{Obstacle, ObstacleKind};
 pub use status::{Awaited, RolloutFailure, RolloutState, RolloutStatus};
 pub(crate) use workload::stops_first;
-pub use workload::{REVISION, current_pods, has_downtime, template_of};
+pub use workload::{REVISION, current_pods, has_downtime, mounts_claim, template_of};

@@ -34,7 +34,7 @@ impl<'a> Obstacle<'a> {
             "CreateContainerError" => ObstacleKind::Node,
             // Other volumes are often just slow, for example while a CSI driver attaches them.
             _ if !message.starts_with("MountVolume.SetUp failed") => return None,
-            _ if message.contains(": hostPath ") => ObstacleKind::Node,
+            _ if message.contains(": hostPath ") || message.contains(": volume /") => ObstacleKind::Node,
             _ if message.contains(": secret \"") || message.contains(": configmap \"") => ObstacleKind::Configuration,
             _ => return None,
         };
@@ -58,7 +58,9 @@ mod tests {
             ("ImagePullBackOff", "", Some(ObstacleKind::Image)),
             ("CreateContainerError", "", Some(ObstacleKind::Node)),
             ("CrashLoopBackOff", "", None),
-            ("ContainerCreating", "hostPath /srv: Read-only file system", Some(ObstacleKind::Node)),
+            ("ContainerCreating", "hostPath /srv is not a directory", Some(ObstacleKind::Node)),
+            ("ContainerCreating", "volume /srv: Read-only file system", Some(ObstacleKind::Node)),
+            ("ContainerCreating", "volume data is moving to another node", None),
             ("ContainerCreating", "secret \"tls\" not found", Some(ObstacleKind::Configuration)),
             ("ContainerCreating", "the driver has not attached it yet", None),
         ] {

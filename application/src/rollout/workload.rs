@@ -43,6 +43,12 @@ pub fn template_of(workload: &Object) -> Option<&PodTemplateSpec> {
     }
 }
 
+/// Returns whether a workload's pod template mounts a PersistentVolumeClaim.
+pub fn mounts_claim(workload: &Object) -> bool {
+    template_of(workload)
+        .is_some_and(|it| it.spec.volumes.iter().any(|volume| volume.persistent_volume_claim.is_some()))
+}
+
 /// Returns whether a rollout stops an old pod before its replacement is ready.
 pub(crate) fn stops_first(workload: &Object) -> bool {
     match workload {

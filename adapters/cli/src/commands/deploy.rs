@@ -34,7 +34,7 @@ pub struct Deploy {
     /// repeated
     #[arg(long, value_name = "HOST")]
     drop_host: Vec<String>,
-    /// Judge the release only by its pods: skip test requests and ignore gateway errors
+    /// Judge the release by its pods alone: send no test requests, and ignore routing errors and failed requests
     #[arg(long)]
     no_site_checks: bool,
     /// Deploy a preview with this name. A preview gets its own namespace, hostnames and empty volumes

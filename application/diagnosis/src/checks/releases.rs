@@ -42,7 +42,7 @@ fn note_release(view: &View<'_>, key: &Key, release: &Release) {
     let Some(status) = &release.status else { return };
     let end = match status.phase {
         Phase::Undone => "was undone",
-        Phase::Failed => "has failed",
+        Phase::Failed => "failed",
         _ => return,
     };
     let pod = status.failed_container.as_ref().map(|it| Key::new(Kind::Pod, key.object_namespace(), &it.pod));

@@ -61,6 +61,12 @@ impl Changes {
         self.details.push(format!("{} {object}{separator}{}", Verb::Changes.as_str(), fields.join(", ")));
     }
 
+    /// Returns the names of the new objects of a kind, which is given in lower case.
+    pub(super) fn created(&self, kind: &str) -> impl Iterator<Item = &str> {
+        let created = self.objects.get(&Verb::Creates).into_iter().flatten();
+        created.filter_map(move |object| object.strip_prefix(kind)?.strip_prefix('/'))
+    }
+
     pub(super) fn add_downtime(&mut self, workload: &Reference) {
         self.downtime.push(workload.to_string());
     }

@@ -8,7 +8,7 @@ use crate::apply::{AppliedObject, ApplyOptions, DryRun, Effect, apply_documents,
 use crate::files::{Document, object_kind};
 use crate::host::Host;
 use crate::ports::NodeImages;
-use crate::project::Project;
+use crate::project::{Project, path_of};
 use crate::releases::diff;
 use crate::releases::history::History;
 use crate::sources::Sources;
@@ -18,7 +18,7 @@ use futures_util::StreamExt as _;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use steersman_application::releases::{Entry, KINDS, Record, RecordName, Reference, Release, content, current};
-use steersman_application::rollout::{RolloutStatus, has_downtime, template_of};
+use steersman_application::rollout::{RolloutStatus, has_downtime, mounts_claim, template_of};
 use steersman_compose::PROJECT_LABEL;
 use steersman_domain::Kind;
 
@@ -142,10 +142,35 @@ impl Planner<'_> {
             let stage = stages.of_object(&document.object, effect);
             record.objects.push(Entry { reference, stage, manifest });
         }
+        for workload in self.replaced_with_downtime(&record.removed, &changes).await? {
+            changes.add_downtime(&workload);
+        }
         record.removed.iter().for_each(|reference| changes.add(Verb::Deletes, reference));
         record.changes = changes.details().to_vec();
         record.to_secrets(&Release::default(), RecordName::Manifests)?;
         Ok(Plan { record, changes, documents })
+    }
+
+    /// Returns the `removed` workloads that have to stop before a new StatefulSet starts. That happens when a service is
+    /// renamed, or no longer asks for `start-first`.
+    async fn replaced_with_downtime(&self, removed: &[Reference], changes: &Changes) -> anyhow::Result<Vec<Reference>> {
+        let new_sets: Vec<&str> = changes.created("statefulset").collect();
+        let mut replaced = Vec::new();
+        for workload in removed {
+            let must_stop = match workload.kind.as_str() {
+                "StatefulSet" => !new_sets.is_empty(),
+                "Deployment" if new_sets.contains(&workload.name.as_str()) => {
+                    let path = format!("{}/{}", path_of(Kind::Deployment, Some(self.history.namespace)), workload.name);
+                    let live = self.api.find(ApiRequest::get(path)).await?;
+                    live.is_some_and(|json| mounts_claim(&typed::object(Kind::Deployment, &json)))
+                }
+                _ => false,
+            };
+            if must_stop {
+                replaced.push(workload.clone());
+            }
+        }
+        Ok(replaced)
     }
 
     async fn dry_run(&self, documents: &[Document]) -> anyhow::Result<Vec<AppliedObject>> {

@@ -68,10 +68,10 @@ pub(crate) async fn note_unused_build(host: &Host, written_name: &str, used: Opt
     let LocalBuild::Found(id) = builder.local_build(written_name).await else { return };
     let origin = match used {
         Some(image) if image.id == id || image.digest == id => return,
-        Some(_) => "the node's own copy",
-        None => "the copy in its registry",
+        Some(_) => "the node will run its own copy",
+        None => "the nodes will pull that image, or use a copy they already have",
     };
-    host.note(format!("note: {} has built {written_name} here, but {origin} will run. {remedy}", builder.name()));
+    host.note(format!("note: {} has built {written_name} here, but {origin}. {remedy}", builder.name()));
 }
 
 /// Returns the image that the builder has under a name, or else `present`. An image that has come to the node in another

@@ -6,6 +6,7 @@ use crate::errors::{AlreadyPrinted, format_causes};
 use crate::hiding::{Filter, KnownSecrets};
 use crate::pod_logs::last_lines;
 use anyhow::bail;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use steersman_application::releases::{ContainerName, Phase, Release, Status};
 
@@ -68,7 +69,8 @@ async fn show_progress(history: History<'_>, release: &Release) -> anyhow::Resul
     let name = &release.metadata.name;
     let mut poll = Poll::new(history, release);
     let filter = filter_of(history, release).await;
-    let mut shown = String::new();
+    // A pod that retries alternates between two messages, so each is shown only once.
+    let mut shown = BTreeSet::new();
     let mut has_shown_cause = false;
     loop {
         let Some(mut status) = poll.next().await? else {
@@ -78,10 +80,12 @@ async fn show_progress(history: History<'_>, release: &Release) -> anyhow::Resul
         match status.phase {
             Phase::Pending | Phase::RollingOut | Phase::Observing => {
                 let is_due = status.phase == Phase::Observing || history.api.host.elapsed(poll.changed) >= SHOWN_AFTER;
-                if is_due && !status.message.is_empty() && status.message != shown {
+                if is_due && !status.message.is_empty() && shown.insert(status.message.clone()) {
                     history.api.host.show(&format!("  {}", status.message));
-                    shown = status.message;
                 }
+            }
+            Phase::Succeeded if status.is_site_down => {
+                bail!("release {name} is running, but its site is still down: {}", status.message);
             }
             Phase::Succeeded => {
                 history.api.host.show(&format!("release {name} has succeeded: {}", status.message));

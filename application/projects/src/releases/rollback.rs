@@ -7,7 +7,8 @@ use anyhow::{Context as _, bail, ensure};
 use std::time::Duration;
 use steersman_application::releases::{DEFAULT_TIMEOUT_SECONDS, Phase, Record, Release, Spec, current};
 
-const NOTHING_SUCCEEDED: &str = "no release of the project has succeeded";
+const NOTHING_SUCCEEDED: &str = "no release of the project has succeeded, so there is nothing to return to. To stop a \
+                                 first release, run `steer delete release NAME`";
 
 /// Which release to return to, and how. The defaults are those of `steer rollback`.
 #[derive(Clone, Debug)]
@@ -102,11 +103,14 @@ async fn last_good<'a>(history: History<'_>, all: &'a [Release]) -> anyhow::Resu
         if unwanted.iter().any(|other| diff::lines(other, &state).is_empty()) {
             continue;
         }
+        if earlier.status.as_ref().is_some_and(|status| status.is_site_down) {
+            continue;
+        }
         if !was_rolled_back(earlier, all) {
             return Ok(earlier);
         }
         unwanted.push(state);
-        last_rolled_back.get_or_insert(earlier.spec.number);
+        last_rolled_back.get_or_insert(origin(earlier, all));
     }
     match last_rolled_back {
         Some(bad) => bail!(
@@ -117,12 +121,21 @@ async fn last_good<'a>(history: History<'_>, all: &'a [Release]) -> anyhow::Resu
     }
 }
 
-/// Returns whether a later rollback went from this deploy back to an earlier release.
+/// Returns whether a later rollback went back to an older version than this release has.
 fn was_rolled_back(release: &Release, all: &[Release]) -> bool {
-    let number = release.spec.number;
-    let mut later = all.iter().filter(|other| other.spec.number > number && other.phase() == Phase::Succeeded);
-    release.spec.rollback_to.is_none()
-        && later.any(|other| other.spec.rollback_to.is_some_and(|target| target < number))
+    let later = all.iter().filter(|other| other.spec.number > release.spec.number && other.phase() == Phase::Succeeded);
+    later.map(|other| origin(other, all)).any(|version| version < origin(release, all))
+}
+
+/// Returns the number of the deploy whose objects a release has. A rollback may return to another rollback.
+fn origin(release: &Release, all: &[Release]) -> u64 {
+    let mut number = release.spec.number;
+    for earlier in all.iter().rev() {
+        if earlier.spec.number == number {
+            number = earlier.spec.rollback_to.unwrap_or(number);
+        }
+    }
+    number
 }
 
 /// Returns the objects of a release to which a rollback would return.
@@ -145,4 +158,25 @@ async fn has_drifted(history: History<'_>, release: &Release) -> anyhow::Result<
         }
     }
     Ok(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use steersman_application::releases::Status;
+
+    #[test]
+    fn a_rollback_counts_as_the_deploy_that_it_returned_to() {
+        // Release 4 returns to 3, release 5 to 2, and release 7 to 5.
+        let targets = [None, None, None, Some(3), Some(2), None, Some(5)];
+        let release = |(number, rollback_to)| Release {
+            spec: Spec { number, rollback_to, ..Spec::default() },
+            status: Some(Status { phase: Phase::Succeeded, ..Status::default() }),
+            ..Release::default()
+        };
+        let all: Vec<Release> = (1..).zip(targets).map(release).collect();
+        assert_eq!(origin(&all[6], &all), 2);
+        let rolled_back = all.iter().filter(|release| was_rolled_back(release, &all));
+        assert_eq!(Vec::from_iter(rolled_back.map(|release| release.spec.number)), [3, 4, 6]);
+    }
 }

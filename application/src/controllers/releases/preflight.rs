@@ -110,7 +110,12 @@ impl Preflight {
         status: &mut Status,
     ) -> Result<bool, Objection> {
         if !release.checks_sites() {
-            return Ok(true);
+            // Dropping a site has its own flag.
+            return if release.spec.rollback_to.is_some() {
+                Ok(true)
+            } else {
+                self.check_dropped_sites(release, board, now)
+            };
         }
         let recorded = recorded_results(release, snapshot);
         if release.spec.rollback_to.is_some() {

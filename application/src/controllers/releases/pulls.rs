@@ -39,12 +39,11 @@ pub(super) enum PullsVerdict {
 pub(super) fn plan(target: &Target, release: &Release, snapshot: &Snapshot) -> Vec<Pull> {
     let mut pulls = Vec::new();
     for wanted in target.objects().filter(|wanted| stops_first(wanted)) {
-        let Some(live) = snapshot.object(&wanted.key()) else { continue };
-        let (Some(old), Some(new)) = (template_of(live), template_of(wanted)) else { continue };
-        if images(new).is_subset(&images(old)) {
-            continue;
-        }
-        let serving = current_pods(live, snapshot).into_iter().filter(|pod| pod.is_ready() && has_image(pod));
+        let Some(new) = template_of(wanted) else { continue };
+        let mut replaced = target.predecessors(wanted, snapshot);
+        replaced.retain(|live| template_of(live).is_some_and(|old| !images(new).is_subset(&images(old))));
+        let pods = replaced.into_iter().flat_map(|live| current_pods(live, snapshot));
+        let serving = pods.filter(|pod| pod.is_ready() && has_image(pod));
         let nodes: BTreeSet<&Str> = serving.map(|pod| &pod.spec.node_name).collect();
         for node in nodes.into_iter().take(MAX_PULLS - pulls.len()) {
             let pod = puller(new, node, release, pulls.len());

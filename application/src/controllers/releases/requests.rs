@@ -156,6 +156,13 @@ impl Observation {
         })
     }
 
+    /// Returns whether nearly all requests have failed, however many did before the release.
+    pub(super) fn is_down(&self) -> bool {
+        let mut errors = Count::default();
+        self.seen.values().for_each(|seen| errors.add(seen.outcomes.errors()));
+        errors.is_down(&ERRORS)
+    }
+
     /// Returns what the visitors got, for the message of a successful release.
     pub(super) fn summary(&self) -> String {
         let mut all = Outcomes::default();
@@ -165,7 +172,7 @@ impl Observation {
         match all.requests() {
             _ if self.last.is_none() => "no gateway reported its requests".to_owned(),
             0 => format!("there were no visitors{gap}"),
-            requests => format!("{failures} of {requests} requests from visitors failed{gap}"),
+            requests => format!("{failures} of {requests} requests from visitors failed since the rollout{gap}"),
         }
     }
 }
@@ -236,15 +243,15 @@ mod tests {
     #[test]
     fn the_gap_of_the_rollout_does_not_count_even_if_it_is_reported_late() {
         let live = observe(&[[100, 0], [120, 20], [150, 20]].map(errors), false);
-        assert_eq!(live.summary(), "0 of 30 requests from visitors failed");
+        assert_eq!(live.summary(), "0 of 30 requests from visitors failed since the rollout");
         let delayed = observe(&[[100, 0], [100, 0], [100, 0], [150, 20], [170, 21]].map(errors), true);
-        assert_eq!(delayed.summary(), "1 of 20 requests from visitors failed");
+        assert_eq!(delayed.summary(), "1 of 20 requests from visitors failed since the rollout");
     }
 
     #[test]
     fn a_gateway_that_restarts_counts_from_its_new_totals() {
         let observation = observe(&[[0, 0], [100, 50], [110, 50], [3, 0], [13, 1]].map(errors), false);
-        assert_eq!(observation.summary(), "1 of 20 requests from visitors failed");
+        assert_eq!(observation.summary(), "1 of 20 requests from visitors failed since the rollout");
     }
 
     #[test]

@@ -307,9 +307,13 @@ impl Check {
 
     fn problem(&self, failure: &Failure, recorded: &SiteCheck) -> Problem {
         let pod = &failure.pod;
+        let may_be_intended = matches!(failure.result.response, Response::Status(401 | 403 | 404));
         let comparison = match &recorded.before {
+            Some(before) if *before != failure.result && !self.site.is_chosen && may_be_intended => {
+                format!("; before the release, it {before}. If that is intended, choose another path with `check_path`")
+            }
             Some(before) if *before != failure.result => format!("; before the release, it {before}"),
-            _ if self.site.is_chosen => "; the check path has to succeed".to_owned(),
+            _ if self.site.is_chosen => "; the check path has to succeed, so make sure that it is right".to_owned(),
             _ if matches!(failure.result.response, Response::Refused { .. }) => String::new(),
             _ => "; if that is normal for this path, choose another with `check_path`".to_owned(),
         };

@@ -6,7 +6,7 @@
 use crate::client::{DeleteOptions, Part, Propagation, Write};
 use crate::controllers::cluster::cleanup::delete;
 use crate::releases::{Record, Reference, WRITTEN_BY, compose_service, content};
-use crate::rollout::{REVISION, template_of};
+use crate::rollout::{REVISION, mounts_claim};
 use crate::snapshot::Snapshot;
 use serde::Deserialize;
 use serde_json::Value;
@@ -214,11 +214,24 @@ impl Target {
         match leaving.kind() {
             Kind::StatefulSet => true,
             Kind::Deployment => {
-                let has_claim = template_of(leaving)
-                    .is_some_and(|it| it.spec.volumes.iter().any(|volume| volume.persistent_volume_claim.is_some()));
-                has_claim && self.positions.contains_key(&Key::new(Kind::StatefulSet, namespace, name))
+                mounts_claim(leaving) && self.positions.contains_key(&Key::new(Kind::StatefulSet, namespace, name))
             }
             _ => false,
+        }
+    }
+
+    /// Returns the live workloads whose pods a wanted one replaces: its earlier version, or those that stop before it is
+    /// created, as after a rename.
+    pub(super) fn predecessors<'a>(&self, wanted: &Object, snapshot: &'a Snapshot) -> Vec<&'a Object> {
+        match snapshot.object(&wanted.key()) {
+            Some(live) => vec![live],
+            None if wanted.kind() == Kind::StatefulSet => self
+                .removed
+                .iter()
+                .filter_map(|key| snapshot.object(key))
+                .filter(|it| self.must_not_overlap(it))
+                .collect(),
+            None => Vec::new(),
         }
     }
 

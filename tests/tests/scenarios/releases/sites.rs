@@ -95,8 +95,10 @@ fn count_visitors(env: &TestEnv, board: Arc<ApiBoard>) -> impl Future<Output = (
             let mut sample = RequestSample::default();
             for app in ["web", "blog"] {
                 let total = totals.entry(app).or_default();
-                total.record(outcome(&State::of(cluster.snapshot()), app), 10);
-                let recent = Outcomes([100, 0, 0, 0, 0]);
+                let outcome = outcome(&State::of(cluster.snapshot()), app);
+                total.record(outcome, 10);
+                let mut recent = Outcomes::default();
+                recent.record(outcome, 100);
                 let counts = GatewayCounts { total: *total, recent, ..GatewayCounts::default() };
                 let flow = Flow { route: format!("Ingress/default/{app}"), service: format!("default/{app}") };
                 sample.flows.insert(flow, [("n".to_owned(), counts)].into());
@@ -233,10 +235,26 @@ fn failures_after_the_check_undo_a_release() {
             (3, "lost-pages", "got a status 4xx for paths that used to work"),
             (4, "relapsing", "returned 500"),
         ] {
+            env.advance(Duration::from_secs(2)).await;
             let status = deploy(env, number, &site(image)).await;
             assert_ends(&status, Phase::Undone, cause);
             assert!(status.failed_container.is_some_and(|failed| failed.pod.starts_with("web-")));
         }
+    };
+    with_gateway(scenario, |_| {});
+}
+
+#[test]
+fn a_release_that_leaves_a_site_down_is_kept_but_flagged() {
+    let scenario = async |env: &mut TestEnv| {
+        let unobserved = create(env, &Spec { observe_seconds: 0, ..spec(2) }).await;
+        project::send_record(env, &unobserved, &site("errors")).await;
+        assert!(!result(env, 2).await.is_site_down);
+        env.advance(Duration::from_secs(2)).await;
+        let mut still_broken = site_with_unchanged_blog(env, "errors");
+        still_broken.objects[0].manifest["spec"]["replicas"] = json!(1);
+        let status = deploy(env, 3, &still_broken).await;
+        assert!(status.phase == Phase::Succeeded && status.is_site_down, "{status:?}");
     };
     with_gateway(scenario, |_| {});
 }

@@ -6,6 +6,7 @@ use crate::controllers::releases::pulls::{self, PullsVerdict};
 use crate::controllers::releases::requests::{Observation, Scope};
 use crate::controllers::releases::site_checks::{Progress, SiteChecks, SitesVerdict};
 use crate::controllers::releases::target::{Target, has_mark};
+use crate::gateway::visit::Response;
 use crate::releases::{ContainerName, Count, Message, Phase, RecordName, Reference};
 use crate::rollout::{current_pods, template_of};
 use std::sync::Arc;
@@ -196,6 +197,9 @@ impl Run<'_> {
     }
 
     fn succeed(&mut self, target: &Target, result: String) {
+        let mut responses = self.status.sites.iter().filter_map(|site| site.after.as_ref());
+        self.status.is_site_down = self.memory.observation.as_ref().is_some_and(Observation::is_down)
+            || responses.any(|after| !after.accepts_websocket && matches!(after.response, Response::Status(502..=504)));
         let mut parts = vec![result];
         parts.extend(self.memory.site_checks.iter().flat_map(|checks| checks.summary(&self.status)));
         parts.extend(self.status.warning.take().map(|warning| warning.message));
