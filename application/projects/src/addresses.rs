@@ -47,12 +47,25 @@ fn has_step(trace: &Trace, reason: &str) -> bool {
     trace.steps.iter().any(|step| step.reason == reason)
 }
 
-/// What it means for a command that visitors cannot reach an Ingress.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Severity {
-    /// The command did not promise a working site.
-    Warning,
-    Failure,
+/// What a command promises about an Ingress when it succeeds. Other problems are only warnings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Promise {
+    /// Nothing.
+    None,
+    /// Its own settings work. The host's ports belong to the cluster, and test clusters often share them.
+    Valid,
+    /// Visitors can reach it.
+    Reachable,
+}
+
+impl Promise {
+    fn is_broken_by(self, step: &Step) -> bool {
+        match self {
+            Promise::None => false,
+            Promise::Valid => !["PortBlocked", "LoadBalancerPending"].contains(&step.reason.as_str()),
+            Promise::Reachable => true,
+        }
+    }
 }
 
 /// Prints the URLs of the Ingresses in some manifests, and warns about anything that keeps clients from reaching them.
@@ -61,7 +74,7 @@ enum Severity {
 /// # Errors
 /// When the server cannot be asked.
 pub async fn print_addresses(api: &ApiClient, documents: &[Document], namespace: &str) -> anyhow::Result<()> {
-    report(api, documents, namespace, Severity::Warning).await.map(drop)
+    report(api, documents, namespace, Promise::None).await.map(drop)
 }
 
 /// Like [`print_addresses`], but reports a failure as a note.
@@ -71,12 +84,17 @@ pub async fn show_addresses(api: &ApiClient, documents: &[Document], namespace: 
     }
 }
 
-/// Like [`show_addresses`], for a command whose success promises a working site.
+/// Like [`show_addresses`], but prints `FAIL` for each problem that breaks the `promise`.
 ///
 /// # Errors
 /// When it has printed a `FAIL` line.
-pub async fn verify_addresses(api: &ApiClient, documents: &[Document], namespace: &str) -> anyhow::Result<()> {
-    match report(api, documents, namespace, Severity::Failure).await.as_deref() {
+pub async fn verify_addresses(
+    api: &ApiClient,
+    documents: &[Document],
+    namespace: &str,
+    promise: Promise,
+) -> anyhow::Result<()> {
+    match report(api, documents, namespace, promise).await.as_deref() {
         Ok([]) => {}
         Ok(broken @ [first, ..]) => bail!("visitors cannot reach {}: see `steer why {first}`", broken.join(", ")),
         Err(error) => note_failure(api, error),
@@ -93,7 +111,7 @@ async fn report(
     api: &ApiClient,
     documents: &[Document],
     namespace: &str,
-    severity: Severity,
+    promise: Promise,
 ) -> anyhow::Result<Vec<String>> {
     let mut broken = Vec::new();
     let began = api.host.monotonic();
@@ -143,7 +161,7 @@ async fn report(
                 };
                 step = failure;
             }
-            if severity == Severity::Warning || is_tolerable {
+            if is_tolerable || !promise.is_broken_by(&step) {
                 api.host.show(&format!("  Warning: {}: {}", step.reason, step.message));
             } else {
                 api.host.show(&line(&step));

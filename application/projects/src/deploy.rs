@@ -11,7 +11,7 @@ mod preview;
 mod stages;
 mod variables;
 
-use crate::addresses::verify_addresses;
+use crate::addresses::{Promise, verify_addresses};
 use crate::api::{ApiClient, Discovery};
 use crate::apply::project;
 use crate::host::Host;
@@ -163,10 +163,11 @@ pub async fn deploy(
     let mut interrupt = pin!(interrupt);
     let (result, ()) = tokio::join!(biased; follow(history, &release, &mut interrupt), pruning);
     result?;
+    let promise = if options.waivers.no_site_checks { Promise::None } else { Promise::Reachable };
     tokio::select! {
         biased;
         () = interrupt => Ok(()),
-        verified = verify_addresses(api, &plan.documents, &candidate.namespace) => {
+        verified = verify_addresses(api, &plan.documents, &candidate.namespace, promise) => {
             verified.map_err(|error| anyhow!("release {} is running, but {error}", release.metadata.name))
         }
     }

@@ -9,7 +9,7 @@ use anyhow::bail;
 use clap::{Args, ValueEnum};
 use std::path::PathBuf;
 use std::time::Duration;
-use steersman_projects::addresses::{show_addresses, verify_addresses};
+use steersman_projects::addresses::{Promise, show_addresses, verify_addresses};
 use steersman_projects::apply::{ApplyOptions, FieldValidation};
 use steersman_projects::follow::Source;
 use steersman_projects::images::find_images;
@@ -133,5 +133,5 @@ pub async fn run(apply: Apply, images: &dyn NodeImages) -> anyhow::Result<()> {
             Err(_) => bail!("not all workloads are ready after {limit:?}: `steer why` shows what they wait for"),
         },
     }
-    verify_addresses(&api, &documents, &namespace).await
+    verify_addresses(&api, &documents, &namespace, Promise::Valid).await
 }

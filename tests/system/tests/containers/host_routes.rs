@@ -97,7 +97,7 @@ fn a_new_cluster_avoids_the_lan_of_its_host_and_keeps_its_range() {
         until(TIMEOUT, "the routes are as before", || routes() == before, routes);
         run_ip("address delete 10.216.0.10/24 dev cable");
         let other = format!("up --dashboard off --listen {}:6443 --cluster-cidr 10.42.0.0/16", hosts.address(0));
-        fails_with(data.path(), &other, "have the range 10.184.0.0/13, which cannot change to 10.42.0.0/16");
+        fails_with(data.path(), &other, "use the range 10.184.0.0/13, which cannot change to 10.42.0.0/16");
 
         // The agent starts while no server responds.
         let _agent = hosts.on(1, || agent.replace_binary(binary(), up.url()));

@@ -97,7 +97,7 @@ impl Drop for User {
 fn a_second_apply_changes_only_what_changed_and_keeps_volumes() {
     let user = User::new(SHOP);
     user.up("--detach --no-compose");
-    assert!(user.ok("apply -f . --dry-run").contains("`steer why -n shop` names any VOLUME"));
+    assert!(user.ok("apply -f . --dry-run").contains("`steer why -n shop` lists any VOLUME"));
     let created = user.changes("apply -f . --profile debug");
     for object in ["namespace/shop", "statefulset.apps/db", "deployment.apps/debug", "ingress.networking.k8s.io/web"] {
         assert!(created.contains(&format!("{object} created")), "{object}: {created:?}");

@@ -137,7 +137,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a folder");
         let file = dir.path().join("config");
         fs::write(dir.path().join("config.lock"), "").expect("written");
-        assert!(write(&file, "x").expect_err("locked").to_string().contains("config.lock if none is"));
+        assert!(write(&file, "x").expect_err("locked").to_string().contains("config.lock if the lock is stale"));
         assert!(!file.exists());
         fs::remove_file(dir.path().join("config.lock")).expect("removed");
         write(&file, "x").expect("free");
