@@ -93,7 +93,7 @@ pub fn withhold_readiness(status: &mut PodStatus, previous: &PodStatus, now: Tim
     let Some(ready) = status.conditions.iter_mut().find(|it| it.kind == "Ready" && it.is_true()) else { return };
     ready.status = "False".into();
     ready.reason = "NodeNotReady".into();
-    ready.message = "the disk of the pod's node has failed".into();
+    ready.message = "the disk on the pod's node failed".into();
     ready.last_transition_time = match condition(&previous.conditions, "Ready") {
         Some(before) if !before.is_true() => before.last_transition_time,
         _ => Some(now.truncated()),

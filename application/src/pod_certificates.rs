@@ -61,12 +61,12 @@ pub trait PodSigner: Debug + Send + Sync {
 pub enum CertificateError {
     /// The type is not among [`GENERATED_KEY_TYPES`].
     #[error(
-        "nodes cannot generate keys of the type {0}: set keyType to one of {types}",
+        "nodes cannot generate keys of type {0}: set keyType to one of {types}",
         types = GENERATED_KEY_TYPES.join(", ")
     )]
     KeyType(Str),
     /// The cluster has no key from which that of its signer follows.
-    #[error("the cluster has no certificate authority, since it does not serve its API")]
+    #[error("the cluster has no certificate authority, because it does not serve its API")]
     NoAuthority,
     /// The message of the library for cryptography.
     #[error("{0}")]

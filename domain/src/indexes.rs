@@ -9,7 +9,7 @@ pub struct Indexes(Vec<(i32, i32)>);
 
 /// An error returned when a string is not a valid set of indexes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("invalid index or range {part:?}: write indexes in ascending order, such as 0,2-5,9")]
+#[error("invalid index or range {part:?}: list indexes in ascending order, such as 0,2-5,9")]
 pub struct IndexesError {
     part: String,
 }

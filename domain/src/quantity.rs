@@ -22,7 +22,7 @@ pub struct Quantity {
 
 /// An invalid quantity.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a quantity: write a number with an optional suffix, such as 500m, 2 or 64Mi")]
+#[error("{0:?} is not a quantity: use a number with an optional suffix, such as 500m, 2 or 64Mi")]
 pub struct InvalidQuantity(pub String);
 
 impl Quantity {

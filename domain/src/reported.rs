@@ -105,7 +105,7 @@ pub enum ReportError {
     #[error("a report needs {0}")]
     Incomplete(&'static str),
     /// Names and labels are too long.
-    #[error("the names and labels of a series have {0} bytes, the maximum is {MAX_SERIES_BYTES}: use shorter ones")]
+    #[error("the names and labels of a series total {0} bytes, the maximum is {MAX_SERIES_BYTES}: use shorter ones")]
     TooLong(usize),
     /// The maximum number of series is reached.
     #[error("too many metric series, the maximum is {MAX_SERIES}: report fewer label combinations")]

@@ -8,7 +8,7 @@ use std::time::Duration;
 /// # Errors
 /// Returns a message that describes the expected format.
 pub fn read(text: &str) -> Result<Duration, String> {
-    let bad = || format!("invalid duration {text:?}: write 90s, 1m30s, 1.5h or 30d");
+    let bad = || format!("invalid duration {text:?}: use a value such as 90s, 1m30s, 1.5h or 30d");
     if text.is_empty() {
         return Err(bad());
     }

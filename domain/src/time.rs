@@ -57,7 +57,7 @@ impl Time {
 
 /// An invalid RFC 3339 timestamp.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("invalid time {0:?}: write 2006-01-02T15:04:05Z")]
+#[error("invalid time {0:?}: use the format 2006-01-02T15:04:05Z")]
 pub struct InvalidTime(pub String);
 
 fn timestamp(micros: i64) -> Timestamp {

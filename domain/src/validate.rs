@@ -224,7 +224,7 @@ pub fn validate_update_in(version: KubernetesVersion, new: &Object, old: &Object
         (Object::Node(new), Object::Node(old)) => node::update(new, old, &mut errors),
         (Object::Namespace(new), Object::Namespace(old)) if changes_cluster_cidr(new, old) => {
             let metadata = root.field("metadata");
-            let problem = format!("{} may not change: a cluster keeps its range", ClusterCidr::ANNOTATION);
+            let problem = format!("{} may not change: the cluster's address range is fixed", ClusterCidr::ANNOTATION);
             errors.forbidden(&metadata.field("annotations"), problem);
         }
         _ => {}

@@ -23,7 +23,7 @@ CAUSES = {
     "migration": ("exited with 1", 'relation "baskets" does not exist'),
     "crash": ("exited with 3", "the setting CURRENCY is missing"),
     "unready": ("has not passed its health check", "the cache is still cold"),
-    "errors": ("got a status 5xx", "the price list is empty"),
+    "errors": ("got a 5xx status", "the price list is empty"),
 }
 SUCCEEDED = " has succeeded"
 # The line that follows the moment from which the cluster goes on alone.

@@ -50,7 +50,7 @@ REFUSED = f"{GET} was refused"
 SILENT = f"{GET} got no response"
 LOOP = f"{GET} ended in a redirect loop"
 FAILED_REQUESTS = rf"\d+ of \d+ requests for {HOST} to service/\S+"
-SERVER_ERRORS = f"{FAILED_REQUESTS} got a status 5xx"
+SERVER_ERRORS = f"{FAILED_REQUESTS} got a 5xx status"
 
 
 def caught(name: str, first: Project, second: Project, *texts: str, **fields: Any) -> Row:
@@ -190,7 +190,7 @@ VOLUMES = [
         "volume-missing-tag",
         compose(nginx(OLD) | VOLUME),
         compose(nginx(NEW) | VOLUME | {"image": f"{REGISTRY}/nginx:1.82"}),
-        "cannot get the new image",
+        "cannot pull the new image",
         options=DEFAULTS,
     ),
     caught(
@@ -198,7 +198,7 @@ VOLUMES = [
         compose(nginx(OLD) | START_FIRST),
         compose(nginx(NEW) | VOLUME | {"image": f"{REGISTRY}/nginx:1.82"}),
         "downtime for deployment/web",
-        "cannot get the new image",
+        "cannot pull the new image",
         options=DEFAULTS,
     ),
     undone(

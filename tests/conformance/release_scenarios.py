@@ -188,7 +188,7 @@ SCENARIOS = [
         compose(nginx(OLD), db=postgres(f"{REGISTRY}/postgres:51")),
         DEFAULTS,
         1,
-        ("cannot get the new image",),
+        ("cannot pull the new image",),
         steps=database_keeps_pod,
     ),
 ]

@@ -147,7 +147,7 @@ mod tests {
         assert!(!outages.update(&unlinked(true), start + GRACE / 2).is_true());
         let down = outages.update(&unlinked(true), start + GRACE);
         assert!(down.is_true());
-        assert_eq!(down.message, "its pods do not reach those of node b at 192.0.2.2:6450 (timed out)");
+        assert_eq!(down.message, "its pods cannot reach the pods on node b at 192.0.2.2:6450 (timed out)");
         assert!(!outages.update(&unlinked(false), start + GRACE).is_true());
         assert!(!outages.update(&BTreeMap::new(), start + GRACE).is_true());
         assert!(!outages.update(&unlinked(true), start + GRACE * 2).is_true(), "a new outage has its own grace");

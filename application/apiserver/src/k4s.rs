@@ -125,7 +125,7 @@ impl Applier<'_> {
     ) -> Result<Applied, ApiError> {
         if let Some(stored) = stored.filter(|stored| original(stored).is_none()) {
             let message = format!(
-                "{} was not created from a k4s document, so no {} can replace it: delete it, or choose another name",
+                "{} was not created from a k4s document, so a {} cannot replace it: delete it, or choose another name",
                 stored.key, document.kind
             );
             return Err(ApiError::Conflict { key: key.clone(), message });
@@ -216,7 +216,7 @@ impl Applier<'_> {
             _ => Ok(()),
         };
         if let Err(error) = result {
-            tracing::warn!(%error, "recording an event about a missing container failed");
+            tracing::warn!(%error, "failed to record an event about a missing container");
         }
     }
 }

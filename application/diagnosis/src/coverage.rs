@@ -75,7 +75,9 @@ impl Coverage {
         }
         let at = at?;
         let (from, to, what) = self.gaps.iter().find(|(from, to, _)| *from < at && at < *to)?;
-        Some(format!("the mirror did not record {what} from {from} to {to}: it dates those changes at the end"))
+        Some(format!(
+            "the mirror did not record {what} from {from} to {to}: those changes are shown at the end of that period"
+        ))
     }
 }
 

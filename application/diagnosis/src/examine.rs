@@ -137,7 +137,7 @@ pub(crate) async fn investigate(reader: &(impl Reader + ?Sized), subject: &Subje
         if wants.is_empty() {
             diagnosis.steps = steps + details.log_bytes.values().sum::<usize>() / LOG_BYTES_PER_STEP;
             if !unread.is_empty() {
-                diagnosis.unseen.push("further logs and histories: there are too many; name an object".to_owned());
+                diagnosis.unseen.push("further logs and histories: there are too many; specify an object".to_owned());
             }
             return Examination { diagnosis, scene, unread, checked, exhausted };
         }

@@ -138,7 +138,7 @@ impl ClusterSettings {
     pub fn prepare(self: Arc<Self>) -> Task {
         Box::pin(async move {
             if let Err(error) = self.sync().await {
-                tracing::debug!(%error, "the settings of the cluster are synchronized later");
+                tracing::debug!(%error, "the cluster settings will be synchronized later");
             }
         })
     }
@@ -150,7 +150,7 @@ impl ClusterSettings {
             loop {
                 let Err(error) = self.sync_on_changes(&mut failures).await;
                 if failures == WARN_AFTER {
-                    tracing::warn!(%error, "cannot synchronize the settings of the cluster: retrying");
+                    tracing::warn!(%error, "failed to synchronize the cluster settings, retrying");
                 }
                 self.clock.sleep(RETRY.delay(failures)).await;
                 failures = failures.saturating_add(1);

@@ -120,7 +120,7 @@ impl Gate {
     /// Makes the store reject writes of leaders with earlier terms.
     async fn raise_term(&self, term: u64) {
         while let Err(error) = self.store.set_term(term).await {
-            tracing::warn!(%error, term, "raising the term of the store failed");
+            tracing::warn!(%error, term, "failed to raise the store's term");
             self.clock.sleep(RETRY_INTERVAL).await;
         }
     }

@@ -158,7 +158,7 @@ impl Provisioning {
                     if let TemporaryError::Panic(panic) = &trouble {
                         tracing::error!(node = %name, %panic, "the provisioner panicked, retrying");
                     } else {
-                        tracing::warn!(node = %name, %trouble, "maintaining a node failed, retrying");
+                        tracing::warn!(node = %name, %trouble, "failed to maintain a node, retrying");
                     }
                     self.clock.sleep(wait).await;
                     wait = RETRY.after(wait);

@@ -142,7 +142,7 @@ impl Supervisor {
                     pause = RESTART.first;
                 }
                 tracing::error!(name, %panic, ?pause, "a loop panicked: restarting it");
-                let _problem = this.report(&format!("the loop {name} has panicked, and waits for its restart"));
+                let _problem = this.report(&format!("the loop {name} panicked and is waiting to restart"));
                 this.clock.sleep(pause).await;
                 pause = RESTART.after(pause);
             }
@@ -154,8 +154,8 @@ impl Supervisor {
         let this = self.clone();
         Box::pin(async move {
             let Err(panic) = catch_async(this.watch_polls(name, task)).await else { return };
-            tracing::error!(name, %panic, "a loop panicked, and cannot start again in this process");
-            this.give_up(&format!("the loop {name} has ended with a panic")).await;
+            tracing::error!(name, %panic, "a loop panicked and cannot be restarted in this process");
+            this.give_up(&format!("the loop {name} panicked and stopped")).await;
         })
     }
 
@@ -256,9 +256,9 @@ mod tests {
         assert!(poll(&mut supervisor.once("done", Box::pin(async {}))).is_ready());
         let mut task = supervisor.once("faulty", Box::pin(async { panic!("a secret") }));
         assert!(poll(&mut task).is_pending());
-        assert_eq!(supervisor.problems(), [Arc::from("the loop faulty has ended with a panic")]);
+        assert_eq!(supervisor.problems(), [Arc::from("the loop faulty panicked and stopped")]);
         drop(task);
-        assert_eq!(supervisor.failure().as_deref(), Some("the loop faulty has ended with a panic"));
+        assert_eq!(supervisor.failure().as_deref(), Some("the loop faulty panicked and stopped"));
     }
 
     #[test]

@@ -117,11 +117,14 @@ pub fn authenticators(configuration: &Value) -> Result<Vec<Authenticator>, Strin
         file.api_version.starts_with("apiserver.config.k8s.io/v1"),
         "apiVersion must be apiserver.config.k8s.io/v1",
     )?;
-    require(file.anonymous["enabled"] != true, "anonymous.enabled must be false: only health checks need no user")?;
+    require(
+        file.anonymous["enabled"] != true,
+        "anonymous.enabled must be false: only health checks are served without authentication",
+    )?;
     let mut urls = BTreeSet::new();
     let read = |(index, entry): (usize, &Value)| {
         let mut one = Authenticator::deserialize(entry).map_err(|error| format!("jwt[{index}]: {error}"))?;
-        let is_new = require(urls.insert(one.issuer.url.clone()), "issuer.url is that of an earlier entry");
+        let is_new = require(urls.insert(one.issuer.url.clone()), "issuer.url duplicates an earlier entry");
         is_new.and_then(|()| one.prepare()).map(|()| one).map_err(|error| format!("jwt[{index}].{error}"))
     };
     file.jwt.iter().enumerate().map(read).collect()
@@ -165,7 +168,9 @@ impl Mapping {
         if claim.is_empty() || claims.get(claim).is_some() || claims["_claim_names"].get(claim).is_none() {
             return Ok(());
         }
-        Err(format!("{claim} is a distributed claim, which is not supported: let the provider put it into the token"))
+        Err(format!(
+            "{claim} is a distributed claim, which is not supported: configure the provider to include it in the token"
+        ))
     }
 }
 
@@ -201,7 +206,7 @@ impl Issuer {
         require(is_plain(&self.url), "issuer.url must be an https URL without a query")?;
         require(is_plain(&self.discovery_url()), "issuer.discoveryURL must be an https URL without a query")?;
         let has_audience = !self.audiences.is_empty() && self.audiences.iter().all(|audience| !audience.is_empty());
-        require(has_audience, "issuer.audiences needs the ID of the client")?;
+        require(has_audience, "issuer.audiences must include the client ID")?;
         let policy = self.audience_match_policy.as_str();
         let is_known = policy == "MatchAny" || policy.is_empty() && self.audiences.len() == 1;
         require(is_known, "issuer.audienceMatchPolicy must be MatchAny")
@@ -231,7 +236,10 @@ impl Authenticator {
                 !has_claim || mapping.expression.text.is_empty(),
                 &format!("{field} has both claim and expression"),
             )?;
-            let message = format!("{field}.prefix, which may be \"\", goes with the claim of username and groups only");
+            let message = format!(
+                "{field}.prefix must be set (\"\" is allowed) when username or groups uses claim, \
+                 and must be omitted otherwise"
+            );
             require(mapping.prefix.is_some() == (has_claim && name != "uid"), &message)?;
             mapping.expression.compile(&format!("{field}.expression"), "claims", ResultType::Mutation)?;
         }
@@ -264,7 +272,7 @@ impl Authenticator {
         let now = now as f64;
         let audiences = texts(&claims["aud"])?;
         let expected = &self.issuer.audiences;
-        require(claims["iss"] == *self.issuer.url, "the token is of another issuer")?;
+        require(claims["iss"] == *self.issuer.url, "the token is from another issuer")?;
         let is_addressed = audiences.iter().any(|audience| expected.contains(audience));
         require(is_addressed, &format!("expected an audience of {expected:?}, got {audiences:?}"))?;
         require(time(claims, "exp")?.is_some_and(|end| now < end), "the token has expired")?;
@@ -275,7 +283,10 @@ impl Authenticator {
         let is_verified = claims.get("email_verified").is_none_or(|verified| verified == true);
         require(username.claim != "email" || is_verified, "email not verified")?;
         let Ok([username]) = <[String; 1]>::try_from(username.texts(claims)?) else {
-            return Err(format!("the token has no single user name in {}{}", username.claim, username.expression.text));
+            return Err(format!(
+                "the token does not contain exactly one user name in {}{}",
+                username.claim, username.expression.text
+            ));
         };
         groups.check_not_distributed(claims)?;
         let uid = uid.texts(claims)?.pop().unwrap_or_default();

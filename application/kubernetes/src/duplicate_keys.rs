@@ -29,8 +29,8 @@ impl fmt::Display for DoubledKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let DoubledKey { key, first, again } = self;
         match first == again {
-            true => write!(f, "duplicate key {key:?} in line {first}: the last value is used"),
-            false => write!(f, "duplicate key {key:?} in lines {first} and {again}: the last value is used"),
+            true => write!(f, "duplicate key {key:?} on line {first}: the last value is used"),
+            false => write!(f, "duplicate key {key:?} on lines {first} and {again}: the last value is used"),
         }
     }
 }

@@ -168,14 +168,14 @@ impl Document {
             DocumentKind::Service => &["selector"],
         };
         if let Some(unknown) = document.spec.keys().find(|key| !known.contains(&key.as_str())) {
-            return Err(format!("spec.{unknown} is unknown: a {kind} has {}", known.join(", ")));
+            return Err(format!("unknown field spec.{unknown}: a {kind} supports {}", known.join(", ")));
         }
         match kind {
             DocumentKind::Container => drop(document.program()?),
             DocumentKind::ReplicaSet => drop((document.template()?, document.replicas()?)),
             DocumentKind::Service => drop(
                 text(&value["spec"]["selector"], "spec.selector")?
-                    .ok_or("spec.selector is empty: write a glob such as \"web-*\"")?,
+                    .ok_or("spec.selector is empty: use a glob such as \"web-*\"")?,
             ),
         }
         Ok(document)
@@ -215,7 +215,7 @@ impl Document {
         let value = self.field("replicas");
         let count = if value.is_null() { Some(1) } else { value.as_u64() };
         let count = count.filter(|count| i32::try_from(*count).is_ok());
-        count.ok_or_else(|| format!("spec.replicas is {value}: it must be an integer from 0"))
+        count.ok_or_else(|| format!("spec.replicas is {value}: it must be a non-negative integer"))
     }
 
     /// Returns the program of a container.
@@ -235,8 +235,12 @@ impl Document {
         }
         match (text(self.field("module"), "spec.module")?, text(self.field("function"), "spec.function")?) {
             (Some(module), Some(function)) => Ok(Program::Function(format!("{module}/{function}"))),
-            (None, Some(_)) => Err("spec.module is missing: it contains the function".to_owned()),
-            (Some(_), None) => Err("spec.function is missing: write the name of a function in the module".to_owned()),
+            (None, Some(_)) => {
+                Err("spec.module is missing: set it to the module that contains the function".to_owned())
+            }
+            (Some(_), None) => {
+                Err("spec.function is missing: set it to the name of a function in the module".to_owned())
+            }
             (None, None) => {
                 Err("nothing to run: set spec.module and spec.function for a function, or spec.command for a program"
                     .to_owned())

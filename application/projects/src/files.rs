@@ -257,7 +257,7 @@ mod tests {
         let (documents, duplicates) = steersman_kubernetes::yaml_documents_and_doubled_keys(text).expect("reads");
         assert_eq!(documents[0]["a"], 7);
         let warnings: Vec<String> = duplicates.iter().map(ToString::to_string).collect();
-        assert!(warnings.iter().any(|warnings| warnings.contains("in lines 1 and 6")), "{warnings:?}");
+        assert!(warnings.iter().any(|warnings| warnings.contains("on lines 1 and 6")), "{warnings:?}");
     }
 
     #[test]

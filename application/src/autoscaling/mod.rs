@@ -130,8 +130,8 @@ fn by_metrics(input: &ScaleInput<'_>) -> ScaleDecision {
     }
 }
 
-const MEMORY_UNAVAILABLE: &str = "the memory of functions cannot be separated from that of their host: use cpu, or run them as \
-    processes to scale by memory";
+const MEMORY_UNAVAILABLE: &str = "the memory usage of functions cannot be measured separately from their host \
+    process: scale on cpu, or run them as processes to scale on memory";
 
 /// Returns whether these pods never have this metric: functions share the memory of their host.
 /// Kubernetes has no such pods. Waiting for the metric would prevent every scale-down.

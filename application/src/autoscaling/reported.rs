@@ -91,7 +91,7 @@ fn selector(metric: &MetricIdentifier) -> Result<Selector, String> {
 
 fn missing_message(description: &str) -> String {
     format!(
-        "no report of the {description} within the last {} minutes: report it through the API or from the host program",
+        "the {description} was not reported in the last {} minutes: report it through the API or from the host program",
         steersman_domain::REPORT_LIFETIME.as_secs() / 60
     )
 }
@@ -137,7 +137,7 @@ fn by_value(input: &ScaleInput<'_>, ratio: f64) -> Result<i32, String> {
         return Ok(input.spec_replicas);
     }
     if input.pods.is_empty() {
-        return Err("there are no pods to calculate with".into());
+        return Err("there are no pods to calculate the replica count from".into());
     }
     let is_ready = |pod: &&&steersman_domain::Pod| pod.status.phase == PodPhase::Running && pod.is_ready();
     let ready = input.pods.iter().filter(is_ready).count();

@@ -19,7 +19,7 @@ pub const SKIP: &str = "steersman.io/skip-backup";
 /// Directories that hold a whole system. A project that mounts one of them administers its host.
 const SYSTEM_DIRECTORIES: [&str; 9] = ["/", "/boot", "/etc", "/home", "/root", "/tmp", "/usr", "/var", "/var/lib"];
 
-const WITHOUT_POD: &str = "no pod has it on a node";
+const WITHOUT_POD: &str = "no scheduled pod mounts it";
 
 /// The kinds whose objects decide the contents.
 pub const KINDS: [Kind; 6] =
@@ -208,7 +208,9 @@ impl Contents {
                 Some(_) if claim.is_some_and(|claim| is_skipped(claim)) => {
                     self.leave_out(namespace, &title, &format!("it has the annotation {SKIP}"));
                 }
-                Some(_) if extent == Extent::Objects => self.leave_out(namespace, &title, "--volumes saves it"),
+                Some(_) if extent == Extent::Objects => {
+                    self.leave_out(namespace, &title, "use --volumes to include it")
+                }
                 Some(node) => {
                     let origin = Origin::Volume(Arc::clone(volume), claim_name);
                     items.push(Item { name: meta.name.clone(), node: node.clone(), origin });
@@ -240,12 +242,12 @@ impl Contents {
             let title = binds::title(&bind);
             match (objection(pod, &outside, location), extent) {
                 (Some(reason), Extent::VolumesAndBinds) if is_within_saved(pod, &outside, location) => {
-                    self.leave_out(namespace, &title, &format!("{reason}, but it is saved with the mount around it"));
+                    self.leave_out(namespace, &title, &format!("{reason}, but it is saved as part of a parent mount"));
                 }
                 (Some(reason), _) => self.leave_out(namespace, &title, &reason),
-                (None, Extent::Objects) => self.leave_out(namespace, &title, "--volumes saves it"),
+                (None, Extent::Objects) => self.leave_out(namespace, &title, "use --volumes to include it"),
                 (None, Extent::Volumes) => {
-                    self.leave_out(namespace, &title, "the setting `backup-bind-mounts = true` saves it");
+                    self.leave_out(namespace, &title, "set `backup-bind-mounts = true` to include it");
                     self.unrequested_binds.push(title);
                 }
                 (None, Extent::VolumesAndBinds) => {
@@ -304,7 +306,7 @@ fn objection(pod: &Pod, outside: &Outside, location: &str) -> Option<String> {
     if skipped == ["true"] || outside.targets.iter().any(is_named) {
         Some(format!("its service has the annotation {SKIP}"))
     } else if SYSTEM_DIRECTORIES.contains(&outside.path.as_str()) {
-        Some("it is a directory of the system".into())
+        Some("it is a system directory".into())
     } else if Path::new(location).starts_with(&outside.path) {
         Some("it contains the backups".into())
     } else {

@@ -26,7 +26,7 @@ pub fn by_name<'a>(backups: &[&'a RepositoryBackup], name: &str) -> Result<&'a R
     match backups.iter().rfind(|backup| backup.cluster != last.cluster) {
         None => Ok(last),
         Some(other) => Err(Refusal::Impossible(format!(
-            "the repository has backups of several clusters, such as {} and {}: name one of them",
+            "the repository contains backups from several clusters, such as {} and {}: specify one of them",
             last.name, other.name
         ))),
     }

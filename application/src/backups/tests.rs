@@ -147,7 +147,7 @@ fn a_copy_of_a_namespace_starts_no_second_writer() {
     assert_eq!(replicas(&objects::plan(&workloads, "shop")), [json!(2), Value::Null]);
     let copy = objects::plan(&workloads, "shop-copy");
     assert_eq!(replicas(&copy), [json!(0)]);
-    assert!(copy.warnings[0].starts_with("deployments.apps/web gets no replicas"), "{:?}", copy.warnings);
+    assert!(copy.warnings[0].starts_with("deployments.apps/web is scaled to 0"), "{:?}", copy.warnings);
     assert!(copy.warnings[1].contains("is left out, since it would write to /srv/uploads"), "{:?}", copy.warnings);
 }
 

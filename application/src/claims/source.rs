@@ -24,7 +24,7 @@ pub const CLONE_WAITING: &str = "CloneWaiting";
 #[non_exhaustive]
 pub enum SourceError {
     /// The source is of a kind that only other provisioners serve.
-    #[error("a directory on a node cannot be filled from {0}")]
+    #[error("a node-local volume cannot be populated from {0}")]
     Unsupported(DataSource),
     /// The source is a claim that the owner of this one may have no right to read.
     #[error("its source, the claim {0}, is in another namespace")]
@@ -36,10 +36,10 @@ pub enum SourceError {
     #[error("its source, the claim {0}, is not bound")]
     Unbound(Str),
     /// The volume of the source belongs to another provisioner, or was created by hand.
-    #[error("its source, the claim {0}, is not a directory that a node has provisioned")]
+    #[error("its source, the claim {0}, is not a node-local volume")]
     NotLocal(Str),
     /// The node is gone, the class excludes it, or the claim asks for something else than a new directory.
-    #[error("node {0} has the data of its source, but cannot provision a volume for this claim")]
+    #[error("node {0} holds the source data, but cannot provision a volume for this claim")]
     UnfitNode(Str),
 }
 
@@ -48,9 +48,9 @@ impl SourceError {
     pub fn remedy(&self) -> &'static str {
         match self {
             SourceError::Unsupported(_) | SourceError::NotLocal(_) => {
-                "Create the claim again, with the class of the driver that has this source."
+                "Recreate the claim with a StorageClass whose driver supports this source."
             }
-            SourceError::OtherNamespace(_) => "Create the claim in the namespace of its source.",
+            SourceError::OtherNamespace(_) => "Create the claim in the same namespace as its source.",
             SourceError::Missing(_) => "Create the source, or create the claim again with the right name.",
             SourceError::Unbound(_) => "Check the source. A new claim may be bound only once a pod uses it.",
             SourceError::UnfitNode(_) => {

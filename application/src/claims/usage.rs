@@ -54,7 +54,7 @@ impl Concern {
     pub fn remedy(self) -> &'static str {
         match self {
             Concern::FillsDisk => {
-                "Delete data, or enlarge the disk. Once it is full, the writes of all its volumes fail."
+                "Delete data, or enlarge the disk. Once it is full, writes to all of its volumes fail."
             }
             Concern::OverRequest => "Raise its request, or delete data. No limit keeps it from filling the disk.",
             Concern::LargerThanDisk => {
@@ -114,17 +114,16 @@ impl UsageHistory {
             return Report { concern: Some(Concern::FillsDisk), message };
         }
         if usage.size.bytes > requested {
-            let message = format!("it holds {used}, more than the {} that it has requested", amount(requested));
+            let message = format!("it uses {used}, more than the {} that it requested", amount(requested));
             return Report { concern: Some(Concern::OverRequest), message };
         }
         if let Some(disk) = usage.disk
             && requested > disk.capacity
         {
-            let message =
-                format!("it has requested {}, but its whole disk has {}", amount(requested), amount(disk.capacity));
+            let message = format!("it requested {}, but its disk is only {}", amount(requested), amount(disk.capacity));
             return Report { concern: Some(Concern::LargerThanDisk), message };
         }
-        Report { concern: None, message: format!("it holds {used} of the {} that it has requested", amount(requested)) }
+        Report { concern: None, message: format!("it uses {used} of the {} that it requested", amount(requested)) }
     }
 
     /// Says how the claim fills its disk, if it does.
@@ -133,7 +132,7 @@ impl UsageHistory {
             && exhausts(usage.size.inodes, inodes)
         {
             return Some(format!(
-                "it has {} files, and its disk has inodes for {} more",
+                "it has {} files, and its disk only has enough inodes for {} more",
                 usage.size.inodes, inodes.available
             ));
         }
@@ -141,16 +140,13 @@ impl UsageHistory {
         let free = amount(disk.available);
         if exhausts(usage.size.bytes, disk) {
             let used = amount(usage.size.bytes);
-            return Some(format!(
-                "it holds {used}, and only {free} of the {} of its disk are free",
-                amount(disk.capacity)
-            ));
+            return Some(format!("it uses {used}, and only {free} of its {} disk is free", amount(disk.capacity)));
         }
         let hourly = self.hourly_growth()?;
         let minutes = u128::from(disk.available) * 60 / u128::from(hourly);
         (minutes < u128::from(HORIZON.as_secs() / 60)).then(|| {
             format!(
-                "it grows by {} an hour, and would fill the free {free} of its disk in {minutes} minutes",
+                "it is growing by {} an hour, and will fill the remaining {free} of its disk in {minutes} minutes",
                 amount(hourly)
             )
         })

@@ -145,7 +145,7 @@ impl Record {
         }
         let servers: Vec<&str> = own.iter().map(|(server, _)| server.as_str()).collect();
         let cause = format!(
-            "the servers {} have different flags for {}, so an election changes the setting",
+            "servers {} have different flags for {}, so the setting changes when a new leader is elected",
             servers.join(", "),
             setting.name()
         );

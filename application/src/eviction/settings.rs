@@ -50,7 +50,7 @@ pub struct EvictionThreshold {
 #[non_exhaustive]
 pub enum InvalidThreshold {
     /// It has no `<`.
-    #[error("write SIGNAL<AMOUNT, such as memory.available<500Mi, and quote it in a shell")]
+    #[error("expected SIGNAL<AMOUNT, such as memory.available<500Mi, quoted if you use a shell")]
     Form,
     /// The signal is not supported.
     #[error("unknown signal {0:?}: use memory.available, nodefs.available, nodefs.inodesFree or pid.available")]

@@ -9,7 +9,7 @@ const MAX_STEPS: usize = 1_000_000;
 
 /// The error of a request that has used up its [`Allowance`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the rules of this host name take too long for this request")]
+#[error("the rules for this host took too long to evaluate")]
 pub struct TooCostly;
 
 /// The steps that a request may still take. A step is one state of a pattern at one byte of a text.

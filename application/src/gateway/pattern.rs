@@ -124,7 +124,7 @@ impl TryFrom<String> for Pattern {
 
 fn cause(error: &BuildError) -> String {
     if let Some(limit) = error.size_limit() {
-        return format!("it takes more than {limit} bytes once it is compiled");
+        return format!("it exceeds {limit} bytes when compiled");
     }
     let message = error.source().map_or_else(|| error.to_string(), ToString::to_string);
     // The library's message repeats the pattern over several lines. Its last line has the cause.
@@ -214,6 +214,6 @@ mod tests {
     #[test]
     fn an_invalid_pattern_has_a_cause_of_one_line() {
         assert_eq!(compile("/a(").unwrap_err(), "unclosed group");
-        assert_eq!(compile("a{9999}").unwrap_err(), "it takes more than 65536 bytes once it is compiled");
+        assert_eq!(compile("a{9999}").unwrap_err(), "it exceeds 65536 bytes when compiled");
     }
 }

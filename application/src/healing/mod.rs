@@ -106,7 +106,7 @@ fn move_target(input: &HealInput<'_>) -> Result<steersman_domain::Str, String> {
 /// Returns why a pod must not be moved.
 fn reason_to_stay(pod: &Pod) -> Option<&'static str> {
     if pod.spec.restart_policy != RestartPolicy::Always {
-        return Some("its restart policy lets it terminate");
+        return Some("its restart policy allows it to terminate");
     }
     match pod.metadata.controller().map(|owner| owner.kind.as_str()) {
         Some("ReplicaSet" | "ReplicationController" | "StatefulSet") => None,

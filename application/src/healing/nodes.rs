@@ -84,7 +84,7 @@ pub fn decide_recovery(last: &Recovery, observed: &NodeObservation<'_>, rules: &
             Some(exit) => advance(NodeEvent::Lost, format!("its agent {exit}")),
             None if has_heartbeat => advance(NodeEvent::Heard, "agent running, heartbeats received".into()),
             None if elapsed >= rules.patience => {
-                advance(NodeEvent::Lost, format!("no heartbeat of the agent within {} s", rules.patience.as_secs()))
+                advance(NodeEvent::Lost, format!("no heartbeat from the agent within {} s", rules.patience.as_secs()))
             }
             None => RecoveryDecision::Stays(Some(rules.patience - elapsed)),
         },
@@ -185,7 +185,7 @@ fn retire(node: &Node, recovery: &Recovery, now: Time) -> Node {
         state: NodeLife::PermanentlyFailed,
         since: MicroTime(now),
         retired: true,
-        reason: "no longer wanted: its pods are moved".into(),
+        reason: "no longer needed: its pods are moved".into(),
         ..recovery.clone()
     });
     node

@@ -32,7 +32,7 @@ const FINALIZERS: Limit = Limit { max: 1000, unit: "finalizers", remedy: "Remove
 /// A selector is compiled for each pod that changes in its namespace.
 const SELECTOR: Limit = Limit { max: 1000, unit: "keys and values", remedy: "Select the pods by a common label" };
 /// A service account passes them on to each of its pods.
-const PULL_SECRETS: Limit = Limit { max: 64 * 1024, unit: "bytes", remedy: "Join the accounts in one Secret" };
+const PULL_SECRETS: Limit = Limit { max: 64 * 1024, unit: "bytes", remedy: "Combine the credentials into one Secret" };
 /// As many as an EndpointSlice has in Kubernetes.
 const PORTS: Limit =
     Limit { max: 20_000, unit: "ports, counted again for each of its externalIPs", remedy: "Split the Service" };

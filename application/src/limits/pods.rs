@@ -11,29 +11,29 @@ use steersman_domain::{
 /// Each change of a container writes the status of all containers.
 const CONTAINERS: Limit = Limit { max: 250, unit: "containers", remedy: "Split the pod" };
 /// Each mount is looked up among the volumes, and each source may be a request for a token.
-const VOLUMES: Limit = Limit { max: 1000, unit: "volumes and projected sources", remedy: "Join or remove some" };
+const VOLUMES: Limit = Limit { max: 1000, unit: "volumes and projected sources", remedy: "Combine or remove some" };
 /// Each is a key and a request for each pod, and the node reads all open requests whenever one is answered.
 const CERTIFICATES: Limit =
     Limit { max: 20, unit: "podCertificate sources", remedy: "Mount one volume in several containers" };
 /// Each is a mount for each container, and an open file for each of its layers.
-const IMAGES: Limit = Limit { max: 100, unit: "volumes of the type image", remedy: "Join the files in fewer images" };
+const IMAGES: Limit = Limit { max: 100, unit: "image volumes", remedy: "Combine the files into fewer images" };
 /// Each of them is another object for each pod.
-const CLAIMS: Limit = Limit { max: 100, unit: "templates of claims", remedy: "Use fewer claims, each with subPath" };
+const CLAIMS: Limit = Limit { max: 100, unit: "claim templates", remedy: "Use fewer claims, each with subPath" };
 /// An update compares each of them with each earlier one.
-const TOLERATIONS: Limit = Limit { max: 1000, unit: "tolerations", remedy: "Join them with the operator Exists" };
+const TOLERATIONS: Limit = Limit { max: 1000, unit: "tolerations", remedy: "Combine them with the operator Exists" };
 const GATES: Limit = Limit { max: 1000, unit: "gates", remedy: "Remove some" };
 /// Each container gets a copy of them. Linux starts no process with more.
 const GROUPS: Limit = Limit { max: 65_536, unit: "groups", remedy: "Remove some" };
 /// The scheduler counts the pods of the cluster for each term, and looks it up among the terms of all placed pods.
 const TERMS: Limit = Limit {
     max: 200,
-    unit: "terms of pod affinity, spread constraints, and keys in their matchLabelKeys and mismatchLabelKeys",
-    remedy: "Join terms with the operator In",
+    unit: "pod affinity terms, spread constraints, and keys in their matchLabelKeys and mismatchLabelKeys",
+    remedy: "Combine terms with the operator In",
 };
 /// Each pod is stored with a copy of the template, and stored again at each change of its status.
 const COPIES: Limit = Limit {
     max: 32 * 1024 * 1024,
-    unit: "bytes in the copies for all its pods",
+    unit: "bytes of template data across all its pods",
     remedy: "Move large values from the template to a ConfigMap, or run fewer pods",
 };
 /// [`COPIES`] is for larger templates only. The cost of smaller ones is a matter of the quota for pods. This is the size

@@ -31,7 +31,7 @@ pub fn link_condition(down: &[String]) -> Condition {
         if down.len() > MAX_NAMED {
             named = format!("{named} and {} more", down.len() - MAX_NAMED);
         }
-        let message = format!("its pods do not reach those of {named}");
+        let message = format!("its pods cannot reach the pods on {named}");
         Condition::new(LINK_DOWN, true, "NodeUnreachable", message, Time::default())
     };
     Condition { last_transition_time: None, ..condition }

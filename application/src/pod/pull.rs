@@ -114,7 +114,7 @@ impl PullFailures {
 pub fn image_reference(container: &Container) -> Result<ImageReference, Block> {
     let parsed = match container.has_image() {
         true => parse_name(&container.image),
-        false => Err("the container has no image, but its pod runs in containers: name an image".to_owned()),
+        false => Err("the container has no image, but its pod runs in containers: specify an image".to_owned()),
     };
     // A change of the image may come at any time.
     parsed.map_err(|message| Block::new(INVALID_NAME, message, LOOKUP_INTERVAL))
@@ -130,7 +130,7 @@ pub fn volume_image_reference(volume: &str, source: &ImageVolumeSource) -> Resul
 fn parse_name(text: &str) -> Result<ImageReference, String> {
     let name = text.parse::<ImageReference>().map_err(|error| error.to_string())?;
     if owner(&name).is_some() {
-        return Err(format!("the registry of {text:?} is reserved: write the name under which the image was sent"));
+        return Err(format!("the registry in {text:?} is reserved: use the name that the image was uploaded with"));
     }
     Ok(name)
 }

@@ -26,13 +26,13 @@ pub struct PodNames {
 #[non_exhaustive]
 pub enum Denial {
     /// The uid, the node or the service account differs, or the pod does not exist.
-    #[error("there is no pod with the name, the uid, the node and the service account of the request")]
+    #[error("no pod matches the name, uid, node and service account in the request")]
     NoSuchPod,
     /// The pod does not ask for this certificate.
-    #[error("the pod has no podCertificate source with the signer and the annotations of the request")]
+    #[error("the pod has no podCertificate source that matches the request's signer and annotations")]
     NotMounted,
     /// The signer does not know this key.
-    #[error("the user annotation {0} is unknown: the signer only knows {known}", known = SERVICES)]
+    #[error("unknown user annotation {0}: the signer supports only {known}", known = SERVICES)]
     UnknownAnnotation(Str),
     /// The annotation has this invalid entry.
     #[error(
@@ -44,7 +44,9 @@ pub enum Denial {
     #[error("{key} has more than {max} names", key = SERVICES, max = MAX_SERVICES)]
     TooManyServices,
     /// The annotation names the Service of the API.
-    #[error("the Service kubernetes in the namespace default is the API: no pod gets its name")]
+    #[error(
+        "the Service kubernetes in the default namespace is the API server: pods cannot get a certificate for its name"
+    )]
     ApiService,
 }
 

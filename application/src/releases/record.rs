@@ -115,7 +115,7 @@ impl Entry {
     /// # Errors
     /// When the manifest is malformed, or its kind is not among the [`KINDS`].
     pub fn object(&self, namespace: &str) -> Result<Object, DecodeError> {
-        let unknown = || DecodeError(format!("a release cannot have the kind {}", self.reference.kind));
+        let unknown = || DecodeError(format!("a release cannot include objects of kind {}", self.reference.kind));
         let ReleasedKind { group, kind, .. } = self.reference.released_kind().ok_or_else(unknown)?;
         let mut object = match builtin::find(group, kind) {
             Some(dynamic) => dynamic.object(self.manifest.clone())?,
@@ -186,7 +186,7 @@ impl RecordName {
 /// A record exceeds [`MAX_RECORD_BYTES`].
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the objects take {} KiB, and a release may have {} KiB: move large files into an image or a volume",
+    "the objects total {} KiB, but a release is limited to {} KiB: move large files into an image or a volume",
     .0 / 1024,
     MAX_RECORD_BYTES / 1024
 )]

@@ -21,10 +21,10 @@ const TEXT_OVERHEAD: usize = 64;
 #[non_exhaustive]
 pub enum TooLarge {
     /// The volumes with ConfigMaps, Secrets and fields of the pod.
-    #[error("the files of the pod's ConfigMaps, Secrets and fields exceed {} MiB: mount fewer of them", MAX_BYTES >> 20)]
+    #[error("the pod's ConfigMap, Secret and downward API files exceed {} MiB: mount fewer of them", MAX_BYTES >> 20)]
     Files,
     /// The variables or the arguments of a container, with its limit in bytes.
-    #[error("the variables or arguments of the container exceed {0} bytes: put large values in a volume")]
+    #[error("the container's environment variables or arguments exceed {0} bytes: put large values in a volume")]
     Texts(usize),
 }
 

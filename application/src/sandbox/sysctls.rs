@@ -54,10 +54,10 @@ pub struct AllowedSysctl(String);
 #[non_exhaustive]
 pub enum InvalidSysctl {
     /// It is neither a name nor a prefix with `*`.
-    #[error("write the name of a sysctl, or its beginning and `*`, such as net.ipv4.ip_forward or net.core.*")]
+    #[error("expected a sysctl name, or a prefix followed by `*`, such as net.ipv4.ip_forward or net.core.*")]
     Syntax,
     /// It would let pods change their host.
-    #[error("it applies to the whole host: only {NAMESPACED} belong to a pod")]
+    #[error("it applies to the whole host: only {NAMESPACED} can be set per pod")]
     NotNamespaced,
 }
 

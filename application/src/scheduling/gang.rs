@@ -72,7 +72,7 @@ struct GangRequirement {
 impl GangRequirement {
     fn describe(&self) -> String {
         let placed = if self.bound > 0 { format!(", {} of which are placed", self.bound) } else { String::new() };
-        format!("gang {} needs {} pods placed at once{placed}", self.name, self.size)
+        format!("gang {} needs {} pods placed together{placed}", self.name, self.size)
     }
 
     fn too_few_message(&self, pending: usize) -> String {
@@ -111,7 +111,7 @@ fn revert_gang(nodes: &mut Nodes, decisions: &mut [Decision], required: &GangReq
     let mut text = format!("{}; {found} of {} fit. The others: {reason}", required.describe(), decisions.len());
     if max_pods < required.size {
         text = format!(
-            "{text} Even without other pods, the matching nodes have room for only {max_pods} such pods: add nodes, or \
+            "{text} Even without other pods, the matching nodes can fit only {max_pods} such pods: add nodes, or \
                 reduce the gang or its requests."
         );
     }
@@ -148,7 +148,7 @@ fn reserve_placements(
         let preemption = Preemption {
             node: node.clone(),
             victims: Vec::new(),
-            why: format!("reserves room on {node} until the whole gang fits"),
+            why: format!("reserves capacity on {node} until the whole gang fits"),
             unschedulable: format!("{}; some wait for preempted pods to terminate.", required.describe()),
         };
         nodes.revert_placement(&decision.pod.key());

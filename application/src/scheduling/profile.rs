@@ -84,7 +84,7 @@ pub enum ProfileError {
         weight: i64,
     },
     /// The profile has the maximum number of scores.
-    #[error("the profile {profile} has {MAX_SCORES} scores already, which is the maximum")]
+    #[error("the profile {profile} already has {MAX_SCORES} scores, which is the maximum")]
     TooManyScores {
         /// The profile.
         profile: Str,

@@ -53,7 +53,7 @@ impl RejectionCounts {
     fn advice(&self, demand: &Demand, context: &SchedulingContext) -> Option<String> {
         if !self.reasons.is_empty() && self.reasons.iter().all(|(filter, ..)| *filter == "RuntimeOffered") {
             let handler = context.handler(&demand.pod);
-            let cause = if handler == "container" { " The condition Containers of a node says why." } else { "" };
+            let cause = if handler == "container" { " See a node's Containers condition for the reason." } else { "" };
             return Some(format!(
                 "No node offers the runtime {handler:?}: set spec.runtimeClassName to an offered one (process runs \
                     commands on the host), or start the cluster with --default-runtime.{cause}"

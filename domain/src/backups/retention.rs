@@ -23,7 +23,7 @@ pub struct BackupRetention {
 
 /// A text that is no [`BackupRetention`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("write counts such as last=5,daily=7,weekly=4,monthly=6, of which at least one is not 0")]
+#[error("expected counts such as last=5,daily=7,weekly=4,monthly=6, with at least one above 0")]
 #[non_exhaustive]
 pub struct InvalidBackupRetention;
 

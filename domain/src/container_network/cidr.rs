@@ -39,19 +39,19 @@ pub struct ClusterCidr {
 #[non_exhaustive]
 pub enum InvalidClusterCidr {
     /// It is not one IPv4 network.
-    #[error("write one IPv4 network, such as 10.42.0.0/16")]
+    #[error("expected one IPv4 network, such as 10.42.0.0/16")]
     Syntax,
     /// It has no room for one node.
-    #[error("the range is too small, since each node takes a /24: a /16 has room for 256 nodes")]
+    #[error("the range is too small, since each node takes a /24: a /16 fits 256 nodes")]
     TooSmall,
     /// It is larger than any private network.
     #[error("the range is too large: use a prefix of 8 to 24 bits")]
     TooLarge,
     /// The address has host bits set. Contains the network it belongs to.
-    #[error("the address is not the first of its network: write {0}")]
+    #[error("the address is not the first in its network: use {0}")]
     HostBits(ClusterCidr),
     /// The range overlaps a reserved network. Contains that network and its purpose.
-    #[error("the range overlaps {0}, which is for {1}: use a private network, such as 10.42.0.0/16")]
+    #[error("the range overlaps {0}, which is reserved for {1}: use a private network, such as 10.42.0.0/16")]
     Reserved(String, &'static str),
 }
 
@@ -168,9 +168,9 @@ mod tests {
     #[test]
     fn unusable_ranges_are_refused_with_their_reason() {
         for (text, reason) in [
-            ("10.42.0.0", "write one IPv4 network"),
-            ("10.42.0.0/33", "write one IPv4 network"),
-            ("10.42.0.0/16,2001:db8::/56", "write one IPv4 network"),
+            ("10.42.0.0", "expected one IPv4 network"),
+            ("10.42.0.0/33", "expected one IPv4 network"),
+            ("10.42.0.0/16,2001:db8::/56", "expected one IPv4 network"),
             ("10.42.0.0/25", "too small"),
             ("10.0.0.0/7", "too large"),
             ("10.42.1.0/16", "write 10.42.0.0/16"),

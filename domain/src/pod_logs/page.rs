@@ -84,7 +84,7 @@ pub struct LogPosition {
 
 /// A text that is no [`LogPosition`].
 #[derive(Debug, thiserror::Error)]
-#[error("invalid position in a log: pass on the `continue` of the page before")]
+#[error("invalid log position: pass the `continue` value from the previous page")]
 pub struct InvalidPosition;
 
 impl fmt::Display for LogPosition {

@@ -159,7 +159,7 @@ pub trait VolumeDirectories: Send + Sync {
 }
 
 fn without_files() -> RuntimeError {
-    RuntimeError::Refused("the volumes of this node have no files to save or restore".into())
+    RuntimeError::Refused("this node's volumes have no files to save or restore".into())
 }
 
 /// Returns whether a string is a valid directory name. See [`VolumeDirectories`] for the rules.

@@ -22,8 +22,8 @@ pub struct MissingBlob {
 pub enum UploadError {
     /// The image would exceed its namespace's quota.
     #[error(
-        "exceeded quota: the image needs {:.1} MiB more, and the images of the namespace take {:.1} of {:.1} MiB. Remove \
-         some with `steer image remove`, or have an administrator raise the annotation {IMAGE_QUOTA} of the namespace",
+        "exceeded quota: the image needs {:.1} MiB more, and the namespace's images use {:.1} of {:.1} MiB. Remove \
+         some with `steer image remove`, or ask an administrator to raise the namespace's {IMAGE_QUOTA} annotation",
         mebibytes(*.needed), mebibytes(*.used), mebibytes(*.quota)
     )]
     Quota {

@@ -255,7 +255,7 @@ pub trait ImageStore: Send + Sync {
 
     /// Adds another name to an image, provided that `name` still refers to this ID. The default implementation fails.
     async fn add_name(&self, _name: &ImageReference, _id: &str, _further: &ImageReference) -> Result<(), ImageError> {
-        Err(ImageError::Unavailable("the image store of the node gives no image a second name".into()))
+        Err(ImageError::Unavailable("the node's image store does not support tagging images".into()))
     }
 
     /// Returns all images, ordered by name.
@@ -309,7 +309,7 @@ pub trait ImageStore: Send + Sync {
 }
 
 fn without_copies() -> ImageError {
-    ImageError::Unavailable("the image store of the node exchanges no images with other nodes".into())
+    ImageError::Unavailable("the node's image store does not support sharing images with other nodes".into())
 }
 
 /// Returns whether a key in Docker's `config.json` matches an image. As with the kubelet, the key may include a scheme,

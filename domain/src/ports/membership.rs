@@ -57,7 +57,7 @@ pub struct JoinBundle {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {
     /// No server has this name.
-    #[error("no server {0:?} in the cluster: `steer cluster members` lists all")]
+    #[error("no server {0:?} in the cluster: run `steer cluster members` to list them")]
     NotFound(String),
     /// The change is impossible or would reduce fault tolerance. The message says what to do instead.
     #[error("{0}")]

@@ -49,11 +49,11 @@ impl Recipient {
             Some(("pod" | "pods" | "po", name)) => (RecipientKind::Pod, name),
             Some(("service" | "services" | "svc", name)) => (RecipientKind::Service, name),
             Some((other, _)) => {
-                return Err(format!("cannot send a message to a {other:?}: write NAME, pod/NAME or service/NAME"));
+                return Err(format!("cannot send a message to a {other:?}: use NAME, pod/NAME or service/NAME"));
             }
         };
         if name.is_empty() || name.contains('/') {
-            return Err(format!("invalid recipient {text:?}: write NAME, pod/NAME or service/NAME"));
+            return Err(format!("invalid recipient {text:?}: use NAME, pod/NAME or service/NAME"));
         }
         Ok(Recipient { kind, namespace: namespace.into(), name: name.into() })
     }
@@ -101,7 +101,7 @@ pub enum MessageError {
     #[error("{0} cannot send a request to itself: it would wait forever")]
     ToItself(Recipient),
     /// The function exited before it received the message.
-    #[error("the worker ended before it received the message")]
+    #[error("the worker exited before it received the message")]
     Ended,
     /// The function panicked while handling the message.
     #[error("the worker panicked while handling this message: see its log and its last state")]

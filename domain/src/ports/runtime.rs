@@ -253,7 +253,9 @@ pub trait Runtime: HealthMonitor + MetricsSource {
         _options: &[Str],
     ) -> Result<(), RuntimeError> {
         let handler = self.handler();
-        Err(RuntimeError::Refused(format!("the runtime {handler} mounts no nfs volumes: run the pod in containers")))
+        Err(RuntimeError::Refused(format!(
+            "the runtime {handler} does not support nfs volumes: run the pod in containers"
+        )))
     }
 
     /// Returns whether containers can read [`CREDENTIALS_VOLUME`](super::CREDENTIALS_VOLUME). If so, the agent prepares
@@ -393,7 +395,7 @@ pub trait Runtime: HealthMonitor + MetricsSource {
     /// idempotent. The default implementation refuses all streams.
     async fn open_stream(&self, _request: &StreamRequest) -> Result<PodStream, RuntimeError> {
         let handler = self.handler();
-        Err(RuntimeError::Refused(format!("the runtime {handler} supports neither exec, attach nor port-forward")))
+        Err(RuntimeError::Refused(format!("the runtime {handler} does not support exec, attach or port-forward")))
     }
 
     /// Returns a pod's sockets, or information about some of its files, without running anything inside it. Returns

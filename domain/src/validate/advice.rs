@@ -38,13 +38,16 @@ fn unknown_parameters(class: &StorageClass) -> Vec<String> {
     let known = [Setting::ALL.map(Setting::parameter).as_slice(), &[ANY_NODE_PARAMETER]].concat();
     let parameters = local_parameters(class);
     let unknown = parameters.keys().filter(|name| !known.contains(&name.as_str()));
-    unknown.map(|name| format!("parameters[{name}] has no effect: the known ones are {}", known.join(", "))).collect()
+    unknown
+        .map(|name| format!("parameters[{name}] has no effect: supported parameters are {}", known.join(", ")))
+        .collect()
 }
 
 /// Warns of the `mountOptions` of a directory, since a user may rely on one such as `noexec`.
 fn unused_mount_options(fields: &Extra, path: &str) -> Option<String> {
     let options: Vec<Str> = fields.parse("mountOptions");
-    (!options.is_empty()).then(|| format!("{path} is stored but has no effect: only nfs and csi volumes have them"))
+    (!options.is_empty())
+        .then(|| format!("{path} is stored but has no effect: only nfs and csi volumes use mount options"))
 }
 
 fn check_key_types(spec: &PodSpec, path: &str, found: &mut Vec<String>) {
@@ -52,8 +55,8 @@ fn check_key_types(spec: &PodSpec, path: &str, found: &mut Vec<String>) {
         for source in CertificateProjection::of_volume(volume) {
             if !GENERATED_KEY_TYPES.contains(&source.key_type.as_str()) {
                 found.push(format!(
-                    "{path}.volumes[{at}]: nodes cannot generate keys of the type {}, so the pod will not start: use \
-                     one of {}",
+                    "{path}.volumes[{at}]: nodes cannot generate keys of type {}, so the pod will not start: use one \
+                     of {}",
                     source.key_type,
                     GENERATED_KEY_TYPES.join(", ")
                 ));
@@ -159,7 +162,7 @@ mod tests {
             let class = json!({"provisioner": provisioner, "parameters": {"standBy": "5m", "maxPause": "1s"}});
             advice(&Object::from_value(Kind::StorageClass, class).expect("decodes"))
         };
-        let expected = "parameters[standBy] has no effect: the known ones are standby, maxPause, onNodeLoss, maxLoss, \
+        let expected = "parameters[standBy] has no effect: supported parameters are standby, maxPause, onNodeLoss, maxLoss, \
             standbyOnAnyNode";
         assert_eq!(of("steersman.io/local"), [expected]);
         assert!(of("example.com/disk").is_empty());

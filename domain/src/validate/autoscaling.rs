@@ -24,7 +24,7 @@ pub(super) fn check(autoscaler: &HorizontalPodAutoscaler, errors: &mut Errors) {
         let from_outside = spec.metrics.iter().any(|m| matches!(m.kind.as_str(), "Object" | "External"));
         if min < 0 || min == 0 && !from_outside {
             // With zero replicas there are no pod metrics that could trigger scaling up.
-            let detail = "must be greater than or equal to 1, or 0 with a metric of the type Object or External";
+            let detail = "must be greater than or equal to 1, or 0 with a metric of type Object or External";
             errors.invalid(&path.field("minReplicas"), min, detail);
         }
         if spec.max_replicas < min {

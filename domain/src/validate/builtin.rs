@@ -73,7 +73,7 @@ pub(super) fn check(new: &Object, old: Option<&Object>, errors: &mut Errors) {
 pub(super) fn warning(object: &Object) -> Option<String> {
     let kind = builtin::of(&object.key())?;
     let consequence = match (&*kind.group, &*kind.kind) {
-        (_, "ServiceCIDR" | "IPAddress") => "the addresses of services come only from the server's own range",
+        (_, "ServiceCIDR" | "IPAddress") => "service addresses come only from the server's own range",
         ("flowcontrol.apiserver.k8s.io", _) => "it does not change how requests are queued",
         ("resource.k8s.io", _) => "no devices are allocated to pods",
         (_, "ClusterRole" | "Role") => return rbac::warning(Dynamic::of(object)?.content()),

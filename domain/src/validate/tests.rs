@@ -230,7 +230,7 @@ fn autoscalers() {
         ),
         (
             json!({"spec": {"minReplicas": 0}}),
-            "spec.minReplicas: Invalid value: 0: must be greater than or equal to 1, or 0 with a metric of the type Object or External",
+            "spec.minReplicas: Invalid value: 0: must be greater than or equal to 1, or 0 with a metric of type Object or External",
         ),
         (
             json!({"spec": {"metrics": [{"type": "Pods", "pods": {"metric": {"name": "a/b"}, "target": {"type": "AverageValue", "averageValue": "1"}}}]}}),

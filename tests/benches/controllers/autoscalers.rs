@@ -111,7 +111,7 @@ pub(crate) fn measure() {
         let start = Instant::now();
         for key in controller.all(snapshot) {
             let outcome = controller.reconcile(snapshot, &key, now);
-            seen += usize::from(outcome.why.iter().any(|reason| reason.contains("replicas stay")));
+            seen += usize::from(outcome.why.iter().any(|reason| reason.starts_with("keeping ")));
         }
         times.push(start.elapsed());
     }

@@ -126,6 +126,6 @@ fn a_site_that_responds_with_500_is_an_alert_within_a_minute() {
         let runtime = runtime.enable_all().max_blocking_threads(1).build().expect("a runtime");
         let alert = runtime.block_on(first_alert(last_success));
         let alert = alert.unwrap_or_else(|| panic!("no alert for an outage after second {last_success}"));
-        assert!(alert.contains("RequestsFail") || alert.contains("got a status 5xx"), "{last_success}: {alert}");
+        assert!(alert.contains("RequestsFail") || alert.contains("got a 5xx status"), "{last_success}: {alert}");
     }
 }

@@ -41,7 +41,7 @@ async fn a_node_asks_only_for_the_images_of_its_own_pods() {
         ("n1", "foreign", offers("i"), "only the images that its own pods use"),
         ("n1", "missing", offers("i"), "only the images that its own pods use"),
         ("n2", "foreign", offers("i"), "403"),
-        ("n1", "own", with_secret, "only for the offers and the blobs"),
+        ("n1", "own", with_secret, "only an image's offers and blobs"),
         ("n1", "own", fetch("i", "n2/../n3"), "not found"),
         ("n1", "own", fetch("i", "n2"), "the agent of node n2 is not connected"),
     ] {

@@ -118,7 +118,7 @@ fn a_pod_with_a_type_of_key_that_nodes_lack_waits_and_learns_the_others() {
             create_pod(cluster, &[source]).await;
             cluster.sleep(MINUTE).await;
             let reason = events(cluster, "FailedMount");
-            assert!(reason.contains(&format!("keys of the type {key_type}: set keyType to one of")), "{reason}");
+            assert!(reason.contains(&format!("keys of type {key_type}: set keyType to one of")), "{reason}");
             assert!(!is_ready(&cluster.snapshot()));
             assert_eq!(requests(&cluster.snapshot()).len(), 0);
         });
@@ -144,7 +144,7 @@ fn a_pod_starts_as_soon_as_its_trust_bundle_exists() {
     play(async |cluster| {
         create_pod(cluster, &[bundles_of(OTHER_SIGNER)]).await;
         cluster.sleep(MINUTE).await;
-        assert!(events(cluster, "FailedMount").contains("no ClusterTrustBundle of the signer example.com/other"));
+        assert!(events(cluster, "FailedMount").contains("no ClusterTrustBundle for signer example.com/other"));
         assert!(!is_ready(&cluster.snapshot()));
 
         let spec = json!({"signerName": OTHER_SIGNER, "trustBundle": PemBlock::certificate(b"root").to_string()});

@@ -85,7 +85,8 @@ fn a_failed_migration_is_undone_before_any_pod_changes() {
 #[test]
 fn a_pod_that_does_not_become_ready_is_undone_without_a_gap() {
     let scenario = async |env: &mut TestEnv| {
-        for (number, image, cause) in [(2, "failing", "exited with 3"), (3, "hanging", "runs, but is not ready")] {
+        for (number, image, cause) in [(2, "failing", "exited with 3"), (3, "hanging", "is running, but is not ready")]
+        {
             let mut record = project("migration-1", image);
             record.objects.push(entry(0, config("added", "")));
             let status = deploy(env, number, &record).await;

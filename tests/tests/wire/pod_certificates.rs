@@ -118,9 +118,9 @@ async fn a_node_asks_only_for_what_its_own_pods_mount() {
         ("n2", "nodeName", "n1", "not the requesting node"),
         ("n2", "nodeName", "n2", "is not running on node"),
         ("n1", "serviceAccountName", "admin", "has the service account"),
-        ("n1", "podUID", "1", "spec.podUID is not"),
-        ("n1", "nodeUID", "1", "spec.nodeUID is not"),
-        ("n1", "serviceAccountUID", "1", "spec.serviceAccountUID is not"),
+        ("n1", "podUID", "1", "spec.podUID does not match"),
+        ("n1", "nodeUID", "1", "spec.nodeUID does not match"),
+        ("n1", "serviceAccountUID", "1", "spec.serviceAccountUID does not match"),
         ("n1", "signerName", "example.com/other", "does not mount a podCertificate projected volume"),
     ] {
         let mut changed = request.clone();

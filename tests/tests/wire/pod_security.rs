@@ -104,7 +104,7 @@ async fn endpoints_on_the_loopback_of_the_host_get_a_warning_or_are_refused() {
         let endpoints = json!({"metadata": {"name": name}, "subsets": [subset]});
         env.post("/api/v1/namespaces/default/endpoints", &endpoints).await
     };
-    assert!(post("a", "127.0.0.1").await.warnings().concat().contains("127.0.0.1 opens a port of the host"));
+    assert!(post("a", "127.0.0.1").await.warnings().concat().contains("127.0.0.1 exposes a host port"));
     label(&env, "enforce", "baseline").await.expect(200);
     post("b", "127.0.0.1").await.failure(403, "Forbidden");
     post("process", "127.72.0.5").await.expect(201);

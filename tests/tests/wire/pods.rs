@@ -86,7 +86,7 @@ async fn log_options_are_passed_through() {
 async fn the_proxy_of_a_node_asks_its_agent() {
     let env = bound().await;
     let response = env.get("/api/v1/nodes/n/proxy/metrics").await;
-    assert!(response.failure(501, "NotImplemented").contains("node n serves no metrics"));
+    assert!(response.failure(501, "NotImplemented").contains("node n does not serve metrics"));
     env.get("/api/v1/nodes/none/proxy/metrics").await.failure(404, "NotFound");
 }
 

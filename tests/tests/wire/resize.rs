@@ -91,7 +91,7 @@ async fn quotas_limit_ranges_and_the_node_bound_a_resize() {
     bound["spec"]["nodeName"] = "n".into();
     env.post(PODS, &bound).await.expect(201);
     let message = resize(&env, "initContainers", requesting("side", "4")).await.failure(403, "Forbidden");
-    assert!(message.contains("lacks cpu"), "{message}");
+    assert!(message.contains("insufficient cpu"), "{message}");
 
     let quotas = "/api/v1/namespaces/default/resourcequotas";
     env.post(quotas, &json!({"metadata": {"name": "q"}, "spec": {"hard": {"cpu": "3"}}})).await.expect(201);

@@ -84,9 +84,9 @@ impl ApiServer {
             Verdict::Denied(reason) => Decision::Denied(reason),
             Verdict::IfReferenced(key) => {
                 if self.references().is_referenced(self.api(), node, &key).await? {
-                    Decision::Allowed("a pod of the node refers to it")
+                    Decision::Allowed("a pod on the node refers to it")
                 } else if self.is_secret_of_volume(node, &key).await? {
-                    Decision::Allowed("a volume of a pod of the node refers to it")
+                    Decision::Allowed("a volume used by a pod on the node refers to it")
                 } else {
                     Decision::Denied(format!("no pod on node {node} refers to it"))
                 }
@@ -103,7 +103,7 @@ impl ApiServer {
                         _ => false,
                     };
                     match is_creator || has_copy || is_used {
-                        true => Decision::Allowed("the node has the volume, a copy of it, or a pod with it"),
+                        true => Decision::Allowed("the node has the volume, a copy of it, or a pod that uses it"),
                         false => Decision::Denied(format!("no pod on node {node} uses the volume")),
                     }
                 }

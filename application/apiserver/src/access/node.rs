@@ -70,7 +70,7 @@ pub fn authorize(node: &str, attrs: &Attributes<'_>) -> Verdict {
         Some(Kind::Pod) => authorize_pod(node, attrs),
         Some(Kind::ServiceAccount) if (attrs.verb, attrs.subresource) == ("create", "token") => {
             let account = attrs.object(Kind::ServiceAccount);
-            account.map_or_else(|| denied("name the service account of a pod"), Verdict::IfReferenced)
+            account.map_or_else(|| denied("the request must specify a pod's service account"), Verdict::IfReferenced)
         }
         // The registrations, by which a node refuses the tunnels of revoked ones.
         Some(Kind::ConfigMap) if is_read && attrs.namespace == LEASE_NAMESPACE && attrs.subresource.is_empty() => {
@@ -86,7 +86,7 @@ pub fn authorize(node: &str, attrs: &Attributes<'_>) -> Verdict {
         {
             attrs
                 .object(Kind::PersistentVolumeClaim)
-                .map_or_else(|| denied("name the claim of a pod"), Verdict::IfReferenced)
+                .map_or_else(|| denied("the request must specify a pod's claim"), Verdict::IfReferenced)
         }
         Some(Kind::Secret | Kind::ConfigMap | Kind::ServiceAccount | Kind::PersistentVolumeClaim) => {
             authorize_referenced(attrs, is_read)
@@ -175,7 +175,7 @@ fn authorize_pod_request(node: &str, attrs: &Attributes<'_>) -> Verdict {
         ("list" | "watch", "") => denied(format!(
             "a node may read only its own requests: select them with fieldSelector=spec.nodeName={node}"
         )),
-        _ => denied("a node agent may only create and read the requests for the certificates of its pods"),
+        _ => denied("a node agent may only create and read certificate requests for its own pods"),
     }
 }
 
@@ -203,7 +203,7 @@ fn authorize_pod(node: &str, attrs: &Attributes<'_>) -> Verdict {
         }
         ("get" | "delete", "") | ("get" | "update" | "patch", "status") => match attrs.object(Kind::Pod) {
             Some(key) => Verdict::IfBound(key),
-            None => denied("a node may access only pods that are bound to it: name one"),
+            None => denied("a node may access only pods that are bound to it: specify a pod name"),
         },
         _ => denied("a node agent may only read and delete its pods and write their status"),
     }
@@ -233,7 +233,7 @@ fn authorize_referenced(attrs: &Attributes<'_>, is_read: bool) -> Verdict {
     match attrs.object(kind) {
         Some(key) => Verdict::IfReferenced(key),
         None => denied(format!(
-            "a node may read only the {} that its pods refer to, one by one: name one, in a list or watch with \
+            "a node may read only the {} that its pods refer to, one by one: specify a name, or list or watch with \
                 fieldSelector=metadata.name=NAME",
             attrs.resource
         )),
@@ -283,7 +283,7 @@ pub fn check_write(node: &str, new: &Object, old: Option<&Object>) -> Result<(),
                 changed_labels(new, old).into_iter().filter(|label| !is_agent_label(label)).collect();
             if !forbidden.is_empty() {
                 return Err(format!(
-                    "node {node} may not change these of its labels: {}; an administrator can, with `kubectl label \
+                    "node {node} may not change these labels on itself: {}; an administrator can, with `kubectl label \
                         node {node} KEY=VALUE`",
                     forbidden.join(", ")
                 ));

@@ -69,7 +69,7 @@ impl PodIndex {
             let changes = match ready {
                 Some(changes) => changes?,
                 None if polls == MAX_POLLS => {
-                    return Err(ApiError::Unavailable("the store does not deliver pod changes".into()));
+                    return Err(ApiError::Unavailable("the store is not delivering pod changes".into()));
                 }
                 None => {
                     polls += 1;

@@ -86,9 +86,11 @@ impl Review {
                 {
                     self.convert(&subject.address, &self.address, patched).await.map(Some)
                 }
-                Ok(_) => Err(internal(&format!("the patch of admission webhook {name:?} leaves no valid object"))),
+                Ok(_) => {
+                    Err(internal(&format!("the patch from admission webhook {name:?} produced an invalid object")))
+                }
                 Err(error) => {
-                    Err(internal(&format!("the patch of admission webhook {name:?} does not apply: {error}")))
+                    Err(internal(&format!("the patch from admission webhook {name:?} could not be applied: {error}")))
                 }
             },
         }

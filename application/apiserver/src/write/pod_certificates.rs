@@ -102,7 +102,7 @@ impl WriteRequest<'_> {
             ("serviceAccountUID", spec.service_account_uid == self.uid_of(&account).await?),
         ];
         if let Some((field, _)) = uids.iter().find(|(_, is_current)| !is_current) {
-            return Err(forbidden(format!("spec.{field} is not the uid of the present object with that name")));
+            return Err(forbidden(format!("spec.{field} does not match the uid of the current object with that name")));
         }
         let signer = &spec.signer_name;
         if CertificateProjection::of_pod(pod).any(|source| source.signer_name == *signer) {

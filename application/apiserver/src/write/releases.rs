@@ -29,7 +29,7 @@ impl WriteRequest<'_> {
             let key = RELEASE.key(&metadata.namespace, &releases::name_of(&spec.project, number));
             let source = Release::of(&self.api().get(&key).await?.object);
             if source.phase() != Phase::Succeeded {
-                let message = format!("release {number} has not succeeded, so a rollback cannot return to it");
+                let message = format!("release {number} did not succeed, so you cannot roll back to it");
                 return Err(Failure::bad_request(message));
             }
             spec.commit = source.spec.commit;
@@ -60,7 +60,7 @@ impl WriteRequest<'_> {
         if neighbours.filter(|other| counts(&other.object)).count() < limit {
             return Ok(());
         }
-        let message = format!("the namespace has {limit} {counted}: delete one, or wait until it has ended");
+        let message = format!("the namespace already has {limit} {counted}: delete one, or wait for one to finish");
         Err(ApiError::Forbidden { key, message }.into())
     }
 

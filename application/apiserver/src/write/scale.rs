@@ -121,7 +121,7 @@ pub fn rescaled(address: &Address, stored: &Stored, scale: &Value) -> Result<Obj
     let revision = scale["metadata"]["resourceVersion"].as_str().unwrap_or_default();
     if !revision.is_empty() {
         let revision =
-            revision.parse().map_err(|_| Failure::bad_request("metadata.resourceVersion is not a revision"))?;
+            revision.parse().map_err(|_| Failure::bad_request("metadata.resourceVersion is not a valid revision"))?;
         object.meta_mut().resource_version = steersman_domain::Revision(revision);
     }
     if let Some(uid) = scale["metadata"]["uid"].as_str().filter(|u| !u.is_empty()) {

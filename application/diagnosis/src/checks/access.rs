@@ -165,7 +165,7 @@ pub(super) fn rights(view: &View<'_>, pod: &Pod, line: &str) -> Option<String> {
 
 /// Describes an account without rights. Most pods that run as `default` do not use the API, so for them it takes a sign.
 fn unbound(view: &View<'_>, account: &Key) -> Option<String> {
-    let clause = format!("it runs as {}, which no RoleBinding names", named(account));
+    let clause = format!("it runs as {}, which no RoleBinding refers to", named(account));
     if account.name != "default" {
         return Some(clause);
     }
@@ -212,7 +212,7 @@ fn missing_permission(view: &View<'_>, pod: &Pod, request: &ForbiddenRequest<'_>
         None => "in all namespaces".to_owned(),
     };
     let workload = named(&view.workload(pod));
-    let cause = format!("it may not {} {} {place}, which {workload} needs", request.verb, request.resource);
+    let cause = format!("it is not allowed to {} {} {place}, which {workload} needs", request.verb, request.resource);
     Finding::error(&request.account, "Forbidden", cause).remedy(request.remedy()).part(&request.resource)
 }
 
@@ -239,5 +239,5 @@ fn misspelt_account(view: &View<'_>, binding: &Key, subject: &Reference) -> Opti
     let accounts = view.all::<ServiceAccount>(namespace);
     let similar = near::name(name, accounts.iter().map(|account| account.metadata.name.as_str()));
     let key = Key::new(Kind::ServiceAccount, namespace, name);
-    if similar.is_some() { view.missing(&key, &format!("{} names it", named(binding))) } else { None }
+    if similar.is_some() { view.missing(&key, &format!("{} refers to it", named(binding))) } else { None }
 }

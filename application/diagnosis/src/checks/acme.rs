@@ -51,7 +51,7 @@ pub(super) fn of_missing_secret(view: &View<'_>, ingress: &Object, hosts: &[Str]
     }
     let key = ingress.key();
     let created = ingress.meta().creation_timestamp;
-    let cause = format!("the certificate for {} is not issued yet", missing.object);
+    let cause = format!("the certificate for {} has not been issued yet", missing.object);
     match issuer(view, ingress) {
         Issuer::Other => missing,
         Issuer::Unknown => missing.remedy(UNKNOWN_REMEDY),

@@ -70,7 +70,7 @@ fn check_repository(view: &View<'_>, key: &Key, health: &RepositoryHealth) -> Ve
     if findings.is_empty() && health.overdue_at.is_some() && view.is_older(health.overdue_at, LONG_GRACE) {
         let remedy = "Check that `steer cluster status` shows the repository, and read the leader's log. If the \
              cluster no longer has a repository, delete this ConfigMap.";
-        let cause = format!("{last}, and two more were due");
+        let cause = format!("{last}, and two more have been due since");
         findings.push(Finding::error(key, OVERDUE, cause).remedy(remedy).since(health.overdue_at));
     }
     if !health.unsaved_binds.is_empty() {

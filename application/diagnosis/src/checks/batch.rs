@@ -44,7 +44,7 @@ fn failed_job(view: &View<'_>, job: &Job, failure: &Condition, of_pods: Vec<Find
     let is_timed_out = failure.reason == "DeadlineExceeded";
     let deadline = if is_timed_out { job.spec.active_deadline_seconds } else { None };
     let cause = match deadline {
-        Some(seconds) => format!("it was stopped at its activeDeadlineSeconds of {seconds}"),
+        Some(seconds) => format!("it was stopped after reaching its activeDeadlineSeconds of {seconds}"),
         None => format!("it failed: {}", failure.message),
     };
     // At a deadline the pods are killed, so the way in which they have ended is not the cause.

@@ -40,9 +40,9 @@ fn allows_no_eviction(view: &View<'_>, budget: &PodDisruptionBudget, pods: &[&Po
     let drained = nodes.find(|node| node.spec.unschedulable);
     let effect = match drained {
         Some(node) => format!("the drain of node {} cannot finish", node.metadata.name),
-        None => "no node that runs one can be drained".to_owned(),
+        None => "no node that runs one of them can be drained".to_owned(),
     };
-    Finding::error(&key, "EvictionBlocked", format!("it allows none of its pods to be unavailable, so {effect}"))
+    Finding::error(&key, "EvictionBlocked", format!("it does not allow any of its pods to be unavailable, so {effect}"))
         .warning_if(drained.is_none())
         .remedy("Run more replicas, or allow one to be unavailable.")
         .suspect(&key)

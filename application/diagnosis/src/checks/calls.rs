@@ -81,7 +81,7 @@ fn misspelt_service(view: &View<'_>, pod: &Pod, host: &str) -> Option<Finding> {
     if host.contains('_') || super::compose_projects::is_alias(view, pod, host) {
         return None;
     }
-    let need = format!("the configuration of {} names {host}", named(&view.workload(pod)));
+    let need = format!("the configuration of {} refers to {host}", named(&view.workload(pod)));
     Some(blame::template(view, view.missing(&key, &need)?, pod).into_warning())
 }
 
@@ -186,7 +186,7 @@ fn calls_absent_port(view: &View<'_>, pod: &Pod, call: Call<'_>) -> Option<Findi
     }
     let service = named(&call.service.key());
     let numbers: Vec<String> = ports.iter().map(|port| port.port.to_string()).collect();
-    let cause = format!("it calls port {called} of {service}, which has only {}", numbers.join(", "));
+    let cause = format!("it calls port {called} of {service}, which only exposes {}", numbers.join(", "));
     let finding = blame::of_pod(view, pod, "PortNotFound", cause);
     let has_port = |other: &&Service| other.spec.ports.iter().any(|port| port.port == i32::from(called));
     let mut others = view.all::<Service>(&pod.metadata.namespace).into_iter().filter(has_port);

@@ -31,7 +31,7 @@ pub(super) fn check_certificate(view: &View<'_>, pod: &Pod) -> Option<Finding> {
 fn not_issued(view: &View<'_>, pod: &Pod, request: &PodRequest) -> Finding {
     let is_running = pod.status.phase != PodPhase::Pending;
     let signer = &request.spec.signer_name;
-    let lack = if is_running { "the certificate of a pod is not renewed" } else { "a pod waits for a certificate" };
+    let lack = if is_running { "a pod's certificate was not renewed" } else { "a pod is waiting for a certificate" };
     let finding = match request.status.verdict() {
         Some(verdict) => {
             let detail = if verdict.message.is_empty() { &verdict.reason } else { &verdict.message };

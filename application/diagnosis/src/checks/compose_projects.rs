@@ -160,7 +160,7 @@ fn calls_localhost<'a>(view: &View<'a>, pod: &Pod, own: ComposeService<'a>, line
     let is_port_apart = of_host.is_some();
     let field = field.or(of_host);
     let setting = field.map_or_else(|| "in the program's settings".to_owned(), |field| format!("in {field}"));
-    let mut cause = format!("it is refused at localhost:{port}: localhost is the container itself");
+    let mut cause = format!("its connection to localhost:{port} is refused: localhost is the container itself");
     let remedy = match &addresses[..] {
         [] => return None,
         [(server, address)] => {
@@ -217,7 +217,7 @@ fn shares_no_network<'a>(view: &View<'a>, pod: &Pod, own: ComposeService<'a>, pe
     let missing = network_key(server, theirs.first()?);
     let keys = |names: &[&str]| Vec::from_iter(names.iter().map(|name| network_key(own, name))).join(", ");
     let cause = format!(
-        "{client} and {name} share no network: {client} is on {}, and {name} on {}{}",
+        "{client} and {name} do not share a network: {client} is on {}, and {name} on {}{}",
         keys(&ours),
         keys(&theirs),
         server.cite(view, "networks"),

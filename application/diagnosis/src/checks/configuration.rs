@@ -129,7 +129,7 @@ pub(super) fn lost_configuration(view: &View<'_>, pod: &Pod) -> Vec<Finding> {
     let mut references = required_references(pod);
     references.retain(|reference| reference.name != ROOT_CERTIFICATE);
     let unmet = all_unmet(view, pod, &references).into_iter();
-    unmet.map(|finding| finding.into_warning().evidence("its pods run, but would not start again")).collect()
+    unmet.map(|finding| finding.into_warning().evidence("its pods are running, but could not start again")).collect()
 }
 
 /// Reports a container whose variables, or whose files mounted by `subPath`, come from an object that has changed since
@@ -152,7 +152,7 @@ pub(super) fn outdated_settings(view: &View<'_>, container: Observed<'_>) -> Opt
                 None => continue,
             };
             if has_changed(view, container, &source, Some(key)) {
-                let effect = format!("{} stays as it was, since it is mounted by subPath", mount.mount_path);
+                let effect = format!("{} was not updated, because it is mounted by subPath", mount.mount_path);
                 return Some(outdated(view, container, &source, "OutdatedFile", &effect));
             }
         }

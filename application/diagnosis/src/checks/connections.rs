@@ -120,7 +120,7 @@ fn calls_itself(view: &View<'_>, pod: &Pod, address: Address<'_>) -> Option<Find
         return None;
     }
     let cause = format!(
-        "it is refused at {}:{port}, which is its own pod; {} has that port",
+        "its connection to {}:{port} is refused, because that is its own pod; {} has that port",
         address.host,
         named(&service.key())
     );
@@ -170,7 +170,7 @@ fn foreign_resolver(view: &View<'_>, pod: &Pod) -> Option<Finding> {
     let on_host = pod.spec.host_network();
     let setting = match pod.spec.dns_policy.as_str() {
         policy @ ("Default" | "None") => format!("its dnsPolicy is {policy}"),
-        "" | "ClusterFirst" if on_host => "it has hostNetwork, so it uses its node's name server".to_owned(),
+        "" | "ClusterFirst" if on_host => "it sets hostNetwork, so it uses its node's name server".to_owned(),
         _ => return None,
     };
     let policy = if on_host { "ClusterFirstWithHostNet" } else { "ClusterFirst" };

@@ -28,13 +28,13 @@ impl Explanation {
             },
             "ErrImageNeverPull" => Explanation {
                 cause: format!(
-                    "needs the image {awaited}, which its node lacks, and {} is Never",
+                    "needs the image {awaited}, which is not on its node, and {} is Never",
                     awaited.policy_field
                 ),
                 remedy: "Load the image into the node, or change the policy.",
             },
             "NetworkPolicyNotEnforced" => Explanation {
-                cause: format!("waits because a NetworkPolicy selects its pod, and node {node} has no router"),
+                cause: format!("is waiting because a NetworkPolicy selects its pod, and node {node} has no router"),
                 remedy: ROUTER_REMEDY,
             },
             _ if waiting.message.contains("runAsNonRoot") => Explanation {

@@ -73,8 +73,11 @@ fn exceeded_quota(workload: &Key, message: &str) -> Option<Finding> {
     let quota = Key::new(Kind::ResourceQuota, &workload.namespace, word_after(message, "exceeded quota: ")?);
     let (_, amounts) = message.split_once(", ")?;
     let is_claim = mentions(amounts, &["requests.storage", "persistentvolumeclaims"]);
-    let cause =
-        format!("it has no room for a {} of {}: {amounts}", if is_claim { "claim" } else { "pod" }, named(workload));
+    let cause = format!(
+        "it does not have enough left for a {} of {}: {amounts}",
+        if is_claim { "claim" } else { "pod" },
+        named(workload)
+    );
     let finding = Finding::error(&quota, "QuotaExceeded", cause)
         .remedy("Raise the quota, or lower the requests or the replicas.")
         .suspect(workload);
@@ -96,7 +99,7 @@ fn named_dependency(namespace: &str, message: &str) -> Option<Key> {
 /// Quotes a refusal that leads to no other object.
 fn quoted_refusal(workload: &Key, message: &str) -> Finding {
     let refusal = REFUSALS.iter().find(|refusal| mentions(message, refusal.phrases)).unwrap_or(&UNKNOWN_REFUSAL);
-    Finding::error(workload, refusal.reason, format!("its pods are refused: {message}"))
+    Finding::error(workload, refusal.reason, format!("its pods are rejected: {message}"))
         .remedy(refusal.remedy)
         .suspect(workload)
         .suspect(&Key::cluster(Kind::Namespace, &workload.namespace))

@@ -137,7 +137,7 @@ fn remedy_for_finalizers(object: &Object) -> String {
 fn not_finalized(view: &View<'_>, object: &Object) -> Finding {
     let finalizers = &object.meta().finalizers;
     if !finalizers.is_empty() {
-        let why = format!("it waits for the finalizer {}", finalizers.join(", "));
+        let why = format!("it is waiting for the finalizer {}", finalizers.join(", "));
         stuck(view, object, "Finalizer", &why).remedy(remedy_for_finalizers(object))
     } else if let Object::Namespace(namespace) = object {
         stuck(view, object, "ContentRemains", &remains(namespace))

@@ -27,7 +27,7 @@ pub(super) fn unmet_dependency(view: &View<'_>, pod: &Pod) -> Option<Finding> {
     }
     // The message has the form "job/migrate has failed".
     let workload = unmet.message.split(' ').next().unwrap_or_default();
-    let cause = format!("a pod does not start before its dependency, and {}", unmet.message);
+    let cause = format!("a pod is waiting for its dependency, and {}", unmet.message);
     let remedy = format!("See `steer why {workload} -n {}`.", pod.metadata.namespace);
     let finding = blame::of_pod(view, pod, &unmet.reason, cause).remedy(remedy);
     Some(finding.since(unmet.last_transition_time).warning_if(!has_failed))
@@ -37,7 +37,7 @@ pub(super) fn unmet_dependency(view: &View<'_>, pod: &Pod) -> Option<Finding> {
 pub(super) fn held_update(view: &View<'_>, workload: &Key, template: &PodTemplateSpec) -> Option<Finding> {
     let dependencies = items(&template.metadata, DEPENDS_ON).into_iter().filter_map(Dependency::parse);
     for Dependency { name, .. } in dependencies.filter(|dependency| dependency.awaited == Awaited::Completed) {
-        let cause = |state: &str| format!("its earlier pods stay until job/{name} is complete, and that {state}");
+        let cause = |state: &str| format!("its old pods are kept until job/{name} is complete, but it {state}");
         let Some(job) = view.get::<Job>(&workload.namespace, name) else {
             view.missing(&Key::new(Kind::Job, &workload.namespace, name), "")?;
             let finding = Finding::warning(workload, WAITING_FOR_DEPENDENCY, cause("does not exist"));
@@ -56,7 +56,7 @@ fn unchecked_dependencies(view: &View<'_>, pod: &Pod) -> Option<Finding> {
     if !view.is_older(pod.metadata.creation_timestamp, GRACE) {
         return None;
     }
-    let cause = "no server has checked the dependencies of a pod".to_owned();
+    let cause = "no server has checked a pod's dependencies".to_owned();
     let finding = blame::of_pod(view, pod, WAITING_FOR_DEPENDENCY, cause);
     Some(finding.remedy("Update the servers: releases up to 0.1.2 do not support dependencies."))
 }

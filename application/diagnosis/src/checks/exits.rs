@@ -109,7 +109,7 @@ fn known_crash(container: Observed<'_>, end: &ContainerStateTerminated, detail: 
     if has_not_started && program.is_some_and(|program| program.contains(' ') && detail.contains(program.as_str())) {
         return Some(Crash {
             reason: "CommandFailed",
-            what: "cannot run its command, whose first item has spaces".into(),
+            what: "cannot run its command, whose first item contains spaces".into(),
             remedy: "List the program and each argument as separate items, or pass the whole string to `sh -c`.".into(),
         });
     }
@@ -125,14 +125,14 @@ fn known_crash(container: Observed<'_>, end: &ContainerStateTerminated, detail: 
     }
     let runs_default = container.spec.command.is_empty() && container.spec.args.is_empty();
     let default = if runs_default {
-        format!("; it has no command, and runs that of {}", container.spec.image)
+        format!("; it has no command, so it runs the default command of {}", container.spec.image)
     } else {
         String::new()
     };
     if code == 0 && detail.is_empty() && is_server(container) {
         return Some(Crash {
             reason: "Completed",
-            what: format!("has ended without an error, so nothing serves its ports{default}"),
+            what: format!("exited without an error, so nothing serves its ports{default}"),
             remedy: "Check its image and its command, and keep its program in the foreground.".into(),
         });
     }
@@ -273,7 +273,7 @@ pub(super) fn earlier_lack_of_memory(view: &View<'_>, container: Observed<'_>) -
         return None;
     }
     let finding = out_of_memory(view, container).into_warning().since(end.finished_at);
-    Some(finding.evidence(format!("that was {} ago, and it has run since", view.age(end.finished_at))))
+    Some(finding.evidence(format!("that was {} ago, and it has been running since", view.age(end.finished_at))))
 }
 
 fn out_of_memory(view: &View<'_>, container: Observed<'_>) -> Finding {

@@ -108,11 +108,11 @@ pub(super) fn failed_webhook(view: &View<'_>, workload: &Key, message: &str) -> 
         _ if !findings.is_empty() => {}
         [] => {}
         [key] => {
-            let cause = format!("its webhook {name} cannot be called, so pods are refused");
+            let cause = format!("its webhook {name} cannot be called, so pods are rejected");
             findings.push(Finding::error(key, "WebhookFailed", cause).remedy(remedy_for_call(message)).suspect(key));
         }
         _ => {
-            let cause = format!("its pods are refused, since a webhook {name} cannot be called");
+            let cause = format!("its pods are rejected, because a webhook {name} cannot be called");
             let names = Vec::from_iter(keys.iter().map(named)).join(" or ");
             let finding = Finding::error(workload, "WebhookFailed", cause)
                 .remedy(format!("The webhook may belong to {names}. {}", remedy_for_call(message)));

@@ -100,7 +100,7 @@ fn without_token(view: &View<'_>, pod: &Pod) -> Option<Explanation> {
         return None;
     }
     Some(Explanation {
-        why: format!("it gets no token, because of automountServiceAccountToken of {place}"),
+        why: format!("it gets no token, because automountServiceAccountToken is false in {place}"),
         remedy: "If the program should use the API, set that field to true in the pod.".to_owned(),
     })
 }
@@ -136,7 +136,10 @@ fn read_only(container: Observed<'_>, path: &str) -> Option<Explanation> {
                  hides the image's files there."
             )
         };
-        return Some(Explanation { why: format!("readOnlyRootFilesystem is set, and {path} is on no volume"), remedy });
+        return Some(Explanation {
+            why: format!("readOnlyRootFilesystem is set, and {path} is not on a volume"),
+            remedy,
+        });
     };
     let remedy = if volume.config_map.is_some() || volume.secret.is_some() || volume.projected.is_some() {
         "This type of volume is read-only: copy its files to an emptyDir, or write elsewhere."
@@ -158,7 +161,7 @@ fn other_owner(container: Observed<'_>, path: &str) -> Option<Explanation> {
             remedy: "Set securityContext.fsGroup on the pod, or fix the file's owner and mode.".to_owned(),
         },
         None => Explanation {
-            why: format!("it runs as user {user}, and {path} is on no volume"),
+            why: format!("it runs as user {user}, and {path} is not on a volume"),
             remedy: "Run it as the user that the image expects, or mount a volume where it writes.".to_owned(),
         },
     };

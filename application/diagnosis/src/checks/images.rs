@@ -24,26 +24,26 @@ const PULL_FAILURES: &[KnownFailure] = &[
     KnownFailure {
         phrases: &["no space left", "disk quota exceeded"],
         reason: "NoSpaceForImage",
-        cause: "the disk of the node has no room for it",
+        cause: "the node does not have enough disk space for it",
         remedy: "Free up disk space on the node, or enlarge its disk. Run `steer image list` there to see the images.",
     },
     KnownFailure {
         phrases: &["cannot copy it from node"],
         reason: "ImageCopy",
-        cause: "another node has it, but the copy from there fails",
+        cause: "another node has it, but copying it from there fails",
         remedy: "Check the node mentioned in the error, and load or pull the image there again.",
     },
     KnownFailure {
         phrases: &["closed to this pod"],
         reason: "RegistryOnHost",
-        cause: "the pull leads to the node itself, which is closed to this pod",
+        cause: "the registry is on the node itself, which is closed to this pod",
         remedy: "Use a registry on another host. If all pods on the node may use this one, add it to \
              --insecure-registry.",
     },
     KnownFailure {
         phrases: &["toomanyrequests", "too many requests", "rate limit"],
         reason: "RegistryRateLimit",
-        cause: "the registry limits the rate of pulls",
+        cause: "the registry is rate-limiting pulls",
         remedy: "Sign in with imagePullSecrets, or use a mirror.",
     },
     KnownFailure {
@@ -55,13 +55,13 @@ const PULL_FAILURES: &[KnownFailure] = &[
     KnownFailure {
         phrases: &["platform", "no matching manifest"],
         reason: "ImagePlatform",
-        cause: "it is not built for the platform of the node",
+        cause: "it is not built for the node's platform",
         remedy: "Build it for that platform, or select other nodes.",
     },
     KnownFailure {
         phrases: &["x509", "certificate", "http response to https"],
         reason: "RegistryCertificate",
-        cause: "the registry's TLS is not trusted",
+        cause: "the registry's TLS certificate is not trusted",
         remedy: "Give the registry a valid certificate, or make the nodes trust its CA.",
     },
     KnownFailure {

@@ -125,7 +125,7 @@ fn reported_by_gateway(view: &View<'_>, object: &Object) -> Vec<Finding> {
 /// outlasts a correction, so this is only a warning.
 fn reported_as_too_large(view: &View<'_>, ingress: &Object) -> Option<Finding> {
     let event = view.warnings("Ingress", ingress.meta()).into_iter().find(|event| event.reason == TOO_LARGE)?;
-    let cause = format!("{} ago, the gateway has reported: {}", view.age(Some(last_seen(event))), event.message);
+    let cause = format!("{} ago, the gateway reported: {}", view.age(Some(last_seen(event))), event.message);
     Some(Finding::warning(&ingress.key(), TOO_LARGE, cause).remedy(TOO_LARGE_REMEDY))
 }
 
@@ -135,7 +135,7 @@ fn unserved(view: &View<'_>, ingress: &Object, class: Option<&str>) -> Option<Fi
     // Steersman serves its own class even without an IngressClass.
     if let Some(class) = class
         && class != "steersman"
-        && let Some(missing) = view.missing(&INGRESS_CLASS.key("", class), &format!("{} names it", named(&key)))
+        && let Some(missing) = view.missing(&INGRESS_CLASS.key("", class), &format!("{} refers to it", named(&key)))
     {
         return Some(missing.suspect(&key));
     }

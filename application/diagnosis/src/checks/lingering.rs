@@ -62,7 +62,7 @@ pub(super) fn lingering_container(view: &View<'_>, pod: &Pod) -> Option<Finding>
         return None;
     }
     let cause = format!(
-        "keeps the Job from ending: it still runs {} after {} has completed",
+        "keeps the Job from finishing: it is still running {} after {} completed",
         view.age(end.finished_at),
         done.title()
     );
@@ -70,7 +70,10 @@ pub(super) fn lingering_container(view: &View<'_>, pod: &Pod) -> Option<Finding>
     let is_asked_for = view.is_named() && view.is_older(end.finished_at, LONG_GRACE + length_of_run(end) * 2);
     if !are_helpers && !is_asked_for && !outlasts_schedule(view, pod) {
         let workload = ObjectRef::from(&view.workload(pod)).with_namespace();
-        view.note(None, &format!("{workload} waits for {}, while {} has completed", left.title(), done.title()));
+        view.note(
+            None,
+            &format!("{workload} is waiting for {}, although {} has completed", left.title(), done.title()),
+        );
         return None;
     }
     let remedy = "If it only supports the other container, make it a sidecar: move it to initContainers, with \

@@ -155,16 +155,16 @@ fn note(view: &View<'_>, container: Observed<'_>, failure: &Failure, failure_sta
         (FailureState::Recovered, _) => "and has worked since".to_owned(),
         (FailureState::Silent, last) => format!("but not in the last {}", view.age(last)),
         _ if failure.is_about_client() => "about a client".to_owned(),
-        _ => "which may do no harm".to_owned(),
+        _ => "which may be harmless".to_owned(),
     };
-    let text = format!("{workload} has logged an error {} times, {state}: {}", failure.count, failure.line);
+    let text = format!("{workload} logged an error {} times, {state}: {}", failure.count, failure.line);
     view.note(Some(container.pod), &text);
 }
 
 fn logs_errors(view: &View<'_>, container: Observed<'_>, failures: &[&Failure]) -> Option<Finding> {
     let (first, others) = failures.split_first()?;
     let times = if first.count == 1 { String::new() } else { format!(" {} times", first.count) };
-    let mut cause = format!("is ready, but has logged{times}: {}", first.line);
+    let mut cause = format!("is ready, but logged{times}: {}", first.line);
     let mut remedy = "Fix the problem shown in that line.".to_owned();
     let explanation = others.iter().find_map(|it| explanations::of_line(view, container, &it.line));
     let explanation = explanations::of_line(view, container, &first.line).or(explanation);

@@ -220,7 +220,8 @@ fn denied(view: &View<'_>, service: &Service, denial: &Denial<'_>) -> Finding {
         && let [allowed] = Vec::from_iter(spec.local_peers())[..]
         && !allowed.match_labels.is_empty()
     {
-        cause += &format!(": the rule for its namespace is only for pods with {}", near::text(&allowed.match_labels));
+        cause +=
+            &format!(": the rule for its namespace only applies to pods with {}", near::text(&allowed.match_labels));
     }
     let peer = match denial.direction {
         Direction::Egress => server,

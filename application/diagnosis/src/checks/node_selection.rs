@@ -22,7 +22,7 @@ pub(super) fn unselected(spec: &PodSpec, nodes: &[&Node]) -> String {
         let why = "no node matches its required nodeAffinity";
         return unmet_term(spec, &labelled).map_or(why.to_owned(), |term| format!("{why} {term}"));
     }
-    let why = format!("no node has the labels {} of its nodeSelector", near::text(selector));
+    let why = format!("no node has the labels {} from its nodeSelector", near::text(selector));
     let candidates = nodes.iter().map(|node| Candidate { owner: &node.metadata.name, labels: &node.metadata.labels });
     match near::labels(selector, candidates) {
         Some(near) => format!("{why}; node {} has {}", near.owner, near.has),

@@ -22,7 +22,7 @@ const DISK_REMEDY: &str =
     "Check `dmesg` on its host, and repair the disk. The node becomes ready again once it can write to the disk.";
 
 pub(super) fn cordoned(node: &Node) -> Finding {
-    Finding::error(&node.key(), "Cordoned", "it is cordoned, so it takes no new pods")
+    Finding::error(&node.key(), "Cordoned", "it is cordoned, so it does not accept new pods")
         .remedy(format!(
             "If its maintenance is over, run `kubectl uncordon {}`. Otherwise, add a node.",
             node.metadata.name
@@ -106,7 +106,7 @@ pub(super) fn check_node(view: &View<'_>, node: &Node) -> Vec<Finding> {
         return findings;
     }
     if let Some(network) = missing_router(&node.status.conditions) {
-        let cause = "it has no router, so it starts no pod that a NetworkPolicy selects";
+        let cause = "it has no router, so it cannot start any pod that a NetworkPolicy selects";
         findings.push(Finding::warning(&key, &network.reason, cause).evidence(&network.message).remedy(ROUTER_REMEDY));
     }
     if node.spec.unschedulable {
@@ -204,7 +204,7 @@ fn not_replaced(view: &View<'_>, pod: &Pod) -> Vec<Finding> {
     if !of_claims.is_empty() {
         return of_claims;
     }
-    let cause = format!("a pod is not replaced, because it may still run on node {name}");
+    let cause = format!("a pod is not replaced, because it may still be running on node {name}");
     let remedy = format!(
         "If that machine is powered off, run `kubectl taint node {name} \
          node.kubernetes.io/out-of-service=off:NoExecute`, or delete the node."

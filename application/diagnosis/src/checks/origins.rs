@@ -75,7 +75,7 @@ pub(super) fn origin(
         return called_address(container, given, line).or_else(|| named_file(container, given, line));
     }
     if mentions(line, LOCAL_SOCKET) {
-        return Some("a client tries such a socket in its own container if it is given no host".to_owned());
+        return Some("a client falls back to this socket in its own container when no host is configured".to_owned());
     }
     absent_key(given, line)
         .or_else(|| needless_tls(given, line))
@@ -103,7 +103,7 @@ fn called_address(container: Observed<'_>, given: &Configuration<'_>, line: &str
         return Some(format!("the port {port} is in {place}"));
     };
     let is_own = evident_addresses(line).iter().any(|address| container.pod.status.pod_ip == address.host);
-    let destination = if is_own { ", and leads to its own pod" } else { "" };
+    let destination = if is_own { ", and points to its own pod" } else { "" };
     Some(format!("the address {}:{port} is in {place}{destination}", address.host))
 }
 
@@ -171,7 +171,7 @@ fn needless_tls(given: &Configuration<'_>, line: &str) -> Option<String> {
         return None;
     }
     let place = public(given.find(|text| mentions(text, ASKS_FOR_TLS)))?.place;
-    Some(format!("{place} asks for TLS, but the server answers without it"))
+    Some(format!("{place} asks for TLS, but the server does not use it"))
 }
 
 fn memory_limit(container: Observed<'_>, line: &str) -> Option<String> {

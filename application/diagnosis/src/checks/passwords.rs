@@ -173,7 +173,7 @@ fn other_password(view: &View<'_>, server: &Server<'_>, given: &Configuration<'_
     }
     let why = match &own[..] {
         [only] => format!("the password in {} differs from {theirs}", only.title),
-        _ => format!("none of its settings has the password in {theirs}"),
+        _ => format!("none of its settings contains the password in {theirs}"),
     };
     // A new password of the server would lock out its other clients.
     let remedy = format!(
@@ -200,7 +200,7 @@ fn unshared(view: &View<'_>, client: &Pod, given: &Configuration<'_>, line: &str
         [] if given.is_complete => {
             format!("it calls {server}, and none of its variables is a password, a token or a key")
         }
-        [only] => format!("the value of {} is in none of the settings of {server}, which it calls", only.title),
+        [only] => format!("the value of {} does not appear in the settings of {server}, which it calls", only.title),
         _ => return None,
     };
     Some(Explanation { why, remedy: format!("If {server} is rejecting it, give it the value that {server} accepts.") })
@@ -216,9 +216,9 @@ fn other_user(view: &View<'_>, server: &Server<'_>, given: &Configuration<'_>, l
     }
     let is_user = |word: &str| word.trim_start_matches("//") == user;
     let origin = match given.find(|text| text.split([' ', '=', ':', '@', '"', '\'']).any(is_user)) {
-        Some(setting) if setting.is_secret => "its settings have that user".to_owned(),
+        Some(setting) if setting.is_secret => "its settings include that user".to_owned(),
         Some(setting) => format!("that user is in {}", setting.place),
-        None => "none of its settings has that user, so the program has chosen it".to_owned(),
+        None => "none of its settings contains that user, so the program chose it".to_owned(),
     };
     Some(Explanation {
         why: format!(

@@ -21,7 +21,7 @@ fn gated(view: &View<'_>, pod: &Pod, gate: &str) -> Option<Finding> {
     if !view.is_older(pod.metadata.creation_timestamp, GRACE) && !view.is_subject(&pod.key()) {
         return None;
     }
-    let cause = format!("a pod waits for the scheduling gate {gate}");
+    let cause = format!("a pod is waiting for the scheduling gate {gate}");
     let finding = blame::of_pod(view, pod, "SchedulingGated", cause);
     Some(finding.remedy("Check the controller that removes this gate.").into_warning())
 }
@@ -37,7 +37,7 @@ fn ignored_by_scheduler(view: &View<'_>, pod: &Pod) -> Vec<Finding> {
         return of_claims;
     }
     let scheduler = pod.scheduler_name();
-    let cause = format!("the scheduler {scheduler} has not looked at a pod for {}", view.age(created));
+    let cause = format!("the scheduler {scheduler} has not processed a pod for {}", view.age(created));
     let remedy = if scheduler == "default-scheduler" {
         "Check that there is a leader, and read its /livez and its log."
     } else {

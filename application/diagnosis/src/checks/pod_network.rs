@@ -26,7 +26,7 @@ fn shared_port(container: Observed<'_>) -> Option<Explanation> {
     let pod = container.pod;
     if pod.spec.host_network() {
         return Some(Explanation {
-            why: format!("it has hostNetwork, so it shares the ports of node {}", pod.spec.node_name),
+            why: format!("it sets hostNetwork, so it shares the ports of node {}", pod.spec.node_name),
             remedy:
                 "Choose a port that is free there, or declare it in ports so that two such pods never share a node."
                     .to_owned(),
@@ -58,7 +58,7 @@ fn aliased_service(view: &View<'_>, pod: &Pod, line: &str) -> Option<Explanation
             let Some(key) = calls::service_key(view, &pod.metadata.namespace, host) else { continue };
             if view.peek(&key).and_then(Service::from_object).is_some_and(|it| it.spec.cluster_ip != alias.ip) {
                 return Some(Explanation {
-                    why: format!("hostAliases leads {host} to {}, and not to {}", alias.ip, named(&key)),
+                    why: format!("hostAliases maps {host} to {} instead of {}", alias.ip, named(&key)),
                     remedy: "If it should reach the Service, remove that entry from hostAliases.".to_owned(),
                 });
             }

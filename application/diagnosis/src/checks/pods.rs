@@ -48,7 +48,7 @@ impl FailedStep {
                 FailedStep { action: "mount a volume", remedy: "Check the volume's source and its driver." }
             }
             "FailedCreatePodSandBox" => {
-                FailedStep { action: "get its sandbox", remedy: "Check the network and the runtime of the node." }
+                FailedStep { action: "create its sandbox", remedy: "Check the network and the runtime of the node." }
             }
             _ => FailedStep { action: "start", remedy: "Check the node agent's log." },
         }

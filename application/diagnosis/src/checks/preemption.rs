@@ -45,7 +45,7 @@ pub(super) fn with_preemption(view: &View<'_>, pod: &Pod, mut finding: Finding) 
         return finding;
     }
     let Some(event) = preemption(view, pod) else { return finding };
-    let mut rival = "a pod of higher priority".to_owned();
+    let mut rival = "a higher-priority pod".to_owned();
     let mut remedy = "Add a node, or lower the requests.".to_owned();
     if let Some(preemptor) = preemptor(view, event) {
         let workload = view.workload(preemptor);

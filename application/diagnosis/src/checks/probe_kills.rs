@@ -89,7 +89,7 @@ fn verdict(
     let own_error = last_lines(log).iter().rev().copied().find(|line| is_error(line));
     let is_possible = match reported {
         Some(finding) if fits && (is_stopped || own_error.is_none()) => {
-            let evidence = format!("its last run of {}s fits the timing of the probe", lasted.as_secs());
+            let evidence = format!("its last run of {}s matches the timing of the probe", lasted.as_secs());
             return Some(Verdict::Certain(finding.evidence(evidence)));
         }
         Some(_) => fits || is_stopped,
@@ -100,7 +100,7 @@ fn verdict(
     }
     let name = kind.name().to_lowercase();
     let mut cause = format!(
-        "ends with code {} after {}s: either its {name} probe, {}, fails, or the program ends by itself",
+        "exits with code {} after {}s: either its {name} probe, {}, fails, or the program exits on its own",
         end.exit_code.0,
         lasted.as_secs(),
         Action::of(probe).description,

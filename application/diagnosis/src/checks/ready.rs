@@ -73,7 +73,7 @@ pub(crate) fn check_ready_pods(view: &View<'_>) -> Vec<Finding> {
                 let of_newest = sample(view, &ready.workload, ready.pods[0]);
                 examined.push((ready, of_newest));
             } else {
-                view.skip_detail("ready pods", &named(&ready.workload), "there are too many; name one of them");
+                view.skip_detail("ready pods", &named(&ready.workload), "there are too many; specify one of them");
             }
         }
     }
@@ -104,7 +104,7 @@ fn with_older_pods(
     let left_out = pods.len() - examined;
     if left_out > 0 && view.is_named() {
         let what = format!("{left_out} of the {} ready pods of {}", pods.len(), named(workload));
-        view.skip(what, "the newest ones stand for them");
+        view.skip(what, "the newest ones were checked instead");
     }
     findings
 }

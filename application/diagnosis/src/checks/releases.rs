@@ -49,7 +49,7 @@ fn note_release(view: &View<'_>, key: &Key, release: &Release) {
     let pod = pod.and_then(|pod| view.peek(&pod)).and_then(Pod::from_object).map(|pod| &**pod);
     let name = ObjectRef::from(key).with_namespace();
     let age = view.age(status.finished_at);
-    let mut text = one_line(&format!("{name}, the last one of its project, {end} {age} ago: {}", status.message));
+    let mut text = one_line(&format!("{name}, the project's latest release, {end} {age} ago: {}", status.message));
     for line in explanation(status) {
         text.push_str(&format!("\n  {line}"));
     }

@@ -44,7 +44,7 @@ impl<'a> Way<'a> {
             workloads: BTreeSet::new(),
             pods: Vec::new(),
             result: match backend.status {
-                None => "a status 5xx".to_owned(),
+                None => "a 5xx status".to_owned(),
                 Some(ABANDONED) => "no response".to_owned(),
                 Some(status) => format!("the status {status}"),
             },
@@ -213,16 +213,16 @@ fn add_backend(view: &View<'_>, traffic: &RouteTraffic, backend: &Backend, findi
         ErrorRate::Healthy => return,
         _ if way.is_stopped() => format!("the {requests} get {result}, since the service is stopped"),
         ErrorRate::Usual(percent) => {
-            format!("{percent} % of the {requests} get {result}, which is not clearly more than before")
+            format!("{percent} % of the {requests} get {result}, which is not significantly more than before")
         }
         ErrorRate::Failing(failures) if !way.is_renewed_since(failures.last) => {
             if let Some(repaired) = way.recent_repair(view, &failures) {
                 let age = view.age(Some(repaired));
-                format!("some {requests} got {result}, perhaps only before the update of {age} ago")
+                format!("some {requests} got {result}, perhaps only before the update {age} ago")
             } else if report(view, &way, &failures, findings) {
                 return;
             } else {
-                format!("{} {requests} have just got {result}", failures.failures)
+                format!("{} {requests} just got {result}", failures.failures)
             }
         }
         ErrorRate::Stopped(last) | ErrorRate::Failing(Failures { last, .. }) => {
@@ -276,9 +276,9 @@ fn requests_fail(view: &View<'_>, way: &Way<'_>, failures: &Failures, cause: &st
         .began(Some(failures.began));
     finding = match failures.past {
         Count { requests: 0, .. } => finding,
-        Count { requests, failures: 0 } => finding.evidence(format!("before that, {requests} requests had succeeded")),
+        Count { requests, failures: 0 } => finding.evidence(format!("before that, {requests} requests succeeded")),
         Count { requests, failures } => {
-            finding.evidence(format!("before that, {failures} of {requests} requests had failed, outages aside"))
+            finding.evidence(format!("before that, {failures} of {requests} requests failed, not counting outages"))
         }
     };
     if let Some(pod) = way.witness() {

@@ -37,7 +37,7 @@ const SCHEDULER_RULES: &[KnownFailure] = &[
     KnownFailure {
         phrases: &["topology spread"],
         reason: "TopologySpread",
-        cause: "every suitable node would break its topologySpreadConstraints",
+        cause: "every suitable node would violate its topologySpreadConstraints",
         remedy: "Add nodes with the topology label in the domains that have few pods, raise maxSkew, or use \
              ScheduleAnyway.",
     },
@@ -56,7 +56,7 @@ const SCHEDULER_RULES: &[KnownFailure] = &[
     KnownFailure {
         phrases: &["devices of resourceclaims"],
         reason: "DynamicResources",
-        cause: "it has resourceClaims, and the cluster allocates no devices that way",
+        cause: "it has resourceClaims, and the cluster does not support allocating devices that way",
         remedy: "Remove resourceClaims, and request the device as an extended resource.",
     },
 ];
@@ -161,7 +161,7 @@ fn cordoned_volume(view: &View<'_>, pod: &Pod, nodes: &[&Node]) -> Option<Findin
             && let [node, ..] = near[..]
             && near.iter().all(|node| node.spec.unschedulable)
         {
-            let cause = format!("it is cordoned, but has the data of {}", named(&claim.key()));
+            let cause = format!("it is cordoned, but holds the data of {}", named(&claim.key()));
             let mut remedy = format!("If its maintenance is over, run `kubectl uncordon {}`.", node.metadata.name);
             // Only the volumes that a node has created itself can move.
             if volume.made_by().is_some()

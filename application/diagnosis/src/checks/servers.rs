@@ -32,7 +32,7 @@ pub fn repository_failure(name: &str, error: &str) -> Finding {
 pub fn server_trouble(name: &str, message: &str) -> Option<Finding> {
     let key = key_of(name);
     if mentions(message, &["until a restart"]) {
-        let finding = Finding::error(&key, "StoreStopped", "it has stopped writing its store").evidence(message);
+        let finding = Finding::error(&key, "StoreStopped", "it has stopped writing to its store").evidence(message);
         return Some(finding.remedy("See its log and `dmesg` on its host. Repair its disk, and restart it."));
     }
     if mentions(message, &["no leader is elected"]) {
@@ -40,7 +40,7 @@ pub fn server_trouble(name: &str, message: &str) -> Option<Finding> {
         return Some(Finding::error(&key, "QuorumLost", message).remedy(remedy));
     }
     if mentions(message, &["disk space"]) {
-        let finding = Finding::error(&key, "StoreFull", "the disk of its store is full").evidence(message);
+        let finding = Finding::error(&key, "StoreFull", "the disk that holds its store is full").evidence(message);
         return Some(finding.remedy("Free disk space on its host."));
     }
     None

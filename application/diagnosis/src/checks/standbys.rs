@@ -69,7 +69,7 @@ fn lost_volume(
     let loss = human_duration(loss.try_into().unwrap_or(i64::MAX));
     let key = claim.key();
     let cause = format!(
-        "its volume is on node {name}, which {state}; the standby on node {standby} lacks up to {loss} before that"
+        "its volume is on node {name}, which {state}; the standby on node {standby} is missing up to {loss} of writes"
     );
     let remedy = if !view.get::<Node>("", standby).is_some_and(Node::is_ready) {
         format!("{first_remedy}. A promotion would need node {standby}, which is not ready.")
@@ -80,7 +80,7 @@ fn lost_volume(
     };
     let mut finding = Finding::error(&key, LOST, cause).remedy(remedy).since(since);
     if let Some(obstacle) = &copies.obstacle {
-        finding = finding.evidence(format!("the promotion waits: {obstacle}"));
+        finding = finding.evidence(format!("the promotion is blocked: {obstacle}"));
     }
     if copies.stage == Stage::Promoting
         && let Some(failure) = copies.failure()
@@ -100,11 +100,11 @@ fn unfinished_move(view: &View<'_>, claim: &PersistentVolumeClaim, copies: &Copi
             (format!("its volume cannot leave its node: {obstacle}"), "Fix that problem, or uncordon its node.")
         }
         (_, Some(obstacle), _) => (
-            format!("the move of its volume to node {target} waits: {obstacle}"),
+            format!("the move of its volume to node {target} is blocked: {obstacle}"),
             "Fix that problem, or cancel the move with `steer volume move --cancel`.",
         ),
         (_, None, Some(failure)) => (
-            format!("the move of its volume to node {target} has failed so far: {failure}"),
+            format!("the move of its volume to node {target} keeps failing: {failure}"),
             "Fix that problem. In the meantime, the volume stays intact on its node.",
         ),
         (_, None, None) => {
@@ -146,7 +146,7 @@ pub(super) fn standby_behind(view: &View<'_>, claim: &PersistentVolumeClaim) -> 
                 }
                 _ => "Fix that problem. The next round starts within a minute.",
             };
-            Finding::warning(&key, BEHIND, format!("{state}, and the last round failed: {failure}")).remedy(remedy)
+            Finding::warning(&key, BEHIND, format!("{state}, and the last sync failed: {failure}")).remedy(remedy)
         }
         None if view.is_older(standby.taken_at, copies.interval()?.saturating_mul(2) + LONG_GRACE) => {
             Finding::warning(&key, BEHIND, format!("{state}, which is far more than its interval"))

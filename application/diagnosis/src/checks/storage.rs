@@ -39,7 +39,7 @@ fn absent_nodes(required: &NodeSelector) -> Option<String> {
     if requirement.key.ends_with("name") {
         Some(format!("node {values}, which was deleted"))
     } else {
-        Some(format!("nodes with {}={values}, and there is none", requirement.key))
+        Some(format!("nodes with {}={values}, and there are none", requirement.key))
     }
 }
 
@@ -52,7 +52,7 @@ pub(super) fn check_volume(view: &View<'_>, volume: &PersistentVolume) -> Option
         }
         // The policy Retain keeps a volume in this phase on purpose, so only a user who asks for the volume gets a finding.
         "Released" if view.is_subject(&key) => {
-            Finding::warning(&key, "VolumeReleased", "its claim was deleted, and no other can bind to it")
+            Finding::warning(&key, "VolumeReleased", "its claim was deleted, and no other claim can bind to it")
                 .remedy("To reuse its data, put the new claim in spec.claimRef, without a uid. Or delete the volume.")
         }
         _ => return None,
@@ -68,7 +68,7 @@ pub(super) fn check_claim(view: &View<'_>, claim: &PersistentVolumeClaim) -> Opt
         return Some(finding.suspect(&key).since(claim.metadata.creation_timestamp));
     }
     let Some(volume) = view.get::<PersistentVolume>("", name) else {
-        let need = format!("{} names it as its volume", named(&key));
+        let need = format!("{} specifies it as its volume", named(&key));
         let finding = view.missing(&Key::cluster(Kind::PersistentVolume, name), &need)?;
         // Only a provisioner or a restore gives such a name, so that a volume made by hand would be empty.
         let remedy = "Restore that claim from a backup that has its files, or delete it.";

@@ -167,7 +167,7 @@ fn wrong_pods(view: &View<'_>, service: &Service, pod: &Pod) -> Option<Finding> 
     let mut workloads = view.templates(&key.namespace).into_iter().map(|(workload, _)| workload.key());
     let namesake = workloads.find(|workload| workload.name == key.name && !selected.contains(workload))?;
     let cause = format!(
-        "its selector {} matches the pods of {}, which lack its target port, and not those of {}",
+        "its selector {} matches the pods of {}, which do not have its target port, instead of those of {}",
         near::text(&service.spec.selector),
         named(&view.workload(pod)),
         named(&namesake)

@@ -101,7 +101,7 @@ fn explains(finding: &Finding, route: &Key, site: &Unmatched) -> bool {
 fn symptom(site: &Unmatched) -> String {
     let host = if site.host.is_empty() { String::new() } else { format!(" for {}", site.host) };
     let example = if site.path.is_empty() { String::new() } else { format!(", such as {}", site.path) };
-    format!("{} requests{host} have matched no rule{example}", site.requests)
+    format!("{} requests{host} did not match any rule{example}", site.requests)
 }
 
 fn requests_unmatched(view: &View<'_>, key: &Key, route: Option<&Object>, site: &Unmatched) -> Finding {
@@ -133,7 +133,7 @@ fn requests_unmatched(view: &View<'_>, key: &Key, route: Option<&Object>, site: 
 fn offered(paths: &BTreeSet<String>) -> String {
     let listed = Vec::from_iter(paths.iter().take(MAX_PATHS).map(String::as_str)).join(", ");
     match paths.len() {
-        0 => "its rules ask for other requests".to_owned(),
+        0 => "its rules match other requests".to_owned(),
         1 => format!("it has only the path {listed}"),
         2..=MAX_PATHS => format!("it has only the paths {listed}"),
         all => format!("it has only the paths {listed} and {} more", all - MAX_PATHS),

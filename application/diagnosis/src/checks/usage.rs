@@ -43,7 +43,10 @@ pub(super) fn throttled(view: &View<'_>, container: Observed<'_>) -> Option<Find
 
 pub(super) fn short_of_memory(view: &View<'_>, container: Observed<'_>) -> Option<Finding> {
     let NearLimit { used, limit } = near_limit(view, container, "memory")?;
-    let cause = format!("uses {}Mi of its memory limit of {limit}, at which it is killed", used.value() / MEBIBYTE);
+    let cause = format!(
+        "uses {}Mi of its memory limit of {limit}, and will be killed if it reaches the limit",
+        used.value() / MEBIBYTE
+    );
     let finding = observed::of_container(view, container, "MemoryAtLimit", &cause);
     Some(finding.remedy("Raise resources.limits.memory, or make the program use less.").into_warning())
 }

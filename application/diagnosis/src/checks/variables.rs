@@ -81,7 +81,7 @@ fn injected(
 /// Explains the message of a runtime that does not name the variable.
 fn nul_byte(variable: &Variable<'_>, line: &str) -> Option<Explanation> {
     (variable.value?.contains('\0') && mentions(line, REFUSED_VARIABLE)).then(|| Explanation {
-        why: format!("the variable {} has a NUL byte", variable.title()),
+        why: format!("the variable {} contains a NUL byte", variable.title()),
         remedy: "Store the value as base64 text, or mount it as a file.".to_owned(),
     })
 }
@@ -101,7 +101,7 @@ fn stray_characters(variable: &Variable<'_>, line: &str) -> Option<Explanation> 
     } else if has_break {
         ("ends with a newline", "Store it without the newline: `echo` adds one, and `printf %s` does not.")
     } else if bare != value {
-        ("begins or ends with white space", "Unless that is intentional, store it without the white space.")
+        ("begins or ends with whitespace", "Unless that is intentional, store it without the white space.")
     } else if is_quoted {
         ("has quotes around it", "Unless the quotes are part of the value, store it without them.")
     } else {
@@ -158,7 +158,7 @@ fn unencoded_password(environment: &Environment<'_>, variable: &Variable<'_>, li
         || passwords::is_refused_login(line)
         || (mentions(line, MALFORMED) && mentions(line, &["url", "uri", "port", "host"]));
     (password.contains(URL_DELIMITERS) && is_misread).then(|| Explanation {
-        why: format!("the password in the URL of {} has one of the characters @ / # ?", variable.title()),
+        why: format!("the password in the URL of {} contains one of the characters @ / # ?", variable.title()),
         remedy: "Percent-encode it there (for example, %40 for @), or pass the password to the program separately \
              from the URL."
             .to_owned(),

@@ -18,7 +18,7 @@ fn blocks_rollout(set: &StatefulSet, pod: &Pod) -> bool {
 }
 
 fn blocked_rollout(set: &Key, pod: &Pod) -> Finding {
-    let cause = format!("its new template is not rolled out while the pod {} of the old one fails", pod.metadata.name);
+    let cause = format!("its new template cannot roll out while the old pod {} is failing", pod.metadata.name);
     Finding::error(set, "RolloutBlocked", cause)
         .remedy(format!("If the new template fixes that, run `kubectl delete {}`.", argument(&pod.key())))
         .suspect(set)

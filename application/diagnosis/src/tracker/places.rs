@@ -38,7 +38,7 @@ fn left_out(surplus: &[&Finding]) -> Option<Finding> {
         "" => ("kube-system", "without a namespace", "steer why".to_owned()),
         _ => (namespace, "in this namespace", format!("steer why -n {namespace}")),
     };
-    let cause = format!("{total} findings are left out of the alerts and the metrics, {count} of them {whose}");
+    let cause = format!("{total} findings are omitted from alerts and metrics, {count} of them {whose}");
     let mut finding = Finding::error(&Key::cluster(Kind::Namespace, name), "FindingsLeftOut", cause);
     finding.severity = surplus.iter().map(|finding| finding.severity).min()?;
     Some(finding.remedy(format!("See them with `{command}`.")))
@@ -56,7 +56,7 @@ mod tests {
         let placed = share(findings.iter().collect(), 4);
         let names: Vec<String> = placed.iter().map(|finding| finding.object.to_string()).collect();
         assert_eq!(names, ["pod/0", "pod/web", "pod/1", "namespace/crowded"]);
-        assert!(placed[3].cause.starts_with("7 findings are left out"), "{}", placed[3]);
+        assert!(placed[3].cause.starts_with("7 findings are omitted"), "{}", placed[3]);
         assert_eq!(share(findings.iter().collect(), 10).len(), 10);
     }
 }

@@ -150,7 +150,7 @@ impl<'a> View<'a> {
         let all = self.notes.borrow();
         let mut notes: Vec<String> = all.iter().take(MAX_NOTES).cloned().collect();
         if all.len() > MAX_NOTES {
-            notes.push(format!("{} more; name a namespace or a workload", all.len() - MAX_NOTES));
+            notes.push(format!("{} more; specify a namespace or a workload", all.len() - MAX_NOTES));
         }
         for ((detail, reason), workloads) in self.shallow.borrow().iter() {
             let whose = match Vec::from_iter(workloads)[..] {

@@ -80,7 +80,7 @@ impl Api {
             Err(StoreError::Compacted { .. }) => {
                 let (oldest, _) = self.retained_range().await?;
                 Err(ApiError::Expired(format!(
-                    "{time} is before the retained history: the oldest readable revision is {}, of {}",
+                    "{time} is before the retained history: the oldest readable revision is {}, from {}",
                     oldest.revision, oldest.time
                 )))
             }
@@ -147,7 +147,7 @@ impl Api {
     pub async fn changed(&self, scope: Scope, from: Revision, to: Revision) -> Result<Vec<ObjectDiff>, ApiError> {
         if from > to {
             return Err(ApiError::BadRequest(format!(
-                "revision {from} is later than {to}: give the earlier one first"
+                "revision {from} is later than {to}: specify the earlier one first"
             )));
         }
         // The first known state of each object, its last change, and the author that matters.

@@ -64,7 +64,9 @@ impl ImageRelay {
         let transfers = Arc::clone(&self.transfers);
         let permit =
             if is_optional { transfers.try_acquire_owned().ok() } else { transfers.acquire_owned().await.ok() };
-        permit.ok_or_else(|| ApiError::Unavailable(format!("the server is passing on {MAX_TRANSFERS} other layers")))
+        permit.ok_or_else(|| {
+            ApiError::Unavailable(format!("the server is already relaying {MAX_TRANSFERS} other layers"))
+        })
     }
 }
 
@@ -91,7 +93,7 @@ impl Api {
                 let blob = self.command_node(&holder, &ImageCommand::Send { image, secrets, digest }).await?;
                 Ok(replies::holding(blob, turn))
             }
-            _ => Err(ApiError::BadRequest("a node may ask only for the offers and the blobs of an image".into())),
+            _ => Err(ApiError::BadRequest("a node may request only an image's offers and blobs".into())),
         }
     }
 
@@ -111,7 +113,7 @@ impl Api {
                 Ok(secrets)
             }
             _ => {
-                let message = format!("node {node} gets only the images that its own pods use");
+                let message = format!("node {node} may fetch only the images that its own pods use");
                 Err(ApiError::Forbidden { key: key.clone(), message })
             }
         }
@@ -177,7 +179,7 @@ impl Api {
             biased;
             offer = self.offer(node, command) => offer.ok(),
             () = self.clock.sleep(limit) => {
-                tracing::debug!(node = %node.metadata.name, "a node has not described its image in time");
+                tracing::debug!(node = %node.metadata.name, "timed out waiting for a node to describe its image");
                 None
             }
         }

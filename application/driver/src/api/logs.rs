@@ -22,13 +22,13 @@ pub trait LogSource: Send + Sync + 'static {
     /// Opens a stream into a pod. Returns `Unavailable` if the node agent is unreachable. The default
     /// implementation refuses all streams.
     async fn open_stream(&self, node: &str, _pod: &Key, _request: &StreamRequest) -> Result<PodStream, ApiError> {
-        Err(ApiError::NotSupported(format!("node {node} supports neither exec, attach nor port-forward")))
+        Err(ApiError::NotSupported(format!("node {node} does not support exec, attach or port-forward")))
     }
 
     /// Returns a page for monitoring, or `Unavailable` if the node agent is unreachable. The default
     /// implementation has none.
     async fn page(&self, node: &str, _page: NodePage) -> Result<PageContent, ApiError> {
-        Err(ApiError::NotSupported(format!("node {node} serves no metrics")))
+        Err(ApiError::NotSupported(format!("node {node} does not serve metrics")))
     }
 }
 
@@ -118,8 +118,9 @@ impl Api {
     /// Opens the log of a container.
     pub async fn logs(&self, key: &Key, request: &LogRequest) -> Result<Box<dyn LogStream>, ApiError> {
         let stored = self.get(key).await?;
-        let pod =
-            stored.typed::<Pod>().ok_or_else(|| ApiError::BadRequest(format!("{key} has no logs: only pods have")))?;
+        let pod = stored
+            .typed::<Pod>()
+            .ok_or_else(|| ApiError::BadRequest(format!("{key} has no logs: only pods have logs")))?;
         let container = select_container(pod, &request.container)?;
         let status = pod.status.container(&container);
         let attempt = attempt(pod, &container, status.as_ref(), request.previous)?;

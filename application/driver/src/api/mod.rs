@@ -276,7 +276,7 @@ impl Api {
         match options.atomic {
             true if writes.iter().any(|write| matches!(write, Write::Evict(..))) => writes
                 .iter()
-                .map(|_| Err(ApiError::NotSupported("an eviction needs its own transaction".into())))
+                .map(|_| Err(ApiError::NotSupported("an eviction must be in its own transaction".into())))
                 .collect(),
             true => crate::api::write::atomic_write::perform(self, writes, options).await,
             false if writes.iter().any(crate::api::write::atomic_write::needs_own_transaction) => {

@@ -119,9 +119,9 @@ impl Api {
         let predictor = explainer.clone();
         let dry_run = async move { drop(sender.send(predictor.predict(&pods, &objects, time))) };
         within(&**self.clock(), DRY_RUN_TIMEOUT, "Scheduler", explainer.isolate(Box::pin(dry_run))).await;
-        placements
-            .try_recv()
-            .map_err(|_| ApiError::Unavailable("the scheduler has panicked or hangs: see the log of the server".into()))
+        placements.try_recv().map_err(|_| {
+            ApiError::Unavailable("the scheduler panicked or is not responding: see the server log".into())
+        })
     }
 
     /// Explains an object at an earlier revision. For a pod, the scheduler runs again with the
@@ -164,7 +164,7 @@ impl Api {
         }
         let last = recorded.history.last();
         let summary = last
-            .map_or_else(|| "the scheduling decision of that time is no longer in memory".into(), |e| e.why.clone());
+            .map_or_else(|| "the scheduling decision from that time is no longer in memory".into(), |e| e.why.clone());
         let phase = if last.is_some() { "Reconciled" } else { "Unknown" };
         Ok(Explanation { phase: phase.into(), summary, history: recorded.history, ..Explanation::default() })
     }

@@ -24,7 +24,7 @@ impl Api {
     }
 
     pub(super) async fn issue_token(&self, request: &TokenRequest) -> Result<Token, ApiError> {
-        let unsupported = || ApiError::NotSupported("this cluster issues no service account tokens".into());
+        let unsupported = || ApiError::NotSupported("this cluster does not issue service account tokens".into());
         let signer = self.token_signer().ok_or_else(unsupported)?;
         let account = self.get(&request.account).await?;
         check_lifetime(request)?;

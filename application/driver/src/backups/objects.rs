@@ -27,7 +27,7 @@ pub(super) async fn create(client: &dyn Client, planned: &[NewObject], report: &
             }
             // A controller was faster, as with the default service account.
             Err(ApiError::AlreadyExists(_)) => {}
-            Err(error) => fail(&new.object.key(), format!("is not restored: {error}")),
+            Err(error) => fail(&new.object.key(), format!("was not restored: {error}")),
         }
     }
     for new in &created {
@@ -37,12 +37,12 @@ pub(super) async fn create(client: &dyn Client, planned: &[NewObject], report: &
         if !owners.is_empty()
             && let Err(error) = change(client, &key, Part::Main, &options("restore"), &give_owners).await
         {
-            fail(&key, format!("lacks its owners: {error}"));
+            fail(&key, format!("is missing its owner references: {error}"));
         }
     }
     let mut summary = format!("{} of {} objects created in namespace {namespace}", created.len(), planned.len());
     if failures == 0 && created.len() < planned.len() {
-        summary.push_str("; the others were there, or its controllers have made them");
+        summary.push_str("; the rest already existed or were created by controllers");
     }
     report.note(summary);
     failures

@@ -24,11 +24,11 @@ pub(super) enum CopyError {
     Node(#[from] RuntimeError),
     #[error("its node is too old to send volumes: update steer there, and on the server")]
     TooOld,
-    #[error("its node has sent {0}")]
+    #[error("its node sent {0}")]
     Unexpected(&'static str),
-    #[error("its copy shows no single moment{}: {reason}", kept.as_ref().map(|at| format!(", and is kept as {at}")).unwrap_or_default())]
+    #[error("its copy is not a consistent snapshot{}: {reason}", kept.as_ref().map(|at| format!(", and is kept as {at}")).unwrap_or_default())]
     NoMoment { reason: String, is_worth_repeating: bool, kept: Option<String> },
-    #[error("its copy has taken more than {} minutes, which is far too long for its size", .0.as_secs() / 60)]
+    #[error("its copy took more than {} minutes, which is far too long for its size", .0.as_secs() / 60)]
     TooSlow(Duration),
 }
 
@@ -78,7 +78,7 @@ impl NodeArchives {
 }
 
 fn no_moment(reason: Option<String>, is_worth_repeating: bool) -> CopyError {
-    let reason = reason.unwrap_or_else(|| "files have changed meanwhile: stop its pods, and save again".into());
+    let reason = reason.unwrap_or_else(|| "files changed during the copy: stop its pods, then save again".into());
     CopyError::NoMoment { reason, is_worth_repeating, kept: None }
 }
 
@@ -235,7 +235,7 @@ mod tests {
         let changed = verdict(vec![StreamOutput::End(1)]).await;
         assert!(matches!(changed, Err(CopyError::NoMoment { is_worth_repeating: true, .. })), "{changed:?}");
         let busy = verdict(vec![end.clone(), note(&SaveNote::NoMoment("busy".into())), StreamOutput::End(2)]).await;
-        assert_eq!(busy.expect_err("no moment").to_string(), "its copy shows no single moment: busy");
+        assert_eq!(busy.expect_err("no moment").to_string(), "its copy is not a consistent snapshot: busy");
         assert!(matches!(verdict(vec![end]).await, Err(CopyError::Node(_))));
     }
 }

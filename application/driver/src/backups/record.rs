@@ -50,7 +50,7 @@ impl Server {
             Ok(())
         };
         if let Err(error) = write.await {
-            tracing::warn!(%error, "`steer why` will not know the state of the backups");
+            tracing::warn!(%error, "failed to record the backup status for `steer why`");
         }
     }
 
@@ -85,7 +85,7 @@ pub async fn report_kept_aside<F: Future<Output = Vec<String>>>(server: Server, 
         }
         let now = server.clock.now();
         let places = health::first_of(places).join(", ");
-        let message = format!("server {} keeps the objects from before a restore in {places}", server.name);
+        let message = format!("server {} keeps a pre-restore copy of the objects in {places}", server.name);
         if recorded.as_ref().is_none_or(|it| it.message != message || it.until < now.after(ASIDE_VALIDITY / 2)) {
             recorded = Some(ServerTrouble { reason: KEPT_ASIDE.into(), message, until: now.after(ASIDE_VALIDITY) });
             server.record_trouble(KEPT_ASIDE, recorded.clone()).await;

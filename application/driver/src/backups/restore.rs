@@ -47,7 +47,7 @@ impl Restore<'_> {
         }
         match failures {
             0 => Ok(()),
-            count => Err(BackupError::Incomplete(format!("the restore is incomplete in {count} of its objects"))),
+            count => Err(BackupError::Incomplete(format!("failed to fully restore {count} objects"))),
         }
     }
 
@@ -129,7 +129,7 @@ impl Restore<'_> {
                     Progress::Running(state) => self.report.note(format!("{title}: {state}")),
                     Progress::Done(result) => self.report.note(format!("{title} {result}")),
                     Progress::Failed(reason) => {
-                        self.report.warn(format!("{title} is not restored: {reason}"));
+                        self.report.warn(format!("{title} was not restored: {reason}"));
                         failures += 1;
                     }
                 }

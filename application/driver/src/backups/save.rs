@@ -72,7 +72,7 @@ impl Saved {
     pub fn incomplete(&self) -> Option<BackupError> {
         let total = self.backup.copies.len() + self.backup.missing.len();
         let gaps = self.gaps.len();
-        (gaps > 0).then(|| BackupError::Incomplete(format!("the backup lacks {gaps} of {total} volumes")))
+        (gaps > 0).then(|| BackupError::Incomplete(format!("the backup is missing {gaps} of {total} volumes")))
     }
 }
 
@@ -134,8 +134,8 @@ impl<'a> Save<'a> {
                 Outcome::LeftOut(reason) => backup.left_out.push(format!("{}: {reason}", item.title())),
                 Outcome::Failed(cause) => {
                     let earlier = self.earlier_copy(item);
-                    let instead = earlier.map(|copy| format!("; the backup has its files of {}", copy.backup));
-                    let gap = format!("{} is not saved: {cause}", item.title());
+                    let instead = earlier.map(|copy| format!("; the backup reuses its files from {}", copy.backup));
+                    let gap = format!("{} was not saved: {cause}", item.title());
                     self.report.warn(format!("{gap}{}", instead.unwrap_or_default()));
                     gaps.push(gap);
                     match earlier {
@@ -151,7 +151,7 @@ impl<'a> Save<'a> {
                 self.note_backup(item, copy, backup.time).await;
             }
             if item.volume().is_some_and(|volume| volume.metadata.is_deleting()) {
-                self.report.warn(format!("the volume of {} is deleted as soon as that claim is", item.title()));
+                self.report.warn(format!("the volume of {} will be deleted along with that claim", item.title()));
             }
         }
         for text in &backup.left_out {
@@ -168,7 +168,7 @@ impl<'a> Save<'a> {
             BackupPlace::Archive(copy.snapshot.clone())
         };
         if let Err(error) = self.source.note_backup(&item.name, &LastBackup::new(time, place)).await {
-            self.report.warn(format!("{} is saved, but `steer why` will not know: {error}", item.title()));
+            self.report.warn(format!("{} was saved, but recording that for `steer why` failed: {error}", item.title()));
         }
     }
 
@@ -241,7 +241,11 @@ impl<'a> Save<'a> {
         let command = FilesCommand::Measure(group.iter().map(Item::place).collect());
         let Some(stream) = self.source.command(node, &command).await? else { return Ok(None) };
         let measured: Vec<Measured> = reply(stream).await?;
-        if measured.len() == group.len() { Ok(Some(measured)) } else { Err(CopyError::Unexpected("a wrong reply")) }
+        if measured.len() == group.len() {
+            Ok(Some(measured))
+        } else {
+            Err(CopyError::Unexpected("an unexpected reply"))
+        }
     }
 
     /// Sets the outcome of each item, unless it fails.
@@ -268,7 +272,8 @@ impl<'a> Save<'a> {
                     continue;
                 }
                 (Some(Measured::Unsupported), Some(_)) => {
-                    outcomes[index] = Some(Outcome::LeftOut("it is a socket or a device, or has the data directory"));
+                    outcomes[index] =
+                        Some(Outcome::LeftOut("it is a socket or a device, or contains the data directory"));
                     continue;
                 }
                 (None, Some(_)) => {

@@ -113,7 +113,7 @@ impl Server {
             host: Str::default(),
         };
         if let Err(error) = recorder.record(about, kind, reason, message).await {
-            tracing::debug!(%error, reason, "cannot record an Event about backups");
+            tracing::debug!(%error, reason, "failed to record a backup Event");
         }
     }
 }

@@ -148,7 +148,7 @@ impl Operation<'_> {
             RepositoryRequest::Check => {
                 let _only_writer = self.lock().await;
                 self.check(Some(DataPart::ALL)).await?;
-                self.report.note("all data of the repository is read, and none is missing or altered".into());
+                self.report.note("read all repository data: nothing is missing or corrupted".into());
             }
             RepositoryRequest::Restore(request) => {
                 let RepositoryService { server, fills, .. } = service;
@@ -163,7 +163,7 @@ impl Operation<'_> {
         if let Ok(guard) = self.service.writing.try_lock() {
             return guard;
         }
-        self.report.note("waiting for the backup that is running".into());
+        self.report.note("waiting for the running backup to finish".into());
         self.service.writing.lock().await
     }
 
@@ -272,7 +272,7 @@ impl Scheduled for RepositoryService {
                 return None;
             }
             Err(error) => {
-                tracing::error!("the repository for backups cannot be read: {error}");
+                tracing::error!("failed to read the backup repository: {error}");
                 return None;
             }
         };

@@ -333,7 +333,7 @@ impl ControllerHost {
                     true => queue.stale(&item.key, newest.max(Revision(seen.0 + 1)), now.monotonic),
                     false => queue.failed(&item.key, newest, now.monotonic),
                 }
-                tracing::warn!(controller = name, key = %item.key, %error, "a write of a controller was rejected");
+                tracing::warn!(controller = name, key = %item.key, %error, "a controller's write was rejected");
                 if let Some(object) = self.snapshot.object(&item.key) {
                     notes.push(rejection_note(&item.key, object.meta().uid.clone(), write, error));
                 }
@@ -364,8 +364,8 @@ impl ControllerHost {
 
 /// Logs the panic of a reconciliation, and returns an outcome that reports it on the object.
 fn report_panic(controller: &str, key: &Key, panic: &Panic, snapshot: &Snapshot) -> Outcome {
-    tracing::error!(controller, %key, %panic, "a decision panicked: retrying it after a back-off");
-    let message = format!("the decision on this object panicked: {panic}");
+    tracing::error!(controller, %key, %panic, "a reconciliation panicked: retrying after a back-off");
+    let message = format!("reconciling this object panicked: {panic}");
     let note = snapshot.object(key).map(|object| Note {
         about: key.clone(),
         uid: object.meta().uid.clone(),

@@ -72,7 +72,7 @@ async fn list_and_watch(host: &mut ControllerHost, client: &dyn Client, clock: &
             host.apply_event_results(&events, &results);
         }
         if let Some(jump) = jumps.check(clock) {
-            tracing::info!(?jump, "the wall clock has jumped: the controllers compute their timers again");
+            tracing::info!(?jump, "the wall clock jumped: recomputing the controllers' timers");
             host.expire_timers();
         }
         let mut events = Vec::new();

@@ -89,7 +89,7 @@ pub async fn limit_size(
     let mut history = History::default();
     loop {
         let Err(error) = follow(&*store, &*clock, limit, &mut history, &forget).await;
-        tracing::debug!(%error, "cannot limit the size of the history");
+        tracing::debug!(%error, "failed to limit the size of the store's history");
         clock.sleep(RETRY_INTERVAL).await;
     }
 }
@@ -118,7 +118,7 @@ async fn follow(
         }
         if let Some(before) = history.excess(limit) {
             let oldest = store.compact(before).await?;
-            tracing::debug!(%oldest, "compacted the store, whose history was too large");
+            tracing::debug!(%oldest, "compacted the store because its history was too large");
         }
 
         let mut batch = changes.next().await?;

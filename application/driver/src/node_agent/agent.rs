@@ -204,7 +204,7 @@ impl Agent {
                 () = self.stop_pods(request, &mut stop) => {}
                 () = core.clock.sleep(limit) => {
                     let node = &core.config.node_name;
-                    tracing::error!(%node, "a runtime has not stopped its pods in time: the next start adopts them");
+                    tracing::error!(%node, "a runtime did not stop its pods in time: they will be adopted on the next start");
                 }
             }
         }
@@ -243,8 +243,8 @@ impl Agent {
             biased;
             () = stopped => {}
             () = cut_short => {}
-            () = self.writes_abandoned() => tracing::warn!("API unreachable: the next start will report that the pods have \
-                stopped"),
+            () = self.writes_abandoned() => tracing::warn!("API unreachable: the stopped pods will be reported on the \
+                next start"),
         }
         drop(events);
     }

@@ -74,7 +74,7 @@ impl LeaseFence {
             match extend_deadline(&**runtime, &pod, self.remaining(&pod).unwrap_or(UNLIMITED)).await {
                 Ok(()) => receipts.extend(receipt(&pod)),
                 Err(error) => {
-                    tracing::warn!(pod = %pod.metadata.name, %error, "extending the deadline of a unique pod failed");
+                    tracing::warn!(pod = %pod.metadata.name, %error, "failed to extend the fencing deadline of a unique pod");
                 }
             }
         }
@@ -148,7 +148,7 @@ impl LeaseFence {
 /// Lifts the deadline of a pod whose fencing has been suspended. After a failure, the next renewal does so.
 pub(super) async fn lift_deadline(runtime: &dyn Runtime, pod: &Pod) {
     if let Err(error) = extend_deadline(runtime, pod, UNLIMITED).await {
-        tracing::debug!(pod = %pod.metadata.name, %error, "lifting the deadline of a unique pod failed");
+        tracing::debug!(pod = %pod.metadata.name, %error, "failed to clear the fencing deadline of a unique pod");
     }
 }
 

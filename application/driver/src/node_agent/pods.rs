@@ -147,7 +147,7 @@ async fn list_sandboxes(core: &Core, supervisor: &Supervisor) -> SandboxesByPod 
             match supervisor.watch_call(RUNTIME, runtime.sandboxes()).await {
                 Ok(records) => break records,
                 Err(error) => {
-                    tracing::warn!(handler, %error, "listing the sandboxes of a runtime failed");
+                    tracing::warn!(handler, %error, "failed to list a runtime's sandboxes");
                     core.clock.sleep(RETRY.first).await;
                 }
             }
@@ -178,7 +178,7 @@ async fn list(core: &Core) -> (Vec<Arc<Pod>>, Revision) {
 }
 
 fn log_unreachable(core: &Core, error: &ApiError) {
-    tracing::warn!(node = %core.config.node_name, %error, "listing the pods of the node failed");
+    tracing::warn!(node = %core.config.node_name, %error, "failed to list the node's pods");
 }
 
 /// Starts a worker for every pod of the node and adopts its sandbox. Returns the orphaned
@@ -209,8 +209,7 @@ async fn remove_orphans(features: Arc<Features>, mut orphans: SandboxesByPod) {
             if let Some(runtime) = core.runtimes.get(handler)
                 && let Err(error) = runtime.remove_sandbox(&uid).await
             {
-                tracing::warn!(pod = %record.spec.name, %error, "removing the sandbox of a deleted pod failed, \
-                    retrying");
+                tracing::warn!(pod = %record.spec.name, %error, "failed to remove a deleted pod's sandbox, retrying");
                 remaining.insert(uid, (handler, record));
             }
         }

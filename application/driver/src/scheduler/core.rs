@@ -292,7 +292,7 @@ impl SchedulerCore {
             self.nodes.remove_pod(&key);
             if volumes_taken {
                 self.queue.failed(&key, self.clock.monotonic());
-                self.records.record_failure(&key, "its volumes were bound to other claims meanwhile".into(), now);
+                self.records.record_failure(&key, "its volumes were bound to other claims in the meantime".into(), now);
                 continue;
             }
             let awaited: Vec<&str> = requested.values().map(|(_, awaited)| awaited.as_str()).collect();
@@ -398,7 +398,7 @@ impl SchedulerCore {
                     self.queue.failed(&preemptor.key(), self.clock.monotonic());
                     self.records.record_failure(
                         &preemptor.key(),
-                        format!("ending {victim} failed: {error}"),
+                        format!("failed to preempt {victim}: {error}"),
                         self.clock.now(),
                     );
                 }

@@ -33,7 +33,7 @@ impl SchedulerCore {
             Err(panic) if pods.is_empty() => std::panic::resume_unwind(Box::new(panic.to_string())),
             Err(panic) => {
                 let first = pods[0].key();
-                tracing::error!(%first, pods = pods.len(), %panic, "the scheduler panicked: trying each pod alone");
+                tracing::error!(%first, pods = pods.len(), %panic, "the scheduler panicked: retrying each pod individually");
                 self.is_damaged = true;
                 if self.suspects.record_panic(pods, self.clock.monotonic()) {
                     for pod in pods {
@@ -60,7 +60,7 @@ impl SchedulerCore {
         for decision in decisions {
             let key = decision.pod.key();
             let Some(pod) = undecided.remove(&key) else {
-                tracing::warn!(pod = %key, "ignoring a decision for which the scheduler was not asked");
+                tracing::warn!(pod = %key, "ignoring a scheduler decision for a pod that was not submitted");
                 continue;
             };
             match self.unknown_node(&decision) {
@@ -77,7 +77,7 @@ impl SchedulerCore {
             reports.extend(self.reject(pod, message));
             // A gang is placed as a whole or not at all.
             for member in valid.extract_if(.., |other: &mut Decision| are_one_gang(pod, &other.pod)) {
-                let message = format!("the decision on the pod {} of its gang is invalid", pod.metadata.name);
+                let message = format!("the scheduling decision for pod {} in its gang is invalid", pod.metadata.name);
                 reports.extend(self.reject(&member.pod, message));
             }
         }

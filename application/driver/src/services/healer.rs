@@ -141,7 +141,7 @@ impl<C> SelfHealer<C> {
             }
             Remedy::Move(node) => {
                 if let Some(obstacle) = obstacle(&pod, &node, &nodes) {
-                    let obstacle = format!("the healer has selected {obstacle}");
+                    let obstacle = format!("the healer selected {obstacle}");
                     return Ok(vec![self.record(state, &pod, HealingKind::PodMove, problem, Err(obstacle))]);
                 }
                 self.relocate(&mut healed, node, true);

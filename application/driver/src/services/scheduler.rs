@@ -83,7 +83,7 @@ impl PodScheduler {
         if result.is_err() {
             for pod in &saved {
                 if let Err(error) = self.pods.remove(&pod.metadata.namespace, &pod.metadata.name).await {
-                    tracing::warn!(pod = %pod.key(), %error, "cannot remove a pod whose scheduling has failed");
+                    tracing::warn!(pod = %pod.key(), %error, "failed to remove a pod that could not be scheduled");
                 }
             }
         }
@@ -121,7 +121,7 @@ impl PodScheduler {
         match self.scheduler.place(&unbound, nodes) {
             Placement::Node(name) => match obstacle(&unbound, &name, nodes) {
                 None => Ok(name),
-                Some(obstacle) => Err(format!("the scheduler has selected {obstacle}")),
+                Some(obstacle) => Err(format!("the scheduler selected {obstacle}")),
             },
             Placement::Unschedulable(reason) => Err(reason),
             Placement::Preempt(preemption) => Err(preemption.unschedulable),

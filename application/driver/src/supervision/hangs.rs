@@ -111,7 +111,7 @@ impl Supervisor {
             return;
         }
         for work in reported.keys().filter(|work| !hanging.contains(work)) {
-            tracing::warn!("no longer true: {}", work.problem());
+            tracing::warn!("resolved: {}", work.problem());
         }
         reported.retain(|work, _| hanging.contains(work));
         for work in hanging {

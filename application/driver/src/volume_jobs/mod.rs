@@ -136,7 +136,7 @@ impl VolumeJobs {
                     interval.unwrap_or(RETRY.first)
                 }
                 other => {
-                    tracing::debug!(?job, result = ?other, "a job for volumes has not succeeded");
+                    tracing::debug!(?job, result = ?other, "a volume job did not succeed");
                     let wait = interval.map_or(backoff, |interval| interval.min(backoff));
                     backoff = RETRY.after(backoff);
                     wait

@@ -16,7 +16,7 @@ use steersman_domain::{PersistentVolume, Str};
 /// The texts by which nodes of earlier releases refuse a command: that of the volume, and any other one.
 const REFUSALS: [&str; 2] = [UNKNOWN_STREAM, "this node did not provision it"];
 /// The failure on such a node.
-const EARLIER_RELEASE: &str = "it runs an earlier release, which has no standbys: update steer there";
+const EARLIER_RELEASE: &str = "it runs an earlier release, which does not support standbys: update steer there";
 /// Maximum length of the error output of a standby that is kept, since it becomes part of an annotation.
 const MAX_MESSAGE_BYTES: usize = 1024;
 
@@ -135,7 +135,7 @@ async fn forward_responses(standby: &mut dyn StreamReceiver, source: &mut dyn St
             }
             Ok(StreamOutput::End(code)) => {
                 let message = String::from_utf8_lossy(&message);
-                return on_node(node, format!("the standby has failed with code {code}: {}", message.trim()));
+                return on_node(node, format!("the standby failed with code {code}: {}", message.trim()));
             }
             Err(error) => return on_node(node, error),
         }

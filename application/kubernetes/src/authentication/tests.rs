@@ -55,7 +55,7 @@ fn each_rule_refuses_a_token() {
         ("{exp: 9000}", "too long"),
         ("{nbf: null}", "resulted in error"),
         ("{email_verified: 'true'}", "email not verified"),
-        ("{email: ''}", "no single user name in email"),
+        ("{email: ''}", "not contain exactly one user name in email"),
         ("{email: 5}", "5 is not a string"),
         ("{roles: 'system:masters'}", "reserved"),
     ] {

@@ -80,8 +80,15 @@ fn check_all(
 #[must_use]
 pub fn token_without_account(spec: &Value) -> Option<FieldError> {
     let mut sources = items(&spec["volumes"]).flat_map(|volume| items(&volume["projected"]["sources"]));
-    (is_empty(&spec["serviceAccountName"]) && sources.any(|source| source["serviceAccountToken"].is_object()))
-        .then(|| FieldError::new(Required, "spec.serviceAccountName", "a volume has the token of a service account"))
+    (is_empty(&spec["serviceAccountName"]) && sources.any(|source| source["serviceAccountToken"].is_object())).then(
+        || {
+            FieldError::new(
+                Required,
+                "spec.serviceAccountName",
+                "must be set when a volume projects a service account token",
+            )
+        },
+    )
 }
 
 fn is_empty(value: &Value) -> bool {

@@ -173,7 +173,7 @@ fn check_scale(scale: &Scale, root: &Path<'_>, errors: &mut Errors) {
         } else if !value.is_empty() && !prefixes.iter().any(|prefix| value.starts_with(prefix)) {
             errors.invalid(&path, &value.as_str().into(), &format!("should be a json path {place}"));
         } else if value.matches('.').count() > steersman_domain::dynamic::DynamicKind::MAX_DEPTH {
-            errors.push(FieldErrorKind::TooLong, &path, None, "is nested more deeply than an object can be");
+            errors.push(FieldErrorKind::TooLong, &path, None, "exceeds the maximum nesting depth of an object");
         }
     }
 }

@@ -77,7 +77,7 @@ fn errors_name_the_field() {
         (json!({"kind": "Container", "metadata": {"name": 7}}), "metadata.name is 7"),
         (named("Container", Value::Null), "nothing to run"),
         (named("Container", json!({"module": "w"})), "spec.function is missing"),
-        (named("Container", json!({"modul": "w"})), "spec.modul is unknown"),
+        (named("Container", json!({"modul": "w"})), "unknown field spec.modul:"),
         (named("Container", json!({"module": "w", "function": "f", "parameters": [1]})), "spec.parameters is [1]"),
         (named("Container", json!({"command": "python3 w.py"})), "spec.command must be a list"),
         (named("ReplicaSet", json!({"container": "a", "replicas": "three"})), "spec.replicas is \"three\""),

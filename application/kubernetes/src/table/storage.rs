@@ -57,7 +57,7 @@ pub(super) const CLAIM: Printer = Printer {
         STORAGE_CLASS,
         AGE,
         VOLUME_MODE,
-        wide("Standby", "Age of the standby on another node: the writes that a loss of the node would cost."),
+        wide("Standby", "Age of the standby on another node: how much recent data would be lost with the node."),
     ],
     cells: |claim, now| {
         let spec = &claim["spec"];

@@ -286,7 +286,7 @@ fn unavailable_memory_metric_is_ignored() {
     assert_eq!(decide(&["memory", "cpu"], Some(100)).replicas, Some(4), "of a process it is only missing");
     let alone = decide(&["memory"], None);
     assert_eq!(alone.replicas, None);
-    assert!(alone.failures[0].1.contains("memory of functions"), "{alone:?}");
+    assert!(alone.failures[0].1.contains("memory usage of functions"), "{alone:?}");
 }
 
 proptest! {

@@ -136,6 +136,6 @@ fn expired_reports_do_not_scale() {
         let field = if matches!(source, Pods(_)) { "averageValue" } else { "value" };
         let decision = decide_by(source, field, 1_000, 1, &[Ready; 2], NOW.after(REPORT_LIFETIME));
         assert_eq!((decision.replicas, decision.conditions[0].2), (None, reason));
-        assert!(decision.conditions[0].3.contains("within the last 5 minutes"), "{:?}", decision.conditions);
+        assert!(decision.conditions[0].3.contains("not reported in the last 5 minutes"), "{:?}", decision.conditions);
     }
 }

@@ -76,7 +76,7 @@ pub(super) fn plan(
     let existing = present.claims.get(&saved.claim.metadata.name);
     let mut claim = existing.map_or(&saved.claim, |claim| claim).clone();
     if claim.metadata.is_deleting() {
-        return Err(refused(&claim, "is being deleted: restore it when it is gone"));
+        return Err(refused(&claim, "is being deleted: wait until it is gone, then restore it"));
     }
     let mut writes = Vec::new();
     let mut cleanups = None;
@@ -93,20 +93,20 @@ pub(super) fn plan(
         }
         let provisioner = if volume.is_for(&claim) { volume.made_by() } else { None };
         let Some(node) = provisioner else {
-            return Err(refused(&claim, "has no volume that a node has provisioned for it: restore with --as"));
+            return Err(refused(&claim, "has no volume provisioned by a node: restore with --as"));
         };
         if present.nodes.contains_key(node) {
             if request.node.as_deref().is_some_and(|wanted| node.as_str() != wanted) {
-                let remedy = "restore it there, or first delete the claim or, if it is lost, that node";
+                let remedy = "restore it on that node, or first delete the claim (or the node, if it is lost)";
                 return Err(refused(&claim, &format!("is on node {node}: {remedy}")));
             }
             let step = if is_missing {
                 if !request.replace && !present.lost_standbys.contains(name) {
                     check_standbys(volume, &claim, present)?;
                 }
-                format!("restore its files, which node {node} has lost")
+                format!("restore its files, which are missing on node {node}")
             } else {
-                format!("replace its files on node {node}, keep these aside, and restart its pods")
+                format!("replace its files on node {node}, set the current ones aside, and restart its pods")
             };
             return Ok(Some(ClaimPlan { volume: name.clone(), writes, step }));
         }
@@ -115,7 +115,7 @@ pub(super) fn plan(
     }
     let node = choose_node(present, request.node.as_deref(), saved.volume.made_by())?;
     let Some(mut volume) = blocked_volume(&claim, saved.volume, node) else {
-        return Err(refused(&claim, "waits for a volume that no node can provision: restore with --as"));
+        return Err(refused(&claim, "is waiting for a volume that no node can provision: restore with --as"));
     };
     if let Some(copies) = cleanups {
         copies.write_to(&mut volume);
@@ -138,8 +138,8 @@ fn check_standbys(volume: &PersistentVolume, claim: &PersistentVolumeClaim, pres
 
 fn promote_first(claim: &PersistentVolumeClaim, standby: &StandbyRecord, taken_at: Time) -> Refusal {
     let reason = format!(
-        "has a standby on node {} with the data of {taken_at}: first run `steer volume promote {} -n {}`. A restore \
-         then keeps these files aside",
+        "has a standby on node {} with data from {taken_at}: first run `steer volume promote {} -n {}`. A later \
+         restore sets those files aside",
         standby.node, claim.metadata.name, claim.metadata.namespace
     );
     refused(claim, &reason)
@@ -198,7 +198,7 @@ pub(super) fn choose_node<'a>(
         return Ok(node);
     }
     match nodes[..] {
-        [] => Err(Refusal::Impossible("no node with a directory for volumes is ready".into())),
+        [] => Err(Refusal::Impossible("no ready node has a volume directory".into())),
         [node] if wanted.is_none() => Ok(node),
         _ => {
             let names: Vec<&str> = nodes.iter().map(|node| node.metadata.name.as_str()).collect();

@@ -35,7 +35,7 @@ impl ClusterPlan {
         for item in contents.items() {
             let title = item.title();
             let Some(copy) = backup.copy_of(&item.name) else {
-                plan.warnings.push(format!("not included: {title}: its files stay as they are, or missing"));
+                plan.warnings.push(format!("not included: {title}: its files will not be restored"));
                 continue;
             };
             let (stage, step) = match files {
@@ -43,11 +43,12 @@ impl ClusterPlan {
                     plan.steps.push(format!("{title}: leave its files as they are"));
                     continue;
                 }
-                Files::Replaced if item.bind().is_none() => {
-                    (FillStage::Staged, format!("replace its files on node {}, and keep these aside", item.node))
-                }
+                Files::Replaced if item.bind().is_none() => (
+                    FillStage::Staged,
+                    format!("replace its files on node {}, and set the current ones aside", item.node),
+                ),
                 Files::Replaced | Files::Missing => {
-                    (FillStage::IfMissing, format!("restore its files only if node {} has lost them", item.node))
+                    (FillStage::IfMissing, format!("restore its files only if they are missing on node {}", item.node))
                 }
             };
             plan.steps.push(format!("{title}: {step}"));

@@ -111,7 +111,7 @@ impl Search<'_> {
         let mut volume = self.recorded_on(node, newest.generation.max(self.record.generation))?;
         // A promotion would otherwise be refused until the next round has failed.
         let mut record = Copies::of(&volume)?;
-        let message = format!("node {} has lost the directory", node.metadata.name);
+        let message = format!("the directory is missing on node {}", node.metadata.name);
         record.standby.as_mut()?.failure = Some(Failure { kind: FailureKind::Missing, message });
         record.write_to(&mut volume);
         Some(volume)

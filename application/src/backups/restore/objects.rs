@@ -182,7 +182,7 @@ fn stop(workload: &mut Object) -> Option<&'static str> {
         Object::CronJob(job) => Arc::make_mut(job).spec.suspend = Some(true),
         _ => return None,
     }
-    Some(if matches!(workload, Object::Job(_) | Object::CronJob(_)) { "is suspended" } else { "gets no replicas" })
+    Some(if matches!(workload, Object::Job(_) | Object::CronJob(_)) { "is suspended" } else { "is scaled to 0" })
 }
 
 /// Plans the objects of a namespace. In a copy beside the original, no pod may become a second writer of a directory.
@@ -200,7 +200,7 @@ pub(in crate::backups) fn plan(saved: &[Object], namespace: &str) -> Objects {
             let key = object.key();
             let measure = stop(&mut object);
             planned.warnings.push(format!(
-                "{}/{} {}, since it would write to {} beside the original: give it other paths first",
+                "{}/{} {}, since it would write to {} alongside the original: change its paths first",
                 key.qualified_plural(),
                 key.object_name(),
                 measure.unwrap_or("is left out"),

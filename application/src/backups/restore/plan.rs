@@ -96,14 +96,18 @@ impl Planner<'_> {
             if !self.present.claims.contains_key(&claim.metadata.name) {
                 self.add_unfilled(claim, volume, &title);
             } else if volume.is_some_and(|volume| has_saved_files(volume, saved)) {
-                self.plan.warnings.push(format!("{title} stays as it is, since this backup lacks its files"));
+                self.plan
+                    .warnings
+                    .push(format!("{title} is left unchanged, because this backup does not contain its files"));
             }
             return Ok(());
         };
         let saved = SavedClaim { claim, volume };
         let Some(planned) = claims::plan(&saved, self.present, request, self.new_uid)? else {
-            let problem =
-                format!("{title} exists, and keeps its files: --replace replaces them, and --as restores beside it");
+            let problem = format!(
+                "{title} already exists and keeps its files: use --replace to overwrite them, or --as to \
+                     restore a copy"
+            );
             if request.claim.is_some() {
                 return Err(Refusal::Impossible(problem));
             }
@@ -124,14 +128,15 @@ impl Planner<'_> {
                 let name = &volume.metadata.name;
                 claim.spec.volume_name = name.clone();
                 self.plan.warnings.push(format!(
-                    "{title} waits for its volume {name}, whose files are in no backup: create that volume, or remove \
-                     its claimRef"
+                    "{title} is waiting for its volume {name}, whose files are not in any backup: create that volume, \
+                     or remove its claimRef"
                 ));
             }
             Some(volume) if has_saved_files(volume, &claim) => {
                 claim.spec.volume_name = claims::volume_name(&(self.new_uid)());
                 self.plan.warnings.push(format!(
-                    "{title} waits, since this backup lacks its files: restore it from another one, or delete it"
+                    "{title} stays pending, because this backup does not contain its files: restore it from another \
+                     backup, or delete it"
                 ));
                 self.plan.failures += 1;
             }
@@ -145,7 +150,7 @@ impl Planner<'_> {
         let Selected { request, backup, .. } = self.selected;
         let Some(copy) = copy else {
             let title = binds::title(saved);
-            self.plan.warnings.push(format!("not included: {title}: its files stay as they are, or missing"));
+            self.plan.warnings.push(format!("not included: {title}: its files will not be restored"));
             return Ok(());
         };
         let bind = self.selected.bind_target(saved, self.present)?;
@@ -155,12 +160,13 @@ impl Planner<'_> {
         let (stage, step) = match self.present.has_files.get(&name) {
             Some(false) => (FillStage::IfMissing, "restore its files, which are missing"),
             _ if is_named && request.replace => {
-                (FillStage::Staged, "replace its files, keep these aside, and restart its pods")
+                (FillStage::Staged, "replace its files, set the current ones aside, and restart its pods")
             }
             None => (FillStage::IfMissing, "restore its files if they are missing"),
             Some(true) => {
                 let problem = format!(
-                    "{title} keeps its files: --path with --replace replaces them, and with --as restores beside it"
+                    "{title} keeps its files: use --path with --replace to overwrite them, or with --as to restore a \
+                     copy"
                 );
                 if is_named {
                     return Err(Refusal::Impossible(problem));

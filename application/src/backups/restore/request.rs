@@ -21,10 +21,10 @@ pub fn target_namespace(request: &RestoreRequest) -> Result<&str, Refusal> {
     let Some(name) = &request.new_name else { return Ok(&request.namespace) };
     match (&request.claim, &request.path) {
         (_, Some(_)) if Path::new(name).is_absolute() => Ok(&request.namespace),
-        (_, Some(_)) => Err(Refusal::Impossible(format!("{name:?} is no absolute path"))),
+        (_, Some(_)) => Err(Refusal::Impossible(format!("{name:?} is not an absolute path"))),
         (Some(_), None) if names::subdomain(name).is_ok() => Ok(&request.namespace),
         (None, None) if names::label(name).is_ok() => Ok(name),
-        _ => Err(Refusal::Impossible(format!("{name:?} is no valid name: use lower-case letters, digits and -"))),
+        _ => Err(Refusal::Impossible(format!("{name:?} is not a valid name: use lower-case letters, digits and -"))),
     }
 }
 

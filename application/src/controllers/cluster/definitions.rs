@@ -52,7 +52,7 @@ impl Reconciler for DefinitionReconciler {
                 outcome.writes.push(Write::Update(released, Part::Main));
                 return outcome;
             }
-            outcome.why.push(format!("{key} waits for the deletion of {} objects", instances.len()));
+            outcome.why.push(format!("{key} is waiting for the deletion of {} objects", instances.len()));
             let live = instances.into_iter().filter(|instance| !instance.meta().is_deleting());
             outcome.writes.extend(live.take(MAX_DELETES_PER_PASS).map(delete));
         }

@@ -142,7 +142,7 @@ fn terminate(snapshot: &Snapshot, namespace: &Arc<Namespace>, now: Time) -> Outc
         outcome.writes.push(Write::Update(Namespace::into_object(Arc::new(updated)), Part::Status));
     }
     if content.total > 0 {
-        outcome.why.push(format!("namespace {name} waits for the deletion of {} objects", content.total));
+        outcome.why.push(format!("namespace {name} is waiting for the deletion of {} objects", content.total));
     }
     outcome
 }

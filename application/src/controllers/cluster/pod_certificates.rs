@@ -138,7 +138,7 @@ fn publish(signer: &dyn PodSigner, old: Option<&Object>, outcome: &mut Outcome) 
         Ok(certificates) if certificates == published => return,
         Ok(certificates) => certificates,
         Err(error) => {
-            outcome.why.push(format!("cannot create the certificate of the signer: {error}"));
+            outcome.why.push(format!("failed to create the signer's certificate: {error}"));
             return;
         }
     };

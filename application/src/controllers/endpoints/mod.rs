@@ -147,9 +147,9 @@ fn left_out_event(service: &Service, pods: usize) -> Note {
         is_warning: true,
         reason: "TooManyPorts",
         message: format!(
-            "{pods} of its pods get no connections: they have other numbers for its named target ports than the \
-             other pods, and its EndpointSlices would differ in more than {MAX_LISTED_PORTS} ports. \
-             Give each name the same number in all pods, or split the Service"
+            "{pods} of its pods receive no connections: their named target ports have different numbers than in the \
+             other pods, and its EndpointSlices would differ in more than {MAX_LISTED_PORTS} ports. Give each name \
+             the same number in all pods, or split the Service"
         ),
     }
 }

@@ -225,7 +225,7 @@ fn finalize_owner(snapshot: &Snapshot, key: &Key, object: &Object, outcome: &mut
         if blocking == 0 {
             outcome.writes.push(without_finalizer(object, FOREGROUND));
         } else {
-            outcome.why.push(format!("{key} waits for the deletion of {blocking} dependents"));
+            outcome.why.push(format!("{key} is waiting for the deletion of {blocking} dependents"));
         }
     }
 }

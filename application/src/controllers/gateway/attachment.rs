@@ -32,7 +32,7 @@ impl View<'_> {
 
         listeners.retain(|listener| self.admits_route(listener, &parent.source, &route.source));
         if listeners.is_empty() {
-            return Err(no_listener("NotAllowedByListeners", &parent.source, "that admits this kind and namespace"));
+            return Err(no_listener("NotAllowedByListeners", &parent.source, "that allows this kind and namespace"));
         }
 
         let mut attached = Vec::new();

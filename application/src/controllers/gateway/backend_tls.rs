@@ -85,7 +85,7 @@ pub(super) fn reconcile(view: &mut View<'_>) {
     let rejection = if let Some(rival) = rival {
         Some(Problem::new("Conflicted", format!("the older {rival} has the same target")))
     } else if resolved.tls.is_none() {
-        Some(Problem::new("NoValidCACertificate", "no authority is valid, so requests fail"))
+        Some(Problem::new("NoValidCACertificate", "no CA certificate is valid, so requests fail"))
     } else {
         None
     };

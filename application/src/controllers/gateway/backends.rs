@@ -27,7 +27,7 @@ impl View<'_> {
             return Err(not_found(to, "does not exist"));
         };
         if service.external_name().is_some() {
-            return Err(not_found(to, "is of the type ExternalName, to which the gateway does not connect"));
+            return Err(not_found(to, "is of type ExternalName, which the gateway does not connect to"));
         }
         let Some(port) = tcp_ports(service).find(|port| is_selected(port, wanted)) else {
             let mut known: Vec<String> = tcp_ports(service).take(MAX_LISTED_PORTS).map(describe).collect();
@@ -53,7 +53,7 @@ impl View<'_> {
         };
         let Some(named) = service_of_name(&name) else {
             let cause = format!(
-                "has the externalName {name}, but the gateway connects only to Services: name one as \
+                "has the externalName {name}, but the gateway connects only to Services: specify one as \
                  NAME.NAMESPACE.svc.cluster.local, or use a Service without a selector and an EndpointSlice"
             );
             return Err(not_found(to, &cause));
@@ -61,7 +61,7 @@ impl View<'_> {
         let service = self.get::<Service>(&named.namespace, &named.name);
         if named.namespace != to.namespace && !service.is_some_and(|service| is_shared_with(service, &to.namespace)) {
             let message = format!(
-                "service {}/{} names {}/{}, which must list this namespace in its annotation {SHARED_WITH}",
+                "service {}/{} points to {}/{}, which must list this namespace in its annotation {SHARED_WITH}",
                 to.namespace, to.name, named.namespace, named.name
             );
             return Err(Problem::new("RefNotPermitted", message));
@@ -79,7 +79,10 @@ impl View<'_> {
     pub(super) fn route_backend(&mut self, route: &Source, reference: &Reference) -> Result<Target, Problem> {
         let to = Source::of_reference(reference, "Service", &route.namespace);
         if to.kind != "Service" || !reference.is_in_core_group() {
-            return Err(Problem::new("InvalidKind", format!("the backend {to} is no Service of the core group")));
+            return Err(Problem::new(
+                "InvalidKind",
+                format!("the backend {to} is not a Service in the core API group"),
+            ));
         }
         self.check_grant(route, &to)?;
         let port = self.service_port(&to, &reference.port)?;

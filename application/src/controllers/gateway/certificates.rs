@@ -83,7 +83,7 @@ impl View<'_> {
     ) -> Result<Loaded, Problem> {
         let to = Source::of_reference(reference, "Secret", &from.namespace);
         if to.kind != "Secret" || !reference.is_in_core_group() {
-            return Err(Problem::new(wrong_kind, format!("{to} is no Secret of the core group")));
+            return Err(Problem::new(wrong_kind, format!("{to} is not a Secret in the core API group")));
         }
         self.check_grant(from, &to)?;
         Ok(self.load_certificate(&to.namespace, &to.name))

@@ -52,7 +52,7 @@ pub(super) fn built_in_key() -> Key {
 
 /// Returns the problem of a class or a Gateway that has a `parametersRef`.
 pub(super) fn unsupported_parameters() -> Problem {
-    Problem::new("InvalidParameters", "Steersman has no parameters: remove parametersRef")
+    Problem::new("InvalidParameters", "Steersman does not support class parameters: remove parametersRef")
 }
 
 impl<'a> View<'a> {

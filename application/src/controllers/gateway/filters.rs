@@ -68,7 +68,7 @@ fn header_changes(spec: &HeaderModifier) -> Result<HeaderChanges, String> {
 
 fn name_and_value(header: &Header) -> Result<(Str, Str), String> {
     if header.value.contains(|character: char| character.is_ascii_control() && character != '\t') {
-        return Err(format!("the value of the header {} has a control character", header.name));
+        return Err(format!("the value of header {} contains a control character", header.name));
     }
     Ok((header.name.text().to_lowercase().into(), header.value.clone()))
 }

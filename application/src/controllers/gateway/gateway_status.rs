@@ -88,7 +88,7 @@ pub(super) fn write_for_gateway(
     let unresolved = details.invalid_identity.clone().or_else(|| first_unresolved(&findings.listeners));
     let mut states = vec![accepted, programmed, State::unless("ResolvedRefs", unresolved.as_ref())];
     if admits_unverified_clients(&gateway.spec) {
-        let cause = Problem::new("ConfigurationChanged", "clients without a valid certificate are admitted");
+        let cause = Problem::new("ConfigurationChanged", "clients without a valid certificate are allowed");
         states.push(State::new("InsecureFrontendValidationMode", true, cause));
     }
 

@@ -84,7 +84,7 @@ fn reconcile_set(view: &mut View<'_>, gateway: &Owner<'_>, set: &Owner<'_>) {
     let listeners = view.check_listeners(&ListenerContext { gateway, owner: set, senior });
 
     let rejection = if !view.admits_listeners_of(gateway, &set.source) {
-        let message = format!("allowedListeners of {} does not admit this namespace", gateway.source);
+        let message = format!("allowedListeners of {} does not allow this namespace", gateway.source);
         Some(Problem::new("NotAllowed", message))
     } else if let Some(problem) = view.rejection_of(gateway) {
         Some(Problem::new("ParentNotAccepted", problem.message))
@@ -177,7 +177,7 @@ impl<'a> View<'a> {
             return Some(unsupported_parameters());
         }
         if gateway.spec.addresses.iter().any(|address| !address.is_supported()) {
-            return Some(Problem::new("UnsupportedAddress", "addresses must be IPv4 addresses of the type IPAddress"));
+            return Some(Problem::new("UnsupportedAddress", "addresses must be IPv4 addresses of type IPAddress"));
         }
         None
     }

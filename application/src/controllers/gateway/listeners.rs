@@ -125,7 +125,7 @@ fn conflict_between(spec: &ListenerSpec, rival: &ListenerSpec) -> Option<Problem
     } else {
         return None;
     };
-    Some(Problem::new(reason, format!("listener {} has port {} too", rival.name.text(), rival.port)))
+    Some(Problem::new(reason, format!("listener {} also uses port {}", rival.name.text(), rival.port)))
 }
 
 impl View<'_> {
@@ -141,8 +141,7 @@ impl View<'_> {
             let mut checked = self.check_listener(around, spec, &mut budget);
             budget.charge(&identity);
             if budget.is_exceeded() && (checked.terminates_tls() || identity.is_some()) {
-                let message =
-                    "the certificates of the listeners are too large for one object: move some to a ListenerSet";
+                let message = "the listeners' certificates are too large for one object: move some to a ListenerSet";
                 checked.rejection.get_or_insert(Problem::new("TooManyCertificates", message));
             }
             listeners.push(checked);
@@ -170,7 +169,7 @@ impl View<'_> {
             checked.rejection = Some(Problem::new("UnsupportedProtocol", "the protocol must be HTTP, HTTPS or TLS"));
         }
         if allows_impossible_kind(spec) {
-            let message = "allowedRoutes has a kind that this protocol cannot serve";
+            let message = "allowedRoutes lists a kind that this protocol cannot serve";
             checked.unresolved = Some(Problem::new("InvalidRouteKinds", message));
         }
         if checked.terminates_tls() && !budget.is_exceeded() {
@@ -236,7 +235,10 @@ impl View<'_> {
             checked.unresolved = authorities.problem;
         }
         if authorities.pem.is_empty() {
-            checked.rejection.get_or_insert(Problem::new("NoValidCACertificate", "no authority for clients is valid"));
+            checked.rejection.get_or_insert(Problem::new(
+                "NoValidCACertificate",
+                "no CA certificate for client validation is valid",
+            ));
         } else if validation.is_optional() {
             // With an empty list of authorities, the listener asks clients for a certificate but admits all of them.
             checked.listener.client_authorities = Some(Arc::from(""));

@@ -68,13 +68,13 @@ fn attach_to_parents(
             continue;
         };
         let Some(gateway) = view.gateway_of(&parent) else {
-            view.outcome.why.push(format!("its parent {source} has no class of Steersman"));
+            view.outcome.why.push(format!("its parent {source} does not use a Steersman GatewayClass"));
             continue;
         };
         let listeners = if view.admits_listeners_of(&gateway, &parent.source) {
             view.attach(route, &reference.fields, &parent)
         } else {
-            Err(Problem::new("NoMatchingParent", format!("{} does not admit {source}", gateway.source)))
+            Err(Problem::new("NoMatchingParent", format!("{} does not allow {source}", gateway.source)))
         };
         let rejection = match listeners {
             Ok(listeners) => {

@@ -29,7 +29,7 @@ enum Ignored {
     Unknown,
     #[error("its value must be {0}")]
     Invalid(&'static str),
-    #[error("{0:?} is no address or CIDR range, so no proxy is trusted")]
+    #[error("{0:?} is not an IP address or CIDR range, so no proxy is trusted")]
     InvalidRange(String),
     #[error("it has more than {MAX_TRUSTED_RANGES} ranges, so no proxy is trusted")]
     TooManyRanges,
@@ -39,7 +39,7 @@ enum Ignored {
     UnusedProxies,
     #[error("it needs use-forwarded-headers")]
     UnusedHeader,
-    #[error("the certificate has about 1 MiB: remove what is not part of its chain")]
+    #[error("the certificate is too large (about 1 MiB): remove anything that is not part of its chain")]
     TooLarge,
 }
 
@@ -137,7 +137,7 @@ fn error_status(text: &str) -> Result<u16, Ignored> {
 fn header_name(text: &str) -> Result<Str, Ignored> {
     let is_valid = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_');
     if !is_valid || text.is_empty() || text.len() > MAX_NAME_BYTES {
-        return Err(Ignored::Invalid("the name of a header"));
+        return Err(Ignored::Invalid("a header name"));
     }
     Ok(text.to_ascii_lowercase().into())
 }

@@ -173,7 +173,7 @@ impl<'a> View<'a> {
         }) {
             return Ok(());
         }
-        let message = format!("no ReferenceGrant in namespace {} lets {from} use {to}", to.namespace);
+        let message = format!("no ReferenceGrant in namespace {} allows {from} to use {to}", to.namespace);
         Err(Problem::new("RefNotPermitted", message))
     }
 

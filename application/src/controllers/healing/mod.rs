@@ -234,7 +234,7 @@ fn replace(pod: &Pod, new: Pod, reason: &str, now: Time, outcome: &mut Outcome) 
     let from = &pod.spec.node_name;
     let to = new.spec.node_name.clone();
     let action = if to.is_empty() {
-        format!("recreated without a node, because {from} has failed")
+        format!("recreated without a node, because {from} failed")
     } else {
         format!("recreated on {to}")
     };

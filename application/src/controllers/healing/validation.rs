@@ -37,7 +37,7 @@ pub(super) fn objection(snapshot: &Snapshot, pod: &Pod, remedy: &Remedy) -> Opti
     }
     let shortages = allocated.shortages(&allocatable, &pod.requests());
     let resource = &shortages.first()?.resource;
-    Some(format!("the healer chose the node {:?}, which has too little {resource}: not moved", to.as_str()))
+    Some(format!("the healer chose the node {:?}, which has insufficient {resource}: not moved", to.as_str()))
 }
 
 /// Reports an objection as a condition and an event, or removes the condition if there is no objection any more.

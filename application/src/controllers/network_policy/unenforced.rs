@@ -40,13 +40,13 @@ fn gap(pod: &Pod, snapshot: &Snapshot) -> Option<(&'static str, String)> {
         Attachment::Simulated | Attachment::HostNetwork => None,
         Attachment::Container | Attachment::Loopback if !is_enforced_on(node) => Some((
             "NetworkPolicyNotEnforced",
-            format!("node {name} enforces no policy, since it is not routed: see its condition PodNetwork"),
+            format!("node {name} does not enforce policies, because it has no router: see its PodNetwork condition"),
         )),
         Attachment::Container => None,
         Attachment::Loopback => Some((
             "NetworkPolicyPartlyEnforced",
-            "it uses the network of its host, so only what containers of that host send to it is filtered: run it \
-             as a container"
+            "it uses the host network, so only traffic from containers on that host is filtered: run it as a \
+             container"
                 .into(),
         )),
     }

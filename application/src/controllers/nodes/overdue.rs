@@ -63,11 +63,11 @@ impl Reconciler for Overdue {
             outcome.requeue_after(due.since(now.time) + Duration::from_secs(1));
             return outcome;
         }
-        let message = "Termination is overdue: the pod no longer counts for the resource quotas of its namespace";
+        let message = "Termination is overdue: the pod no longer counts toward its namespace's resource quotas";
         let mut released = Pod::clone(pod);
         let condition = Condition::new(RELEASED, true, "Overdue", message, now.time.truncated());
         set_condition(&mut released.status.conditions, condition);
-        outcome.why.push("termination is overdue: it no longer counts for resource quotas".into());
+        outcome.why.push("termination is overdue: it no longer counts toward resource quotas".into());
         outcome.writes.push(Write::Update(Object::Pod(Arc::new(released)), Part::Status));
         outcome
     }

@@ -159,7 +159,7 @@ fn interruption(pod: &Pod) -> Option<Problem> {
             .is_some_and(|exit| [INTERRUPTED, STATUS_UNKNOWN].contains(&exit.reason.as_str()))
     };
     let status = containers(pod).find(was_interrupted)?;
-    Some(Problem::of_container(pod, status, "was ended by a stop of its node"))
+    Some(Problem::of_container(pod, status, "was terminated when its node stopped"))
 }
 
 /// Finds a container that has ended for good with an error, or for the second time.
@@ -198,14 +198,14 @@ fn why_incomplete(pod: &Pod) -> Problem {
 fn why_unready(pod: &Pod) -> Problem {
     let plain = |message: &str| Problem { message: format!("pod {} {message}", pod.metadata.name), container: None };
     if let Some(scheduled) = condition(&pod.status.conditions, "PodScheduled").filter(|it| !it.is_true()) {
-        return plain(&format!("has no node: {}", scheduled.message));
+        return plain(&format!("is not scheduled: {}", scheduled.message));
     }
     let Some(status) = containers(pod).find(|status| !status.ready.0) else { return plain("is starting") };
     match (failed_exit(status), &status.state.waiting) {
         (Some(exit), _) => exit_problem(pod, status, exit),
         (None, Some(waiting)) if waiting.message.is_empty() => plain("is starting"),
         (None, Some(waiting)) => plain(&format!("cannot start yet: {}", waiting.message)),
-        (None, None) => Problem::of_container(pod, status, "runs, but is not ready"),
+        (None, None) => Problem::of_container(pod, status, "is running, but is not ready"),
     }
 }
 

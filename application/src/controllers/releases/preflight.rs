@@ -39,7 +39,7 @@ pub(super) enum Objection {
          the path, or confirm with `--drop-host {host}`"
     )]
     DropsSite { url: String, host: Str, requests: u64 },
-    #[error("the check path {path:?} of ingress/{ingress} matches none of its rules: write a path such as /up")]
+    #[error("the check path {path:?} of ingress/{ingress} does not match any of its rules: use a path such as /up")]
     CheckPath { ingress: Str, path: Str },
     #[error("service/{service} would select no pods, so {url} would be down: fix its selector")]
     NoPods { service: Str, url: String },

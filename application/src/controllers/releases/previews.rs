@@ -26,13 +26,13 @@ pub(in crate::controllers) struct Previews;
 /// The reason why a preview gets no namespace.
 #[derive(Debug, thiserror::Error)]
 enum Refusal {
-    #[error("{0} is no valid name of a namespace: choose a shorter name of lower-case letters, digits and hyphens")]
+    #[error("{0} is not a valid namespace name: choose a shorter name of lower-case letters, digits and hyphens")]
     Name(String),
-    #[error("the namespace {0} exists, and is not that of a preview: choose another name")]
+    #[error("namespace {0} already exists and is not a preview: choose another name")]
     Taken(String),
     #[error("a preview cannot have previews of its own")]
     Nested,
-    #[error("a namespace may have {MAX_PREVIEWS} previews: delete one of them")]
+    #[error("a namespace can have at most {MAX_PREVIEWS} previews: delete one of them")]
     TooMany,
 }
 
@@ -128,7 +128,7 @@ fn provide(key: &Key, name: &str, snapshot: &Snapshot, outcome: &mut Outcome) ->
         return Err(Refusal::Taken(name.to_owned()));
     }
     if namespace.is_terminating() {
-        outcome.why.push("the namespace of an earlier preview with this name is ending".to_owned());
+        outcome.why.push("the namespace of an earlier preview with this name is still terminating".to_owned());
         return Ok(false);
     }
     let mut changed = Namespace::clone(namespace);

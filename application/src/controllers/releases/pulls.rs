@@ -63,8 +63,9 @@ pub(super) fn advance(pulls: &[Pull], snapshot: &Snapshot, now: Time, writes: &m
             Some(pod) if has_pulled(pod) => continue,
             Some(pod) => {
                 if let Some(cause) = health::lasting_obstacle(pod, now) {
-                    let message =
-                        format!("{workload} keeps its old pods, since node {node} cannot get the new image: {cause}");
+                    let message = format!(
+                        "{workload} keeps its old pods, because node {node} cannot pull the new image: {cause}"
+                    );
                     return PullsVerdict::Failed(Problem { message, container: None });
                 }
             }

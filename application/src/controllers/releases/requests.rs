@@ -195,8 +195,8 @@ impl Rise {
         };
         let result = match self.outcome {
             Outcome::Unanswered => "got no response",
-            Outcome::Regressed => "got a status 4xx for paths that used to work",
-            Outcome::ServerError | Outcome::Succeeded | Outcome::ClientError => "got a status 5xx",
+            Outcome::Regressed => "got a 4xx status for paths that used to work",
+            Outcome::ServerError | Outcome::Succeeded | Outcome::ClientError => "got a 5xx status",
         };
         let example = match &self.example {
             Some(FailedRequest { status: ABANDONED, path }) => format!(" (for example {path})"),
@@ -205,7 +205,7 @@ impl Rise {
         };
         let Rise { now, before, .. } = self;
         format!(
-            "{} of {} requests {site} {result}{example}, against {} of {} before the release",
+            "{} of {} requests {site} {result}{example}, compared with {} of {} before the release",
             now.failures, now.requests, before.failures, before.requests
         )
     }

@@ -313,7 +313,7 @@ impl Check {
                 format!("; before the release, it {before}. If that is intended, choose another path with `check_path`")
             }
             Some(before) if *before != failure.result => format!("; before the release, it {before}"),
-            _ if self.site.is_chosen => "; the check path has to succeed, so make sure that it is right".to_owned(),
+            _ if self.site.is_chosen => "; the check path must succeed, so make sure that it is correct".to_owned(),
             _ if matches!(failure.result.response, Response::Refused { .. }) => String::new(),
             _ => "; if that is normal for this path, choose another with `check_path`".to_owned(),
         };

@@ -23,7 +23,7 @@ pub(super) enum Start {
 /// The reason why a release cannot start.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Refusal {
-    #[error("release {0} has not succeeded, or is no longer kept")]
+    #[error("release {0} did not succeed, or is no longer kept")]
     NoSource(u64),
     #[error("one of its objects is malformed: {0}")]
     Malformed(#[from] DecodeError),

@@ -277,7 +277,8 @@ impl<'a> DriverVolume<'a> {
 
     fn explain_conflict(&self, holder: &Str, pods: &[&Arc<Pod>], outcome: &mut Outcome) {
         let mut message = format!(
-            "Multi-Attach error for volume \"{}\": it can be on one node only, and node {holder} still has it",
+            "Multi-Attach error for volume \"{}\": it can only be attached to one node, and is still attached to node \
+             {holder}",
             self.volume.metadata.name
         );
         if self.snapshot.get::<Node>("", holder).is_some_and(|node| unreachable_since(node).is_some()) {

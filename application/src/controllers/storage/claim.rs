@@ -323,13 +323,14 @@ fn stranded(snapshot: &Snapshot, claim: &Claim) -> Option<String> {
     // Deleting the claim would delete its standby too.
     if let Some(standby) = Copies::of(volume).and_then(|copies| copies.standby).filter(|it| it.taken_at.is_some()) {
         return Some(format!(
-            "The latest data of claim {claim} is on node {name}, which {state}. Start it, or go on from the standby on \
+            "The latest data of claim {claim} is on node {name}, which {state}. Start it, or promote the standby on \
              node {} with `steer volume promote {claim} -n {namespace}`",
             standby.node
         ));
     }
     Some(format!(
-        "The data of claim {claim} is only on node {name}, which {state}. Start it, or delete {to_delete} to begin empty"
+        "The data of claim {claim} is only on node {name}, which {state}. Start it, or delete {to_delete} to start \
+         with an empty volume"
     ))
 }
 

@@ -329,10 +329,9 @@ fn a_stranded_claim_names_its_standby_once_that_can_be_promoted() {
     cluster.converge(&mut Storage::default());
     cluster.remove(&Key::cluster(Kind::Node, "n1"));
     let volume = cluster.get::<PersistentVolumeClaim>("d", "c").spec.volume_name.clone();
-    let with_standby = "The latest data of claim c is on node n1, which was deleted. Start it, or go on from the standby \
+    let with_standby = "The latest data of claim c is on node n1, which was deleted. Start it, or promote the standby \
         on node n2 with `steer volume promote c -n d`";
-    let without =
-        "The data of claim c is only on node n1, which was deleted. Start it, or delete the claim to begin empty";
+    let without = "The data of claim c is only on node n1, which was deleted. Start it, or delete the claim to start with an empty volume";
     for (taken_at, expected) in [(None, without), (Some(cluster.now.time), with_standby)] {
         let standby = StandbyRecord { node: "n2".into(), taken_at, ..StandbyRecord::default() };
         let copies = Copies { standby: Some(standby), ..Copies::default() };

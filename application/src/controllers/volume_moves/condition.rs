@@ -10,14 +10,14 @@ use steersman_domain::{Condition, Object, PersistentVolumeClaim, Time};
 fn describe(copies: &Copies, now: Time) -> Condition {
     let Some(standby) = &copies.standby else {
         let reason = copies.obstacle.as_deref().unwrap_or("no pod has used the volume yet");
-        let message = format!("the claim asks for a standby, but {reason}");
+        let message = format!("the claim requests a standby, but {reason}");
         return Condition::new(STANDBY_CONDITION, false, "NoStandby", message, now);
     };
     let node = &standby.node;
     let (reason, message) = match (&standby.failure, standby.taken_at) {
-        (Some(failure), _) => ("RoundFailed", format!("the last round to node {node} has failed: {failure}")),
+        (Some(failure), _) => ("RoundFailed", format!("the last sync to node {node} failed: {failure}")),
         (None, None) => ("Copying", format!("node {node} has no complete copy yet")),
-        (None, Some(taken_at)) => ("Copied", format!("node {node} has the data of {taken_at}")),
+        (None, Some(taken_at)) => ("Copied", format!("node {node} has data from {taken_at}")),
     };
     let condition = Condition::new(STANDBY_CONDITION, reason == "Copied", reason, message, now);
     Condition { last_probe_time: standby.taken_at, ..condition }

@@ -15,7 +15,7 @@ pub(super) fn complete(snapshot: &Snapshot, group: Group<'_>, now: Time) -> Outc
         let stage = std::mem::take(&mut member.copies.stage);
         let target = member.copies.standby_node().and_then(|name| snapshot.get::<Node>("", name));
         let Some(volume) = target.and_then(|node| relocated(member.volume, node)) else {
-            outcome.why.push("the node of the standby is gone: the volume stays".into());
+            outcome.why.push("the standby's node no longer exists: the volume is not moved".into());
             outcome.writes.extend(member.write(PersistentVolume::clone(member.volume), false));
             continue;
         };
@@ -47,8 +47,8 @@ fn swap_roles(member: &mut Member<'_>, stage: Stage, from: &Str, now: Time) -> S
     copies.obstacle = None;
     let message = if stage == Stage::Promoted {
         format!(
-            "The standby on node {to} is now the volume. Writes after {taken_at} are lost, unless node {from} still has \
-             its directory, which is left alone"
+            "The standby on node {to} is now the volume. Writes after {taken_at} are lost, unless node {from} still \
+             has its directory, which is left untouched"
         )
     } else {
         let mut cleanup = Cleanup::RemoveDirectory;
@@ -57,7 +57,7 @@ fn swap_roles(member: &mut Member<'_>, stage: Stage, from: &Str, now: Time) -> S
             copies.standby = Some(StandbyRecord { node: from.clone(), taken_at: Some(taken_at), ..Default::default() });
         }
         copies.leftovers.push(Leftover { node: from.clone(), cleanup, generation: copies.generation });
-        format!("The volume has moved from node {from} to node {to}")
+        format!("The volume moved from node {from} to node {to}")
     };
     copies.ending = Some(Ending { has_succeeded: true, message: message.clone() });
     message

@@ -210,7 +210,7 @@ impl<'a> Plan<'a> {
             let is_earlier = meta.creation_timestamp.is_some_and(|created| created.truncated() <= moved_at);
             if is_elsewhere && is_earlier && meta.controller().is_some() && !meta.is_deleting() {
                 let options = DeleteOptions { uid: Some(meta.uid.clone()), ..DeleteOptions::default() };
-                self.outcome.why.push(format!("{} is on a node that the volume has left", pod.key()));
+                self.outcome.why.push(format!("{} is on a node that no longer holds the volume", pod.key()));
                 self.outcome.writes.push(Write::Delete(pod.key(), options));
             }
         }
@@ -225,9 +225,7 @@ impl<'a> Plan<'a> {
         let has_request = group.annotation(MOVE_TO).or(group.annotation(PROMOTE)).is_some();
         for member in &mut group.members {
             if let (Some(node), Some(taken_at)) = (member.copies.standby_node(), member.copies.taken_at()) {
-                outcome
-                    .why
-                    .push(format!("the standby of {} on node {node} has the data of {taken_at}", member.title()));
+                outcome.why.push(format!("the standby of {} on node {node} has data from {taken_at}", member.title()));
             }
             if has_request {
                 member.copies.ending = None;

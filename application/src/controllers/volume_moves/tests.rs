@@ -235,7 +235,7 @@ fn a_move_copies_before_it_evicts_and_removes_the_old_directory_last() {
 fn a_move_that_cannot_work_is_refused_before_any_eviction() {
     type Prepare = fn(&mut World);
     let cases: [(&str, Prepare, &str); 5] = [
-        ("a", |_| {}, "on node a already"),
+        ("a", |_| {}, "already on node a"),
         ("x", |_| {}, "there is no node x"),
         ("b", |world| world.edit_node("b", |node| node.spec.unschedulable = true), "node b is cordoned"),
         (
@@ -357,18 +357,18 @@ fn a_drain_does_not_part_the_volumes_of_a_pod() {
     world.edit_node("a", |node| node.spec.unschedulable = true);
     world.end_pod();
     assert_eq!(world.state(), "a b Settled");
-    assert!(world.obstacle().starts_with("claim log belongs to the same pods"), "{}", world.obstacle());
+    assert!(world.obstacle().starts_with("claim log is used by the same pods"), "{}", world.obstacle());
 }
 
 #[test]
 fn a_lost_volume_waits_for_a_request_and_for_the_fence() {
     let mut world = World::with_standby();
     world.request(PROMOTE, "true");
-    assert!(world.refusal().contains("a move loses nothing"), "{}", world.refusal());
+    assert!(world.refusal().contains("move the volume without losing data"), "{}", world.refusal());
     world.set_ready("a", false);
     world.request(PROMOTE, "true");
     assert_eq!(world.state(), "a b Settled");
-    assert!(world.obstacle().starts_with("pod db may still run on node a"), "{}", world.obstacle());
+    assert!(world.obstacle().starts_with("pod db may still be running on node a"), "{}", world.obstacle());
     world.end_pod();
     assert_eq!(world.state(), "a b Promoting");
     world.succeed();
@@ -382,7 +382,7 @@ fn a_request_for_a_promotion_ends_when_the_node_returns() {
     world.set_ready("a", false);
     world.request(PROMOTE, "true");
     world.set_ready("a", true);
-    assert!(world.refusal().contains("a move loses nothing"), "{}", world.refusal());
+    assert!(world.refusal().contains("move the volume without losing data"), "{}", world.refusal());
     world.set_ready("a", false);
     world.end_pod();
     assert_eq!(world.state(), "a b Settled");

@@ -259,7 +259,9 @@ impl CronJobPass<'_> {
         let running: Vec<&Arc<Job>> = self.active().collect();
         match spec.concurrency_policy.as_str() {
             "Forbid" if !running.is_empty() => {
-                outcome.why.push(format!("{} is still running: the Job for {due} waits", running[0].metadata.name));
+                outcome
+                    .why
+                    .push(format!("{} is still running: the Job for {due} is delayed", running[0].metadata.name));
                 let message = "Not starting job because prior execution is running and concurrency policy is Forbid";
                 return self.record_event("JobAlreadyActive", message.into(), due, state, outcome);
             }

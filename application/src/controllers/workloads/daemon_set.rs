@@ -83,7 +83,7 @@ impl Reconciler for DaemonSets {
         let selector = match Selector::from_labels(&set.spec.selector) {
             Ok(selector) if !selector.is_empty() => selector,
             _ => {
-                outcome.why.push("the selector is empty or invalid: nothing is done".into());
+                outcome.why.push("the selector is empty or invalid: skipping".into());
                 return outcome;
             }
         };
@@ -230,7 +230,7 @@ impl DaemonSetPass<'_> {
         let wait = wait_before_deletion(pod, self.now.time);
         if has_ended_by_own_policy(pod) && !wait.is_zero() {
             let name = &pod.metadata.name;
-            outcome.why.push(format!("the restartPolicy of a container has ended pod {name}: backing off"));
+            outcome.why.push(format!("pod {name} terminated because of a container's restartPolicy: backing off"));
             outcome.requeue_after(wait);
             return false;
         }

@@ -69,7 +69,7 @@ impl Reconciler for Deployments {
         };
         let selector = match Selector::from_labels(&deployment.spec.selector) {
             Ok(selector) if !selector.is_empty() => selector,
-            Ok(_) => return explained("the selector is empty and would match every ReplicaSet: nothing is done"),
+            Ok(_) => return explained("the selector is empty and would match every ReplicaSet: skipping"),
             Err(error) => return explained(&format!("invalid selector: {error}")),
         };
         let mut rollout = Rollout {

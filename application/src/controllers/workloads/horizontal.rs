@@ -263,7 +263,7 @@ fn apply_decision(
     conditions.extend(decision.conditions);
     let desired = decision.replicas.unwrap_or(target.spec_replicas);
     if desired == target.spec_replicas {
-        outcome.why.push(format!("{desired} replicas stay: {}", summarize(&conditions)));
+        outcome.why.push(format!("keeping {desired} replicas: {}", summarize(&conditions)));
     } else {
         let message = format!("New size: {desired}; reason: {}", decision.reason);
         outcome.why.push(message.clone());

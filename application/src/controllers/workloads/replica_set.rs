@@ -118,7 +118,7 @@ impl ReplicaSets {
         }
         let selector = match Selector::from_labels(&set.spec.selector) {
             Ok(selector) if !selector.is_empty() => selector,
-            Ok(_) => return explained("the selector is empty and would match every pod: nothing is done"),
+            Ok(_) => return explained("the selector is empty and would match every pod: skipping"),
             Err(error) => return explained(&format!("invalid selector: {error}")),
         };
         let mut pods = claim(&**set, &selector, snapshot, Pod::is_active, &mut outcome);
@@ -219,13 +219,13 @@ impl ReplicaSetPass<'_> {
         }
         if let Some(refusals) = self.refusals.filter(|refusals| !refusals.wait.is_zero()) {
             let pod = &refusals.last.metadata.name;
-            outcome.why.push(format!("{missing} pods are missing, but a node has refused {pod}: backing off"));
+            outcome.why.push(format!("{missing} pods are missing, but a node rejected {pod}: backing off"));
             outcome.requeue_after(refusals.wait);
             return;
         }
         let wait = wait_after_ends(self.snapshot.controlled::<Pod>(&self.set.metadata.uid), self.now);
         if !wait.is_zero() {
-            let cause = "earlier ones have ended under the restartPolicy of a container";
+            let cause = "earlier ones terminated because of a container's restartPolicy";
             outcome.why.push(format!("{missing} pods are missing, but {cause}: backing off"));
             outcome.requeue_after(wait);
             return;

@@ -74,7 +74,7 @@ impl Reconciler for StatefulSets {
         let selector = match Selector::from_labels(&set.spec.selector) {
             Ok(selector) if !selector.is_empty() => selector,
             _ => {
-                outcome.why.push("the selector is empty or invalid: nothing is done".into());
+                outcome.why.push("the selector is empty or invalid: skipping".into());
                 return outcome;
             }
         };
@@ -195,11 +195,11 @@ impl StatefulSetPass<'_> {
                     true
                 }
                 Some(pod) if is_refused(pod) => {
-                    self.replace_later(pod, "a node has refused", outcome);
+                    self.replace_later(pod, "a node rejected", outcome);
                     true
                 }
                 Some(pod) if has_ended_by_own_policy(pod) => {
-                    self.replace_later(pod, "the restartPolicy of a container has ended", outcome);
+                    self.replace_later(pod, "a container's restartPolicy terminated", outcome);
                     true
                 }
                 Some(pod) if pod.is_terminal() => {
@@ -208,7 +208,7 @@ impl StatefulSetPass<'_> {
                     true
                 }
                 Some(pod) if !pod.is_ready() && self.is_abandoned(pod) && !self.is_held(pod, outcome) => {
-                    outcome.why.push(format!("pod {} has an abandoned template: recreating it", pod.metadata.name));
+                    outcome.why.push(format!("pod {} uses an abandoned template: recreating it", pod.metadata.name));
                     self.delete(pod, outcome);
                     true
                 }
@@ -302,7 +302,7 @@ impl StatefulSetPass<'_> {
                 return;
             }
             missing += usize::from(is_available);
-            outcome.why.push(format!("pod {} has another template: replacing it", pod.metadata.name));
+            outcome.why.push(format!("pod {} uses an outdated template: replacing it", pod.metadata.name));
             self.delete(pod, outcome);
         }
     }
@@ -329,7 +329,7 @@ impl StatefulSetPass<'_> {
             gate::add(&mut pod);
         }
         if let Some(other) = self.snapshot.get::<Pod>(&self.key.namespace, &pod.metadata.name) {
-            outcome.why.push(format!("pod {} exists already and belongs to another owner", other.metadata.name));
+            outcome.why.push(format!("pod {} already exists and belongs to another owner", other.metadata.name));
             return true;
         }
         if !self.ensure_claims(ordinal, None, outcome) {

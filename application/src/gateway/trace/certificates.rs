@@ -21,7 +21,7 @@ impl Tracer<'_> {
         let fallback = if settings.uses_forwarded_headers || settings.uses_proxy_protocol {
             "a trusted proxy may terminate TLS"
         } else if has_default {
-            "the default certificate replaces a missing one"
+            "the default certificate is used when one is missing"
         } else if !entry.filters.iter().any(|filter| matches!(filter, Filter::RequireTls(_))) {
             "HTTP requests are not redirected to HTTPS"
         } else {

@@ -52,8 +52,8 @@ impl Tracer<'_> {
             self.step(works, &obstacle.reason, message);
         } else if self.trace.addresses.is_empty() {
             let message = format!(
-                "no host serves port {}: service {}/{} has only its cluster IP {cluster_ip}, since no ready node is a \
-                 gateway",
+                "no host serves port {}: service {}/{} has only its cluster IP {cluster_ip}, because no ready node is \
+                 a gateway",
                 at.port, at.namespace, at.name
             );
             self.step(false, "NoAddress", message);

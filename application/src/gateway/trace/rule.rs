@@ -34,7 +34,7 @@ impl Tracer<'_> {
                 reason => is_intact && OF_SOME_RULES.contains(&reason),
             };
             if is_elsewhere {
-                self.step(true, &problem.reason, format!("only for other requests: {}", problem.message));
+                self.step(true, &problem.reason, format!("affects only other requests: {}", problem.message));
             } else {
                 self.explain_problem(problem);
             }
@@ -73,11 +73,11 @@ impl Tracer<'_> {
                     self.step(true, "Redirect", "it redirects".into());
                     return;
                 }
-                Filter::Clients(..) => self.step(true, "Access", "other clients than the admitted ones get 403".into()),
+                Filter::Clients(..) => self.step(true, "Access", "clients outside the allowed ranges get 403".into()),
                 Filter::BasicAuth(..) | Filter::ExternalAuth(_) if is_for_challenges => {}
                 Filter::BasicAuth(..) => self.step(true, "Access", "clients without a password get 401".into()),
                 Filter::ExternalAuth(auth) => {
-                    self.step(true, "Access", format!("{} decides on each request", auth.url));
+                    self.step(true, "Access", format!("{} authorizes each request", auth.url));
                 }
                 _ => {}
             }
@@ -87,7 +87,7 @@ impl Tracer<'_> {
 
     fn explain_backends(&mut self, rule: &Rule) {
         if rule.backends.iter().all(|backend| backend.weight == 0) {
-            self.step(false, "NoBackend", "the rule has no backend with a weight: 500".into());
+            self.step(false, "NoBackend", "the rule has no backend with a non-zero weight: 500".into());
         }
         for backend in rule.backends.iter().filter(|backend| backend.weight > 0) {
             self.explain_backend(backend);
@@ -99,7 +99,7 @@ impl Tracer<'_> {
         let Ok(target) = &backend.target else { return };
         self.passage.backends.insert(target.service.clone());
         match ready_endpoints(self.snapshot, &target.service) {
-            Ok(pods) => self.step(true, "Backend", format!("service {} leads to {pods}", target.service)),
+            Ok(pods) => self.step(true, "Backend", format!("service {} routes to {pods}", target.service)),
             Err(finding) => self.step(false, finding.reason, format!("{}: 503", finding.message)),
         }
     }

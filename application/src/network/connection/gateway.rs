@@ -94,18 +94,15 @@ impl Passage {
             gateway_nodes(snapshot).filter_map(|node| Some((node, self.address_of(node)?))).collect();
         let mut targets = targets(snapshot, &self.backends);
         if nodes.is_empty() {
-            reachability.untried.push("all ways: no ready node that runs real pods serves the listener".into());
+            reachability.untried.push("all paths: no ready node that runs real pods serves the listener".into());
         } else if nodes.len() > MAX_NODES {
-            reachability.untried.push(format!(
-                "the ways from {} further nodes, which were not derived either",
-                nodes.len() - MAX_NODES
-            ));
+            reachability
+                .untried
+                .push(format!("the paths from {} more nodes, which were not analyzed either", nodes.len() - MAX_NODES));
         }
         if targets.len() > MAX_ENDPOINTS {
             let further = targets.len() - MAX_ENDPOINTS;
-            reachability
-                .untried
-                .push(format!("the ways to {further} further endpoints, which were not derived either"));
+            reachability.untried.push(format!("the paths to {further} more endpoints, which were not analyzed either"));
         }
         nodes.truncate(MAX_NODES);
         targets.truncate(MAX_ENDPOINTS);
@@ -117,7 +114,7 @@ impl Passage {
                 if let Some(external) = external_address(node) {
                     reachability
                         .untried
-                        .push(format!("the way from {external} through the NAT of node {}", node.metadata.name));
+                        .push(format!("the path from {external} through the NAT of node {}", node.metadata.name));
                 }
             }
             for target in &targets {
@@ -152,17 +149,20 @@ impl Passage {
         // The author of an EndpointSlice chooses its addresses, and must not learn from trials what listens elsewhere.
         let pod = peer.as_ref().and_then(|peer| peer.pod).filter(|pod| pod.status.pod_ip == address);
         let (Some(peer), Some(pod)) = (&peer, pod) else {
-            return note_once(reachability, format!("the ways to {address}: it is no pod of the backend's namespace"));
+            return note_once(
+                reachability,
+                format!("the paths to {address}: it is not a pod in the backend's namespace"),
+            );
         };
         let mut finding = paths.filtered(peer, target.port);
         if !finding.works {
             if finding.reason == "IngressDenied" && paths.source.is_routed() {
                 let peer = format!("podSelector: {{matchLabels: {{{SERVICE_LABEL}: \"true\"}}}}");
-                finding.message.push_str(&format!("; a rule with the peer `{peer}` admits it"));
+                finding.message.push_str(&format!("; a rule with the peer `{peer}` would allow it"));
             }
             reachability.derived.push(finding);
         } else if peer.attachment == Attachment::Simulated {
-            note_once(reachability, format!("the ways to {}: it is simulated", peer.name));
+            note_once(reachability, format!("the paths to {}: it is simulated", peer.name));
         } else if !self.has_failed {
             // A proxy knows an endpoint without a reference by its address.
             let known_as = target.endpoint.target_ref.as_ref().map_or(pod.status.pod_ip.as_str(), |to| to.uid.as_str());

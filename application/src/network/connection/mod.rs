@@ -224,6 +224,6 @@ fn peer_of<'a>(snapshot: &'a Snapshot, endpoint: &Endpoint) -> Result<Peer<'a>, 
     match (pod, address.parse()) {
         (Some(pod), _) => Peer::running(snapshot, pod),
         (None, Ok(address)) => Ok(Peer::outside(address)),
-        (None, Err(_)) => Err(Finding::stop("NoEndpoints", format!("the endpoint {address} is no IPv4 address"))),
+        (None, Err(_)) => Err(Finding::stop("NoEndpoints", format!("the endpoint {address} is not an IPv4 address"))),
     }
 }

@@ -35,7 +35,7 @@ impl<'a> Peer<'a> {
     pub(super) fn running(snapshot: &'a Snapshot, pod: &'a Pod) -> Result<Self, Finding> {
         let name = format!("pod {}/{}", pod.metadata.namespace, pod.metadata.name);
         let Some(own) = pod.status.pod_ip.parse().ok().filter(|_| !pod.is_terminal()) else {
-            return Err(Finding::stop("NotRunning", format!("{name} does not run, so it has no address")));
+            return Err(Finding::stop("NotRunning", format!("{name} is not running, so it has no address")));
         };
         let node = snapshot.get::<Node>("", &pod.spec.node_name).map(|node| &**node);
         let attachment = Attachment::of(pod, snapshot);
@@ -108,7 +108,7 @@ impl Paths<'_> {
             _ if self.shares_host(to) => None,
             (Attachment::Loopback, _) => Some("its address is a loopback address there".to_owned()),
             (Attachment::Container, Some(peer)) => {
-                Some(format!("the condition PodNetwork of the node of {} is not True", peer.name))
+                Some(format!("the PodNetwork condition on the node of {} is not True", peer.name))
             }
             (Attachment::Container | Attachment::HostNetwork | Attachment::Simulated, _) => None,
         };
@@ -134,7 +134,7 @@ impl Paths<'_> {
             works: true,
             reason: "Allowed",
             policies: Vec::new(),
-            message: format!("nothing stops connections to {target}"),
+            message: format!("nothing blocks connections to {target}"),
         };
         for (is_egress, peer, is_filtered) in [(true, from, !from.is_on_host()), (false, to, filters_ingress)] {
             let Some(pod) = peer.pod else { continue };
@@ -146,7 +146,7 @@ impl Paths<'_> {
             let direction = if is_egress { "egress" } else { "ingress" };
             let rules = format!("{direction} rule of NetworkPolicy {}", names.join(" or "));
             if !is_filtered || !peer.is_routed() {
-                finding.message.push_str(&format!("; no {rules} is enforced on this way"));
+                finding.message.push_str(&format!("; no {rules} is enforced on this path"));
                 continue;
             }
             if !self.is_allowed(pod, is_egress, to, port) {
@@ -194,7 +194,7 @@ impl Paths<'_> {
         let from = &self.source;
         let mut text = String::new();
         if !is_egress && self.is_anonymous_to(to) {
-            text.push_str("; the client's node has no router, so only a rule for all addresses admits it");
+            text.push_str("; the client's node has no router, so only a rule for all addresses allows it");
         } else if from.is_on_host() && from.pod.is_some() {
             text.push_str(&format!("; {} appears as its node, {}", from.name, from.source_address));
         }
@@ -213,7 +213,7 @@ impl Paths<'_> {
         let (own, other) = self.source.node.zip(to.node)?;
         let address = link::reported_down(own, other)?;
         let message = format!(
-            "{} does not reach {}: node {} has no link to node {} at {address}; open that TCP port",
+            "{} cannot reach {}: node {} has no link to node {} at {address}; open that TCP port",
             self.source.name, to.name, own.metadata.name, other.metadata.name
         );
         Some(Finding::stop(link::LINK_DOWN, message))

@@ -54,7 +54,7 @@ impl Attempt {
             && let Some(address) = link::address_of(node)
             && !shares_host
         {
-            attempt.hint = format!("; the way leads through node {} at {address}", node.metadata.name);
+            attempt.hint = format!("; the path goes through node {} at {address}", node.metadata.name);
         }
         attempt
     }
@@ -81,8 +81,8 @@ impl Reachability {
         let Some(Planned { client, attempts }) = self.planned.remove(node) else { return };
         let outcomes = match outcomes {
             Ok(outcomes) if outcomes.len() == attempts.len() => outcomes,
-            Ok(_) => return self.untried.push(format!("the ways from {client}: the node's response is incomplete")),
-            Err(reason) => return self.untried.push(format!("the ways from {client}: {reason}")),
+            Ok(_) => return self.untried.push(format!("the paths from {client}: the node's response is incomplete")),
+            Err(reason) => return self.untried.push(format!("the paths from {client}: {reason}")),
         };
         let mut reached = Vec::new();
         for (attempt, outcome) in attempts.into_iter().zip(outcomes) {
@@ -100,7 +100,7 @@ impl Reachability {
                     let message = format!("{client} cannot connect to {server}: {error}{hint}");
                     self.tried.push(Finding::stop("ConnectFailed", message));
                 }
-                Outcome::NotTried(reason) => self.untried.push(format!("the way from {client} to {server}: {reason}")),
+                Outcome::NotTried(reason) => self.untried.push(format!("the path from {client} to {server}: {reason}")),
             }
         }
         if !reached.is_empty() {

@@ -221,7 +221,7 @@ fn a_container_reaches_the_loopback_of_its_host_only_through_the_service() {
         let reachability = fixture.ways_to_service("old-container", Protocol::Tcp);
         assert_eq!(targets_of(&reachability), ["127.64.0.9:80"]);
         assert!(
-            reachability.untried[0].starts_with(&format!("the way from the Service to {name}:")),
+            reachability.untried[0].starts_with(&format!("the path from the Service to {name}:")),
             "{reachability:?}"
         );
     }
@@ -238,13 +238,14 @@ fn outcomes_become_findings_and_a_silent_node_leaves_its_ways_untried() {
     reachability.record("b", Err("it is too old".into()));
     let tried: Vec<(bool, &str)> =
         reachability.tried.iter().map(|finding| (finding.works, finding.message.as_str())).collect();
-    let failure = "the gateway of node a cannot connect to pod d/b-container on port 8080: timed out; the way leads \
-        through node b at 192.0.2.1:6450";
+    let failure = "the gateway of node a cannot connect to pod d/b-container on port 8080: timed out; the path goes through node b at 192.0.2.1:6450";
     let success = "the gateway of node a connects to its listener (192.0.2.0:10080), pod d/a-container on port 8080 \
         (10.216.0.1:8080)";
     assert_eq!(tried, [(false, failure), (true, success)]);
-    let untried =
-        ["port 80: something must forward it to 192.0.2.0:10080", "the ways from the gateway of node b: it is too old"];
+    let untried = [
+        "port 80: something must forward it to 192.0.2.0:10080",
+        "the paths from the gateway of node b: it is too old",
+    ];
     assert_eq!(reachability.untried, untried);
 }
 

@@ -35,10 +35,10 @@ pub(super) fn plan(
         return;
     }
     if paths.protocol != Protocol::Tcp {
-        return reachability.untried.push("all ways: only TCP shows a connection without data".into());
+        return reachability.untried.push("all paths: only TCP connections can be tested without sending data".into());
     }
     if source.attachment == Attachment::Simulated {
-        return reachability.untried.push(format!("all ways: {} is simulated", source.name));
+        return reachability.untried.push(format!("all paths: {} is simulated", source.name));
     }
     let node = &pod.spec.node_name;
     let has_front = frontend.is_some();
@@ -58,18 +58,18 @@ pub(super) fn plan(
     }
     for Destination { peer, port, .. } in open.iter().take(MAX_ENDPOINTS).copied() {
         if peer.attachment == Attachment::Simulated {
-            reachability.untried.push(format!("the way to {}: it is simulated", peer.name));
+            reachability.untried.push(format!("the path to {}: it is simulated", peer.name));
         } else if has_front && !has_route_like_a_service(paths, peer) {
             reachability
                 .untried
-                .push(format!("the way from the Service to {}: the client has no route of its own", peer.name));
+                .push(format!("the path from the Service to {}: the client has no route of its own", peer.name));
         } else {
             let trial = trial(source, SocketAddrV4::new(peer.own_address, *port));
             reachability.plan(node, &source.name, Attempt::to_endpoint(trial, peer, *port, paths.shares_host(peer)));
         }
     }
     if open.len() > MAX_ENDPOINTS {
-        reachability.untried.push(format!("the ways to {} further endpoints", open.len() - MAX_ENDPOINTS));
+        reachability.untried.push(format!("the paths to {} more endpoints", open.len() - MAX_ENDPOINTS));
     }
 }
 

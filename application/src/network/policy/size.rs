@@ -57,7 +57,7 @@ impl TooLarge {
     /// Returns how to get below the limit.
     pub fn remedy(self) -> &'static str {
         match self {
-            TooLarge::Ports(_) => "Join ports to ranges with endPort, or split the policy.",
+            TooLarge::Ports(_) => "Combine ports into ranges with endPort, or split the policy.",
             TooLarge::Selectors(_) => "Select the peers by a common label, or split the policy.",
         }
     }

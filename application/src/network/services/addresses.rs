@@ -47,7 +47,7 @@ pub(crate) fn annotation_problem(node: &Node) -> Option<String> {
     }
     let surplus = entries(node).nth(MAX_FURTHER_ADDRESSES)?;
     Some(format!(
-        "the entries of the annotation {FURTHER_ADDRESSES} from \"{surplus:.64}\" on are ignored: list at most \
+        "the entries of the annotation {FURTHER_ADDRESSES} starting at \"{surplus:.64}\" are ignored: list at most \
          {MAX_FURTHER_ADDRESSES} addresses"
     ))
 }

@@ -219,7 +219,7 @@ mod tests {
         assert_eq!(with("web"), Ok("web/logs".into()));
         assert_eq!(with("./web"), Ok("web/logs".into()));
         assert!(with("").unwrap_err().contains("missing value for POD"));
-        assert!(["..", "/etc"].iter().all(|value| with(value).unwrap_err().contains("outside of its volume")));
+        assert!(["..", "/etc"].iter().all(|value| with(value).unwrap_err().contains("outside its volume")));
     }
 
     #[test]

@@ -113,7 +113,7 @@ pub(super) fn confined_path(path: &Str) -> Result<PathBuf, ConfigError> {
     if inside {
         Ok(plain)
     } else {
-        Err(ConfigError(format!("{path:?} is outside of its volume: use a relative path without '..'")))
+        Err(ConfigError(format!("{path:?} is outside its volume: use a relative path without '..'")))
     }
 }
 

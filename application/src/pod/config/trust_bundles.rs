@@ -33,10 +33,10 @@ fn absence(projection: &BundleProjection) -> String {
     let signer = projection.signer_name.as_deref().unwrap_or_default();
     match (&projection.name, &projection.label_selector) {
         (Some(name), _) => format!("clustertrustbundle \"{name}\" not found"),
-        (None, Some(_)) => format!("no ClusterTrustBundle of the signer {signer} matches the labelSelector"),
+        (None, Some(_)) => format!("no ClusterTrustBundle for signer {signer} matches the labelSelector"),
         (None, None) => format!(
-            "a source without a labelSelector selects no ClusterTrustBundle: `labelSelector: {{}}` selects all of the \
-             signer {signer}"
+            "a source without a labelSelector selects no ClusterTrustBundle: `labelSelector: {{}}` selects all \
+             bundles for signer {signer}"
         ),
     }
 }
@@ -84,7 +84,7 @@ mod tests {
     fn a_source_that_selects_nothing_says_why() {
         for (projection, expected) in [
             (json!({"name": "4"}), "clustertrustbundle \"4\" not found"),
-            (json!({"signerName": "a.b/none", "labelSelector": {}}), "no ClusterTrustBundle of the signer a.b/none"),
+            (json!({"signerName": "a.b/none", "labelSelector": {}}), "no ClusterTrustBundle for signer a.b/none"),
             (json!({"signerName": "a.b/c"}), "a source without a labelSelector"),
         ] {
             let error = anchors(projection).unwrap_err();

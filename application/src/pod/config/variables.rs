@@ -68,7 +68,7 @@ impl Variables {
             None
         });
         match referenced.into_inner().first() {
-            Some(name) => Err(self.refusal(name, "is not UTF-8, so no text can refer to it")),
+            Some(name) => Err(self.refusal(name, "is not UTF-8, so it cannot be referenced with $(NAME)")),
             None => Ok(()),
         }
     }
@@ -80,10 +80,10 @@ impl Variables {
             let has_nul = binary.is_none_or(|bytes| bytes.contains(&0));
             match kind {
                 ValueKind::Text if binary.is_some() => {
-                    return Err(self.refusal(name, "is not UTF-8, and the runtime of this pod takes only text"));
+                    return Err(self.refusal(name, "is not UTF-8, and this pod's runtime accepts only text"));
                 }
                 ValueKind::CString if has_nul => {
-                    return Err(self.refusal(name, "has a NUL byte, which no variable of a program can hold"));
+                    return Err(self.refusal(name, "contains a NUL byte, which environment variables cannot hold"));
                 }
                 ValueKind::Text | ValueKind::CString | ValueKind::Unread => {}
             }
@@ -121,7 +121,9 @@ mod tests {
         let refusal = |value: &[u8], kind| with(&[value]).take_binary(kind).unwrap_err().0;
         assert!(refusal(KEY, ValueKind::Text).starts_with("the variable KEY from Secret keys is not UTF-8"));
         for value in [b"a\0b", b"\xff\0b"] {
-            assert!(refusal(value, ValueKind::CString).starts_with("the variable KEY from Secret keys has a NUL byte"));
+            assert!(
+                refusal(value, ValueKind::CString).starts_with("the variable KEY from Secret keys contains a NUL byte")
+            );
         }
         assert_eq!(with(&[b"a\0b"]).take_binary(ValueKind::Text).unwrap(), []);
     }
@@ -135,7 +137,13 @@ mod tests {
 
     #[test]
     fn a_reference_to_bytes_is_refused() {
-        assert!(with(&[KEY]).check_references("--key=$(KEY)").unwrap_err().0.contains("no text can refer to it"));
+        assert!(
+            with(&[KEY])
+                .check_references("--key=$(KEY)")
+                .unwrap_err()
+                .0
+                .contains("it cannot be referenced with $(NAME)")
+        );
         with(&[KEY]).check_references("$$(KEY) $(OTHER)").unwrap();
     }
 }

@@ -246,7 +246,7 @@ fn host_path(path: &str, kind: &str, creates_untyped: bool) -> Result<VolumeCont
         }
         "DirectoryOrCreate" => Ok(VolumeContent::Host { path: path.into(), create: true }),
         other => Err(ConfigError(format!(
-            "hostPath {path} has the unsupported type {other:?}: use one of Kubernetes, such as Directory or File"
+            "hostPath {path} has the unsupported type {other:?}: use a standard type, such as Directory or File"
         ))),
     }
 }

@@ -247,7 +247,7 @@ impl Attempt<'_> {
         self.reserve(nodes, plan.node);
         let node = nodes.infos[plan.node as usize].name.clone();
         let reason = match victims.len() {
-            0 => format!("uses the room of terminating pods on {node}"),
+            0 => format!("uses capacity freed by terminating pods on {node}"),
             count => {
                 // A reader of this pod's Events may have no access to other namespaces.
                 let own = || victims.iter().filter(|key| key.namespace == self.pod.metadata.namespace);

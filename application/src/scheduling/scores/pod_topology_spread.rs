@@ -17,7 +17,7 @@ impl Score for PodTopologySpread {
     }
 
     fn explain(&self) -> &'static str {
-        "100 for the domain with the fewest matching pods, less for each more"
+        "100 for the domain with the fewest matching pods, less for each additional pod"
     }
 
     fn basis(&self) -> Basis {

@@ -49,9 +49,9 @@ fn a_gang_that_does_not_fit_leaves_no_trace() {
     for decision in &decisions {
         assert_eq!(
             reason_of(decision),
-            "gang default/train needs 4 pods placed at once; 2 of 4 fit. The others: 0/2 nodes are \
+            "gang default/train needs 4 pods placed together; 2 of 4 fit. The others: 0/2 nodes are \
              available: 2 Insufficient cpu. The pod requests 600m cpu. Even without other pods, the \
-             matching nodes have room for only 2 such pods: add nodes, or reduce the gang or its requests."
+             matching nodes can fit only 2 such pods: add nodes, or reduce the gang or its requests."
         );
     }
     assert_eq!(nodes.pods(), 0);
@@ -64,7 +64,7 @@ fn gang_waits_for_enough_members() {
     let mut nodes = cluster(&[4000]);
     let members = gang(3, 100);
     let decisions = schedule(&mut nodes, &members[..2], &context());
-    assert_eq!(reason_of(&decisions[0]), "gang default/train needs 3 pods placed at once; 2 are waiting here.");
+    assert_eq!(reason_of(&decisions[0]), "gang default/train needs 3 pods placed together; 2 are waiting here.");
     assert_eq!(placed(&schedule(&mut nodes, &members, &context())), 3);
     // A replacement joins the remaining members.
     nodes.remove_pod(&members[0].key());
@@ -129,6 +129,6 @@ fn gang_of_maximum_size_is_rejected_in_one_pass() {
     let mut nodes = cluster(&[1000; 10]);
     let decisions = schedule(&mut nodes, &gang(1000, 10), &context());
     assert_eq!(placed(&decisions), 0);
-    assert!(reason_of(&decisions[0]).contains("have room for only 100 such pods"), "{}", reason_of(&decisions[0]));
+    assert!(reason_of(&decisions[0]).contains("can fit only 100 such pods"), "{}", reason_of(&decisions[0]));
     assert_eq!(nodes.pods(), 0);
 }

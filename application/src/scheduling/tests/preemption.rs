@@ -140,7 +140,7 @@ fn higher_priority_pod_displaces_a_reservation() {
     assert_eq!(names(&preempts(&mut nodes, &ranked("high", 1000, 10)).victims), ["low"]);
     let higher = preempts(&mut nodes, &ranked("higher", 1000, 20));
     assert_eq!(higher.victims, [], "the one victim is already terminating: {}", higher.why);
-    assert_eq!(higher.why, "uses the room of terminating pods on n1");
+    assert_eq!(higher.why, "uses capacity freed by terminating pods on n1");
 }
 
 #[test]

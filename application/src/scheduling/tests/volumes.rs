@@ -227,7 +227,7 @@ fn a_gang_is_placed_with_its_volumes_or_not_at_all() {
     };
     let reason = describe(&decide(&mut nodes, vec![member("x"), member("y")])[0]);
     assert!(
-        reason.contains("needs 2 pods placed at once") && reason.contains("available persistent volumes"),
+        reason.contains("needs 2 pods placed together") && reason.contains("available persistent volumes"),
         "{reason}"
     );
     nodes.put_volume(&volume("b", 1, "n2"));

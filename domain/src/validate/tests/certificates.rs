@@ -46,7 +46,7 @@ fn sources_of_certificates_are_validated() {
 fn a_type_of_key_that_nodes_cannot_generate_gets_a_warning() {
     let warnings = |key_type: &str| advice(&pod_with(&certificate_source(&json!({"keyType": key_type}))));
     assert_eq!(warnings("ECDSAP256"), Vec::<String>::new());
-    assert!(warnings("RSA4096")[0].starts_with("spec.volumes[0]: nodes cannot generate keys of the type RSA4096"));
+    assert!(warnings("RSA4096")[0].starts_with("spec.volumes[0]: nodes cannot generate keys of type RSA4096"));
 }
 
 #[test]

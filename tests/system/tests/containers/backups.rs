@@ -141,7 +141,7 @@ fn a_compose_project_returns_with_its_bind_mounts_and_its_copy_writes_to_none() 
         has(&output, "/cache of shop on node");
     }
 
-    has(&run("steer backup repository restore -n shop --as shop-copy"), "statefulsets.apps/web gets no replicas");
+    has(&run("steer backup repository restore -n shop --as shop-copy"), "statefulsets.apps/web is scaled to 0");
     assert_eq!(run("kubectl get statefulset web -n shop-copy -o jsonpath={.spec.replicas}"), "0");
 
     run("kubectl delete namespace shop; rm -r data; steer backup repository restore -n shop");

@@ -182,7 +182,7 @@ fn check_ways_without_routes(internet: &Internet, k: &Kubectl) {
     }
     let steer = k.with_program(binary());
     steer.wait_for_output(TIMEOUT, &["why"], &["No problems found"]);
-    let untried = format!("Not tried: the way from {PUBLIC} through the NAT of node a");
+    let untried = format!("Not tried: the path from {PUBLIC} through the NAT of node a");
     steer.wait_for_output(TIMEOUT, &["why", &format!("http://{PUBLIC}/")], &["no obstacle found", &untried]);
 }
 

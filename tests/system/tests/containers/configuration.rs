@@ -19,7 +19,10 @@ fn a_variable_has_the_bytes_of_its_secret() {
     assert_eq!(shell(&k, "raw", r#"printf %s "$KEY" | base64; printf %s "$COPY" | base64"#), "a+T/kHk=\na+T/kHk=");
 
     apply(&k, &[pod("zero", json!({}), from("zero"))]);
-    has(&waiting_message(&k, "zero", "CreateContainerConfigError"), "the variable KEY from Secret zero has a NUL byte");
+    has(
+        &waiting_message(&k, "zero", "CreateContainerConfigError"),
+        "the variable KEY from Secret zero contains a NUL byte",
+    );
 }
 
 #[test]

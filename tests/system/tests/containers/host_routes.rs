@@ -91,7 +91,7 @@ fn a_new_cluster_avoids_the_lan_of_its_host_and_keeps_its_range() {
         shell_until(&k, "near", "nc 10.216.0.20 7000 -e true && echo reached", "reached");
         k.wait_for(TIMEOUT, "node/b", CONFLICT, "False");
         let annotate = k.run(&["annotate", "namespace", "kube-system", "steersman.io/cluster-cidr-"]);
-        has(&annotate.stderr, "a cluster keeps its range");
+        has(&annotate.stderr, "the cluster's address range is fixed");
 
         up.stop(Signal::TERM);
         until(TIMEOUT, "the routes are as before", || routes() == before, routes);

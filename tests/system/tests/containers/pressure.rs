@@ -119,5 +119,5 @@ fn a_node_without_process_ids_starts_no_pod() {
     let k = up.kubectl();
     wait_for_taints(&k, "node.kubernetes.io/pid-pressure");
     apply(&k, &[pod("tolerant", json!({"tolerations": [{"operator": "Exists"}]}), json!({}))]);
-    wait_for_status(&k, "tolerant", |status| status.to_string().contains("has PIDPressure: the pod starts when"));
+    wait_for_status(&k, "tolerant", |status| status.to_string().contains("has PIDPressure: the pod will start once"));
 }

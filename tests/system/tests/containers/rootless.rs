@@ -165,5 +165,5 @@ fn the_node_says_what_the_host_lacks() {
     ));
     has(&condition(&k, "Containers"), "cannot create a user namespace");
     apply(&k, &[pod("p", json!({}), json!({}))]);
-    crate::wait_for_status(&k, "p", |status| status.to_string().contains("condition Containers"));
+    crate::wait_for_status(&k, "p", |status| status.to_string().contains("Containers condition"));
 }

@@ -69,5 +69,9 @@ fn a_setting_closes_the_loopback_and_a_node_without_a_router_does_not_start_such
     let up = SteerUp::start_with(options(&["--no-host-loopback", "--pod-network", "shim"]));
     let k = up.kubectl();
     super::apply(&k, &[pod("p", json!({}), json!({}))]);
-    k.wait_for_output(super::TIMEOUT, &["get", "pod", "p", "--output=json"], &["has no router to close its loopback"]);
+    k.wait_for_output(
+        super::TIMEOUT,
+        &["get", "pod", "p", "--output=json"],
+        &["has no router to block this pod from its loopback"],
+    );
 }

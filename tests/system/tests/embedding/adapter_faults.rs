@@ -210,7 +210,7 @@ async fn a_server_whose_consensus_panics_is_not_live_until_its_loops_run_again()
     for path in ["/livez", "/readyz", "/healthz"] {
         let names_the_loop = async || {
             let (code, text) = health(&cluster, path).await;
-            code == 503 && text.contains("the loop leader has panicked") && !text.contains("secret")
+            code == 503 && text.contains("the loop leader panicked") && !text.contains("secret")
         };
         eventually(path, names_the_loop).await;
     }
@@ -372,7 +372,7 @@ fn a_move_to_a_node_that_cannot_take_the_pod_changes_nothing() {
         cluster.apply(&pod("p", 2)).await.expect("applied");
         is_ready(cluster, "p").await;
         let uid = cluster.get::<Pod>("default", "p").await.expect("there").metadata.uid.clone();
-        for words in [Some("\"nowhere\", which does not exist"), Some("too little cpu"), None] {
+        for words in [Some("\"nowhere\", which does not exist"), Some("insufficient cpu"), None] {
             cluster.crash_pod("default", "p", 1).await.expect("it runs");
             cluster.sleep(2 * TIMEOUT).await;
             let pod = cluster.get::<Pod>("default", "p").await.expect("there");

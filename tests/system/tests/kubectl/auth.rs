@@ -95,7 +95,7 @@ fn the_agent_of_a_joined_node_gets_what_its_pods_need_and_no_more() {
         node.ok(&["get", "pods", "--field-selector", "spec.nodeName=second"]);
         node.fails(&["taint", "node", "second", "a=b:NoSchedule"], &["Forbidden", "may not change its taints"]);
         let label = "node-restriction.kubernetes.io/a=b";
-        node.fails(&["label", "node", "second", label], &["Forbidden", "may not change these of its labels"]);
+        node.fails(&["label", "node", "second", label], &["Forbidden", "may not change these labels"]);
         has(&node.ok(&["auth", "can-i", "--list"]), "leases.coordination.k8s.io");
     }
 }

@@ -60,7 +60,7 @@ fn functions_handle_requests_log_and_terminate() {
         let form = steer_fails(k, &["ask", "sums", "nonsense"]);
         has(&form, "the message is not a valid Calculation: ");
         has(&steer_fails(k, &["ask", "nobody", "x"]), "pods \"nobody\" not found");
-        has(&steer_fails(k, &["ask", "deployment/x"]), "write NAME, pod/NAME or service/NAME");
+        has(&steer_fails(k, &["ask", "deployment/x"]), "use NAME, pod/NAME or service/NAME");
         k.ok(&["delete", "pod", "echo", "--timeout=30s"]);
         has(&steer_fails(k, &["ask", "service/echo", "x"]), "has no ready worker");
     });

@@ -164,7 +164,7 @@ fn a_restart_changes_or_removes_a_setting() {
 
     b.stop(Signal::TERM);
     b = second.start(&flags("2"));
-    let differ = "the servers a, b have different flags for alerts";
+    let differ = "servers a, b have different flags for alerts";
     wait_for(&c, "cluster status", &["label v=2\n  set by b, in use on b, c", differ], &[]);
     wait_for(&c, "why", &[differ], &[]);
 

@@ -67,7 +67,7 @@ fn a_volume_moves_on_request_and_on_a_drain_and_its_standby_replaces_it() {
     k.wait_for(TIMEOUT, "node/two", "{.status.conditions[?(@.type==\"Ready\")].status}", "True");
     k.wait_for(TIMEOUT, "node/two", "{.spec.taints}", "");
     let moved = volume(&up, &["move", CLAIM, "--to", "two"]).expect("it moves");
-    assert!(moved.contains("has moved from node one to node two"), "{moved}");
+    assert!(moved.contains("moved from node one to node two"), "{moved}");
     wait_for_log(&k, &on_two, "start stop start");
     assert!(fs::read(on_two.join("large")).expect("moved") == large);
     until(TIMEOUT, "the old directory is removed", || !on_one.exists(), || one.log());

@@ -231,8 +231,8 @@ fn slow_starts_and_failing_neighbours_do_not_fail_a_release() {
 fn failures_after_the_check_undo_a_release() {
     let scenario = async |env: &mut TestEnv| {
         for (number, image, cause) in [
-            (2, "errors", "requests for web.example to service/web got a status 5xx"),
-            (3, "lost-pages", "got a status 4xx for paths that used to work"),
+            (2, "errors", "requests for web.example to service/web got a 5xx status"),
+            (3, "lost-pages", "got a 4xx status for paths that used to work"),
             (4, "relapsing", "returned 500"),
         ] {
             env.advance(Duration::from_secs(2)).await;
@@ -284,8 +284,8 @@ fn a_rollback_interrupts_a_release_and_cancels_the_waiting_ones() {
         assert!(env.now() - began < Duration::from_secs(10));
         env.until("the other pods have ended", |state| state.rolled_out("web", "v1", 2)).await;
         let state = env.state().await;
-        assert_ends(&status(&state, 3), Phase::Undone, "the rollback app-5 interrupted it");
-        assert_ends(&status(&state, 4), Phase::Failed, "the rollback app-5 cancelled it");
+        assert_ends(&status(&state, 3), Phase::Undone, "it was interrupted by rollback app-5");
+        assert_ends(&status(&state, 4), Phase::Failed, "it was cancelled by rollback app-5");
     };
     with_gateway(scenario, |history| assert_never_ready(history, &["silent", "v4"]));
 }

@@ -75,7 +75,7 @@ mod tests {
         finding.severity = Severity::Warning;
         finding.reason = "NotListening".into();
         for way in ["its hostPort", "its published port"] {
-            finding.cause = format!("{way} 8080 leads to port 80, but its program listens on no port");
+            finding.cause = format!("{way} 8080 leads to port 80, but its program is not listening on any port");
             assert!(is_obstacle(&finding, 8080) && !is_obstacle(&finding, 80), "{way}");
         }
     }

@@ -30,7 +30,7 @@ pub(super) fn failed_connections(view: &View<'_>, pod: &Pod, sockets: &Sockets) 
     let Sockets { attempts, failed_attempts, .. } = *sockets;
     if failed_attempts >= REPEATED && failed_attempts > attempts / 2 {
         let calls = calls::calls_of(view, pod, &addresses::configured_addresses(view, pod));
-        let evidence = format!("{failed_attempts} of {attempts} connections of {} have failed", named(&workload));
+        let evidence = format!("{failed_attempts} of {attempts} connections from {} failed", named(&workload));
         findings.extend(obstacles(view, pod, &calls).into_iter().map(|finding| finding.evidence(&evidence)));
     }
     findings

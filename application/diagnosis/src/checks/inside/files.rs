@@ -194,7 +194,7 @@ impl<'a> FileError<'a> {
                 })
             } else if interpreter.starts_with("/lib") {
                 Some(Explanation {
-                    why: format!("{path} exists, but needs the loader {interpreter}, which the image lacks"),
+                    why: format!("{path} exists, but needs the loader {interpreter}, which is not in the image"),
                     remedy: "Link the program statically, or use an image with the C library that it was built for."
                         .to_owned(),
                 })
@@ -202,7 +202,9 @@ impl<'a> FileError<'a> {
                 None
             } else {
                 Some(Explanation {
-                    why: format!("{path} exists, but its first line names {interpreter}, which the image lacks"),
+                    why: format!(
+                        "{path} exists, but its first line refers to {interpreter}, which is not in the image"
+                    ),
                     remedy: "Install that interpreter in the image, or use one that the image already has.".to_owned(),
                 })
             }
@@ -286,7 +288,7 @@ impl<'a> FileError<'a> {
         let FileFacts { found, missing, .. } = facts;
         if let Some(similar) = facts.names.iter().find(|name| near::is_typo(missing, name)) {
             return Some(Explanation {
-                why: format!("{found} has no {missing}, but {similar}"),
+                why: format!("{found} has no {missing}, but it does have {similar}"),
                 remedy: format!("Did you mean {similar}? Fix the path or the file name."),
             });
         }

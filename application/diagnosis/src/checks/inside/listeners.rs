@@ -121,7 +121,7 @@ impl Miss {
         match (place(addresses[0].port()), place(wanted)) {
             (Some(place), _) => format!(", and {} is in {place}", addresses[0].port()),
             (None, Some(place)) => format!(", although {wanted} is in {place}"),
-            (None, None) if given.is_complete => format!(", and none of its settings has {wanted}"),
+            (None, None) if given.is_complete => format!(", and none of its settings mentions {wanted}"),
             (None, None) => String::new(),
         }
     }
@@ -150,7 +150,7 @@ impl fmt::Display for Miss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Miss::Local(address) => write!(f, "listens only on {address}"),
-            Miss::Nowhere => write!(f, "listens on no port"),
+            Miss::Nowhere => write!(f, "is not listening on any port"),
             Miss::Elsewhere(addresses) => {
                 let named: Vec<String> = addresses.iter().take(MAX_NAMED).map(ToString::to_string).collect();
                 write!(f, "listens on {}", named.join(", "))?;

@@ -15,7 +15,7 @@ const MAX_SERVERS: usize = 20;
 
 /// Reports a program that listens on the right port, but only for its own pod. `way` says what leads to the port.
 pub(in crate::checks) fn only_local(view: &View<'_>, pod: &Pod, port: Port, miss: &Miss, way: &str) -> Finding {
-    let cause = format!("its program {miss}, which only its own pod reaches, but {way} leads to port {port}");
+    let cause = format!("its program {miss}, which only its own pod can reach, but {way} leads to port {port}");
     let finding = blame::of_pod(view, pod, NOT_LISTENING, cause).part(port);
     // A debugger or a port for administrators is on the loopback on purpose.
     finding.remedy(format!("If others should be able to reach it, make the program listen on 0.0.0.0:{}.", port.number))
@@ -103,7 +103,7 @@ pub(in crate::checks) fn closed_to_caller(
     let miss = Miss::of(pod, sockets, port).filter(|miss| miss.is_settled(view, pod))?;
     let name = &service.metadata.name;
     if matches!(miss, Miss::Local(_)) {
-        let way = format!("the call of {name}:{number} by {}", named(&view.workload(caller)));
+        let way = format!("the call to {name}:{number} from {}", named(&view.workload(caller)));
         return Some(only_local(view, pod, port, &miss, &way).into_warning());
     }
     let callee = view.workload(pod);

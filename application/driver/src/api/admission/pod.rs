@@ -39,7 +39,7 @@ impl WriteBatch<'_> {
         let class = &pod.spec.runtime_class_name;
         let account = &pod.spec.service_account_name;
         let missing = |path: &str, name: &str, plural: &str| {
-            let detail = format!("create it before the pod, or use one of `kubectl get {plural}`");
+            let detail = format!("create it before the pod, or use one listed by `kubectl get {plural}`");
             FieldError::new(FieldErrorKind::NotFound, path, detail).value(name).to_string()
         };
         let mut errors = Vec::new();

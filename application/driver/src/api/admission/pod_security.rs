@@ -57,7 +57,7 @@ fn host_endpoint(new: &Object, old: Option<&Object>) -> Option<String> {
     }
     let stored = old.map(on_host).unwrap_or_default();
     let address = on_host(new).into_iter().find(|ip| !stored.contains(ip))?;
-    Some(format!("the endpoint {address} opens a port of the host to all clients of the Service"))
+    Some(format!("the endpoint {address} exposes a host port to all clients of the Service"))
 }
 
 /// Repeats the annotations for AppArmor in the fields of a pod's containers, as Kubernetes does before it checks them.

@@ -56,7 +56,9 @@ impl SentCommand {
         let request = StreamRequest { pod: Uid::default(), target: self.target() };
         api.dial(node, &Key::cluster(Kind::Node, node), &request).await.map_err(|error| match error {
             // A node that knows the command reports its errors in the reply.
-            ApiError::BadRequest(_) => UploadError::Refused(format!("node {node} takes no images: update steer on it")),
+            ApiError::BadRequest(_) => {
+                UploadError::Refused(format!("node {node} does not accept image uploads: update steer on it"))
+            }
             other => unreachable(node, other),
         })
     }

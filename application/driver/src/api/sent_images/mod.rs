@@ -153,8 +153,8 @@ impl NamespaceImages {
         if inventory.nodes.is_empty() {
             return Err(inventory.failures.pop().unwrap_or_else(|| {
                 UploadError::Refused(format!(
-                    "no trusted node that runs containers is ready to keep images: start the node of a server, or have \
-                     an administrator give a node the label {TRUST_LABEL}={TRUSTED}"
+                    "no trusted node that runs containers is ready to store images: start a server's node, or ask an \
+                     administrator to label a node with {TRUST_LABEL}={TRUSTED}"
                 ))
             }));
         }
@@ -165,14 +165,16 @@ impl NamespaceImages {
         if self.suppliers().await?.trusted_nodes().iter().any(|trusted| trusted.metadata.name == node) {
             return Ok(());
         }
-        Err(UploadError::Refused(format!("node {node:?} keeps no images now: send the image again")))
+        Err(UploadError::Refused(format!("node {node:?} can no longer store images: send the image again")))
     }
 
     /// Returns the stored name of an upload, if it is valid.
     fn check(&self, upload: &Upload) -> Reply<ImageReference> {
         if !(1..=MAX_BLOBS).contains(&upload.blobs.len()) {
             let layers = MAX_BLOBS - 1;
-            return Err(UploadError::Refused(format!("an image has a configuration and at most {layers} layers")));
+            return Err(UploadError::Refused(format!(
+                "an image must have a configuration and at most {layers} layers"
+            )));
         }
         self.stored_name(&upload.name)
     }
@@ -182,7 +184,8 @@ impl NamespaceImages {
         stored_name(&self.namespace, &name).ok_or_else(|| {
             let namespace = &self.namespace;
             UploadError::Refused(format!(
-                "the namespace {namespace:?} cannot have the image {name}: give it a short name with a tag, such as app:1"
+                "the namespace {namespace:?} cannot store the image {name}: give it a short name with a tag, such as \
+                 app:1"
             ))
         })
     }
@@ -196,7 +199,7 @@ impl NamespaceImages {
         let bytes = Quantity::parse(text).ok().and_then(|quantity| u64::try_from(quantity.value()).ok());
         bytes.ok_or_else(|| {
             UploadError::Refused(format!(
-                "the annotation {IMAGE_QUOTA} of the namespace is {text:?}: write a size such as 20Gi"
+                "the namespace annotation {IMAGE_QUOTA} has the invalid value {text:?}: use a size such as 20Gi"
             ))
         })
     }
@@ -205,7 +208,8 @@ impl NamespaceImages {
     async fn quota_for_uploads(&self) -> Reply<u64> {
         match self.quota().await? {
             0 => Err(UploadError::Refused(format!(
-                "the namespace takes no images, since its annotation {IMAGE_QUOTA} is 0: push the image to a registry"
+                "the namespace does not accept images, because its {IMAGE_QUOTA} annotation is 0: push the image to a \
+                 registry"
             ))),
             quota => Ok(quota),
         }

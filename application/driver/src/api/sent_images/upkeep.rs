@@ -25,7 +25,7 @@ pub fn keep_up(api: Arc<Api>) -> Task {
             for namespace in namespaces_on(&api, &nodes).await {
                 let images = NamespaceImages::new(Arc::clone(&api), &namespace);
                 if let Err(error) = visit(&images, &nodes).await {
-                    tracing::warn!(%error, %namespace, "cannot keep up the images of a namespace");
+                    tracing::warn!(%error, %namespace, "failed to maintain a namespace's uploaded images");
                 }
             }
         }

@@ -17,7 +17,7 @@ pub struct ServiceCidr {
 
 /// An invalid service CIDR.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("invalid service CIDR {0:?}: write it as 127.64.0.0/20, with a prefix of 8 to 28 bits")]
+#[error("invalid service CIDR {0:?}: use a range such as 127.64.0.0/20, with a prefix of 8 to 28 bits")]
 pub struct InvalidCidr(pub String);
 
 impl ServiceCidr {

@@ -60,7 +60,7 @@ pub(super) async fn perform_with(
     let keys: Vec<Key> = writes.iter().map(key_of_write).collect();
     let distinct = keys.iter().filter(|key| !key.name.is_empty()).collect::<BTreeSet<_>>();
     if distinct.len() < keys.iter().filter(|key| !key.name.is_empty()).count() {
-        let message = "atomic writes must be about different objects";
+        let message = "atomic writes must each target a different object";
         return keys.iter().map(|_| Err(ApiError::BadRequest(message.into()))).collect();
     }
     let mut retry_guard = None;

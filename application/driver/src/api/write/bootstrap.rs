@@ -85,7 +85,7 @@ impl Api {
         self.note_checks(&mut system);
         let update = Write::Update(Namespace::into_object(Arc::new(system)), Part::Main);
         if let Err(error) = only(self.write(vec![update], &WriteOptions::default()).await) {
-            tracing::warn!(%error, "cannot annotate the namespace kube-system");
+            tracing::warn!(%error, "failed to annotate the kube-system namespace");
         }
     }
 

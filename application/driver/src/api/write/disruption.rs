@@ -35,9 +35,9 @@ impl Disruption {
     fn describe(self) -> (&'static str, &'static str) {
         match self {
             Self::Eviction => ("EvictionByEvictionAPI", "Eviction API: evicting"),
-            Self::Preemption => ("PreemptionByScheduler", "a pod of higher priority needs the room"),
+            Self::Preemption => ("PreemptionByScheduler", "preempted by a higher-priority pod"),
             Self::Taint => ("DeletionByTaintManager", "the pod does not tolerate a NoExecute taint of its node"),
-            Self::NodeDeleted => ("DeletionByPodGC", "the node of the pod no longer exists"),
+            Self::NodeDeleted => ("DeletionByPodGC", "the pod's node no longer exists"),
         }
     }
 }

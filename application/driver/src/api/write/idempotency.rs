@@ -77,7 +77,7 @@ impl Api {
             }
         }
         Err(ApiError::BadRequest(format!(
-            "this request was already used for another object than {key}: use a new idempotency key for each write"
+            "this request was already used for an object other than {key}: use a new idempotency key for each write"
         )))
     }
 }

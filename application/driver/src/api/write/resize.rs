@@ -50,7 +50,10 @@ impl WriteBatch<'_> {
         let mut growth = new.requests();
         growth.subtract(&old.requests());
         if let Some(short) = checked.and(ledger.allocated.shortages(allocatable, &growth).first()) {
-            let message = format!("node \"{node}\" lacks {} for this resize: retry once the pod runs", short.resource);
+            let message = format!(
+                "node \"{node}\" has insufficient {} for this resize: retry once the pod is running",
+                short.resource
+            );
             return Err(ApiError::Forbidden { key: old.key(), message });
         }
         ledger.leave(old);

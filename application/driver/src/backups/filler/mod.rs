@@ -72,7 +72,7 @@ impl Filler {
             for (fill, stage) in this.fills.queue.pending().await {
                 let is_needed = stage == FillStage::Staged || stage == FillStage::IfMissing && fill.bind.is_some();
                 if is_needed && let Err(error) = (Steps { filler: &this, fill: &fill }).mark().await {
-                    tracing::warn!(volume = %fill.volume, %error, "cannot begin the restore of a volume yet");
+                    tracing::warn!(volume = %fill.volume, %error, "cannot start restoring a volume yet");
                 }
             }
         })

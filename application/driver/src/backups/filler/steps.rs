@@ -175,11 +175,11 @@ impl Steps<'_> {
             }
             Location::Unprotected(unprotected) => {
                 self.correct_record(&unprotected).await?;
-                format!("node {node} has its files, which may be newer; its standby is made again")
+                format!("node {node} has its files, which may be newer; its standby will be recreated")
             }
             Location::Moved(moved) => {
                 self.correct_record(&moved).await?;
-                format!("it has moved after the backup, and node {} has its files", self.node(&moved))
+                format!("it moved after the backup was taken, and node {} has its files", self.node(&moved))
             }
             Location::Standby(lost) => {
                 self.record_standby(&lost).await?;
@@ -259,7 +259,9 @@ impl Steps<'_> {
         match reply(stream).await? {
             Swap::NotUnpacked => return Ok(FillStage::Marked),
             Swap::Filled => {}
-            Swap::Replaced(aside) => remarks.push(format!("node {node} keeps the former files in {}", aside.display())),
+            Swap::Replaced(aside) => {
+                remarks.push(format!("node {node} keeps the previous files in {}", aside.display()))
+            }
         }
         Ok(FillStage::Copied)
     }
@@ -350,7 +352,7 @@ impl Steps<'_> {
         self.filler.fills.queue.advance(&self.fill.volume, stage, None).await?;
         let (reason, result) = match end {
             End::Restored => (RESTORED, [&["is restored".to_owned()], remarks].concat().join("; ")),
-            End::Skipped(cause) => (RESTORE_SKIPPED, format!("is left as it is, since {cause}")),
+            End::Skipped(cause) => (RESTORE_SKIPPED, format!("was left unchanged, because {cause}")),
             End::Cancelled => {
                 self.discard(volume).await;
                 self.set_progress(Progress::Failed("the restore was cancelled".into()));
@@ -408,12 +410,15 @@ impl Steps<'_> {
             is_released = self.filler.fills.queue.advance(&self.fill.volume, stage, None).await.is_ok();
         }
         let state = if is_released {
-            format!("{error}; its pods go on with the former files")
+            format!("{error}; its pods keep using the previous files")
         } else {
-            format!("{error}; repeat the restore, restart the server to try again, or delete the claim to give it up")
+            format!(
+                "{error}; run the restore again, restart the server to try again, or delete the claim to abandon \
+                 the restore"
+            )
         };
         self.show(&format!("failed: {state}")).await;
-        self.announce(volume.as_deref(), "Warning", RESTORE_FAILED, &format!("is not restored: {state}")).await;
+        self.announce(volume.as_deref(), "Warning", RESTORE_FAILED, &format!("was not restored: {state}")).await;
         self.set_progress(Progress::Failed(state));
     }
 }

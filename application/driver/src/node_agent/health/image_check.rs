@@ -73,7 +73,7 @@ pub(super) async fn health_of_image(context: &Context, runtime: &dyn Runtime, co
             Ok(Err(error)) => error.to_string(),
             Err(panic) => format!("the image store panicked: {panic}"),
         };
-        let message = format!("cannot read the health check of the image: {problem}");
+        let message = format!("failed to read the image's health check: {problem}");
         context.record_event(EventRecord::warning("Unhealthy", &container.name, message));
         context.core.clock.sleep(RETRY_INTERVAL).await;
     };

@@ -15,7 +15,7 @@ pub(super) fn combine(conditions: &mut Vec<Condition>, existing: Option<&Node>) 
     if !faults.is_empty() {
         conditions.push(part_down(true, &message(&faults)));
     } else if existing.is_some_and(|node| condition(&node.status.conditions, Node::PART_DOWN).is_some()) {
-        conditions.push(part_down(false, "no part of the node is known to have ended or to hang"));
+        conditions.push(part_down(false, "no node component is known to have stopped or hung"));
     }
 }
 

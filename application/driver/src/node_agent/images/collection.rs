@@ -52,6 +52,6 @@ pub(crate) async fn collect(store: &dyn ImageStore) {
                 tracing::info!(image = %image.name, "removed an unused image because the disk is nearly full");
             }
         }
-        Err(error) => tracing::warn!(%error, "cannot collect unused images"),
+        Err(error) => tracing::warn!(%error, "failed to garbage collect unused images"),
     }
 }

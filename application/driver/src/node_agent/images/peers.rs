@@ -24,7 +24,7 @@ pub(super) async fn offers(context: &Context, image: &ImageReference, search: Se
         () = context.core.clock.sleep(OFFERS_TIMEOUT) => Err(ApiError::Late("the server did not respond".into())),
     };
     reply.unwrap_or_else(|error| {
-        tracing::debug!(%error, %image, "cannot ask other nodes for an image");
+        tracing::debug!(%error, %image, "failed to query other nodes for an image");
         Vec::new()
     })
 }

@@ -39,13 +39,13 @@ pub(super) async fn provide(
     if is_pinned(&image, pin) {
         return Ok(keep(store, wanted.reference, image, pin).await);
     }
-    let missing = format!("no node has the image {:?} with the ID {} any longer", wanted.name, pin.id);
+    let missing = format!("the image {:?} with ID {} is no longer on any node", wanted.name, pin.id);
     if pin.is_binding {
         let message = format!("{missing}: apply the Compose file again, or load that image with `steer image load`");
         context.record_event(EventRecord::warning("Failed", wanted.subject, message.clone()));
         return Err(context.block("ErrImagePull", message, DEPENDENCY_RETRY_INTERVAL));
     }
-    let message = format!("{missing}, so the container runs the one that has this name now");
+    let message = format!("{missing}, so the container runs the image that currently has this name");
     context.record_event(EventRecord::warning("ImageReplaced", wanted.subject, message));
     Ok(image)
 }
@@ -64,7 +64,7 @@ async fn keep(store: &dyn ImageStore, name: &ImageReference, image: Image, pin: 
         && *name != pin.name
         && let Err(error) = guarded(store.add_name(name, &image.id, &pin.name)).await
     {
-        tracing::warn!(%error, image = %name, "cannot keep an image under its ID");
+        tracing::warn!(%error, image = %name, "failed to pin an image by its ID");
     }
     image
 }

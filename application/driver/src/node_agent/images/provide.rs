@@ -113,7 +113,7 @@ pub(super) async fn find_or_pull(
     let image = match (fetched, sources.loaded_fallback()) {
         (Ok(image), _) => image,
         (Err(error), Some(loaded)) if is_from_registry => {
-            let message = format!("{already_present}: it was loaded, and its pull has failed: {error}");
+            let message = format!("{already_present}: using the loaded image, because the pull failed: {error}");
             context.record_event(EventRecord::normal("Pulled", wanted.subject, message));
             loaded.clone()
         }
@@ -185,7 +185,7 @@ async fn pull(
         match fetched {
             Ok(()) => source = format!(" with the layers of node {}", offer.node),
             Err(error) => {
-                tracing::warn!(%error, node = %offer.node, %reference, "cannot fetch layers from another node")
+                tracing::warn!(%error, node = %offer.node, %reference, "failed to fetch layers from another node")
             }
         }
     }

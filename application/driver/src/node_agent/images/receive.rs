@@ -21,7 +21,7 @@ pub(crate) fn open(store: Arc<dyn ImageStore>, command: SentCommand) -> PodStrea
         }
         SentCommand::Write { namespace, blob, offset } => {
             let (result, written) = oneshot::channel();
-            let lost = || UploadError::Unavailable("the layer was interrupted".into());
+            let lost = || UploadError::Unavailable("the layer upload was interrupted".into());
             let output = reply(async move { written.await.unwrap_or_else(|_| Err(lost())) }).output;
             PodStream { input: Box::new(BlobWriter { store, namespace, blob, offset, result: Some(result) }), output }
         }
@@ -35,7 +35,7 @@ fn reply<T: Serialize>(work: impl Future<Output = Reply<T>> + Send + 'static) ->
 }
 
 fn uploads(store: &dyn ImageStore) -> Reply<&dyn ImageUploads> {
-    store.uploads().ok_or_else(|| UploadError::Refused("the image store of the node takes no uploads".into()))
+    store.uploads().ok_or_else(|| UploadError::Refused("the node's image store does not accept uploads".into()))
 }
 
 async fn names(store: &dyn ImageStore) -> Reply<Vec<ImageReference>> {

@@ -18,7 +18,7 @@ pub(crate) async fn open(store: &dyn ImageStore, command: ImageCommand) -> Resul
             }
             Ok(replies::from_output(store.read_blob(&digest).await.map_err(refused)?))
         }
-        _ => Err(refused("a node only describes and sends its images")),
+        _ => Err(refused("a node only supports describing and sending its images")),
     }
 }
 

@@ -33,8 +33,9 @@ impl UnkeptVolumes {
         }
         let name = &container.name;
         let directories = directories.join(", ");
-        let cause =
-            format!("an update or `steer down` discards the files of {name} in its image's VOLUME {directories}");
+        let cause = format!(
+            "an update or `steer down` discards the files that {name} writes to its image's VOLUME {directories}"
+        );
         context.record_event(EventRecord::warning(UNLISTED_VOLUME, name, format!("{cause}. {UNLISTED_VOLUME_REMEDY}")));
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(cause);
     }

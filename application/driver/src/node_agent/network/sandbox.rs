@@ -57,8 +57,9 @@ pub(crate) async fn set_options(
     options.is_routed = traffic.is_routed();
     if !options.is_routed && context.pod.metadata.annotations.contains_key(NO_HOST_LOOPBACK) {
         let node = &context.core.config.node_name;
-        let message =
-            format!("node {node} has no router to close its loopback to this pod: see its condition PodNetwork");
+        let message = format!(
+            "node {node} has no router to block this pod from its loopback interface: see its PodNetwork condition"
+        );
         return Err(context.block("ContainerCreating", message, REJECTED_RETRY_INTERVAL));
     }
     Ok(())

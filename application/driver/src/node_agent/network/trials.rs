@@ -15,16 +15,18 @@ pub(crate) async fn open(
 ) -> Result<PodStream, ApiError> {
     let refused = |reason: &str| ApiError::BadRequest(reason.into());
     let Some(TrialRequest { pod, trials, .. }) = TrialRequest::of(&request.target) else {
-        return Err(refused("the node does not know these trials: update steer on it"));
+        return Err(refused("the node does not know these connection tests: update steer on it"));
     };
     if trials.len() > MAX_TRIALS {
-        return Err(refused(&format!("a node makes at most {MAX_TRIALS} trials at once")));
+        return Err(refused(&format!("a node runs at most {MAX_TRIALS} connection tests at a time")));
     }
     if let Some(pod) = pod {
         let view = core.registry.view(&pod).filter(|view| view.status.phase == PodPhase::Running);
-        let view = view.ok_or_else(|| refused("the pod does not run on its node"))?;
+        let view = view.ok_or_else(|| refused("the pod is not running on its node"))?;
         if !trials.iter().all(|trial| could_open(&view, trial)) {
-            return Err(refused("only containers and processes make trials, and only from their own network"));
+            return Err(refused(
+                "connection tests can run only in containers and processes, and only from their own network",
+            ));
         }
     }
     let outcomes = traffic.try_connections(trials).await;

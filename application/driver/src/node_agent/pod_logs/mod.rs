@@ -63,7 +63,7 @@ impl PodLogs {
             () = self.core.clock.sleep(ORIGIN_TIMEOUT) => Err(ApiError::Unavailable("timed out".into())),
         };
         if let Err(error) = recorded {
-            tracing::info!(pod = %pod.metadata.name, %error, "the logs of a pod cannot be kept yet");
+            tracing::info!(pod = %pod.metadata.name, %error, "cannot retain a pod's logs yet");
         }
     }
 

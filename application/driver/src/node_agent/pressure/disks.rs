@@ -79,11 +79,14 @@ impl DiskMonitor {
             match in_time {
                 Some(Ok(())) => {}
                 Some(Err(error)) => {
-                    return CheckResult::Failed(format!("its disk fails: cannot write to {directory}: {error}").into());
+                    return CheckResult::Failed(
+                        format!("its disk is failing: cannot write to {directory}: {error}").into(),
+                    );
                 }
                 None => {
                     let seconds = CHECK_TIMEOUT.as_secs();
-                    let message = format!("its disk hangs: a write to {directory} has not ended within {seconds}s");
+                    let message =
+                        format!("its disk is not responding: a write to {directory} did not finish within {seconds}s");
                     let hangs = CheckResult::Hangs(message.into());
                     health.observe(hangs.clone());
                     self.publish(health);
@@ -114,7 +117,7 @@ impl DiskMonitor {
         let node = &self.core.config.node_name;
         match health.failure() {
             Some(failure) => tracing::error!(%node, "the node is not ready: {failure}"),
-            None => tracing::warn!(%node, "the disk of the node works again"),
+            None => tracing::warn!(%node, "the node's disk is working again"),
         }
     }
 
@@ -122,7 +125,7 @@ impl DiskMonitor {
         let leftovers = std::mem::take(&mut *self.leftovers());
         for (runtime, pod) in leftovers {
             if let Err(error) = runtime.remove_sandbox(&pod).await {
-                tracing::warn!(%pod, %error, "cannot remove the files of a deleted pod, retrying");
+                tracing::warn!(%pod, %error, "failed to remove a deleted pod's files, retrying");
                 self.remove_later(runtime, pod);
             }
         }

@@ -141,7 +141,7 @@ impl Evictor {
         if self.shortage_of(signal).await.is_some() {
             for (view, runtime) in self.pods().into_iter().filter(|(view, _)| has_ended(view)) {
                 if let Err(error) = runtime.remove_sandbox(&view.pod.metadata.uid).await {
-                    tracing::warn!(pod = %view.pod.metadata.name, %error, "cannot remove the files of an ended pod");
+                    tracing::warn!(pod = %view.pod.metadata.name, %error, "failed to remove a terminated pod's files");
                 }
             }
             // The runtimes have kept the logs of those pods.

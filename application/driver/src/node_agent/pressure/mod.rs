@@ -34,13 +34,13 @@ impl NodePressure {
     pub(crate) fn obstacle(&self, pod: &Pod) -> Option<String> {
         let node = &self.core.config.node_name;
         if let Some(failure) = self.disks.failure() {
-            return Some(format!("node {node} is not ready, since {failure}"));
+            return Some(format!("node {node} is not ready, because {failure}"));
         }
         if pod.status.phase != PodPhase::Pending {
             return None;
         }
         // A kubelet fails such a pod. Its controller would then replace it at once, again and again.
         let condition = self.shortages.borrow().obstacle(pod)?;
-        Some(format!("node {node} has {condition}: the pod starts when that ends"))
+        Some(format!("node {node} has {condition}: the pod will start once that condition clears"))
     }
 }

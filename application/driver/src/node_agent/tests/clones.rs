@@ -89,7 +89,11 @@ async fn a_clone_that_does_not_fit_gives_no_pod_an_empty_directory_and_is_tried_
     create_claim(&fixture, "copy", Some("db"));
     create_pod(&fixture, "copy");
     yield_to_tasks().await;
-    assert!(failures(&fixture).contains("take 2048 MiB, and the disk has 1024 MiB free"), "{}", failures(&fixture));
+    assert!(
+        failures(&fixture).contains("need 2048 MiB, but the disk has only 1024 MiB free"),
+        "{}",
+        failures(&fixture)
+    );
     assert_eq!(fixture.directories.read("copy"), None);
     assert!(fixture.api.pod("copy").is_some_and(|pod| !pod.is_ready()));
 

@@ -103,7 +103,11 @@ async fn a_driver_is_announced_while_it_has_a_socket() {
     driver.state().is_absent = false;
     fixture.create_pod("p", POD);
     pass(&fixture, 20).await;
-    assert!(driver.calls.lines()[0].contains("kubernetes.io/hostname has another value"), "{:?}", driver.calls.lines());
+    assert!(
+        driver.calls.lines()[0].contains("kubernetes.io/hostname conflicts with the node's label"),
+        "{:?}",
+        driver.calls.lines()
+    );
     fixture.until("p", |pod| message(pod).contains("the CSI driver d is not registered on node n1")).await;
     fixture.delete_pod("p", None);
     pass(&fixture, 3).await;
@@ -232,7 +236,7 @@ async fn an_inline_volume_needs_the_consent_of_its_driver_and_gets_what_that_ask
     let secret = json!({"metadata": {"name": "s", "namespace": "default"}, "data": {"key": "dmFsdWU="}});
     fixture.create(Object::from_value(Kind::Secret, secret).unwrap());
     fixture.create_pod("p", INLINE);
-    fixture.until("p", |pod| message(pod).contains("must have Ephemeral in volumeLifecycleModes")).await;
+    fixture.until("p", |pod| message(pod).contains("must list Ephemeral in volumeLifecycleModes")).await;
 
     let spec = json!({"volumeLifecycleModes": ["Ephemeral"], "podInfoOnMount": true, "requiresRepublish": true,
         "tokenRequests": [{"audience": "vault"}]});

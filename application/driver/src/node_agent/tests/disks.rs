@@ -83,7 +83,7 @@ async fn errors_take_the_readiness_of_the_node_and_its_pods_until_the_disk_works
     advance(&fixture, 15).await;
     let ready = node_readiness(&fixture);
     assert_eq!((ready.status.as_str(), ready.reason.as_str()), ("False", "DiskFailure"));
-    assert_eq!(ready.message.as_str(), "its disk fails: cannot write to /data: Input/output error");
+    assert_eq!(ready.message.as_str(), "its disk is failing: cannot write to /data: Input/output error");
     fixture.until("web", |pod| !pod.is_ready()).await;
 
     let writes = fixture.api.history("web").len();
@@ -121,7 +121,7 @@ async fn a_disk_that_hangs_fails_and_gets_no_further_check_meanwhile() {
     disk.set(Behavior::Takes(200));
     advance(&fixture, 135).await;
     let message = node_readiness(&fixture).message;
-    assert_eq!(message.as_str(), "its disk hangs: a write to /data has not ended within 120s");
+    assert_eq!(message.as_str(), "its disk is not responding: a write to /data did not finish within 120s");
     disk.set(Behavior::Works);
     advance(&fixture, 65).await;
     assert_eq!(disk.checks.load(Ordering::Relaxed), 1);

@@ -250,7 +250,7 @@ async fn ready_condition_cleared_by_another_writer_is_restored() {
     let disown = || {
         let mut pod = steersman_domain::Pod::clone(&fixture.api.pod("p").expect("there"));
         let now = steersman_domain::ports::Clock::now(&*fixture.clock);
-        let lost = Condition::new("Ready", false, "NodeNotReady", "the node of the pod is unreachable", now);
+        let lost = Condition::new("Ready", false, "NodeNotReady", "the pod's node is unreachable", now);
         steersman_domain::meta::set_condition(&mut pod.status.conditions, lost);
         fixture.api.apply(Write::Update(Object::Pod(Arc::new(pod)), Part::Status));
     };

@@ -73,7 +73,7 @@ pub(crate) async fn keep_credentials(
             match guarded(runtime.prepare_volume_with(&pod.metadata.uid, CREDENTIALS_VOLUME, &files, &options)).await {
                 Ok(()) => ready.send_modify(|ready| *ready = true),
                 Err(error) => {
-                    let message = format!("cannot write the service account token: {error}");
+                    let message = format!("failed to write the service account token: {error}");
                     context.record_event(EventRecord::warning("FailedToken", "", message));
                     if !is_written {
                         return;

@@ -51,7 +51,7 @@ fn check_system(context: &Context) -> Result<(), Block> {
     if wanted.is_empty() || (wanted == "windows") == (*system == "windows") {
         return Ok(());
     }
-    let message = format!("spec.os.name is {wanted:?}, but node {} has the system {system:?}", config.node_name);
+    let message = format!("spec.os.name is {wanted:?}, but node {} runs {system:?}", config.node_name);
     Err(reject(context, "PodOSNotSupported", message))
 }
 
@@ -185,7 +185,7 @@ pub(super) async fn remove_sandbox(input: EffectInput, runtime: Arc<dyn Runtime>
 pub(crate) async fn discard_kept_files(core: &Core, pod: &Uid) {
     for runtime in core.runtimes.values() {
         if let Err(error) = guarded(runtime.discard_kept_files(pod)).await {
-            tracing::warn!(%pod, %error, "cannot remove the files of a deleted pod");
+            tracing::warn!(%pod, %error, "failed to remove a deleted pod's files");
         }
     }
 }

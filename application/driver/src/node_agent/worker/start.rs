@@ -46,7 +46,7 @@ pub(super) async fn start(input: EffectInput, start: ContainerTarget, credential
     features.fence.wait_until_admitted(&context.pod, &core.registry, &*core.client, &**runtime, is_restart).await;
     // At the time of the stop, no server would have received the event.
     if was_fenced {
-        let message = format!("Container {} was stopped, because its node reached no server", container.name);
+        let message = format!("Container {} was stopped because its node could not reach any server", container.name);
         context.record_event(EventRecord::warning("Fenced", &container.name, message));
     }
     let (mut spec, options) = match prepare(&input, &start, images).await {
@@ -63,7 +63,7 @@ pub(super) async fn start(input: EffectInput, start: ContainerTarget, credential
         spec.mounts.extend(credential_mount(&spec.mounts));
     }
     if let Err(error) = state.link.attach(&*features.traffic, &context.pod, start.ip).await {
-        let message = format!("cannot connect the pod to the router: {error}");
+        let message = format!("failed to connect the pod to the router: {error}");
         context.record_event(EventRecord::warning("FailedCreatePodSandBox", "", message.clone()));
         context.core.clock.sleep(RETRY_INTERVAL).await;
         return context.inbox.push(Observation::SandboxLost { message });
@@ -100,7 +100,7 @@ pub(super) async fn start(input: EffectInput, start: ContainerTarget, credential
             context.record_event(EventRecord::normal("Killing", name, "FailedPostStartHook"));
             // The exit arrives as an event, and the restart policy applies.
             if let Err(error) = guarded(runtime.stop_container(uid, name, grace(&context.pod))).await {
-                tracing::warn!(pod = %context.pod.metadata.name, container = %name, %error, "stopping a container failed");
+                tracing::warn!(pod = %context.pod.metadata.name, container = %name, %error, "failed to stop a container");
             }
         }
     }

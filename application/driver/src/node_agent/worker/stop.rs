@@ -65,7 +65,7 @@ pub(super) async fn stop(
         },
         Err(RuntimeError::NotFound(_)) => Observation::Vanished { container, attempt },
         Err(error) => {
-            tracing::warn!(pod = %context.pod.metadata.name, %container, %error, "stopping a container failed");
+            tracing::warn!(pod = %context.pod.metadata.name, %container, %error, "failed to stop a container");
             Observation::StopFailed { container, attempt }
         }
     });

@@ -28,26 +28,26 @@ impl Worker {
     fn reason_to_stop(&self, container: &str) -> Reason {
         let Some(termination) = &self.state.termination else {
             return match self.failed_probe(container) {
-                Some(kind) => Reason::Imposed(format!("it has failed its {} probe", kind.name().to_ascii_lowercase())),
+                Some(kind) => Reason::Imposed(format!("it failed its {} probe", kind.name().to_ascii_lowercase())),
                 None => Reason::Routine("its pod has completed, or needs it restarted"),
             };
         };
         let disruption = condition(&self.pod.status.conditions, "DisruptionTarget").filter(|target| target.is_true());
         match (termination.cause, disruption, &self.state.evicted) {
-            (TerminationCause::AgentStop, ..) => Reason::Routine("the node shuts down"),
+            (TerminationCause::AgentStop, ..) => Reason::Routine("the node is shutting down"),
             (TerminationCause::Deleted, None, _) => Reason::Routine("its pod is being deleted"),
             (TerminationCause::Deleted, Some(target), _) => {
                 Reason::Imposed(format!("its pod is being deleted ({}): {}", target.reason, target.message))
             }
             (TerminationCause::Gone, ..) => Reason::Imposed("its pod no longer exists in the cluster".to_owned()),
             (TerminationCause::DeadlineExceeded, _, Some(message)) => {
-                Reason::Imposed(format!("the node evicts its pod: {message}"))
+                Reason::Imposed(format!("the node is evicting its pod: {message}"))
             }
             (TerminationCause::DeadlineExceeded, ..) if self.pod.is_terminal() => {
-                Reason::Imposed(format!("its pod has been given the phase {:?}", self.pod.status.phase))
+                Reason::Imposed(format!("its pod's phase was set to {:?}", self.pod.status.phase))
             }
             (TerminationCause::DeadlineExceeded, ..) => {
-                Reason::Imposed("its pod has exceeded activeDeadlineSeconds".to_owned())
+                Reason::Imposed("its pod exceeded activeDeadlineSeconds".to_owned())
             }
         }
     }

@@ -97,7 +97,7 @@ fn check_spec(map: &Map<String, Value>) -> Option<Violation> {
             return Some(violation(
                 Invalid,
                 "volumeDevices",
-                "must name volumes of the type persistentVolumeClaim or ephemeral",
+                "must refer to volumes of type persistentVolumeClaim or ephemeral",
             ));
         }
         check_context(&container["securityContext"])

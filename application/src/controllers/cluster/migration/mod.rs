@@ -127,7 +127,7 @@ impl Run<'_> {
         if let Some(first) = unfinished(self.snapshot, &key).min_by_key(Migration::turn)
             && first.object.meta().name != *name
         {
-            self.outcome.why.push(format!("it waits for the migration {}", first.object.meta().name));
+            self.outcome.why.push(format!("waiting for the migration {}", first.object.meta().name));
             return;
         }
         let definition = Definition::find(self.snapshot, &key);
@@ -147,7 +147,7 @@ impl Run<'_> {
     fn migrate_builtin(&mut self, resource: &GroupResource) {
         // In Kubernetes this migration encrypts Secrets with the newest key. A success would invite removing older keys.
         if resource.group.is_empty() && resource.resource == "secrets" {
-            let message = "a migration does not encrypt Secrets again: run `steer secrets rotate`";
+            let message = "a migration does not re-encrypt Secrets: run `steer secrets rotate`";
             self.status.fail(message, self.now);
             return;
         }
@@ -175,7 +175,7 @@ impl Run<'_> {
         }
         self.status.run(&progress, self.now);
         if !batch.is_empty() {
-            self.outcome.why.push(format!("it rewrites the objects that are not stored as {api_version}"));
+            self.outcome.why.push(format!("rewriting the objects that are not stored as {api_version}"));
             self.outcome.writes.extend(batch.into_iter().map(|object| Write::Update(object.clone(), Part::Main)));
             return;
         }
@@ -189,7 +189,7 @@ impl Run<'_> {
         let created = self.migration.object.meta().creation_timestamp.unwrap_or_default();
         let deadline = created.after(DEFINITION_TIMEOUT);
         if self.now < deadline {
-            self.outcome.why.push("it waits for the definition of its resource".to_owned());
+            self.outcome.why.push("waiting for the definition of its resource".to_owned());
             self.outcome.requeue_after(deadline.since(self.now));
         } else {
             self.status.fail("resource does not exist in discovery, or this cluster does not store it", self.now);

@@ -54,13 +54,13 @@ fn client_list(reader: &mut Reader<'_>, name: &str) -> Option<ClientList> {
             Some((first, last)) => clients.ipv6.0.push(first..=last),
             None if item.contains(':') => skipped = Some(item),
             None => {
-                reader.reject(name, format!("its item {item:?} is no address or CIDR range"));
+                reader.reject(name, format!("{item:?} is not an IP address or CIDR range"));
                 return None;
             }
         }
     }
     if let Some(item) = skipped {
-        reader.warn(name, format!("its item {item:?} is no address or CIDR range. The valid items apply"));
+        reader.warn(name, format!("{item:?} is not an IP address or CIDR range. The valid items apply"));
     }
     Some(clients)
 }
@@ -117,9 +117,11 @@ fn basic_auth(reader: &mut Reader<'_>, view: &mut View<'_>) -> Option<Filter> {
     let users = parse_password_file(&file);
 
     if users.is_empty() {
-        reader.reject("auth-secret", format!("Secret {name:?} of this namespace is missing or has no users"));
+        reader.reject("auth-secret", format!("Secret {name:?} does not exist in this namespace, or contains no users"));
     } else if let Some((user, _)) = users.iter().find(|(_, hash)| !is_verifiable(hash)) {
-        let reason = format!("the hash of user {user} is unknown or too costly: create it with `htpasswd -B`");
+        let reason = format!(
+            "the password hash for user {user} is unsupported or too expensive to verify: create it with `htpasswd -B`"
+        );
         reader.reject("auth-secret", reason);
     }
     Some(Filter::BasicAuth(realm, users))

@@ -110,7 +110,7 @@ impl Settings {
         let mut app_root = reader.take("app-root", app_root);
         // The redirect would replace the rule for `/`, to whose backend the connections are relayed.
         if is_passthrough && app_root.take().is_some() {
-            reader.warn("app-root", "with ssl-passthrough, the backend has to redirect".to_owned());
+            reader.warn("app-root", "with ssl-passthrough, the backend must perform the redirect itself".to_owned());
         }
 
         let settings = Settings {
@@ -163,7 +163,7 @@ fn unknown_variable(meta: &ObjectMeta, short_name: &str) -> Option<Problem> {
         !is_group && Variables::default().get(variable).is_none()
     })?;
     let message =
-        format!("the variable ${unknown} in the annotation {name} stays as text: Steersman does not support it");
+        format!("the variable ${unknown} in the annotation {name} is not expanded: Steersman does not support it");
     Some(Problem::new("AnnotationIgnored", message))
 }
 

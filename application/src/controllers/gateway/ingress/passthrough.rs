@@ -13,9 +13,12 @@ const MAX_HOSTS: usize = 32;
 /// The reason why the connections for an Ingress are not relayed.
 #[derive(Debug, thiserror::Error)]
 enum Obstacle {
-    #[error("relayed connections would avoid its allowlist, authentication or rate limits: remove one or the other")]
+    #[error(
+        "passthrough connections would bypass its allowlist, authentication or rate limits: remove either those \
+         or ssl-passthrough"
+    )]
     Restricted,
-    #[error("each host needs a rule for the path /, a name without a wildcard, and to belong to this namespace")]
+    #[error("each host must have a rule for the path /, must not be a wildcard, and must belong to this namespace")]
     UnfitHost,
     #[error("it has more than {MAX_HOSTS} hosts: split the Ingress")]
     TooManyHosts,

@@ -64,7 +64,7 @@ impl Builder<'_> {
         let condition = match path_condition(path, &spec.path_type, is_pattern && self.patterns <= MAX_PATTERNS) {
             Ok(condition) => condition,
             Err(error) => {
-                let message = format!("the path {path:?} is no valid regular expression: {error}");
+                let message = format!("the path {path:?} is not a valid regular expression: {error}");
                 self.entry.problems.push(Problem::new("InvalidPath", message));
                 // The rule stays and fails its requests. If it were left out, they would go to a broader rule.
                 filters = vec![Filter::Fail(503, "the path of the route is invalid".into())];
@@ -98,7 +98,7 @@ impl Builder<'_> {
             return Some(Match { path: PathMatch::Pattern(pattern, canonical.len()), ..Match::default() });
         }
         let message = format!(
-            "some paths of the type ImplementationSpecific match only whole segments, because there are more than \
+            "some paths of type ImplementationSpecific match only whole segments, because there are more than \
              {MAX_TEXT_PREFIXES} or they are too long: split the Ingress, or use the type Prefix"
         );
         let problem = Problem::new("AnnotationIgnored", message);

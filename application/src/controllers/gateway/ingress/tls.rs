@@ -154,7 +154,7 @@ fn problem_of_default(default: &Loaded, hosts: &[Str]) -> Option<String> {
     let cause = if default.problem.is_some() {
         format!("the default certificate is invalid: see the Events of ConfigMap {ENTRY_NAMESPACE}/{SETTINGS}")
     } else if default.pair.is_none() {
-        format!("ConfigMap {ENTRY_NAMESPACE}/{SETTINGS} names no {DEFAULT_CERTIFICATE}")
+        format!("ConfigMap {ENTRY_NAMESPACE}/{SETTINGS} does not set {DEFAULT_CERTIFICATE}")
     } else {
         format!("the default certificate is not valid for {}", default.first_uncovered(hosts)?)
     };

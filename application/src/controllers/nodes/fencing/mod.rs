@@ -191,7 +191,7 @@ impl Reconciler for Fencing {
         let mut changed = Pod::clone(pod);
         match step {
             Step::Suspend(seconds, reason) => {
-                outcome.why.push(format!("it keeps running if its node reaches no server: {reason}"));
+                outcome.why.push(format!("it keeps running if its node cannot reach any server: {reason}"));
                 set_toleration_seconds(&mut changed, None);
                 changed.metadata.annotations.insert(SUSPENDED, seconds.to_string().into());
                 changed.metadata.annotations.remove(RESUMING);
@@ -203,11 +203,11 @@ impl Reconciler for Fencing {
                 changed.metadata.annotations.insert(SUSPENDED, seconds.to_string().into());
             }
             Step::AskNode => {
-                outcome.why.push("its node is asked to stop it if it reaches no server".into());
+                outcome.why.push("its node is asked to stop it if it cannot reach any server".into());
                 changed.metadata.annotations.insert(RESUMING, pod.metadata.resource_version.to_string().into());
             }
             Step::Resume(seconds) => {
-                outcome.why.push("its node stops it if it reaches no server, so it can be replaced".into());
+                outcome.why.push("its node stops it if it cannot reach any server, so it can be replaced".into());
                 set_toleration_seconds(&mut changed, Some(seconds.into()));
                 changed.metadata.annotations.remove(SUSPENDED);
                 changed.metadata.annotations.remove(RESUMING);

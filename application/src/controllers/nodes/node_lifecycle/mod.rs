@@ -244,9 +244,10 @@ impl NodeLifecycle {
         if evicting {
             outcome.why.push(format!("its pods are evicted according to their tolerations: {reason}"));
         } else if is_allowed {
-            outcome
-                .why
-                .push(format!("its pods stay for {} s more, after those of other nodes: {reason}", wait.as_secs() + 1));
+            outcome.why.push(format!(
+                "its pods stay for another {} s, until after those of other nodes: {reason}",
+                wait.as_secs() + 1
+            ));
             outcome.requeue_after(wait);
         } else {
             outcome.why.push(format!("its pods stay: {reason}"));
@@ -355,7 +356,7 @@ fn mark_not_ready(pod: &Arc<Pod>, now: Time) -> Write {
     condition.kind = "Ready".into();
     condition.status = "False".into();
     condition.reason = "NodeNotReady".into();
-    condition.message = "the node of the pod is unreachable".into();
+    condition.message = "the pod's node is unreachable".into();
     condition.last_transition_time = Some(now.truncated());
     set_condition(&mut updated.status.conditions, condition);
     Write::Update(Object::Pod(Arc::new(updated)), Part::Status)

@@ -61,9 +61,9 @@ impl<'a> Run<'a> {
         let rollback = waiting_rollback(self.release, self.snapshot).map(|it| name_of(&self.release.spec.project, it));
         match (self.status.phase, rollback) {
             (Phase::Pending, None) => self.start(),
-            (Phase::Pending, Some(rollback)) => self.refuse(&format!("the rollback {rollback} cancelled it")),
+            (Phase::Pending, Some(rollback)) => self.refuse(&format!("it was cancelled by rollback {rollback}")),
             (Phase::RollingOut | Phase::Observing, Some(rollback)) => {
-                self.begin_undo(plain(format!("the rollback {rollback} interrupted it")), &[]);
+                self.begin_undo(plain(format!("it was interrupted by rollback {rollback}")), &[]);
             }
             (Phase::RollingOut | Phase::Observing, None) => {
                 if !self.await_diagnosis()
@@ -76,7 +76,7 @@ impl<'a> Run<'a> {
                 Ok(false) => {}
                 Ok(true) => self.enter(Phase::Undone, &self.status.message.clone()),
                 Err(problem) => {
-                    let message = format!("{}; the undo has failed too: {}", self.status.message, problem.message);
+                    let message = format!("{}; the undo also failed: {}", self.status.message, problem.message);
                     self.enter(Phase::Failed, &message);
                 }
             },
@@ -102,7 +102,7 @@ impl<'a> Run<'a> {
     }
 
     fn refuse(&mut self, reason: &str) {
-        self.enter(Phase::Failed, &format!("nothing was changed, since {reason}"));
+        self.enter(Phase::Failed, &format!("nothing was changed, because {reason}"));
     }
 
     fn start(&mut self) {
@@ -140,7 +140,7 @@ impl<'a> Run<'a> {
             let target = record.and_then(|record| Target::decode(&record, &self.release.metadata.namespace).ok());
             self.memory.target = target.map(Arc::new);
         }
-        self.memory.target.clone().ok_or_else(|| plain("a Secret with the record of the release is gone".to_owned()))
+        self.memory.target.clone().ok_or_else(|| plain("a Secret that holds the release record is missing".to_owned()))
     }
 
     fn stamp(&self) -> Stamp {

@@ -21,7 +21,8 @@ impl Run<'_> {
         let is_written = self.memory.is_written || self.status.phase == Phase::Observing;
         // An undo would bring back a project that its user is taking down.
         if is_written && let Some(key) = target.absent(self.status.stage, self.snapshot) {
-            let message = format!("{} was deleted during the release, which is not undone", Reference::of(&key));
+            let message =
+                format!("{} was deleted during the release, so the release is not rolled back", Reference::of(&key));
             self.enter(Phase::Failed, &message);
             return Ok(());
         }
@@ -59,7 +60,7 @@ impl Run<'_> {
         } else if let Some(next) = next_stage {
             self.status.stage = next;
         } else if seconds > 0 {
-            self.enter(Phase::Observing, &format!("the pods are ready, and are observed for {seconds}s"));
+            self.enter(Phase::Observing, &format!("the pods are ready; observing them for {seconds}s"));
         } else {
             self.succeed(target, "the pods are ready".to_owned());
         }
@@ -86,7 +87,7 @@ impl Run<'_> {
             let credentials = target.missing(0, &others, &self.stamp(), self.snapshot).writes;
             if !credentials.is_empty() {
                 self.outcome.writes = credentials;
-                return Ok(Some(plain("its objects are written".to_owned())));
+                return Ok(Some(plain("writing its objects".to_owned())));
             }
             match pulls::advance(planned, self.snapshot, self.now.time, &mut self.outcome.writes) {
                 PullsVerdict::Done => {}
@@ -129,7 +130,7 @@ impl Run<'_> {
             (Verdict::Ready, _) if !is_last_stage => Verdict::Ready,
             (_, SitesVerdict::Waiting(Some(problem))) => Verdict::Waiting(problem),
             (Verdict::Ready, SitesVerdict::Passed) if is_rolled_out => Verdict::Ready,
-            (Verdict::Ready, SitesVerdict::Passed) => Verdict::Waiting(plain("its objects are written".to_owned())),
+            (Verdict::Ready, SitesVerdict::Passed) => Verdict::Waiting(plain("writing its objects".to_owned())),
             (Verdict::Ready, SitesVerdict::Waiting(None)) => Verdict::Waiting(plain("checking the sites".to_owned())),
             (workloads, _) => workloads,
         })

@@ -22,8 +22,10 @@ impl<'a> Run<'a> {
         let missing = target.missing(stage, &self.memory.held, &self.stamp(), self.snapshot);
         if !missing.writes.is_empty() || missing.awaits_deletion.is_some() {
             self.outcome.writes.extend(missing.writes);
-            let awaited = missing.awaits_deletion.map(|key| format!("the earlier {} is ending", Reference::of(&key)));
-            return Ok(Verdict::Waiting(plain(awaited.unwrap_or_else(|| "its objects are written".to_owned()))));
+            let awaited = missing
+                .awaits_deletion
+                .map(|key| format!("the previous {} is still being deleted", Reference::of(&key)));
+            return Ok(Verdict::Waiting(plain(awaited.unwrap_or_else(|| "writing its objects".to_owned()))));
         }
         self.memory.is_written = true;
         Ok(self.judge(target, stage))

@@ -147,9 +147,9 @@ fn a_clone_says_why_its_source_cannot_be_copied() {
         (clone_of("absent"), "the claim absent, does not exist"),
         (clone_of("unused"), "the claim unused, is not bound"),
         (clone_of("copy"), "the claim copy, is not bound"),
-        (clone_of("manual"), "the claim manual, is not a directory that a node has provisioned"),
+        (clone_of("manual"), "the claim manual, is not a node-local volume"),
         (with_source("copy", "local", foreign), "the claim db, is in another namespace"),
-        (block, "node n2 has the data of its source, but cannot provision"),
+        (block, "node n2 holds the source data, but cannot provision"),
     ] {
         let mut cluster = local_cluster();
         cluster.put(selected("db", "n2"));

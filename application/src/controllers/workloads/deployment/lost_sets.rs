@@ -35,7 +35,7 @@ impl Rollout<'_> {
             .retain(|hash, _| **hash != revision::hash(&deployment.spec.template, deployment.status.collision_count));
         for (hash, pods) in &by_hash {
             let name = format!("{}-{hash}", deployment.metadata.name);
-            self.explain(format!("{} pods have lost the ReplicaSet {name}: creating it again", pods.len()));
+            self.explain(format!("{} pods belong to the missing ReplicaSet {name}: recreating it", pods.len()));
             let mut set = revision::new_set(deployment, hash, name.into());
             set.spec.replicas = Some(i32::try_from(pods.len()).unwrap_or(i32::MAX));
             set.spec.template = Arc::new(template_of(pods[0]));

@@ -26,7 +26,7 @@ pub(super) fn missing(
 ) -> Vec<Pod> {
     let wait = backoff::of_job(pass.job, counts, pass.now.time);
     if wait > Duration::ZERO {
-        outcome.why.push(format!("{} pods have failed: the next one is created in {wait:?}", counts.failed));
+        outcome.why.push(format!("{} pods failed: the next one is created in {wait:?}", counts.failed));
         outcome.requeue_after(wait);
         return Vec::new();
     }
@@ -58,7 +58,7 @@ fn indexes(pass: &JobPass<'_>, counts: &PodCounts<'_>, max: usize, outcome: &mut
         match backoff::of_index(pass.job, counts, index, pass.now.time) {
             Duration::ZERO => free.push(index),
             wait => {
-                outcome.why.push(format!("index {index} has failed: retrying in {wait:?}"));
+                outcome.why.push(format!("index {index} failed: retrying in {wait:?}"));
                 outcome.requeue_after(wait);
             }
         }

@@ -23,7 +23,7 @@ pub(super) fn report(pass: &JobPass<'_>, counts: &PodCounts<'_>, verdict: &Verdi
         Verdict::Failed(cause) => {
             let condition_of = |kind: &str| Condition::new(kind, true, &cause.reason, cause.message.as_str(), now);
             if set_condition(&mut status.conditions, condition_of("FailureTarget")) {
-                outcome.why.push(format!("it fails: {}: {}", cause.reason, cause.message));
+                outcome.why.push(format!("the Job is failing: {}: {}", cause.reason, cause.message));
             }
             if is_finished {
                 set_condition(&mut status.conditions, condition_of("Failed"));

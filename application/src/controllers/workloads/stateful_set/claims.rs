@@ -100,7 +100,7 @@ impl StatefulSetPass<'_> {
         };
         let has_stale_owner = meta.owner_references.iter().any(is_former_pod);
         if pod.is_none() && meta.is_deleting() {
-            outcome.why.push(format!("claim {} is terminating: pod {pod_name} waits for a new one", meta.name));
+            outcome.why.push(format!("claim {} is terminating: pod {pod_name} is waiting for a new one", meta.name));
             return false;
         }
         if has_stale_owner && set.claims_go_with_pods() {

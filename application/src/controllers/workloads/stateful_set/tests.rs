@@ -235,7 +235,7 @@ fn a_pod_waits_for_a_claim_that_is_being_deleted() {
     cluster.remove(&Key::new(Kind::Pod, "d", "db-0"));
     assert_eq!(
         reasons(&cluster).split("; ").next(),
-        Some("claim data-db-0 is terminating: pod db-0 waits for a new one")
+        Some("claim data-db-0 is terminating: pod db-0 is waiting for a new one")
     );
     converge(&mut cluster);
     let after = claims(&cluster);

@@ -76,7 +76,7 @@ fn a_grant_releases_compares_previews_and_rolls_back() {
     let releases: Value = serde_json::from_str(&listed).unwrap();
     assert_eq!(releases["items"][3]["spec"]["author"], "system:serviceaccount:steersman-access:ci");
     has(&project.error("rollback --kubeconfig viewer"), "forbidden");
-    has(&project.error("rollback 3 --kubeconfig ci"), "release 3 has not succeeded");
+    has(&project.error("rollback 3 --kubeconfig ci"), "release 3 did not succeed");
 
     has(&project.ok("rollback --kubeconfig ci"), "release shop-5 returns to release 2");
     assert_in_web(&project, "shop", "echo $VERSION; cat /data/file /run/secrets/token", "one\nkept\ntoken-one");

@@ -46,7 +46,7 @@ fn a_failed_migration_runs_once_and_leaves_the_service_running() {
     let why = project.run("why statefulset/web -n shop", &[], "").stdout;
     has(
         &String::from_utf8_lossy(&why),
-        "its earlier containers stay until service migrate is complete, and that has failed",
+        "its old containers are kept until service migrate is complete, but it has failed",
     );
     project.ok("delete pod web-0 -n shop");
     in_web("ls /first; echo $VERSION", "one\n");

@@ -69,7 +69,7 @@ fn the_shop_is_served_by_https_and_explained() {
         k.wait_for_output(TIMEOUT, &["get", "--raw", "/metrics"], &counted);
 
         let (works, text) = why(up.kubeconfig(), "https://shop.localhost/cart");
-        assert!(works && text.contains("service default/shop-web:8080 leads to shop-web-"), "{text}");
+        assert!(works && text.contains("service default/shop-web:8080 routes to shop-web-"), "{text}");
         has(
             &why(up.kubeconfig(), "http://shop.example/").1,
             "fails: no rule of listener Ingress matches host shop.example",
@@ -95,7 +95,7 @@ fn why_names_a_route_whose_requests_fail() {
         apply(&k, &[echo_service("web"), echo_service("other")].concat());
         apply(&k, &[ingress("shop", "shop.localhost/", "web", &[])]);
         curl_until(&["http://shop.localhost"], "web got");
-        let cause = "requests for shop.localhost to service/web got a status 5xx";
+        let cause = "requests for shop.localhost to service/web got a 5xx status";
         let after = |url: &str, subject: &str| {
             curl(&[url]);
             why(up.kubeconfig(), subject).1
@@ -132,7 +132,7 @@ fn why_names_a_route_whose_requests_fail() {
 
         apply(&k, &[ingress("shop", "shop.localhost/apis", "web", &[])]);
         let text = || after("http://shop.localhost/api/add?token=1", "ingress/shop");
-        let symptom = "requests for shop.localhost have matched no rule, such as /api/add";
+        let symptom = "requests for shop.localhost did not match any rule, such as /api/add";
         until(TIMEOUT, "the requests without a rule", || text().contains(symptom), text);
     });
 }
@@ -261,7 +261,7 @@ fn a_gateway_splits_requests_and_relays_tls() {
         k.ok(&["wait", "--for=condition=Programmed", "gateway/x", "--timeout=60s"]);
         ["old got", "new got"].iter().for_each(|text| drop(curl_until(&["localhost:8080"], text)));
         curl_until(&["-kv", "https://localhost:8443/version"], "steersman-api");
-        has(&why(up.kubeconfig(), "httproute/x").1, "service default/new:80 leads to 127.200.0.1");
+        has(&why(up.kubeconfig(), "httproute/x").1, "service default/new:80 routes to 127.200.0.1");
         k.ok(&["delete", "gateway", "x"]);
         curl_until(&["localhost:8080"], "connect to");
     });

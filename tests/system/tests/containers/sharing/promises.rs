@@ -111,7 +111,7 @@ fn the_node_sends_nothing_to_the_loopback_for_a_pod(admin: &Kubectl, ann: &Kubec
     has(&try_shell(ann, "own", &format!("wget -qO- host.steersman.internal:{port}")).stderr, "can't connect");
     let subsets = json!([{"addresses": [{"ip": "127.0.0.1"}], "ports": [{"port": port}]}]);
     let endpoints = json!({"apiVersion": "v1", "kind": "Endpoints", "metadata": {"name": "a"}, "subsets": subsets});
-    refused(ann, &endpoints, "opens a port of the host");
+    refused(ann, &endpoints, "exposes a host port");
     assert!(local.take_requests().is_empty());
 }
 
@@ -182,10 +182,7 @@ fn a_pod_takes_no_more_memory_than_its_limit(ann: &Kubectl) {
     let [first, second] = [0, 1].map(|at| &status["initContainerStatuses"][at]["state"]["terminated"]);
     has(&first["message"].to_string(), " 32768 ");
     assert_eq!((&first["reason"], &second["reason"]), (&json!("Completed"), &json!("OOMKilled")), "{status}");
-    has(
-        &waiting_message(ann, "doubling", "CreateContainerConfigError"),
-        "variables or arguments of the container exceed",
-    );
+    has(&waiting_message(ann, "doubling", "CreateContainerConfigError"), "variables or arguments exceed");
 }
 
 #[test]

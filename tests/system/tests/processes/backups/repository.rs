@@ -241,7 +241,7 @@ fn claims_and_namespaces_are_restored_into_the_running_cluster_or_by_restic_alon
 
     write_word(&tables, "late");
     let restore = |words: &[&str]| ask(&up, &[&["restore", "--namespace=shop"], words].concat());
-    refused(&restore(&["--claim=tables"]), "exists, and keeps its files");
+    refused(&restore(&["--claim=tables"]), "already exists and keeps its files");
     let second = join(&up, "second");
     assert!(ok(&restore(&["--claim=tables", "--as=copy", "--node=second"])).contains("claim shop/copy is restored"));
     let copy = directory_of(&k, "copy");
@@ -272,7 +272,7 @@ fn the_claim_of_a_lost_node_keeps_its_last_copy_and_returns_on_another_node() {
 
     drop(first);
     repository.forget_mounts();
-    refused(&ask(&up, &["save"]), &format!("the backup has its files of {whole}"));
+    refused(&ask(&up, &["save"]), &format!("the backup reuses its files from {whole}"));
     assert!(ok(&ask(&up, &["prune"])).contains(&format!("{whole} removed")));
     let listed = ok(&ask(&up, &["list"]));
     assert!(listed.matches(" 0/1 ").count() == 1 && !listed.contains(" 1/1 "), "{listed}");
@@ -375,7 +375,7 @@ fn failed_backups_leave_no_snapshot_and_a_failed_restore_leaves_the_files() {
     refused(&ask(&up, &["restore", "--namespace=shop", "--claim=db", "--replace"]), "the bucket is gone");
     assert_eq!((word(&db).as_str(), pod()), ("late", before));
     let copy = ["restore", "--namespace=shop", "--claim=db", "--as=copy"];
-    refused(&ask(&up, &copy), "delete the claim to give it up");
+    refused(&ask(&up, &copy), "delete the claim to abandon the restore");
     repository.set_fault("none");
     refused(&ask(&up, &["save"]), "its restore is not complete");
     let printed = ok(&ask(&up, &[&copy[..], &[first_name.as_str()]].concat()));
@@ -428,7 +428,7 @@ fn a_backup_has_what_a_tenant_makes_hard_and_a_damaged_repository_is_a_finding()
     k.ok(&["delete", "pv", &text(db.file_name().expect("a name").as_ref()), "--wait=false"]);
     repository.set_fault("locked-twice");
     let printed = ok(&ask(&up, &["save"]));
-    for part in ["waiting for up to 10 minutes", "1 of 1 volumes saved", "is deleted as soon as that claim is"] {
+    for part in ["waiting for up to 10 minutes", "1 of 1 volumes saved", "will be deleted along with that claim"] {
         assert!(printed.contains(part), "{printed}");
     }
     let unpack = "mkdir alone && restic dump --tag claim=shop/db latest /volume.tar | tar -x -C alone";

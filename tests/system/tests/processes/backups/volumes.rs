@@ -66,7 +66,10 @@ fn volumes_of_an_agent_are_saved_on_request_and_replaced_under_a_running_pod() {
     start_reader(&k, "later", mounts.path());
     let later = names(&root).into_iter().find(|name| name.starts_with("pvc-") && *name != volume).expect("another");
     up.stop(Signal::TERM);
-    refused(&backup(&up, &["save", "--volumes", "--name", "stopped", "--data-dir", &data_dir]), "lacks 2 of 2 volumes");
+    refused(
+        &backup(&up, &["save", "--volumes", "--name", "stopped", "--data-dir", &data_dir]),
+        "is missing 2 of 2 volumes",
+    );
 
     let restore = |printed: &str| backup(&up, &["restore", saved_path(printed), "--data-dir", &data_dir]);
     let archive = Path::new(&saved_path(&with).replace(".state.gz", ".volumes")).join(format!("{volume}.tar.gz"));

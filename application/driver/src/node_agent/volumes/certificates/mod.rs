@@ -40,11 +40,11 @@ type Files = Vec<(PathBuf, Vec<u8>, u32)>;
 enum Obstacle {
     #[error("the signer {signer} has not answered the PodCertificateRequest {request} yet")]
     Unanswered { signer: Str, request: Str, is_late: bool },
-    #[error("the signer {signer} has answered the PodCertificateRequest {request} with {verdict}: {message}")]
+    #[error("the signer {signer} answered the PodCertificateRequest {request} with {verdict}: {message}")]
     Refused { signer: Str, request: Str, verdict: Str, message: Str },
-    #[error("cannot request a certificate: {0}")]
+    #[error("failed to request a certificate: {0}")]
     Api(#[from] ApiError),
-    #[error("this node has no generator of keys")]
+    #[error("this node cannot generate keys")]
     NoGenerator,
     #[error(transparent)]
     Key(#[from] CertificateError),
@@ -138,7 +138,7 @@ impl Certificates {
         {
             let has_expired = context.now() >= issued.validity.until;
             let reason = if has_expired { "CertificateExpired" } else { "CertificateOverdueForRefresh" };
-            let message = format!("the certificate in volume \"{}\" is not renewed: {obstacle}", volume.name);
+            let message = format!("the certificate in volume \"{}\" was not renewed: {obstacle}", volume.name);
             context.record_event(EventRecord::warning(reason, "", message));
         }
         self.validities.push(issued.validity);

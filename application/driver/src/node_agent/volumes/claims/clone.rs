@@ -75,9 +75,9 @@ pub(crate) async fn run(storage: &Storage, claims: &ClaimDirectories) {
         for (name, attempts) in due {
             let name = name.clone();
             let obstacle = if busy.values().any(|namespace| *namespace == attempts.namespace) {
-                "another clone of its namespace"
+                "another clone in the same namespace"
             } else if busy.len() == MAX_RUNNING {
-                "the clones of other namespaces"
+                "clones in other namespaces"
             } else {
                 busy.insert(name.clone(), attempts.namespace.clone());
                 running.push(async move {
@@ -93,7 +93,7 @@ pub(crate) async fn run(storage: &Storage, claims: &ClaimDirectories) {
                         &name,
                         "Normal",
                         CLONE_WAITING,
-                        &format!("node {} first copies {obstacle}", claims.node),
+                        &format!("node {} is waiting for {obstacle}", claims.node),
                     )
                     .await;
                     None
@@ -141,7 +141,7 @@ async fn tell(claims: &ClaimDirectories, name: &Str, kind: &'static str, reason:
     if let Some(claim) = claim
         && let Err(error) = claims.events().record(claim, kind, reason, message).await
     {
-        tracing::debug!(volume = %name, %error, "cannot record an Event about a clone");
+        tracing::debug!(volume = %name, %error, "failed to record a clone Event");
     }
 }
 
@@ -214,7 +214,7 @@ async fn fill(storage: &Storage, claims: &ClaimDirectories, name: &Str, original
         Err(error) => Err(error),
     };
     if let Err(error) = directories.remove_standby(&standby).await {
-        tracing::warn!(standby, %error, "a temporary standby stays until the next start of the agent");
+        tracing::warn!(standby, %error, "failed to remove a temporary standby; it will be removed when the agent restarts");
     }
     result
 }

@@ -130,7 +130,7 @@ async fn open_unpack(storage: &Storage, place: &Place) -> Result<PodStream, ApiE
 async fn ensure_released(storage: &Storage, files: &PodFiles) -> Result<(), ApiError> {
     match rounds::running_pods(&storage.core, &|pod| files.are_held_by(pod)).await {
         Ok(pods) => {
-            pods.first().map_or(Ok(()), |pod| Err(ApiError::Unavailable(format!("pod {} still uses it", pod.name))))
+            pods.first().map_or(Ok(()), |pod| Err(ApiError::Unavailable(format!("pod {} is still using it", pod.name))))
         }
         Err(error) => Err(ApiError::Unavailable(error.to_string())),
     }

@@ -187,7 +187,7 @@ impl ClaimDirectories {
         let selection = self.own_volumes(Vec::new());
         loop {
             if let Err(error) = self.list_and_watch(registry, &selection).await {
-                tracing::debug!(node = %self.node, %error, "relisting the volumes of the node");
+                tracing::debug!(node = %self.node, %error, "relisting the node's volumes");
             }
             self.clock.sleep(RETRY_INTERVAL).await;
         }
@@ -219,7 +219,7 @@ impl ClaimDirectories {
             let mut failed = false;
             for volume in std::mem::take(&mut terminating).into_values() {
                 if let Err(error) = self.remove(registry, &volume).await {
-                    tracing::warn!(volume = %volume.metadata.name, %error, "removing the directory of a volume failed");
+                    tracing::warn!(volume = %volume.metadata.name, %error, "failed to remove a volume's directory");
                     terminating.insert(volume.metadata.name.clone(), volume);
                     failed = true;
                 }
@@ -257,7 +257,7 @@ impl ClaimDirectories {
             tokio::select! {
                 biased;
                 () = registry.wait_for_unused_claim(&claim) => {}
-                () = self.clock.sleep(TERMINATION_TIMEOUT) => return Err("a deleted pod still uses it".into()),
+                () = self.clock.sleep(TERMINATION_TIMEOUT) => return Err("a deleted pod is still using it".into()),
             }
         }
         // With the policy `Retain` the data stays, even if the object is deleted.

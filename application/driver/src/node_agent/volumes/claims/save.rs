@@ -61,7 +61,7 @@ impl Save {
         if is_unchanged {
             return Ok(0);
         }
-        let reason = failure.as_ref().map_or_else(|| "files have changed meanwhile".to_owned(), ToString::to_string);
+        let reason = failure.as_ref().map_or_else(|| "files changed during the copy".to_owned(), ToString::to_string);
         self.note(&SaveNote::NoMoment(reason)).await;
         let is_too_busy = matches!(failure, Some(RoundError::PauseTooLong(_)));
         Ok(if is_too_busy { SaveVolumes::TOO_BUSY } else { SaveVolumes::CHANGED })
@@ -81,7 +81,7 @@ impl Save {
         };
         for (_, standby) in &copies {
             if let Err(error) = directories.remove_standby(standby).await {
-                tracing::warn!(%standby, %error, "a temporary standby stays until the next start of the agent");
+                tracing::warn!(%standby, %error, "failed to remove a temporary standby; it will be removed when the agent restarts");
             }
         }
         result
@@ -96,7 +96,7 @@ impl Save {
         for (_, standby) in copies {
             let archive = rounds::directories(&self.storage)?.pack_standby(standby).await?;
             if !self.relay(archive).await? {
-                return Err(RuntimeError::Unavailable(format!("another program has changed the standby {standby}")));
+                return Err(RuntimeError::Unavailable(format!("another program modified the standby {standby}")));
             }
         }
         Ok(None)
@@ -124,7 +124,7 @@ impl Save {
 }
 
 fn no_reader() -> RuntimeError {
-    RuntimeError::Unavailable("the client has left".into())
+    RuntimeError::Unavailable("the client disconnected".into())
 }
 
 struct Output(mpsc::Receiver<Message>);

@@ -55,7 +55,7 @@ impl Stray {
 pub(super) async fn report(claims: &ClaimDirectories, volumes: &Selection) -> Result<bool, ApiError> {
     // Read first, since a directory is made after its volume.
     let mut stray = claims.directories.list().await.unwrap_or_else(|error| {
-        tracing::warn!(%error, "cannot list the directories of volumes");
+        tracing::warn!(%error, "failed to list volume directories");
         Vec::new()
     });
     let volumes = if stray.is_empty() { Vec::new() } else { claims.client.list(volumes).await?.items };
@@ -77,7 +77,8 @@ pub(super) async fn report(claims: &ClaimDirectories, volumes: &Selection) -> Re
     stray.truncate(MAX_NAMES);
     let paths: Vec<String> = stray.iter().map(|name| describe(claims.root(), name, &volumes)).collect();
     let message = format!(
-        "directories belong to no volume: {}{more}; delete them when their files are no longer needed",
+        "found directories that do not belong to any volume: {}{more}; delete them when their files are no longer \
+         needed",
         paths.join(", ")
     );
     if !claims.stray.update(&message, claims.clock.monotonic()) {
@@ -92,7 +93,7 @@ pub(super) async fn report(claims: &ClaimDirectories, volumes: &Selection) -> Re
         ..ObjectReference::default()
     };
     if let Err(error) = claims.events().record(node, "Warning", REASON, &message).await {
-        tracing::debug!(%error, "cannot record the stray directories");
+        tracing::debug!(%error, "failed to record stray volume directories");
     }
     Ok(true)
 }
@@ -102,7 +103,7 @@ fn describe(root: &Path, name: &str, volumes: &[&PersistentVolume]) -> String {
     let path = root.join(name);
     let former = name.rsplit_once('.').and_then(|(stem, _)| volumes.iter().find(|it| it.metadata.name == stem));
     match former.and_then(|volume| volume.spec.claim_ref.as_ref()) {
-        Some(claim) => format!("{} (former files of claim {}/{})", path.display(), claim.namespace, claim.name),
+        Some(claim) => format!("{} (previous files of claim {}/{})", path.display(), claim.namespace, claim.name),
         None => path.display().to_string(),
     }
 }

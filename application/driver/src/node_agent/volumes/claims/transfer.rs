@@ -31,7 +31,7 @@ pub(crate) async fn open(storage: &Arc<Storage>, key: &Key, request: &StreamRequ
     let opened = match (VolumeTransfer::of(&request.target), is_restoring) {
         (None, _) => return Err(refused(UNKNOWN_STREAM)),
         (Some(VolumeTransfer::Save), true) => {
-            return Err(refused("its restore is not complete: repeat that, or delete its claim"));
+            return Err(refused("its restore is not complete: run the restore again, or delete its claim"));
         }
         (Some(VolumeTransfer::Save), false) => {
             Ok(save::open(storage, vec![PodFiles::Volume(Arc::clone(volume))], false))
@@ -46,7 +46,7 @@ pub(crate) async fn open(storage: &Arc<Storage>, key: &Key, request: &StreamRequ
                 .into_iter()
                 .filter_map(|(inbox, _)| storage.core.registry.view(inbox.uid()));
             if let Some(view) = pods.find(|view| runs_with(view, volume)) {
-                return Err(ApiError::Unavailable(format!("pod {} still uses it", view.pod.metadata.name)));
+                return Err(ApiError::Unavailable(format!("pod {} is still using it", view.pod.metadata.name)));
             }
             claims.directories.unpack(name).await
         }

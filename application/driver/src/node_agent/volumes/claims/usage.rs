@@ -103,7 +103,7 @@ pub(super) async fn run(claims: &ClaimDirectories) {
 async fn measure(claims: &ClaimDirectories, volume: &str, measurements: &mut Measurements) {
     let started = claims.clock.monotonic();
     let usage = claims.directories.usage(volume).await.unwrap_or_else(|error| {
-        tracing::warn!(volume, %error, "cannot measure a volume");
+        tracing::warn!(volume, %error, "failed to measure a volume's usage");
         None
     });
     let now = claims.clock.monotonic();
@@ -122,6 +122,6 @@ async fn measure(claims: &ClaimDirectories, volume: &str, measurements: &mut Mea
     };
     match claims.events().record(measurements.claim.clone(), kind, reason, &report.message).await {
         Ok(()) => measurements.history.confirm(&report, now),
-        Err(error) => tracing::debug!(volume, %error, "cannot record the use of a volume"),
+        Err(error) => tracing::debug!(volume, %error, "failed to record a volume's usage"),
     }
 }

@@ -8,29 +8,30 @@ use steersman_domain::csi::DriverError;
 /// A failed step. Its message goes into an event of the pod.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MountError {
-    #[error("node {0} cannot have CSI drivers: they need a node with a data directory and real containers")]
+    #[error("node {0} cannot run CSI drivers: they need a node with a data directory and real containers")]
     NoDrivers(Str),
     #[error(
-        "the CSI driver {driver} is not registered on node {node}: check that the pod of its node plugin runs there"
+        "the CSI driver {driver} is not registered on node {node}: check that its node plugin pod is running there"
     )]
     Unregistered { driver: Str, node: Str },
     #[error(
-        "the CSI driver {driver} does not serve such volumes: its CSIDriver must have {mode} in volumeLifecycleModes"
+        "the CSI driver {driver} does not support this kind of volume: its CSIDriver must list {mode} in \
+         volumeLifecycleModes"
     )]
     Lifecycle { driver: Str, mode: &'static str },
     #[error("the pod has an inline volume and a persistent volume with the name {0}: rename the inline one")]
     NameTaken(Str),
-    #[error("the volume has no VolumeAttachment for node {0} yet: another node may still have it")]
+    #[error("the volume has no VolumeAttachment for node {0} yet: it may still be attached to another node")]
     NoAttachment(Str),
-    #[error("the VolumeAttachment {attachment} is not attached yet: check that the attacher of {driver} runs")]
+    #[error("the VolumeAttachment {attachment} is not attached yet: check that the attacher for {driver} is running")]
     NotAttached { attachment: Str, driver: Str },
-    #[error("the VolumeAttachment {attachment} has failed: {message}")]
+    #[error("the VolumeAttachment {attachment} failed: {message}")]
     AttachFailed { attachment: Str, message: Str },
     #[error("{call} failed: {error}")]
     Call { call: &'static str, error: DriverError },
-    #[error("cannot keep the record of the volume: {0}")]
+    #[error("failed to save the volume record: {0}")]
     Record(DriverError),
-    #[error("the volume has been unmounted, since the pod has ended")]
+    #[error("the volume was unmounted because the pod terminated")]
     Released,
     /// The message of an error in the task of the volume.
     #[error("{0}")]

@@ -48,7 +48,7 @@ impl CsiNode {
     /// released.
     pub(super) async fn adopt(&self) {
         let records = self.call(CALL_TIMEOUT, self.state.port.records()).await.unwrap_or_else(|error| {
-            tracing::error!(%error, "cannot read the records of CSI volumes: those of deleted pods stay mounted");
+            tracing::error!(%error, "failed to read the CSI volume records: volumes of deleted pods will stay mounted");
             Vec::new()
         });
         for record in records {

@@ -132,7 +132,7 @@ impl Mounter {
         match expanded {
             Ok(size) => self.size = size,
             Err(error) => {
-                let message = format!("cannot expand volume {}: {error}", volume.name);
+                let message = format!("failed to expand volume {}: {error}", volume.name);
                 self.node.record_event(&self.mount.pod, EventRecord::warning("VolumeResizeFailed", "", message));
                 return Err(error);
             }
@@ -144,7 +144,7 @@ impl Mounter {
         let waited = self.node.core.clock.monotonic().saturating_sub(self.started);
         if self.content.is_some() {
             // The pod keeps the volume as it is.
-            let message = format!("cannot publish volume {} again: {error}", self.mount.name);
+            let message = format!("failed to republish volume {}: {error}", self.mount.name);
             self.node.record_event(&self.mount.pod, EventRecord::warning("FailedMount", "", message));
         } else if !error.is_usual_wait() || waited >= PATIENCE {
             self.report(Actual::Failed(error.to_string()));
@@ -171,7 +171,7 @@ impl Mounter {
         let _only_call = self.mount.volume.is_staged.lock().await;
         let usage = self.node.call(USAGE_TIMEOUT, self.node.state.port.usage(&driver, &record)).await;
         if let Err(error) = &usage {
-            tracing::debug!(volume = %volume.name, %error, "cannot measure a volume");
+            tracing::debug!(volume = %volume.name, %error, "failed to measure a volume's usage");
         }
         let at = self.node.core.clock.now();
         self.mount.set_reading(usage.ok().map(|usage| (bound.claim.key(), ClaimReading { at, usage })));
@@ -183,7 +183,7 @@ impl Mounter {
         let mut failures = Failures::default();
         let mut last_message = String::new();
         while let Err(error) = self.try_unmount().await {
-            let message = format!("cannot unmount volume {}: {error}", self.mount.name);
+            let message = format!("failed to unmount volume {}: {error}", self.mount.name);
             let is_expected = error.is_usual_wait() && POLL.delay(failures.looks) < POLL.max;
             if !is_expected && message != last_message {
                 tracing::warn!(pod = %self.mount.pod, "{message}");

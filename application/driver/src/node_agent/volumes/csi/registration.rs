@@ -24,7 +24,7 @@ const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(
 
 #[derive(Debug, thiserror::Error)]
 enum RegistrationError {
-    #[error("its label {0} has another value than that of the node: remove the node's label if no volume needs it")]
+    #[error("its label {0} conflicts with the node's label: remove the node's label if no volume needs it")]
     Topology(Str),
     #[error(transparent)]
     Driver(#[from] DriverError),
@@ -109,7 +109,7 @@ impl Registration {
         let sockets = match self.node.call(TIMEOUT, self.node.state.port.sockets()).await {
             Ok(sockets) => sockets,
             Err(error) => {
-                tracing::debug!(%error, "cannot list the sockets of CSI drivers");
+                tracing::debug!(%error, "failed to list CSI driver sockets");
                 return;
             }
         };
@@ -149,7 +149,7 @@ impl Registration {
         };
         // The first attempts often come before the driver listens, and a dead socket fails for ever.
         if failures == 3 || failures == 0 && error.is_refusal() {
-            tracing::warn!(socket = %socket.name, %error, "cannot register a CSI driver");
+            tracing::warn!(socket = %socket.name, %error, "failed to register a CSI driver");
         }
         if error.is_refusal() {
             let refusal = error.to_string();
@@ -209,7 +209,7 @@ impl Registration {
         let drivers = self.drivers(None);
         let volumes = report::volumes_in_use(node).await;
         if let Err(error) = volumes.and(report::drivers(node, &drivers).await) {
-            tracing::debug!(%error, "cannot report the CSI drivers of the node");
+            tracing::debug!(%error, "failed to report the node's CSI drivers");
             node.state.is_outdated.store(true, Ordering::SeqCst);
         }
     }

@@ -47,14 +47,17 @@ pub(crate) struct Outcome {
 pub(crate) enum RoundError {
     #[error(
         "reading the changed files takes longer than the allowed pause of {0:?}: raise the annotation \
-         steersman.io/max-pause of the claim or the service, or copy it while it is less busy"
+         steersman.io/max-pause on the claim or the service, or copy it while it is less busy"
     )]
     PauseTooLong(Duration),
     #[error("files keep changing, and their pods cannot be paused ({0}): stop these pods for the copy")]
     CannotPause(RuntimeError),
-    #[error("files keep changing, although no container with the volume runs: stop the program that writes to them")]
+    #[error(
+        "files keep changing, although no container that mounts the volume is running: stop the program that \
+         writes to them"
+    )]
     UnknownWriter,
-    #[error("its files take {needed} MiB, and the disk has {available} MiB free")]
+    #[error("its files need {needed} MiB, but the disk has only {available} MiB free")]
     NoRoom { needed: u64, available: u64 },
     /// A volume cannot be read, or its standby cannot be reached or written.
     #[error(transparent)]
@@ -95,7 +98,7 @@ pub(crate) async fn run(
     for round in &mut rounds {
         outcome.bytes += round.commit(outcome.taken_at).await?;
     }
-    tracing::debug!(volumes = volumes.len(), pause = ?outcome.pause, bytes = outcome.bytes, "a round is complete");
+    tracing::debug!(volumes = volumes.len(), pause = ?outcome.pause, bytes = outcome.bytes, "finished a sync round");
     Ok(outcome)
 }
 
@@ -148,9 +151,7 @@ async fn ensure_room(directories: &dyn VolumeDirectories, copies: &[(PodFiles, S
 pub(crate) fn directories(storage: &Storage) -> Result<&dyn VolumeDirectories, RuntimeError> {
     match &storage.claims {
         Some(claims) => Ok(&*claims.directories),
-        None => {
-            Err(RuntimeError::Refused(format!("node {} has no directory for volumes", storage.core.config.node_name)))
-        }
+        None => Err(RuntimeError::Refused(format!("node {} has no volume directory", storage.core.config.node_name))),
     }
 }
 

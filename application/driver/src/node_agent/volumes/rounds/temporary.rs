@@ -20,13 +20,13 @@ async fn remove_all(storage: &Storage) {
     let Ok(directories) = super::directories(storage) else { return };
     let names = match directories.standbys().await {
         Ok(names) => names,
-        Err(error) => return tracing::warn!(%error, "listing the standbys of the node failed"),
+        Err(error) => return tracing::warn!(%error, "failed to list the node's standbys"),
     };
     for name in names {
         if name.starts_with(PREFIX)
             && let Err(error) = directories.remove_standby(&name).await
         {
-            tracing::warn!(standby = %name, %error, "removing a temporary standby failed");
+            tracing::warn!(standby = %name, %error, "failed to remove a temporary standby");
         }
     }
 }

@@ -24,22 +24,22 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The reason why a command has failed.
 #[derive(Debug, thiserror::Error)]
 enum CommandError {
-    #[error("volume {0} no longer asks for this step")]
+    #[error("volume {0} no longer needs this step")]
     Outdated(Str),
     #[error("the directory of volume {0} is missing")]
     Missing(Str),
-    #[error("pod {0} may still use the volume")]
+    #[error("pod {0} may still be using the volume")]
     InUse(Str),
-    #[error("the standby of volume {0} is from before the volume last changed its node")]
+    #[error("the standby of volume {0} predates the volume's last move to another node")]
     OldGeneration(Str),
     #[error(
-        "the standbys of the pod show different moments, since their last round was cut off; `steer volume promote \
-         --mixed-moments` accepts that"
+        "the pod's standbys are from different points in time, because their last sync was interrupted; use `steer \
+         volume promote --mixed-moments` to promote them anyway"
     )]
     MixedMoments,
     #[error(
-        "the standby of volume {0} is damaged, since {1}; `steer volume promote --mixed-moments` takes it as it is, and a \
-         backup can then replace it"
+        "the standby of volume {0} is damaged, because {1}; use `steer volume promote --mixed-moments` to promote it \
+         anyway, after which you can restore a backup over it"
     )]
     Damaged(Str, String),
     #[error(transparent)]
@@ -279,7 +279,7 @@ async fn tidy(storage: &Storage, name: &Str, cleanup: Cleanup) -> Result<(), Com
         let aside = format!("{name}.generation-{}", standby.generation);
         directories.promote(name, &aside).await?;
         directories.remove_standby(name).await?;
-        tracing::warn!(volume = %name, "the standby is newer than the cluster's state: its files stay as {aside}");
+        tracing::warn!(volume = %name, "the standby is newer than the cluster's state: keeping its files as {aside}");
     }
     if let Some(taken_at) = demoted_at
         && directories.exists(name).await?
@@ -287,7 +287,7 @@ async fn tidy(storage: &Storage, name: &Str, cleanup: Cleanup) -> Result<(), Com
         if leftover.covers_directory(directories.generation(name).await?) {
             directories.demote(name, name, leftover.generation, taken_at).await?;
         } else {
-            tracing::warn!(volume = %name, "the directory is newer than the cluster's state, so it stays");
+            tracing::warn!(volume = %name, "the directory is newer than the cluster's state, so it is kept");
         }
     }
     drop(renaming);

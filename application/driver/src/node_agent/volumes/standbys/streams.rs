@@ -22,7 +22,7 @@ impl Pipe {
     pub(super) fn new() -> Self {
         let (to_server, from_round) = mpsc::channel(PIPE_MESSAGES);
         let (to_round, from_server) = mpsc::channel(PIPE_MESSAGES);
-        let lost = RuntimeError::Unavailable("the connection to the standby is lost".into());
+        let lost = RuntimeError::Unavailable("lost the connection to the standby".into());
         Pipe {
             server_input: to_round.downgrade(),
             round: PodStream {
