@@ -24,7 +24,8 @@ impl ArchiveReader for FileReader {
         let mut part = self.0.clone().take(CHUNK_BYTES);
         let mut chunk = Vec::new();
         let chunk = blocking(move || part.read_to_end(&mut chunk).map(|_| chunk)).await;
-        let chunk = chunk.map_err(|error| StoreFailure::Archive(format!("its archive on the server: {error}")))?;
+        let chunk = chunk
+            .map_err(|error| StoreFailure::Archive(format!("failed to read the archive on the server: {error}")))?;
         Ok((!chunk.is_empty()).then_some(chunk))
     }
 }

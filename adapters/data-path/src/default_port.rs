@@ -49,7 +49,7 @@ impl DefaultPort {
         let dir = data_dir.join(DIR);
         let created = DirBuilder::new().mode(0o700).recursive(true).create(&dir);
         if let Err(error) = created.and_then(|()| fs::write(dir.join(FILE), address.to_string())) {
-            tracing::warn!(%error, "cannot record the port of this node, so the next start may take another");
+            tracing::warn!(%error, "failed to save this node's tunnel port, so the port may change after a restart");
         }
     }
 
@@ -57,12 +57,12 @@ impl DefaultPort {
     pub(crate) fn report(&self, address: SocketAddr) {
         match self {
             DefaultPort::Fixed { .. } if address.port() != DEFAULT_PORT => tracing::warn!(
-                "port {DEFAULT_PORT} is in use, so other nodes reach this one at {address}: if a firewall is in the way, \
-                 set a port with --tunnel-port and open it"
+                "port {DEFAULT_PORT} is in use, so other nodes connect to this node at {address}: if there is a \
+                 firewall between them, choose a port with --tunnel-port and open it"
             ),
             DefaultPort::FreeAsBefore => tracing::info!(
-                "other nodes reach this one at {address}, a free port as before the update: --tunnel-port \
-                 {DEFAULT_PORT} gives it the fixed port of new nodes"
+                "other nodes connect to this node at {address}, a dynamically chosen port, as they did before the \
+                 update: set --tunnel-port {DEFAULT_PORT} to use the same fixed port as new nodes"
             ),
             DefaultPort::Fixed { .. } | DefaultPort::FreeOnLoopback => {}
         }

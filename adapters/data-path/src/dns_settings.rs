@@ -46,12 +46,13 @@ fn parse(settings: &ConfigMap) -> (CustomNames, Option<String>) {
             }
         }
     }
-    problems.extend(settings.binary_data.keys().map(|key| format!("the key {key} of binaryData (use data)")));
+    problems.extend(settings.binary_data.keys().map(|key| format!("the binaryData key {key} (use data)")));
     if problems.len() > MAX_NAMED_PROBLEMS {
         let more = problems.split_off(MAX_NAMED_PROBLEMS).len();
         problems.push(format!("and {more} more"));
     }
-    let message = if problems.is_empty() { None } else { Some(format!("the DNS ignores {}", problems.join(", "))) };
+    let message =
+        if problems.is_empty() { None } else { Some(format!("the DNS server ignores {}", problems.join(", "))) };
     (custom, message)
 }
 
@@ -97,7 +98,7 @@ impl DnsSettings {
         let warning = Warning { kind: "ConfigMap", about, action: "Read", reason: "InvalidDnsSettings", message };
         let options = WriteOptions { field_manager: COMPONENT.into(), ..WriteOptions::default() };
         if let Err(error) = only(self.client.write(vec![warning.create(id, self.clock.now())], &options).await) {
-            tracing::debug!(%error, "cannot record the Event of the DNS settings; another host may have done so");
+            tracing::debug!(%error, "failed to record an Event for the DNS settings; another host may have recorded it already");
         }
     }
 }
@@ -156,8 +157,8 @@ mod tests {
     #[test]
     fn what_is_ignored_is_named_with_its_place() {
         assert_eq!(message(json!({"hosts": "192.0.2.1 nas.home\n", "forwarders": "corp 192.0.2.53"})), None);
-        let expected =
-            "the DNS ignores the key Corefile (use hosts or forwarders), line 2 of hosts (\"nas\" is no IP address)";
+        let expected = "the DNS server ignores the key Corefile (use hosts or forwarders), \
+             line 2 of hosts (\"nas\" is not a valid IP address)";
         assert_eq!(message(json!({"Corefile": "", "hosts": "\nnas 192.0.2.1"})).unwrap(), expected);
         assert!(message(json!({"forwarders": "corp\n".repeat(100)})).unwrap().ends_with("addresses), and 95 more"));
     }

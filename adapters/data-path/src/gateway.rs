@@ -52,7 +52,9 @@ fn published(secret: &Secret) -> Result<Published, String> {
 fn decode(stored: &Stored) -> (Str, Option<Published>) {
     let name = stored.key.name.clone();
     let entry = stored.typed::<Secret>().map(|secret| published(secret)).transpose();
-    let entry = entry.inspect_err(|error| tracing::error!(%error, %name, "a route is not served: update this node"));
+    let entry = entry.inspect_err(
+        |error| tracing::error!(%error, %name, "failed to decode a route, so it is not served: update this node"),
+    );
     (name, entry.ok().flatten())
 }
 
@@ -114,7 +116,7 @@ pub(crate) async fn report(gateway: Arc<Gateway>, ports: PathPorts, node: Str) {
             && let Err(error) =
                 ports.client.report(reports.into_iter().map(|it| it.label("node", &node)).collect()).await
         {
-            tracing::debug!(%error, "cannot report the traffic of routes");
+            tracing::debug!(%error, "failed to report route traffic");
         }
     }
 }

@@ -124,7 +124,7 @@ impl Network {
             let _dropped = settings_listed.await;
             loop {
                 if let Err(error) = self.list_and_watch().await {
-                    tracing::warn!(%error, "service proxy lists its objects again");
+                    tracing::warn!(%error, "the service proxy failed to list or watch objects; retrying");
                     self.clock.sleep(RETRY_INTERVAL).await;
                 }
             }
@@ -357,13 +357,13 @@ impl Network {
         }
         let options = WriteOptions { field_manager: COMPONENT.into(), ..WriteOptions::default() };
         if let Err(error) = self.client.update(Object::Service(Arc::new(changed)), Part::Status, &options).await {
-            tracing::debug!(%error, "cannot record a port report");
+            tracing::debug!(%error, "failed to record the status of a port");
             self.unreported.insert(key.clone());
         } else if let Some((reason, message)) = bound.warning {
             let warning = Warning { kind: "Service", about: &service.metadata, action: "Bind", reason, message };
             let event = warning.create(self.entropy.random(), now);
             if let Err(error) = only(self.client.write(vec![event], &options).await) {
-                tracing::debug!(%error, "cannot record the Event of a port");
+                tracing::debug!(%error, "failed to record an Event for a port");
             }
         }
     }

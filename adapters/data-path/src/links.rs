@@ -66,7 +66,7 @@ async fn serve(mesh: Arc<Mesh>, link: Link) {
     tokio::select! {
         biased;
         reason = revoked => tracing::debug!(reason, "closing a link"),
-        result = mesh.serve(nodes, stream) => tracing::debug!(?result, "a link to another host has ended"),
+        result = mesh.serve(nodes, stream) => tracing::debug!(?result, "a link to another host closed"),
     }
 }
 
@@ -91,9 +91,12 @@ fn publish(reported: &watch::Sender<Condition>, condition: Condition) {
         return;
     }
     if condition.is_true() {
-        tracing::warn!("this node has lost a link: {}; open that TCP port in the firewall", condition.message);
+        tracing::warn!(
+            "this node lost a link to another host: {}; open that TCP port in the firewall",
+            condition.message
+        );
     } else {
-        tracing::info!("no link to another host is down any more");
+        tracing::info!("all links to other hosts are up again");
     }
     reported.send_replace(condition);
 }

@@ -44,8 +44,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 pub enum PathError {
     /// The port for traffic from other nodes is unavailable.
     #[error(
-        "cannot listen for traffic from other nodes on {address}: {source}; set another address with --advertise-address (for agents: --node-ip) or \
-            port with --tunnel-port"
+        "cannot listen for traffic from other nodes on {address}: {source}; choose another address with \
+         --advertise-address (--node-ip on agents) or another port with --tunnel-port"
     )]
     Listen {
         /// The address.
@@ -344,14 +344,14 @@ impl DataPath {
             }
         };
         if tokio::time::timeout(CLOSE_TIMEOUT, closed).await.is_err() {
-            tracing::warn!("the threads of the service proxy hang, so the ports of the nodes stay open");
+            tracing::warn!("timed out waiting for the service proxy's threads, so the node ports are still open");
         }
         self.lock.lock().take();
     }
 }
 
 async fn give_up_router(supervisor: Supervisor, error: io::Error) {
-    supervisor.give_up(&format!("the router of this host has failed: {error}")).await;
+    supervisor.give_up(&format!("this host's router failed: {error}")).await;
 }
 
 fn listen(address: SocketAddr) -> io::Result<(TcpListener, u16)> {

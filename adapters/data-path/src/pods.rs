@@ -231,7 +231,7 @@ impl LocalPods {
         while let Ok(Routing { router, .. }) = &self.routing
             && let Err(error) = self.adopt(router).await
         {
-            tracing::error!(%error, "cannot load the rules of the router");
+            tracing::error!(%error, "failed to load the router's rules");
             tokio::time::sleep(LOAD_RETRY_INTERVAL).await;
         }
         self.has_taken_over.send_replace(true);
@@ -272,7 +272,7 @@ impl LocalPods {
         routing.router.withdraw(address, Withdrawal::Draining);
         routing.mesh.withdraw(address).await;
         if let Err(error) = routing.router.drained(address, ignores_idle).await {
-            tracing::debug!(%pod, %error, "cannot list the connections of a pod");
+            tracing::debug!(%pod, %error, "failed to list a pod's connections");
         }
     }
 }
@@ -328,7 +328,9 @@ impl TrafficDrain for LocalPods {
         let (reason, message) = match &self.routing {
             Ok(_) if *self.lacks_policies.borrow() => (
                 "RoutedWithoutPolicies",
-                "NetworkPolicies are not enforced, since the servers do not show them: update the servers".into(),
+                "NetworkPolicies are not enforced because the servers do not provide them to this node: update the \
+                 servers"
+                    .into(),
             ),
             Ok(_) => {
                 ("Routed", "containers have routes to other routed nodes, and NetworkPolicies are enforced".into())
@@ -336,7 +338,8 @@ impl TrafficDrain for LocalPods {
             Err(Unrouted { reason, detail }) => (
                 *reason,
                 format!(
-                    "containers reach other hosts only by Services, and NetworkPolicies are not enforced: {detail}"
+                    "containers can reach other hosts only through Services, and NetworkPolicies are not enforced: \
+                     {detail}"
                 ),
             ),
         };

@@ -54,7 +54,9 @@ fn confirmation(service: &Service) -> Option<String> {
 /// Says what is not served of a Service beyond a limit.
 pub(crate) fn excess(service: &Service, slices: &[&Arc<EndpointSlice>]) -> Option<String> {
     if TooLarge::of_ports(service).is_some() {
-        return Some("it is not served, since it has too many ports or externalIPs: split the Service".into());
+        return Some(
+            "the Service is not served because it has too many ports or externalIPs: split the Service".into(),
+        );
     }
     let ports = width(service, slices);
     let limit = endpoint_limit(ports);

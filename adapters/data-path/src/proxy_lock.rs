@@ -55,7 +55,7 @@ pub fn host_socket(name: &str) -> io::Result<SocketAddr> {
     #[cfg(target_os = "linux")]
     return <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name);
     #[cfg(not(target_os = "linux"))]
-    Err(io::Error::new(io::ErrorKind::Unsupported, format!("the socket {name} needs Linux")))
+    Err(io::Error::new(io::ErrorKind::Unsupported, format!("the socket {name} requires Linux")))
 }
 
 #[cfg(test)]

@@ -25,7 +25,7 @@ pub(crate) struct RouteConflicts {
 
 fn condition(range: ClusterCidr, routes: &[HostRoute]) -> Condition {
     if routes.is_empty() {
-        let message = format!("no route of the host overlaps {range}, the range of containers");
+        let message = format!("no host route overlaps the container address range {range}");
         return Condition::new(ROUTE_CONFLICT, false, "NoOverlap", message, Time::default());
     }
     let mut named: Vec<String> = routes.iter().take(MAX_NAMED).map(ToString::to_string).collect();
@@ -33,8 +33,8 @@ fn condition(range: ClusterCidr, routes: &[HostRoute]) -> Condition {
         named.push(format!("{} more", routes.len() - MAX_NAMED));
     }
     let message = format!(
-        "the host routes addresses of {range}, the range of containers, elsewhere ({}): containers do not reach \
-            the machines there, and the host reaches containers there only by Services",
+        "the container address range {range} overlaps existing host routes ({}): containers cannot reach the machines \
+         on those routes, and the host can reach containers with those addresses only through Services",
         named.join(", ")
     );
     Condition::new(ROUTE_CONFLICT, true, "HostRouteOverlaps", message, Time::default())
@@ -70,7 +70,7 @@ impl RouteConflicts {
                 condition(self.range, &routes)
             }
             Err(error) => {
-                let message = format!("cannot list the routes of the host: {error}");
+                let message = format!("failed to list the host's routes: {error}");
                 let failed = Condition::new(ROUTE_CONFLICT, false, "RoutesUnknown", message, Time::default());
                 Condition { status: "Unknown".into(), ..failed }
             }

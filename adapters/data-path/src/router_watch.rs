@@ -48,5 +48,5 @@ pub(crate) async fn run(data_dir: PathBuf, supervisor: Supervisor) {
             }
         }
     }
-    supervisor.give_up("the process steer-router has ended").await;
+    supervisor.give_up("the process steer-router exited").await;
 }

@@ -27,9 +27,12 @@ impl Routing {
         let running: Vec<bool> = config.running_pods(|pods| pods.flatten().collect());
         match (config.settings.is_routed, running.contains(&true)) {
             (false, false) => return Err(Unrouted { reason: "NotRouted", detail: "see --pod-network".into() }),
-            (false, true) => tracing::warn!("the network of pods stays routed, since running containers depend on it"),
+            (false, true) => {
+                tracing::warn!("the pod network stays in routed mode because running containers depend on it")
+            }
             (true, false) if !running.is_empty() => {
-                let detail = "running containers have no router: drain this node or end them, then restart steer";
+                let detail = "running containers were started without the router: drain this node or stop them, then restart \
+                     steer";
                 tracing::warn!("{detail}");
                 return Err(Unrouted { reason: UNROUTED_CONTAINERS, detail: detail.into() });
             }
@@ -37,7 +40,9 @@ impl Routing {
         }
         let router = open_router(config).map_err(|error| Unrouted {
             reason: ROUTER_UNAVAILABLE,
-            detail: format!("{error}. Pods that a policy selects do not start, unless you set --pod-network shim"),
+            detail: format!(
+                "{error}. Pods selected by a NetworkPolicy will not start unless you set --pod-network shim"
+            ),
         })?;
         Ok(Routing { mesh: Arc::new(Mesh::new(router.clone())), router })
     }

@@ -27,7 +27,7 @@ pub(crate) async fn follow(name: String, zone: Arc<RwLock<Zone>>, clock: Arc<dyn
     loop {
         match tokio::net::lookup_host((name.as_str(), 0)).await {
             Ok(found) => zone.write().put_server(&name, found.map(|at| for_containers(at.ip())).collect()),
-            Err(error) => tracing::debug!(%error, name, "cannot resolve the name of the server"),
+            Err(error) => tracing::debug!(%error, name, "failed to resolve the server's hostname"),
         }
         clock.sleep(LOOKUP_INTERVAL).await;
     }

@@ -60,7 +60,7 @@ async fn make(proxy: &Arc<Proxy>, trial: Trial) -> Outcome {
         Trial::ToListener(addresses) => reach_listener(&addresses).await,
         Trial::FromGateway { service, pod } => reach_endpoint(proxy, &service, &pod).await,
         Trial::Visit(visit) => Outcome::Visited(Box::pin(steersman_gateway::visit(proxy.clone(), *visit)).await),
-        _ => Outcome::NotTried("its node does not know this trial".into()),
+        _ => Outcome::NotTried("its node does not support this kind of trial".into()),
     }
 }
 
@@ -104,6 +104,6 @@ async fn reach_endpoint(proxy: &Proxy, service: &ServiceRef, pod: &Uid) -> Outco
     }
     match proxy.exchange(&key, service.port, Ipv4Addr::LOCALHOST.into(), &[], None) {
         Some(_) => Outcome::NotTried("its node sends the requests to other pods".into()),
-        None => Outcome::Failed("its node knows no ready endpoint of the Service".into()),
+        None => Outcome::Failed("its node has no ready endpoint for the Service".into()),
     }
 }

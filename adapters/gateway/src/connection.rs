@@ -44,7 +44,7 @@ impl Handler for Gateway {
     async fn serve(self: Arc<Self>, stream: TcpStream, peer: IpAddr, service: &ServiceKey, port: u16) {
         let at = ServiceRef { namespace: (*service.namespace).into(), name: (*service.name).into(), port };
         if let Err(error) = Box::pin(serve_connection(self, stream, peer, at)).await {
-            tracing::trace!(%error, %peer, "a connection to the gateway has failed");
+            tracing::trace!(%error, %peer, "a connection to the gateway failed");
         }
     }
 }

@@ -36,11 +36,14 @@ impl Failure {
     }
 
     pub(crate) fn of_backend(error: impl std::fmt::Display) -> Self {
-        Failure { detail: Some(error.to_string()), ..Failure::new(StatusCode::BAD_GATEWAY, "the backend has failed") }
+        Failure {
+            detail: Some(error.to_string()),
+            ..Failure::new(StatusCode::BAD_GATEWAY, "the request to the backend failed")
+        }
     }
 
     pub(crate) fn of_filter<E>(_: E) -> Self {
-        Failure::new(StatusCode::INTERNAL_SERVER_ERROR, "a filter of the rule has made an invalid request")
+        Failure::new(StatusCode::INTERNAL_SERVER_ERROR, "one of the route's filters produced an invalid request")
     }
 
     pub(crate) fn without_pod() -> Self {
@@ -52,11 +55,11 @@ impl Failure {
     }
 
     pub(crate) fn stalled() -> Self {
-        Failure::new(StatusCode::REQUEST_TIMEOUT, "the body of the request did not arrive in time")
+        Failure::new(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body")
     }
 
     pub(crate) fn too_large() -> Self {
-        Failure::new(StatusCode::PAYLOAD_TOO_LARGE, "the body of the request is too large")
+        Failure::new(StatusCode::PAYLOAD_TOO_LARGE, "the request body is too large")
     }
 }
 

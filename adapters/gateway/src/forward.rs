@@ -29,7 +29,7 @@ pub(crate) async fn forward(
             record.set_route(&route.entry.source, &route.data.counters);
         }
     }
-    let backend = backend.ok_or_else(|| Failure::of_rule(500, "the rule has no backend"))?;
+    let backend = backend.ok_or_else(|| Failure::of_rule(500, "the matching route rule has no backend"))?;
     let target = backend.target.as_ref().map_err(|(status, reason)| Failure::of_rule(*status, reason))?;
     send(context, target, "", request, record).await
 }

@@ -58,7 +58,7 @@ fn credentials(users: &BTreeMap<Str, Str>, headers: &HeaderMap) -> Option<(Str, 
 }
 
 fn busy() -> Failure {
-    Failure::new(StatusCode::SERVICE_UNAVAILABLE, "too many passwords are being checked")
+    Failure::new(StatusCode::SERVICE_UNAVAILABLE, "too many password checks are in progress")
 }
 
 impl Passwords {
@@ -76,7 +76,7 @@ impl Passwords {
             return Ok(None);
         }
         let mut response =
-            Failure::new(StatusCode::UNAUTHORIZED, "the route needs a user and a password").into_response();
+            Failure::new(StatusCode::UNAUTHORIZED, "this route requires a username and password").into_response();
         let challenge = format!("Basic realm=\"{}\"", realm.replace(['"', '\\'], "'"));
         response.headers_mut().insert(WWW_AUTHENTICATE, challenge.into_bytes().try_into().map_err(Failure::of_filter)?);
         Ok(Some(response))

@@ -90,13 +90,13 @@ impl Limiter {
         let client = counted_address(address);
         let key = Key { route, client, rates: [limits.per_second, limits.per_minute] };
         if key.rates != [0, 0] && !self.buckets.lock().admit(key, limits.burst_multiplier, self.start.elapsed()) {
-            return Err(Failure::of_rule(settings.rate_status, "this address is past the rate of the route"));
+            return Err(Failure::of_rule(settings.rate_status, "this client address exceeded the route's rate limit"));
         }
         if limits.in_flight == 0 {
             return Ok(None);
         }
         let Some(place) = self.in_flight.enter((route, client), limits.in_flight as usize) else {
-            let reason = "this address has too many requests in flight to the route";
+            let reason = "this client address has too many requests in flight to the route";
             return Err(Failure::of_rule(settings.in_flight_status, reason));
         };
         Ok(Some(place))

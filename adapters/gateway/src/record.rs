@@ -77,7 +77,7 @@ pub(crate) struct Recorder {
 impl Recorder {
     /// Records a connection that was refused before a request could be read from it.
     pub(crate) fn refused(&self, client: IpAddr, status: u16, error: &dyn std::fmt::Display) {
-        tracing::debug!(%client, %error, "the gateway has refused a connection");
+        tracing::debug!(%client, %error, "the gateway refused a connection");
         self.unrouted.by_class[class_of(status)].fetch_add(1, Relaxed);
         if let Some(log) = &self.log {
             let line =

@@ -72,7 +72,8 @@ pub(crate) async fn handle(
     record.note("scheme", &visitor.scheme());
 
     let mut response = if is_refused {
-        Failure::new(StatusCode::TOO_MANY_REQUESTS, "this address has too many requests in flight").into_response()
+        Failure::new(StatusCode::TOO_MANY_REQUESTS, "this client address has too many requests in flight")
+            .into_response()
     } else {
         route(&client, &visitor, &mut request, Some(&mut record)).await.unwrap_or_else(Failure::into_response)
     };
@@ -82,7 +83,10 @@ pub(crate) async fn handle(
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         match upgrade.and_then(|own| tunnel(own, &mut response, record.in_flight.take())) {
             Some(tunnel) => *client.tunnel.lock() = Some(tunnel),
-            None => response = Failure::of_backend("it has switched protocols unasked").into_response(),
+            None => {
+                response =
+                    Failure::of_backend("the backend switched protocols without an upgrade request").into_response()
+            }
         }
     }
     // A retired gateway does not close idle connections, which could lose a request in transit. It tells each client
@@ -111,7 +115,7 @@ fn tunnel(client: OnUpgrade, response: &mut Response<ResponseBody>, in_flight: O
 }
 
 fn invalid_host() -> Failure {
-    Failure::new(StatusCode::BAD_REQUEST, "the request needs one valid host")
+    Failure::new(StatusCode::BAD_REQUEST, "the request must specify exactly one valid host")
 }
 
 /// Returns the host of a request. Afterwards the host is in the header `host`, and the URI has only path and query.
@@ -164,7 +168,7 @@ enum Selection {
 }
 
 fn not_found() -> Failure {
-    Failure::new(StatusCode::NOT_FOUND, "no route has this host and path")
+    Failure::new(StatusCode::NOT_FOUND, "no route matches this host and path")
 }
 
 /// Looks a request up in the table, by its canonical host and path.
@@ -182,7 +186,10 @@ fn select(
         None => listener.protocol == Protocol::Http,
     };
     if is_from_client && !fits_connection {
-        return Err(Failure::new(StatusCode::MISDIRECTED_REQUEST, "this host needs a connection of its own"));
+        return Err(Failure::new(
+            StatusCode::MISDIRECTED_REQUEST,
+            "requests for this host require a separate connection",
+        ));
     }
     let uri = request.uri();
     let query = Query {
@@ -237,7 +244,7 @@ async fn route(
     if request.method() == Method::CONNECT || !path.starts_with(b"/") || path::has_dot_segment(&path) {
         return Err(Failure::new(
             StatusCode::BAD_REQUEST,
-            "the path must start with a slash, and have no segment . or ..",
+            "the path must start with a slash and must not contain . or .. segments",
         ));
     }
     headers::prepare_request(request, client, visitor)?;

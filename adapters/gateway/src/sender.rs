@@ -185,13 +185,13 @@ fn check_framing(headers: &mut HeaderMap) -> io::Result<()> {
     if let Some(first) = codings.next()
         && (!first.as_bytes().eq_ignore_ascii_case(b"chunked") || codings.next().is_some())
     {
-        return Err(io::Error::other("the response is malformed: the only transfer coding is chunked"));
+        return Err(io::Error::other("the response is malformed: only the chunked transfer encoding is supported"));
     }
     if let Entry::Occupied(mut lengths) = headers.entry(CONTENT_LENGTH) {
         let first = lengths.get();
         let is_number = !first.is_empty() && first.as_bytes().iter().all(u8::is_ascii_digit);
         if !is_number || lengths.iter().any(|other| other != first) {
-            return Err(io::Error::other("the response is malformed: its content-length is not one number"));
+            return Err(io::Error::other("the response is malformed: content-length must be a single number"));
         }
         if lengths.iter().count() > 1 {
             lengths.insert(first.clone());

@@ -35,12 +35,12 @@ pub(crate) struct Configs(Mutex<HashMap<ConfigKey, Named>>);
 fn certified(pair: &KeyPair) -> Result<CertifiedKey, String> {
     let chain = certificates(pair.chain.as_bytes());
     if chain.is_empty() {
-        return Err("tls.crt has no certificate in PEM".into());
+        return Err("tls.crt does not contain a PEM certificate".into());
     }
-    let key =
-        PrivateKeyDer::from_pem_slice(pair.key.as_bytes()).map_err(|_| "tls.key has no unencrypted key in PEM")?;
+    let key = PrivateKeyDer::from_pem_slice(pair.key.as_bytes())
+        .map_err(|_| "tls.key does not contain an unencrypted PEM key")?;
     CertifiedKey::from_der(chain, key, &provider()).map_err(|error| match error {
-        rustls::Error::InconsistentKeys(_) => "tls.key is not the key of the first certificate in tls.crt".into(),
+        rustls::Error::InconsistentKeys(_) => "tls.key does not match the first certificate in tls.crt".into(),
         error => format!("{error}; the key must be RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519"),
     })
 }

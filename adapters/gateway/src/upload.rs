@@ -79,7 +79,7 @@ impl Upload {
         let left = self.left.checked_sub(data.map_or(0, Bytes::len) as u64);
         let failure = match &frame {
             Some(Err(error)) if error.kind() == io::ErrorKind::TimedOut => Some(Failure::stalled()),
-            Some(Err(_)) => Some(Failure::new(StatusCode::BAD_REQUEST, "the body of the request is malformed")),
+            Some(Err(_)) => Some(Failure::new(StatusCode::BAD_REQUEST, "the request body is malformed")),
             _ => left.is_none().then(Failure::too_large),
         };
         let has_failed = failure.is_some();

@@ -23,13 +23,13 @@ pub enum GrpcError {
         message: String,
     },
     /// The server does not speak HTTP/2.
-    #[error("no HTTP/2: {0}")]
+    #[error("HTTP/2 handshake failed: {0}")]
     Handshake(hyper::Error),
     /// There is no response, or it is not one of gRPC.
     #[error("gRPC request failed: {0}")]
     Failed(String),
     /// The server has closed the connection.
-    #[error("the connection closed before a gRPC response")]
+    #[error("the connection closed before a gRPC response arrived")]
     Closed,
 }
 
@@ -87,7 +87,7 @@ fn unframed(frame: &Bytes) -> Result<Bytes, GrpcError> {
     {
         return Ok(frame.slice(PREFIX_BYTES..));
     }
-    Err(failed("the response is not one uncompressed message"))
+    Err(failed("the response is not a single uncompressed message"))
 }
 
 fn check_status(headers: &HeaderMap) -> Result<(), GrpcError> {
@@ -95,7 +95,7 @@ fn check_status(headers: &HeaderMap) -> Result<(), GrpcError> {
     match text("grpc-status") {
         None | Some("0") => Ok(()),
         Some(code) => Err(GrpcError::Status {
-            code: code.parse().map_err(|_| failed(format!("the status {code:?} is no number")))?,
+            code: code.parse().map_err(|_| failed(format!("the gRPC status {code:?} is not a number")))?,
             message: text("grpc-message").unwrap_or("no message").to_owned(),
         }),
     }

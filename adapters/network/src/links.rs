@@ -82,10 +82,11 @@ impl Netlink {
 
     /// Brings a device up without ARP, and returns its index. `queue` is its length in packets.
     pub fn start_device(&self, name: &str, queue: u32, hardware_address: Option<[u8; 6]>) -> io::Result<u32> {
-        let index = self.index_of(name).ok_or_else(|| io::Error::other(format!("there is no device {name}")))?;
+        let index =
+            self.index_of(name).ok_or_else(|| io::Error::other(format!("there is no network device {name}")))?;
         let body = link(index, UP | NO_ARP).native(4, MTU).native(13, queue);
         let body = hardware_address.into_iter().fold(body, |body, address| body.bytes(1, &address));
-        self.change(19, 0, &body).map_err(|error| refused(format!("start the device {name}"), error, &[]))?;
+        self.change(19, 0, &body).map_err(|error| refused(format!("bring up device {name}"), error, &[]))?;
         Ok(index)
     }
 
@@ -94,14 +95,14 @@ impl Netlink {
         // `rp_filter` and `route_localnet`.
         let settings = Body::default().nested(1, &Body::default().native(8, 0).native(26, 1));
         self.change(19, 0, &link(device, 0).nested(26, &Body::default().nested(INET.into(), &settings)))
-            .map_err(|error| refused("let a veth device carry loopback addresses", error, &[]))
+            .map_err(|error| refused("enable loopback address routing on a veth device", error, &[]))
     }
 
     /// Brings `lo` up without the address that the kernel gives it.
     pub fn start_loopback(&self) -> io::Result<()> {
         self.change(19, 0, &link(LOOPBACK, UP))
             .and_then(|()| self.change(21, 0, &address(LOOPBACK, Ipv4Addr::LOCALHOST, 8)))
-            .map_err(|error| refused("start the device lo", error, &[]))
+            .map_err(|error| refused("bring up device lo", error, &[]))
     }
 
     /// Adds an address to a device, unless it has it.
@@ -120,7 +121,7 @@ impl Netlink {
             CREATE | REPLACE,
             &route.native(4, device).bytes(5, &HOST_ALIAS.octets()).bytes(7, &ip.octets()),
         )
-        .map_err(|error| refused("add the default route of a pod", error, &[]))
+        .map_err(|error| refused("add a pod's default route", error, &[]))
     }
 
     /// Creates a veth pair. The device `peer` is in another namespace.

@@ -76,7 +76,10 @@ pub(crate) struct Failure {
 pub(crate) fn refused(action: impl Display, error: io::Error, modules: &[&str]) -> io::Error {
     let mut message = format!("the kernel refused to {action}: {error}");
     if !modules.is_empty() {
-        message.push_str(&format!("; a module may be missing: as root, try `modprobe --all {}`", modules.join(" ")));
+        message.push_str(&format!(
+            "; a kernel module may be missing: as root, try `modprobe --all {}`",
+            modules.join(" ")
+        ));
     }
     io::Error::new(error.kind(), message)
 }

@@ -73,7 +73,7 @@ pub fn request(pod: Ipv4Addr, wanted: Wanted) -> io::Result<UnixStream> {
 pub(crate) async fn socket_in(pod: Ipv4Addr, wanted: Wanted) -> io::Result<OwnedFd> {
     let shim = tokio::net::UnixStream::from_std(request(pod, wanted)?)?;
     let (_, socket) = shim.async_io(Interest::READABLE, || descriptors::receive(shim.as_fd(), &mut [0])).await?;
-    socket.ok_or_else(|| io::Error::new(io::ErrorKind::ConnectionRefused, "the shim of the pod sent no socket"))
+    socket.ok_or_else(|| io::Error::new(io::ErrorKind::ConnectionRefused, "the pod's shim did not send a socket"))
 }
 
 /// Returns a socket that can connect to an address. In the range of the cluster, only a container of this host has one.

@@ -113,8 +113,8 @@ pub fn explain(error: &Error) -> Option<String> {
             },
         ) => Some(unsupported_algorithm(algorithm)),
         Error::AlertReceived(AlertDescription::HandshakeFailure) => Some(
-            "the server ended the handshake: it requires a client certificate, or an unsupported algorithm such as \
-            ECDSA with a P-521 key"
+            "the server aborted the handshake: it requires either a client certificate or an unsupported algorithm \
+             such as ECDSA with a P-521 key"
                 .into(),
         ),
         _ => None,
@@ -130,11 +130,11 @@ fn unsupported_algorithm(identifier: &[u8]) -> String {
         [.., 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04, 0x01] => "ECDSA with SHA-1",
         [.., 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, 0x05, 0x05, 0x00] => "RSA with SHA-1",
         [.., 0x2b, 0x65, 0x71] => "Ed448",
-        _ => "a rare algorithm",
+        _ => "an uncommon algorithm",
     };
     format!(
-        "a certificate of the server is signed by {name}, which is not supported: issue it with RSA, P-256 or \
-        P-384, and SHA-256 or SHA-384"
+        "a certificate in the server's chain is signed with {name}, which is not supported: reissue it with RSA, \
+         P-256 or P-384, and SHA-256 or SHA-384"
     )
 }
 

@@ -270,7 +270,12 @@ mod tests {
                 .expect_err("it would be a removal")
                 .contains("before its kind")
         );
-        assert!(Command::from_peer(b"{}", false).ensure_decoded().expect_err("nothing").contains("has no operation"));
+        assert!(
+            Command::from_peer(b"{}", false)
+                .ensure_decoded()
+                .expect_err("nothing")
+                .contains("does not contain an operation")
+        );
     }
 
     #[test]

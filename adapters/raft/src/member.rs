@@ -225,7 +225,7 @@ impl Member {
             let timeout = self.0.settings.timing.election * 2;
             let marked = async { Runtime::timeout(timeout, self.write_clean_stop()).await };
             if !matches!(Box::pin(self.0.settings.host.run(marked)).await, Ok(Ok(()))) {
-                tracing::debug!("writing the clean-stop marker failed");
+                tracing::debug!("failed to write the clean-shutdown marker");
             }
         }
         self.0.settings.disk.close();
@@ -246,13 +246,12 @@ impl Member {
     /// the reason.
     pub(crate) fn halt(&self, lost: LogId) -> String {
         let reason = format!(
-            "the other servers have replaced entries that this one had applied (entry {} of term {}): acknowledged \
-                writes may be lost",
+            "the other servers replaced log entries that this server had already applied (entry {} of term {}): \
+             acknowledged writes may be lost",
             lost.index, lost.leader_id.term
         );
         if self.0.halted.send_replace(Some(reason.clone())).is_none() {
-            tracing::error!(server = %self.0.settings.peer.name, "{reason}; this server shuts down and leaves its data \
-                unchanged");
+            tracing::error!(server = %self.0.settings.peer.name, "{reason}; this server is shutting down and leaving its data unchanged");
             self.view().close();
             let raft = self.0.raft.clone();
             drop(Runtime::spawn(async move {
@@ -346,7 +345,7 @@ impl Member {
         }
         let fatal = self.with_metrics(|metrics| metrics.running_state.as_ref().err().cloned())?;
         let reason = match fatal {
-            Fatal::Stopped => "this server has stopped taking part in the cluster".to_owned(),
+            Fatal::Stopped => "this server is no longer participating in the cluster".to_owned(),
             other => other.to_string(),
         };
         Some(format!("{reason}; no more changes until a restart"))

@@ -51,10 +51,10 @@ pub(crate) struct DeviceFile {
 #[non_exhaustive]
 pub enum InvalidDeviceSetting {
     /// The text lacks `=`.
-    #[error("write RESOURCE[:COUNT]=SOURCE, such as example.com/stick=/dev/ttyUSB0 or nvidia.com/gpu=cdi")]
+    #[error("expected RESOURCE[:COUNT]=SOURCE, such as example.com/stick=/dev/ttyUSB0 or nvidia.com/gpu=cdi")]
     Form,
     /// The name of the resource or the kind is invalid.
-    #[error("{0:?} needs a domain other than kubernetes.io and a name, such as example.com/stick")]
+    #[error("{0:?} must have the form DOMAIN/NAME with a domain other than kubernetes.io, such as example.com/stick")]
     Name(String),
     /// The count is invalid.
     #[error("the count {0:?} must be a number from 1 to {max}", max = MAX_COUNT)]

@@ -349,7 +349,8 @@ impl VolumeDirectories for Directories {
 
     async fn pack_standby(&self, name: &str) -> Result<PodStream, RuntimeError> {
         let standby = self.standby(name).await?;
-        let standby = standby.ok_or_else(|| RuntimeError::Refused(format!("standby {name} shows no moment")))?;
+        let standby = standby
+            .ok_or_else(|| RuntimeError::Refused(format!("standby {name} has no complete copy of the volume yet")))?;
         self.open_task(standby.path.clone(), Task::Pack(Source::directory(standby.path)))
     }
 

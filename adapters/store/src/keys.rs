@@ -37,7 +37,7 @@ const FILE_HEADER: &str = "\
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
     /// The file cannot be read or written.
-    #[error("reading or writing the encryption keys {path} failed: {source}")]
+    #[error("failed to read or write the encryption key file {path}: {source}")]
     Io {
         /// Path of the file.
         path: PathBuf,
@@ -45,10 +45,10 @@ pub enum KeyError {
         source: io::Error,
     },
     /// The key from another server is invalid.
-    #[error("invalid encryption key: it must be 32 random bytes as base64")]
+    #[error("invalid encryption key: expected 32 random bytes encoded as base64")]
     NoKey,
     /// A line of the file is not a key.
-    #[error("the encryption keys {path}: invalid key in line {line}: write 32 random bytes as base64")]
+    #[error("encryption key file {path}: invalid key on line {line}: expected 32 random bytes encoded as base64")]
     Malformed {
         /// Path of the file.
         path: PathBuf,
@@ -57,8 +57,8 @@ pub enum KeyError {
     },
     /// Secrets are encrypted with a key that is missing in the file.
     #[error(
-        "Secrets are encrypted with the key {id}, which is missing in {path}: restore the key file of this store (if \
-            servers share the store, copy it from another server), or set its path with --encryption-keys"
+        "Secrets are encrypted with the key {id}, which is missing from {path}: restore the key file of this store \
+         (if servers share the store, copy it from another server), or set its path with --encryption-keys"
     )]
     Missing {
         /// ID of the key.
@@ -458,10 +458,10 @@ mod tests {
         let sealed = ring(&dir).seal(&secret("a"), Bytes::from_static(JSON));
         let other = KeyRing::open(dir.path().join("other")).expect("there is none yet");
         let message = other.unseal(&secret("a"), &sealed).expect_err("it has no key").to_string();
-        assert!(message.contains("which is missing in") && message.contains("--encryption-keys"), "{message}");
+        assert!(message.contains("which is missing from") && message.contains("--encryption-keys"), "{message}");
         assert!(!other.path().exists(), "nothing was made in its place");
         fs::write(other.path(), "# mine\n\nnonsense\n").expect("writable");
         let message = KeyRing::open(other.path()).expect_err("no key").to_string();
-        assert!(message.contains("invalid key in line 3"), "{message}");
+        assert!(message.contains("invalid key on line 3"), "{message}");
     }
 }

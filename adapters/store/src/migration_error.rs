@@ -6,7 +6,8 @@ use std::path::PathBuf;
 /// The error when a store cannot be saved before its migration. The store stays unchanged.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the store has the older format {format} and is not migrated without a copy, but writing {path} failed: {source}"
+    "the store uses the older format {format} and must be backed up before it is migrated, but writing {path} failed: \
+     {source}"
 )]
 pub struct MigrationBackupError {
     /// Format of the store.

@@ -14,7 +14,9 @@ use steersman_files::{Durability, Replacement, follow_links};
 /// file stays unchanged.
 pub fn write_whole<T>(path: &Path, write: impl FnOnce(&mut File) -> io::Result<T>) -> io::Result<T> {
     match fs::metadata(path).map(|metadata| metadata.file_type()) {
-        Ok(kind) if kind.is_block_device() => Err(io::Error::other("it is a block device: name a file")),
+        Ok(kind) if kind.is_block_device() => {
+            Err(io::Error::other("the path is a block device: specify a regular file"))
+        }
         Ok(kind) if !kind.is_file() => write(&mut OpenOptions::new().write(true).open(path)?),
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         Ok(_) | Err(_) => {

@@ -39,7 +39,7 @@ pub enum BackupRepositoryError {
         error: io::Error,
     },
     /// A line of the file of variables is malformed.
-    #[error("{}, line {line}: write NAME=VALUE", path.display())]
+    #[error("{}, line {line}: expected NAME=VALUE", path.display())]
     Variable {
         /// The path of the file.
         path: PathBuf,

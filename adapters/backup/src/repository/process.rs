@@ -75,7 +75,9 @@ impl Process {
 
     /// Waits for the end of the process, and returns its standard output. Cancel safe.
     pub(super) async fn end(&mut self) -> Result<Vec<u8>, BackupRepositoryError> {
-        let Some(ended) = self.task.join_next().await else { return Err(self.failure("it has ended already".into())) };
+        let Some(ended) = self.task.join_next().await else {
+            return Err(self.failure("the process has already exited".into()));
+        };
         let Ended { status, output, messages } = ended.map_err(io::Error::from)??;
         if status.success() {
             return Ok(output);

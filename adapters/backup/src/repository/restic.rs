@@ -189,7 +189,7 @@ impl Session {
             if process.has_complained() || waited >= CONTACT_LIMIT {
                 return Err(process.too_slow(waited));
             }
-            self.report.warn(format!("waiting for an answer from {}", self.restic.address));
+            self.report.warn(format!("waiting for a response from {}", self.restic.address));
         }
     }
 
@@ -296,7 +296,7 @@ mod tests {
         assert_eq!(variables(text, path).expect("valid"), [("A", "1"), ("B", "x y"), ("C", "a=b"), ("D", "")]);
         assert_eq!(variables("\u{feff}A=1\r\nB=2\r\n", path).expect("valid"), [("A", "1"), ("B", "2")]);
         for bad in ["A=1\nsecret", "A=1\n=secret", "A=1\naws_secret_access_key = secret"] {
-            assert_eq!(variables(bad, path).expect_err(bad).to_string(), "s3.env, line 2: write NAME=VALUE");
+            assert_eq!(variables(bad, path).expect_err(bad).to_string(), "s3.env, line 2: expected NAME=VALUE");
         }
     }
 }

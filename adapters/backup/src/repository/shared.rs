@@ -52,7 +52,10 @@ impl SharedRepository {
     /// When a file cannot be written, or the retention has a rule of a later release.
     pub fn install(&self, directory: &Path) -> Result<BackupRepository, BackupRepositoryError> {
         let retention = self.keep.parse().map_err(|_| {
-            BackupRepositoryError::Refused(format!("this release does not know the retention {}", self.keep))
+            BackupRepositoryError::Refused(format!(
+                "this version of steer does not support the retention policy {}",
+                self.keep
+            ))
         })?;
         let write = |name: &str, content: &[u8]| -> Result<PathBuf, BackupRepositoryError> {
             let path = directory.join(name);

@@ -17,7 +17,7 @@ use steersman_domain::backups::{ArchiveReader, ArchiveWriter, StoreFailure, Writ
 pub(super) const FILE: &str = "volume.tar";
 
 fn damaged(error: &io::Error) -> StoreFailure {
-    StoreFailure::Archive(format!("the archive from its node is damaged: {error}"))
+    StoreFailure::Archive(format!("the archive received from the node is damaged: {error}"))
 }
 
 /// Writes the archive of a node as a snapshot, and checks that it is whole.
@@ -38,7 +38,7 @@ impl ArchiveWriter for SnapshotWriter {
         // Each call decodes a limited amount, so that a run of zeros does not fill the memory.
         while !data.is_empty() {
             match self.decoder.write(data).map_err(|error| damaged(&error))? {
-                0 => return Err(damaged(&io::Error::other("data follows its end"))),
+                0 => return Err(damaged(&io::Error::other("unexpected data after the end of the archive"))),
                 length => data = &data[length..],
             }
             self.upload.write(self.decoder.get_ref()).await?;

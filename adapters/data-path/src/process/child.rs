@@ -137,7 +137,7 @@ async fn follow_parent(parent: &mut Wire, path: &DataPath, keys: &TunnelKeys) ->
             renewed = parent.receive() => {
                 let renewed: Keys = renewed?;
                 if let Err(error) = keys.replace(&renewed.authority, &identity(&renewed)) {
-                    tracing::error!(%error, "cannot use the renewed certificate of this node");
+                    tracing::error!(%error, "failed to load this node's renewed certificate");
                 }
             }
         }

@@ -152,8 +152,8 @@ impl NetworkProcess {
         loop {
             let started = tokio::time::Instant::now();
             let fault = self.follow(&mut child, &mut identity, &mut problem).await;
-            tracing::warn!("{fault}: starting another network process");
-            problem = Some(self.supervisor.report(&format!("{fault}, so the network is starting again")));
+            tracing::warn!("{fault}: starting a new network process");
+            problem = Some(self.supervisor.report(&format!("{fault}, so the network is restarting")));
             if started.elapsed() > RESTART.max {
                 delay = RESTART.first;
             }
@@ -187,7 +187,7 @@ impl NetworkProcess {
                 status = child.receive() => match status {
                     Ok(Status::Running { conditions, .. }) => *self.conditions.lock() = conditions,
                     Ok(Status::Failed(fault)) => return fault,
-                    _ => return "the process steer-network has ended".to_owned(),
+                    _ => return "the process steer-network exited".to_owned(),
                 },
             }
         }
@@ -223,7 +223,7 @@ impl Meter for NetworkProcess {
     fn read(&self, page: &mut dyn Page) {
         match self.metrics() {
             Ok(metrics) => metrics.read(page),
-            Err(error) => tracing::debug!(%error, "no metrics of the network process"),
+            Err(error) => tracing::debug!(%error, "failed to get metrics from the network process"),
         }
     }
 }

@@ -241,7 +241,7 @@ impl TryFrom<usize> for IndexedKind {
     fn try_from(index: usize) -> Result<Self, String> {
         match Kind::ALL.get(index) {
             Some(kind) => Ok(IndexedKind(*kind)),
-            None => Err(format!("this release has no kind with the index {index}")),
+            None => Err(format!("kind index {index} is unknown to this version of steer")),
         }
     }
 }

@@ -54,7 +54,7 @@ impl Wire {
     pub(super) async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
         self.stream.read_until(b'\n', &mut self.partial).await?;
         if self.partial.is_empty() {
-            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the other process has ended"));
+            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the other process exited"));
         }
         Ok(serde_json::from_slice(&std::mem::take(&mut self.partial))?)
     }

@@ -19,35 +19,36 @@ pub(super) enum Error {
     Api(#[from] ApiError),
     #[error(transparent)]
     Dns(#[from] DnsError),
-    #[error("cannot make the key or the request for the certificate: {0}")]
+    #[error("failed to generate the private key or certificate signing request: {0}")]
     Key(#[from] rcgen::Error),
     #[error("{reason}")]
     Limit { reason: String, until: Time },
-    #[error("{problem}; the name must lead to port 80 of a node")]
+    #[error("{problem}; the hostname must point to a node that is reachable on port 80")]
     HttpValidation { problem: String },
-    #[error("{problem}; the name must lead to port 80 of a node, but {name} has no address yet")]
+    #[error("{problem}; the hostname must point to a node that is reachable on port 80, but {name} has no address yet")]
     NoAddress { problem: String, name: Str },
     #[error("{problem}; the TXT record must reach all name servers within --acme-dns-wait")]
     DnsValidation { problem: String },
-    #[error("the authority offers no {kind} for {name}")]
+    #[error("the certificate authority offers no {kind} for {name}")]
     NoChallenge { kind: &'static str, name: Str },
     #[error(
-        "the authority asks for no proof of {0}, so the name needs the administrator's permission in --acme-dns-names"
+        "the certificate authority did not ask for proof of control over {0}, so an administrator must allow the name \
+         in --acme-dns-names"
     )]
     NoProof(Str),
-    #[error("the wildcard {0} needs the administrator's permission in --acme-dns-names")]
+    #[error("an administrator must allow the wildcard {0} in --acme-dns-names")]
     WildcardNotAllowed(Str),
-    #[error("Let's Encrypt certifies at most {0} names at once: use several Secrets")]
+    #[error("Let's Encrypt allows at most {0} names per certificate: split them across several Secrets")]
     TooManyNames(usize),
-    #[error("the order is {0:?}")]
+    #[error("the ACME order has status {0:?}")]
     Status(OrderStatus),
-    #[error("the order has taken too long")]
+    #[error("the ACME order timed out")]
     TimedOut,
-    #[error("Secret kube-system/{0} has no usable account: delete it")]
+    #[error("Secret kube-system/{0} does not contain a usable ACME account: delete the Secret")]
     UnusableAccount(Str),
-    #[error("another program has created the Secret")]
+    #[error("the Secret was created by another program")]
     ForeignSecret,
-    #[error("it is issued, and kept until Secret {secret} can be written: {cause}")]
+    #[error("the certificate was issued, and is being kept until Secret {secret} can be written: {cause}")]
     Unstored { secret: Str, cause: Box<Error> },
 }
 

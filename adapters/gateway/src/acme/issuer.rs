@@ -96,12 +96,12 @@ impl Issuer {
 
     pub(super) async fn run(mut self) {
         while let Err(error) = self.load().await {
-            tracing::debug!(%error, "the ACME client reads its state again");
+            tracing::debug!(%error, "the ACME client failed to load its state; retrying");
             self.context.clock.sleep(SETTLE).await;
         }
         loop {
             let Err(error) = self.follow().await;
-            tracing::debug!(%error, "the ACME client lists its orders again");
+            tracing::debug!(%error, "the ACME client failed to list or watch its orders; retrying");
             self.context.clock.sleep(SETTLE).await;
         }
     }

@@ -54,16 +54,16 @@ impl Limits<'_> {
     /// Checks that the authority would accept an order for the names of the record.
     pub(super) fn check_order(&self, names: &[Str]) -> Result<(), Error> {
         let namespace = Some(self.own.namespace.as_str());
-        self.check(&Action::Outage, None, 1, "the authority has asked for a pause of all orders")?;
+        self.check(&Action::Outage, None, 1, "the certificate authority asked to pause all orders")?;
         let refusal = Action::Refusal(self.own.names.clone());
-        self.check(&refusal, None, 1, "the authority has asked for a pause of orders for these names")?;
+        self.check(&refusal, None, 1, "the certificate authority asked to pause orders for these names")?;
         for name in names {
             // The last validation of an hour is left to a namespace that has not failed. So a namespace that orders
             // the name of another one cannot get that name blocked.
             let failure = Action::FailedValidation(name.clone());
             let has_failed = !self.ends(&failure, namespace).is_empty();
             let max = if has_failed { MAX_FAILURES - 1 } else { MAX_FAILURES };
-            self.check(&failure, None, max, &format!("the validation of {name} has failed {max} times in an hour"))?;
+            self.check(&failure, None, max, &format!("validation of {name} failed {max} times in an hour"))?;
         }
         if !self.is_lets_encrypt {
             return Ok(());
@@ -71,9 +71,11 @@ impl Limits<'_> {
         if names.len() > MAX_NAMES {
             return Err(Error::TooManyNames(MAX_NAMES));
         }
-        let reason = format!("Let's Encrypt issues {MAX_DUPLICATES} certificates for the same names in a week");
+        let reason = format!("Let's Encrypt issues at most {MAX_DUPLICATES} certificates per week for the same names");
         self.check(&Action::Certificate(self.own.names.clone()), None, MAX_DUPLICATES, &reason)?;
-        let reason = format!("Let's Encrypt admits {MAX_ORDERS} orders in three hours, and one namespace gets half");
+        let reason = format!(
+            "Let's Encrypt allows {MAX_ORDERS} orders every three hours, and one namespace may use half of them"
+        );
         self.check(&Action::Order, namespace, MAX_ORDERS / 2, &reason)?;
         self.check(&Action::Order, None, MAX_ORDERS, &reason)
     }
@@ -82,7 +84,7 @@ impl Limits<'_> {
         if !self.is_lets_encrypt {
             return Ok(());
         }
-        let reason = format!("Let's Encrypt admits {MAX_REGISTRATIONS} new accounts in three hours");
+        let reason = format!("Let's Encrypt allows {MAX_REGISTRATIONS} new accounts every three hours");
         self.check(&Action::Registration, None, MAX_REGISTRATIONS, &reason)
     }
 

@@ -58,7 +58,7 @@ impl Https {
     async fn exchange(self, request: Request<BodyWrapper<Bytes>>) -> Result<BytesResponse, BoxError> {
         let (mut head, body) = request.into_parts();
         if !outbound::is_tls(&head.uri) {
-            return Err("the URL needs https".into());
+            return Err("the URL must use https".into());
         }
         head.headers.insert(USER_AGENT, HeaderValue::from_static("steersman"));
         let request = Request::from_parts(head, body.collect().await?.to_bytes());
@@ -88,7 +88,7 @@ pub(super) fn unless_throttled(response: Response<Bytes>) -> Result<BytesRespons
     {
         let reason = match serde_json::from_slice::<Problem>(response.body()) {
             Ok(problem) => problem.to_string(),
-            Err(_) => format!("the authority responded with {status}"),
+            Err(_) => format!("the certificate authority responded with {status}"),
         };
         let is_outage = status == StatusCode::SERVICE_UNAVAILABLE;
         return Err(Throttled { reason, wait: wait.min(WEEK), is_outage }.into());

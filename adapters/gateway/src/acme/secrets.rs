@@ -99,7 +99,7 @@ impl Secrets {
         let mut records = BTreeMap::new();
         for secret in page.items.iter().filter_map(|stored| stored.typed::<Secret>()) {
             let Ok(mut record) = serde_json::from_slice::<Record>(&value(secret, RECORD_KEY)) else {
-                tracing::warn!(secret = %secret.metadata.name, "the state of an ACME order is unreadable, and ignored");
+                tracing::warn!(secret = %secret.metadata.name, "ignoring an ACME order whose state is unreadable");
                 continue;
             };
             // The waits and the orders of another authority mean nothing to this one.

@@ -60,7 +60,7 @@ impl fmt::Debug for ExternalAccount {
 
 /// The error for a text that is not the key of an external account. It never quotes the text.
 #[derive(Debug, thiserror::Error)]
-#[error("it must have only the HMAC key, in base64url")]
+#[error("the file must contain only the HMAC key, encoded as base64url")]
 #[non_exhaustive]
 pub struct InvalidExternalKey;
 

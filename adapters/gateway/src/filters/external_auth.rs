@@ -46,15 +46,15 @@ async fn ask(
 }
 
 fn failed(cause: &str) -> Failure {
-    Failure::new(StatusCode::INTERNAL_SERVER_ERROR, format!("the authentication has failed: {cause}"))
+    Failure::new(StatusCode::INTERNAL_SERVER_ERROR, format!("external authentication error: {cause}"))
 }
 
 /// Returns the failure of a request about which the server has not decided.
 fn unanswered(auth: &ExternalAuth, cause: Failure) -> Failure {
     let mut failure = if cause.status == StatusCode::NOT_FOUND {
-        failed("its URL is that of no Service, and of no Ingress of this namespace or host")
+        failed("the auth URL does not match a Service, or an Ingress in this namespace or for this host")
     } else {
-        failed("its server is unavailable")
+        failed("the auth server is unavailable")
     };
     let cause = cause.detail.unwrap_or_else(|| cause.reason.into_owned());
     failure.detail = Some(format!("{}: {}: {cause}", failure.reason, auth.url));
@@ -67,7 +67,7 @@ pub(super) async fn check(
     request: &mut Request<RequestBody>,
     context: &Context<'_>,
 ) -> Result<Option<Response<ResponseBody>>, Failure> {
-    let reroute = context.reroute.ok_or_else(|| failed("its route needs authentication itself"))?;
+    let reroute = context.reroute.ok_or_else(|| failed("the route to the auth server also requires authentication"))?;
     let original = context.expand("$scheme://$http_host$request_uri");
     let mut question = copy_of(request, RequestBody::Empty);
     let target = context.target(None);
@@ -112,7 +112,7 @@ pub(super) async fn check(
         (status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN), _) => {
             Failure::new(status, "access is denied").into_response()
         }
-        (status, _) => return Err(failed(&format!("its server has responded with {status}"))),
+        (status, _) => return Err(failed(&format!("the auth server responded with {status}"))),
     };
     for name in [SET_COOKIE, WWW_AUTHENTICATE] {
         answer

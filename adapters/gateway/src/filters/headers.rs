@@ -97,7 +97,7 @@ pub(crate) fn prepare_request(
     let headers = request.headers_mut();
     let hop = remove_hop_by_hop(headers, |name| is_withheld(name, visitor));
     if hop.codings > 1 {
-        return Err(Failure::new(StatusCode::NOT_IMPLEMENTED, "the only transfer coding is chunked"));
+        return Err(Failure::new(StatusCode::NOT_IMPLEMENTED, "only the chunked transfer encoding is supported"));
     }
     // After an upgrade to HTTP/2, the client could send requests past the rules.
     restore_upgrade(headers, hop.protocols.filter(|_| hop.asks_for_upgrade && !hop.offers_http2));

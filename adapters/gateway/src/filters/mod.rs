@@ -111,7 +111,7 @@ pub(crate) async fn apply(
     match filter {
         Filter::Fail(status, reason) => return Err(Failure::of_rule(*status, reason)),
         Filter::Clients(admits, ranges) if *admits != context.is_listed(*admits, ranges) => {
-            return Err(Failure::new(StatusCode::FORBIDDEN, "this address may not use the route"));
+            return Err(Failure::new(StatusCode::FORBIDDEN, "this client address is not allowed to use the route"));
         }
         Filter::RequireTls(always) => return redirect::to_https(*always, context).transpose(),
         Filter::BasicAuth(..) if context.is_challenge() => {}
@@ -143,7 +143,7 @@ pub(crate) async fn apply(
             let uri: Uri = context.target(Some(change)).try_into().map_err(Failure::of_filter)?;
             // A group of a pattern can begin within a segment, as in `/api../admin`.
             if path::has_dot_segment(&path::canonical(uri.path())) {
-                return Err(Failure::new(StatusCode::BAD_REQUEST, "the rewritten path has a segment . or .."));
+                return Err(Failure::new(StatusCode::BAD_REQUEST, "the rewritten path contains a . or .. segment"));
             }
             *request.uri_mut() = uri;
         }

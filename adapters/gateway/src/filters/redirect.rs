@@ -12,7 +12,7 @@ use steersman_domain::container_network::LOW_PORT_OFFSET;
 
 pub(super) fn to(status: u16, location: String) -> Result<Response<ResponseBody>, Failure> {
     if location.len() > MAX_EXPANDED_BYTES {
-        return Err(Failure::new(StatusCode::INTERNAL_SERVER_ERROR, "the URL of the redirect is too long"));
+        return Err(Failure::new(StatusCode::INTERNAL_SERVER_ERROR, "the redirect URL is too long"));
     }
     let mut response = ResponseBody::text(StatusCode::from_u16(status).map_err(Failure::of_filter)?, String::new());
     response.headers_mut().insert(LOCATION, location.try_into().map_err(Failure::of_filter)?);

@@ -16,7 +16,7 @@ const PART_BYTES: [usize; 3] = [1, 7, WHOLE];
 const WHOLE: usize = usize::MAX;
 
 /// What [`Script::fetch`] returns if the gateway refuses the head of a response.
-const BAD_GATEWAY: &str = "502 the backend has failed\n";
+const BAD_GATEWAY: &str = "502 the request to the backend failed\n";
 /// What [`Script::fetch`] returns if the client can tell that its response is incomplete.
 const CUT: &str = "cut";
 
@@ -361,7 +361,7 @@ async fn a_response_keeps_its_status_and_headers_and_leaves_the_connection_usabl
     let empty = "204 No Content|content-length: 0||";
     let unchanged = "304 Not Modified|content-length: 5|etag: a||";
     let failed = "502 Bad Gateway|content-length: 23|content-type: text/plain; charset=utf-8||";
-    let explained = format!("{failed}the backend has failed\n");
+    let explained = format!("{failed}the request to the backend failed\n");
     for (reply, expected, expected_for_head) in [
         (&*format!("{cookies}|connection: keep-alive||hello"), &*format!("{cookies}||hello"), &*format!("{cookies}||")),
         (dated, dated, dated),

@@ -24,22 +24,22 @@ pub struct CustomNames {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidLine {
     /// The word in the place of an address.
-    #[error("\"{0:.64}\" is no IP address")]
+    #[error("\"{0:.64}\" is not a valid IP address")]
     Address(String),
     /// The word in the place of a name.
-    #[error("\"{0:.64}\" is no DNS name")]
+    #[error("\"{0:.64}\" is not a valid DNS name")]
     Name(String),
     /// A name in the domain of the cluster.
-    #[error("\"{0:.64}\" is in the domain of the cluster, whose names come from Services")]
+    #[error("\"{0:.64}\" is in the cluster domain, which is reserved for Services")]
     InCluster(String),
     /// A line of `hosts` has no name.
-    #[error("write an address and at least one name")]
+    #[error("expected an address and at least one name")]
     NoName,
     /// A line of `forwarders` has too few or too many addresses.
-    #[error("write a domain and one to {MAX_FORWARDERS} addresses")]
+    #[error("expected a domain and 1 to {MAX_FORWARDERS} addresses")]
     Forwarders,
     /// A domain that an earlier line has.
-    #[error("\"{0:.64}\" has forwarders already: list them all in one line")]
+    #[error("\"{0:.64}\" already has forwarders: list them all on one line")]
     Repeated(String),
 }
 

@@ -91,7 +91,7 @@ impl Upstream {
                     silent.retain(|other| *other != resolver);
                     failure = Some(response);
                 }
-                Err(error) => tracing::debug!(%resolver, %error, "a DNS resolver has failed"),
+                Err(error) => tracing::debug!(%resolver, %error, "a query to an upstream DNS resolver failed"),
             }
         }
     }

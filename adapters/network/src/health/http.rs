@@ -121,7 +121,7 @@ async fn send_request(
     // A kept connection would hide that the pod accepts no new ones.
     let response = client.send_on_new_connection(request).await.map_err(|error| match error {
         Error::Configuration(reason) | Error::Dial { reason, .. } => reason,
-        Error::Handshake(error) => format!("TLS handshake at port {port} failed: {error}"),
+        Error::Handshake(error) => format!("TLS handshake on port {port} failed: {error}"),
         error => format!("HTTP request failed: {error}"),
     })?;
     let location = response.headers().get(header::LOCATION).and_then(|to| to.to_str().ok()).map(str::to_owned);
@@ -220,7 +220,7 @@ mod tests {
 
         let (plain, _) = server(vec!["HTTP/1.1 400 Bad Request\r\n\r\n".into()]).await;
         let error = get(POD, "", plain, true, "/", &[]).await.unwrap_err();
-        assert!(error.starts_with(&format!("TLS handshake at port {plain} failed: ")), "{error}");
+        assert!(error.starts_with(&format!("TLS handshake on port {plain} failed: ")), "{error}");
     }
 
     #[test]

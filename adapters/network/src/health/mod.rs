@@ -32,7 +32,7 @@ pub async fn run_confined_probe(check: &HealthCheck) -> Result<(), Unhealthy> {
 async fn run(check: &HealthCheck, pod: ProbedPod) -> Result<(), Unhealthy> {
     let probe = async {
         match &check.action {
-            HealthAction::Exec(_) => Err("the runtime of this pod cannot run commands".to_owned()),
+            HealthAction::Exec(_) => Err("this pod's runtime cannot run commands".to_owned()),
             HealthAction::Http { tls, host, port, path, headers } => {
                 http::get(pod, host, *port, *tls, path, headers).await
             }
@@ -74,7 +74,7 @@ async fn connect(pod: ProbedPod, host: &str, port: u16) -> Result<TcpStream, Str
     }
     if pod.is_confined && !host.is_empty() && addresses.iter().any(|address| is_host_loopback(address.ip())) {
         return Err(format!(
-            "{host} is the loopback of the node, which is closed to this pod: remove `host`, or use an exec action"
+            "{host} is the node's loopback address, which is closed to this pod: remove `host`, or use an exec action"
         ));
     }
     let mut last = format!("{host} has no IP address");

@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// First unprivileged port on Linux by default.
 const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 
-const EVERYWHERE: &str = "a program listens on all addresses";
+const EVERYWHERE: &str = "another program is listening on all addresses";
 
 /// The reason why a port could not be bound.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -191,7 +191,9 @@ pub(super) fn reserved(request: &BindRequest) -> PortProblem {
     let BindRequest { service, protocol, port, address } = request.clone();
     let address = SocketAddr::new(address, port);
     let cause = format!("not listening on {protocol} {address}: the port is reserved for the host");
-    let remedy = "change the Service port, or --reserved-ports unless the API or the node has this one".into();
+    let remedy =
+        "change the Service port, or remove it from --reserved-ports if neither the API server nor the node uses it"
+            .into();
     PortProblem { service, protocol, port, kind: ProblemKind::InUse, cause, remedy }
 }
 
@@ -229,18 +231,18 @@ fn problem(request: &BindRequest, address: SocketAddr, error: &io::Error) -> Por
         ),
         (io::ErrorKind::PermissionDenied, _) => (
             ProblemKind::Privilege,
-            format!("cannot bind {protocol} {address}: this process lacks the privilege for ports below 1024"),
-            "use a port from 1024 up, lower net.ipv4.ip_unprivileged_port_start, or grant CAP_NET_BIND_SERVICE".into(),
+            format!("cannot bind {protocol} {address}: this process is not allowed to bind ports below 1024"),
+            "use port 1024 or higher, lower net.ipv4.ip_unprivileged_port_start, or grant CAP_NET_BIND_SERVICE".into(),
         ),
         (io::ErrorKind::AddrNotAvailable, _) | (_, Some(libc::EAFNOSUPPORT)) => (
             ProblemKind::Other,
             format!("cannot bind {protocol} {address}: this host does not have that address"),
-            "add the address to a device, or correct the addresses of the node".into(),
+            "add the address to a network interface, or correct the node's addresses".into(),
         ),
         (_, Some(libc::EMFILE | libc::ENFILE)) => (
             ProblemKind::Descriptors,
             format!("cannot bind {protocol} {address}: too few file descriptors are left"),
-            "raise the limit of open files (`ulimit -n`), or give the Services of this namespace fewer ports".into(),
+            "raise the open file limit (`ulimit -n`), or reduce the number of Service ports in this namespace".into(),
         ),
         _ => (
             ProblemKind::Other,
@@ -338,7 +340,7 @@ mod tests {
         let binder: Arc<dyn Binder> = Arc::new(SystemBinder::default());
         let problem = bind_port(&binder, &request(port), 16, 10_000).unwrap_err();
         assert_eq!(problem.kind, ProblemKind::InUse);
-        assert!(problem.cause.contains("listens on all addresses (0.0.0.0"), "{}", problem.cause);
+        assert!(problem.cause.contains("is listening on all addresses (0.0.0.0"), "{}", problem.cause);
         let one = TcpListener::bind("127.90.1.1:0").unwrap();
         let problem = bind_port(&binder, &request(one.local_addr().unwrap().port()), 16, 10_000).unwrap_err();
         assert!(problem.cause.contains("another socket listens on the same address"), "{}", problem.cause);

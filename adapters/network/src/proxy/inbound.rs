@@ -117,7 +117,7 @@ impl Proxy {
         }) {
             return Err(InboundError::NotAccepted {
                 target: target.clone(),
-                reason: "a NetworkPolicy isolates it".into(),
+                reason: "blocked by a NetworkPolicy".into(),
             });
         }
         let permit = self.shared.budget.try_take(1).ok_or(InboundError::Busy)?;
@@ -128,7 +128,7 @@ impl Proxy {
         let socket = match dial {
             Ok(Ok(socket)) => socket,
             Ok(Err(error)) => return Err(not_accepted(error.to_string())),
-            Err(_) => return Err(not_accepted("the connect timed out".into())),
+            Err(_) => return Err(not_accepted("the connection timed out".into())),
         };
         let halt = self.shared.halt.subscribe();
         let idle = self.shared.config.udp_idle;

@@ -93,7 +93,7 @@ pub(super) async fn run(port: Arc<Port>, first: FirstAttempt, mut stop: oneshot:
         BoundSocket::Udp(socket) => udp::run(&port, socket, stop, halt).await,
     };
     if let Err(error) = outcome {
-        tracing::error!(service = %port.binding.service, port = port.binding.port, %error, "a Service port stopped");
+        tracing::error!(service = %port.binding.service, port = port.binding.port, %error, "the listener for a Service port stopped");
     }
 }
 

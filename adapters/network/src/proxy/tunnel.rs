@@ -41,7 +41,7 @@ pub enum TunnelError {
     },
     /// The other node rejected the connection: the pod is terminating, does not exist, or does not
     /// listen.
-    #[error("node {node} refused: {reason}")]
+    #[error("node {node} refused the connection: {reason}")]
     Refused {
         /// Name of the other node.
         node: String,

@@ -86,7 +86,7 @@ impl Holder {
                 (1, Some(descriptor)) if response == [held as u8] => return Ok(descriptor),
                 // The response to a request that has timed out.
                 (1, _) if response != [held as u8] => {}
-                _ => return Err(io::Error::other(format!("the router sent no descriptor for {held:?}"))),
+                _ => return Err(io::Error::other(format!("the router did not send a file descriptor for {held:?}"))),
             }
         }
     }

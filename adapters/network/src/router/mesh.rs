@@ -159,7 +159,10 @@ impl Mesh {
             let [length @ .., kind] = header;
             let length = u32::from_be_bytes(length) as usize;
             if length > MAX_FRAME_BYTES {
-                return Err(io::Error::new(io::ErrorKind::InvalidData, format!("a frame has {length} bytes")));
+                return Err(io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    format!("a frame of {length} bytes is too large"),
+                ));
             }
             content.resize(content.len().max(length), 0);
             let content = &mut content[..length];

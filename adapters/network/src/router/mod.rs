@@ -281,7 +281,7 @@ impl Router {
     /// take port 53 from a name server that runs there.
     pub async fn route_docker_resolver(&self, pod: Ipv4Addr) -> io::Result<()> {
         let inside = Netlink::from(socket_in(pod, Wanted::Routing).await?);
-        let device = inside.index_of("eth0").ok_or_else(|| io::Error::other("the pod has no device eth0"))?;
+        let device = inside.index_of("eth0").ok_or_else(|| io::Error::other("the pod has no eth0 device"))?;
         let route = Route::new(*DOCKER_RESOLVER.ip(), 32, RouteTarget::Device(device, Some(pod)));
         inside.add_route(&Route { table: LOCAL_TABLE, ..route })
     }
@@ -341,7 +341,7 @@ impl Router {
         let is_own = |ip| self.is_own_range(range_of(ip));
         let is_kept = client != to && !client.is_loopback() && (is_own(client) || is_own(to));
         let source = if is_kept { Some(client) } else { self.ranges.read().own.first().copied() };
-        let source = source.ok_or_else(|| io::Error::other("this node has no range for pods yet"))?;
+        let source = source.ok_or_else(|| io::Error::other("this node has no pod address range yet"))?;
         let socket = Socket::from(self.holder.get(if protocol == Protocol::Tcp { Held::Tcp } else { Held::Udp })?);
         socket.bind(&SocketAddrV4::new(source, 0).into()).map(|()| socket)
     }

@@ -48,9 +48,9 @@ fn module_of(expression: &str) -> Option<&'static str> {
 impl fmt::Display for Request<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Request::Transaction => write!(f, "commit a transaction of nftables"),
-            Request::AddTable => write!(f, "add a table of nftables"),
-            Request::RemoveTable => write!(f, "remove a table of nftables"),
+            Request::Transaction => write!(f, "commit an nftables transaction"),
+            Request::AddTable => write!(f, "add an nftables table"),
+            Request::RemoveTable => write!(f, "remove an nftables table"),
             Request::Add(item) => write!(f, "add {}", describe(item)),
             Request::Remove(item) => write!(f, "remove {}", describe(item)),
             Request::AddRule { chain, number, rule } => {
@@ -66,7 +66,7 @@ fn describe(item: &Item) -> String {
         Item::Addresses { name, .. } => format!("the nftables set {name}"),
         Item::Chain { name, .. } => format!("the nftables chain {name}"),
         Item::Element { map, .. } => format!("an element of the nftables map {map}"),
-        Item::Hooked { name, hook: (kind, ..), .. } => format!("the nftables chain {name} of the type {kind}"),
+        Item::Hooked { name, hook: (kind, ..), .. } => format!("the nftables chain {name} of type {kind}"),
     }
 }
 

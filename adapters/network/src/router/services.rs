@@ -136,7 +136,7 @@ impl State {
         let listing = self.services.iter().filter(|(_, ports)| ports.iter().any(|port| port.lists(pod)));
         for service in listing.map(|(service, _)| service.clone()).collect::<Vec<_>>() {
             if let Err(error) = self.translate(&service) {
-                tracing::warn!(%error, service, "cannot update the rules of a Service");
+                tracing::warn!(%error, service, "failed to update the rules for a Service");
             }
         }
     }

@@ -94,7 +94,7 @@ impl Table {
         }
         let Some(table) = &self.name else { return Ok(()) };
         Batch::new(&self.netlink, table).update(&added, &removed).or_else(|error| {
-            tracing::debug!(%error, owner, "loading all rules again");
+            tracing::debug!(%error, owner, "failed to update the rules incrementally; reloading all rules");
             self.load()
         })
     }
@@ -117,7 +117,7 @@ impl Table {
         self.netlink.call(&header().request(NFTABLES | 1, DUMP)).map_err(|error| {
             // That is the answer for an unknown part of netfilter.
             let modules: &[&str] = if error.kind() == io::ErrorKind::InvalidInput { &["nf_tables"] } else { &[] };
-            refused("list the tables of nftables", error, modules)
+            refused("list the nftables tables", error, modules)
         })
     }
 

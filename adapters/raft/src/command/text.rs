@@ -91,7 +91,7 @@ fn read_one(text: CommandText<'_>, keys: Option<&KeyRing>) -> Result<ProposedOpe
             Operation::RotateKey(serde_json::from_slice(&json).map_err(|error| error.to_string())?)
         }
         CommandText { note: Some([data]), .. } => Operation::HostEntry(data),
-        _ => return Err("the command has no operation that this version supports".into()),
+        _ => return Err("the command does not contain an operation that this version supports".into()),
     };
     Ok((id, operation))
 }

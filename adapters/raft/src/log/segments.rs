@@ -18,13 +18,13 @@ use steersman_store::{KeyRing, Reserve};
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
     /// The log cannot be read or written.
-    #[error("the log cannot be read or written: {0}")]
+    #[error("failed to read or write the Raft log: {0}")]
     Io(#[from] io::Error),
     /// The log is damaged at a position that a torn write cannot explain.
     #[error(
-        "the log is damaged in the file {file} from byte {offset} on: {reason}; for a single server, restore a copy of \
-            its whole data directory, or load a saved state; in a cluster, join this server as a new member, \
-            with an empty directory"
+        "the log is damaged in the file {file} starting at byte {offset}: {reason}; for a single server, restore a \
+         copy of its whole data directory, or load a saved state; in a cluster, rejoin this server as a new member \
+         with an empty data directory"
     )]
     Damaged {
         /// Name of the file.
@@ -37,8 +37,8 @@ pub enum LogError {
     /// The end of the log is missing although the server was stopped cleanly.
     #[error(
         "the end of the log is missing: this server was stopped at revision {revision}, after entry {stopped}, but \
-            its log ends with entry {last}; restore the missing files, or remove the file {file} beside it to \
-            continue without the lost entries"
+         its log ends with entry {last}; restore the missing files, or remove the file {file} next to the log to \
+         continue without the lost entries"
     )]
     Truncated {
         /// Revision at the clean stop.

@@ -184,7 +184,10 @@ fn damaged_log_is_rejected_and_left_unchanged() {
     disk.flip_bit(&name, whole.len() / 2);
     let damaged = disk.read(&name, 0, usize::MAX).expect("readable");
     let error = open(&disk).expect_err("damaged").to_string();
-    assert!(error.contains("in the file log-0000000000000001 from byte") && error.contains("new member"), "{error}");
+    assert!(
+        error.contains("in the file log-0000000000000001 starting at byte") && error.contains("new member"),
+        "{error}"
+    );
     assert_eq!(disk.read(&name, 0, usize::MAX).expect("readable"), damaged);
     disk.flip_bit(&name, whole.len() / 2);
     disk.remove(&name).expect("there");

@@ -261,7 +261,7 @@ impl Member {
             }
             Change::TransferLeader(id) if peer_of(&id).is_none() => return unknown_member(id),
             Change::TransferLeader(id) if !is_voter(id) => {
-                return RaftResponse::Impossible(format!("member {id} has no vote and cannot become leader"));
+                return RaftResponse::Impossible(format!("member {id} is not a voter and cannot become leader"));
             }
             Change::TransferLeader(id) => return self.transfer_leadership(id).await,
         };

@@ -161,7 +161,7 @@ impl Member {
         if self.0.disk_full.load(Ordering::Relaxed) && !is_admitted() {
             let name = &self.0.settings.peer.name;
             return RaftResponse::DiskFull(format!(
-                "the disk of {name} has no space left: writes are rejected until some is freed"
+                "the disk of {name} has no space left: writes are rejected until space is freed"
             ));
         }
         // Every member must be able to decode the log. An unknown command in it would stop them
@@ -194,7 +194,7 @@ impl Member {
         match self.0.raft.get_read_linearizer(LinearizerOption::new(Some(lease), true)).await {
             Ok(linearizer) => RaftResponse::ReadIndex(linearizer.read_log_id().index() + 1),
             Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
-                RaftResponse::Refused("the leader has lost its quorum".into())
+                RaftResponse::Refused("the leader lost its quorum".into())
             }
             Err(error) => RaftResponse::Refused(error.to_string()),
         }

@@ -186,8 +186,8 @@ impl Member {
         if lost.is_some() {
             tracing::error!(
                 server = %name,
-                "this server has restarted with older data than it had acknowledged to the others: it neither votes \
-                    nor serves until it has caught up"
+                "this server restarted without some entries that it had already acknowledged: it will not vote or \
+                 serve requests until it catches up"
             );
         }
         let started = self.persist_findings(&restart, &findings).await.map_err(|error| error.to_string())?;
@@ -229,7 +229,7 @@ impl Member {
     pub(crate) fn recovery_blocker(&self) -> Option<String> {
         let incomplete =
             !self.0.recovery.0.borrow().complete || self.0.recovery.missing_entry(self.0.log.last()).is_some();
-        incomplete.then(|| "the member has restarted and does not have all committed entries yet".into())
+        incomplete.then(|| "the member restarted and does not have all committed entries yet".into())
     }
 
     /// Rejects a candidate that must not get this member's vote, regardless of openraft's decision.
@@ -274,8 +274,8 @@ impl Member {
         findings.merge(restart, self.0.settings.id, &info);
         if findings.lost.is_some() {
             let peer = self.peers().remove(&restart.member).unwrap_or_default();
-            tracing::warn!(server = %peer.name, "a server has restarted with older data than it had acknowledged: \
-                sending it the missing entries");
+            tracing::warn!(server = %peer.name, "a server restarted without some entries that it had already acknowledged: resending the missing \
+                 entries");
         }
         info
     }

@@ -119,8 +119,8 @@ pub enum MemberError {
     Log(#[from] LogError),
     /// The snapshot is unusable.
     #[error(
-        "the snapshot of the state is unusable: {0}; for a single server, restore a copy of its whole data directory, \
-            or load a saved state; in a cluster, join this server as a new member, with an empty directory"
+        "the state snapshot is unusable: {0}; for a single server, restore a copy of its whole data directory, or \
+         load a saved state; in a cluster, rejoin this server as a new member with an empty data directory"
     )]
     Snapshot(io::Error),
     /// The encryption keys are unusable.

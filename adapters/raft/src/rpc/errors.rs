@@ -57,7 +57,7 @@ pub(crate) enum NoLeader {
 /// The reason why a frame of a snapshot is rejected.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReceiveError {
-    #[error("the snapshot must be sent from its beginning")]
+    #[error("the snapshot must be resent from the beginning")]
     OutOfOrder,
     /// The snapshot contradicts an applied entry, so the member has shut down for this reason.
     #[error("{0}")]

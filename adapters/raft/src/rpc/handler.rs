@@ -117,9 +117,7 @@ impl Member {
         let ready = Runtime::timeout(self.0.settings.timing.heartbeat, self.0.recovery.wait_can_follow(leader)).await;
         ready.map_err(|_| {
             RaftResponse::Refused(
-                "the member has just restarted and is still recovering what it had \
-            acknowledged"
-                    .into(),
+                "the member has just restarted and is still recovering the entries it had acknowledged".into(),
             )
         })
     }

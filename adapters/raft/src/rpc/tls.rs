@@ -53,7 +53,7 @@ impl std::fmt::Debug for PeerKeys {
 }
 
 fn invalid(error: impl Display) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidInput, format!("invalid TLS keys of this member: {error}"))
+    io::Error::new(io::ErrorKind::InvalidInput, format!("this member's TLS keys are invalid: {error}"))
 }
 
 impl PeerKeys {

@@ -66,9 +66,8 @@ impl StateMachine {
     /// cannot decode the entry, or if a key cannot be stored.
     pub(crate) fn apply_one(&mut self, entry: Entry) -> io::Result<Vec<(ProposalId, ApplyResult)>> {
         let log_id = entry.log_id;
-        let unknown = |reason: String| {
-            io::Error::other(format!("entry {log_id} of the log is unknown to this version: {reason}"))
-        };
+        let unknown =
+            |reason: String| io::Error::other(format!("this version cannot read log entry {log_id}: {reason}"));
         let operations = match entry.payload {
             EntryPayload::Blank => Vec::new(),
             EntryPayload::Membership(members) => {

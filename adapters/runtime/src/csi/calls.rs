@@ -58,11 +58,11 @@ pub(super) async fn plugin_info(socket: &Path) -> Result<wire::PluginInfo, Drive
     let info: wire::PluginInfo = call(socket, REGISTRATION, "GetInfo", &Empty {}).await?;
     let is_first_major = |version: &String| version.trim_start_matches('v').split('.').next() == Some("1");
     let problem = if info.kind != "CSIPlugin" {
-        format!("Steersman registers only CSI drivers, and no {:?}", info.kind)
+        format!("only CSI drivers can register with Steersman, but this plugin has type {:?}", info.kind)
     } else if !info.supported_versions.iter().any(is_first_major) {
-        format!("Steersman needs version 1 of CSI, but the driver has {:?}", info.supported_versions)
+        format!("Steersman requires CSI version 1, but the driver supports {:?}", info.supported_versions)
     } else if !is_directory_name(&info.name) {
-        format!("{:?} is not a valid name for a driver", info.name)
+        format!("{:?} is not a valid driver name", info.name)
     } else {
         return Ok(info);
     };
@@ -89,7 +89,7 @@ fn capability(capability: &wire::NodeCapability) -> Option<Capability> {
 pub(super) async fn describe(name: &str, endpoint: &Path) -> Result<Driver, DriverError> {
     let info: wire::NodeInfo = call(endpoint, NODE, "NodeGetInfo", &Empty {}).await?;
     if info.node_id.is_empty() {
-        return Err(DriverError::Unsupported(format!("the driver {name} has no ID for this node")));
+        return Err(DriverError::Unsupported(format!("driver {name} did not report an ID for this node")));
     }
     let served: wire::NodeCapabilities = call(endpoint, NODE, "NodeGetCapabilities", &Empty {}).await?;
     let segments = info.accessible_topology.unwrap_or_default().segments;

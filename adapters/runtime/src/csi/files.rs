@@ -45,7 +45,7 @@ pub(super) fn remove_mount_point(path: &Path) -> io::Result<()> {
     match removed {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => {
-            tracing::warn!(path = %path.display(), "a CSI driver has left files on the disk of the node: they stay");
+            tracing::warn!(path = %path.display(), "a CSI driver left files on the node's disk; they were not deleted");
             Ok(())
         }
         result => result,

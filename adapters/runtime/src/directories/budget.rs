@@ -60,7 +60,8 @@ impl Budget<'_> {
             return Ok(());
         }
         let message = format!(
-            "the volume has too many files or too long paths for the {} MiB of memory that its node allows for copies",
+            "the volume has too many files, or its paths are too long, to copy within the node's memory limit of {} \
+             MiB",
             pool.limit >> 20
         );
         Err(io::Error::new(io::ErrorKind::OutOfMemory, message))

@@ -17,19 +17,19 @@ fn unsupported(reason: &str) -> io::Error {
 /// Returns the path that a bind mount leads to, which need not exist. `volumes` is the root of the node's volumes.
 pub(super) fn resolve(path: &Path, volumes: &Path) -> io::Result<PathBuf> {
     if !path.is_absolute() || path.components().any(|part| part == Component::ParentDir) {
-        return Err(unsupported("the path must be absolute, and have no `..`"));
+        return Err(unsupported("the path must be absolute and must not contain `..`"));
     }
     let real = match if_present(path.canonicalize())? {
         Some(real) => real,
         // Its target may be a disk that is not mounted.
         None if path.ancestors().any(|part| part.is_symlink() && !part.exists()) => {
-            return Err(io::Error::other("it leads through a symbolic link whose target is missing"));
+            return Err(io::Error::other("the path contains a symbolic link whose target is missing"));
         }
         None => path.to_owned(),
     };
     // A round would copy its own standby without an end.
     if volumes.starts_with(&real) {
-        return Err(unsupported("it contains the data directory of its node"));
+        return Err(unsupported("the path contains the node's data directory"));
     }
     Ok(real)
 }
@@ -41,7 +41,7 @@ pub(super) fn source(path: &Path) -> io::Result<Source> {
         (Some(parent), Some(name)) if metadata.is_dir() || metadata.is_file() => {
             Ok(Source { top: parent.to_owned(), only: Some(name.into()) })
         }
-        _ => Err(unsupported("it is neither a directory nor a regular file")),
+        _ => Err(unsupported("the path is neither a directory nor a regular file")),
     }
 }
 

@@ -77,6 +77,6 @@ pub(super) fn ensure_room(file: &File, bytes: u64) -> io::Result<()> {
     if bytes == 0 || disk.f_blocks == 0 || available >= reserve.saturating_add(bytes) {
         return Ok(());
     }
-    let message = format!("the disk has no room for the copy, which must leave {} MiB free", reserve >> 20);
+    let message = format!("not enough disk space for the copy: at least {} MiB must remain free", reserve >> 20);
     Err(io::Error::new(io::ErrorKind::StorageFull, message))
 }

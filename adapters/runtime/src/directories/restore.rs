@@ -44,7 +44,9 @@ pub(super) fn unpack_beside(from: impl Read, place: &Path, top: Top, budget: &Bu
     if let Some(present) = if_present(place.metadata())?
         && present.dev() != parent.metadata()?.dev()
     {
-        return Err(io::Error::other("it is a mount point, which cannot be replaced: restore to a path below it"));
+        return Err(io::Error::other(
+            "the path is a mount point, which cannot be replaced: restore to a path below it",
+        ));
     }
     discard(place)?;
     let directory = unfinished(place);

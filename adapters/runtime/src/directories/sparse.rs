@@ -94,7 +94,7 @@ fn seek(file: &File, to: SeekFrom) -> io::Result<Option<u64>> {
 }
 
 fn invalid_map() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "the map of the sparse file is damaged")
+    io::Error::new(io::ErrorKind::InvalidData, "the sparse file's map is damaged")
 }
 
 /// Reads the parts of a file, one after the other.

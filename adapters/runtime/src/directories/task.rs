@@ -80,8 +80,9 @@ impl Task {
                 let mut socket = socket?;
                 let incomplete = restore::unpack_beside(&socket, &place, top, budget)?;
                 if warns && incomplete > 0 {
-                    let cause = "the disk or the privileges of the node do not allow them";
-                    socket.write_all(format!("{incomplete} files lack extended attributes: {cause}").as_bytes())?;
+                    let cause = "the node's filesystem or privileges do not allow setting them";
+                    socket
+                        .write_all(format!("{incomplete} files are missing extended attributes: {cause}").as_bytes())?;
                 }
             }
             Task::Discard(place) => restore::discard(&place)?,

@@ -69,7 +69,7 @@ fn open_directory(parent: impl AsFd, name: impl rustix::path::Arg) -> rustix::io
 fn inside(path: &Path) -> io::Result<PathBuf> {
     let names = path.components().filter(|part| *part != Component::CurDir).map(|part| match part {
         Component::Normal(name) => Ok(name),
-        _ => Err(invalid("the path leaves the volume")),
+        _ => Err(invalid("the path points outside the volume")),
     });
     names.collect()
 }
@@ -119,7 +119,7 @@ impl Tree<'_> {
         let is_sparse = extensions.real_size.is_some();
         let mut path = inside(path)?;
         if is_sparse {
-            path = sparse_path(&path).ok_or_else(|| invalid("the path is not that of a sparse file"))?;
+            path = sparse_path(&path).ok_or_else(|| invalid("invalid path for a sparse file"))?;
         }
         let target = entry.link_name()?.unwrap_or_default().into_owned();
         let kind = match entry.header().entry_type() {
@@ -139,11 +139,11 @@ impl Tree<'_> {
         }
         let directory = self.below.last().unwrap_or(&self.top);
         if directory.path.as_os_str() != parent.as_os_str() {
-            return Err(invalid("it does not follow the entry of its directory"));
+            return Err(invalid("the entry does not follow its parent directory in the archive"));
         }
         let at = &directory.descriptor;
         match attributes.kind {
-            Kind::Directory if self.below.len() == MAX_DEPTH => return Err(invalid("it is nested too deeply")),
+            Kind::Directory if self.below.len() == MAX_DEPTH => return Err(invalid("the path is nested too deeply")),
             Kind::Directory => {
                 rustix::fs::mkdirat(at, name, Mode::RWXU)?;
                 let descriptor = open_directory(at, name)?;
@@ -174,7 +174,7 @@ impl Tree<'_> {
 
     fn hard_link(&self, target: &Path, at: &File, name: &Path) -> io::Result<()> {
         let (Some(parent), Some(file)) = (target.parent(), target.file_name()) else {
-            return Err(invalid("the hard link names no file"));
+            return Err(invalid("the hard link has no valid target"));
         };
         let directory = parent.iter().try_fold(self.top.descriptor.try_clone()?, open_directory)?;
         Ok(rustix::fs::linkat(directory, file, at, name, AtFlags::empty())?)

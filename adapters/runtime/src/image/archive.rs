@@ -72,7 +72,9 @@ impl<'a> LoadReservation<'a> {
         let obstacle = make_room(self.disk, self.collection_threshold, &[&self.blobs[..], &self.layers].concat())?;
         self.protected = Some(self.disk.protect()?);
         if !self.blobs.iter().all(|digest| self.disk.path(BLOBS, digest).exists()) {
-            let message = format!("{shortage}; another process has removed the loaded part meanwhile: load it again");
+            let message = format!(
+                "{shortage}; another process removed the partially loaded image in the meantime: load the image again"
+            );
             return Err(ImageError::NoSpace(message));
         }
         step().map_err(|error| with_obstacle(error, obstacle))
@@ -122,7 +124,7 @@ fn read_records(
     let files = add_blobs(room, archive).map_err(|error| match error.kind() {
         io::ErrorKind::StorageFull => ImageError::NoSpace(error.to_string()),
         _ => {
-            ImageError::Invalid(printable(&format!("not a complete tar archive, plain or with gzip or zstd: {error}")))
+            ImageError::Invalid(printable(&format!("not a complete tar archive (uncompressed, gzip or zstd): {error}")))
         }
     })?;
     let document = |path: &str| disk.document(&files.get(Path::new(path))?.digest);
@@ -139,9 +141,9 @@ fn read_records(
     };
     match (name, &mut found[..]) {
         (Some(name), [only]) => only.names = vec![name.to_string()],
-        (_, []) => return Err(ImageError::Invalid("the archive has no image".into())),
+        (_, []) => return Err(ImageError::Invalid("the archive does not contain an image".into())),
         (Some(_), _) => {
-            return Err(ImageError::Invalid("one name was given, but the archive has several images".into()));
+            return Err(ImageError::Invalid("one name was given, but the archive contains several images".into()));
         }
         (None, _) => {}
     }
@@ -223,7 +225,7 @@ fn read_index(disk: &Disk, index: &[u8]) -> Result<Vec<Found>, ImageError> {
 fn resolve(disk: &Disk, names: Vec<String>, digest: String) -> Result<Found, ImageError> {
     let mut next = digest.clone();
     for depth in 0..=MAX_INDEX_DEPTH {
-        let missing = || ImageError::Invalid(format!("the archive lacks the manifest {next}"));
+        let missing = || ImageError::Invalid(format!("manifest {next} is missing from the archive"));
         match Document::parse(&disk.document(&next).ok_or_else(missing)?)? {
             Document::Index(entry) => next = entry,
             Document::Manifest(manifest) => return Ok(Found { names, digest, manifest, is_chosen: depth > 0 }),
@@ -234,7 +236,10 @@ fn resolve(disk: &Disk, names: Vec<String>, digest: String) -> Result<Found, Ima
 
 fn read_docker_manifest(bytes: &[u8], files: &BTreeMap<PathBuf, Descriptor>) -> Result<Vec<Found>, ImageError> {
     let blob = |path: &PathBuf| {
-        files.get(&normalize(path)).cloned().ok_or_else(|| ImageError::Invalid(format!("the archive lacks {path:?}")))
+        files
+            .get(&normalize(path))
+            .cloned()
+            .ok_or_else(|| ImageError::Invalid(format!("{path:?} is missing from the archive")))
     };
     let read = |entry: DockerEntry| {
         let layers = entry.layers.iter().flatten().map(blob).collect::<Result<_, _>>()?;

@@ -56,8 +56,8 @@ async fn call_helper(program: &str, registry: &str) -> std::io::Result<Option<Re
         let is_unknown = message.contains("credentials not found");
         return if is_unknown { Ok(None) } else { Err(std::io::Error::other(printable(&message))) };
     }
-    let response: Response =
-        serde_json::from_slice(&output.stdout).map_err(|_| std::io::Error::other("its output is not an account"))?;
+    let response: Response = serde_json::from_slice(&output.stdout)
+        .map_err(|_| std::io::Error::other("its output does not contain valid credentials"))?;
     Ok(Some(RegistryCredential { username: response.username, password: response.secret }))
 }
 

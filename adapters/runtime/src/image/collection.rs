@@ -65,16 +65,16 @@ fn unused(disk: &Disk) -> Result<Vec<Record>, ImageError> {
 pub(super) fn make_room(disk: &Disk, threshold: u8, wanted: &[String]) -> Result<&'static str, ImageError> {
     while delete_some_logs(disk) {}
     let Some(lock) = wait_for_lock(disk)? else {
-        return Ok("unused images cannot be removed while another pull runs");
+        return Ok("unused images cannot be removed while another pull is in progress");
     };
     let (images, obstacle) = if threshold < 100 {
-        (unused(disk)?, "each remaining image was loaded, is in use, or was used in the last two minutes")
+        (unused(disk)?, "every remaining image was loaded manually, is in use, or was used in the last two minutes")
     } else {
-        (Vec::new(), "unused images stay, since --image-gc-high-threshold is 100")
+        (Vec::new(), "unused images are not removed because --image-gc-high-threshold is 100")
     };
     for Record { image, .. } in &images {
         remove_name(disk, &image.name)?;
-        tracing::info!(image = %image.name, "removed an unused image to make room for another");
+        tracing::info!(image = %image.name, "removed an unused image to free disk space for another image");
     }
     remove_garbage(disk, &lock, Duration::ZERO, wanted)?;
     Ok(obstacle)

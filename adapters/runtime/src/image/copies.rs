@@ -159,7 +159,7 @@ impl<'a> Transfer<'a> {
         // A pull would continue the file.
         fs::remove_file(&turn.partial).map_err(|error| self.disk.failed(error))?;
         received?;
-        Err(ImageError::Invalid(format!("it sent content with the digest {found} for {}", blob.digest)))
+        Err(ImageError::Invalid(format!("received content with the digest {found} instead of {}", blob.digest)))
     }
 
     /// Passes on the chunks of a blob, up to its end or its size.

@@ -186,7 +186,8 @@ impl Disk {
     pub(super) fn add_name(&self, name: &str, id: &str, further: &str) -> Result<(), ImageError> {
         let _protected = self.protect()?;
         let record = self.record(name).filter(|record| record.image.id == id);
-        let mut record = record.ok_or_else(|| ImageError::NotFound(format!("{name} is no longer the image {id}")))?;
+        let mut record =
+            record.ok_or_else(|| ImageError::NotFound(format!("{name} no longer refers to image {id}")))?;
         record.image.name = further.into();
         self.put_record(&record)
     }
@@ -287,7 +288,7 @@ impl Disk {
             return Ok(());
         }
         if !self.remove_layer(&target)? {
-            return Err(io::Error::other("the subordinate IDs of the user have changed: stop the pods of the image"));
+            return Err(io::Error::other("the user's subordinate IDs have changed: stop the pods that use this image"));
         }
         fs::rename(unpacked, target)
     }

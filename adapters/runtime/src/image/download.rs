@@ -136,7 +136,8 @@ async fn download(
     let written = written?;
     let length = written.length();
     let size = layer.size;
-    let truncated = |reason: String| format!("layer {} ends after {length} of {size} bytes{reason}", layer.digest);
+    let truncated =
+        |reason: String| format!("layer {} is truncated after {length} of {size} bytes{reason}", layer.digest);
     match received {
         _ if written.digest() == layer.digest => Ok(()),
         Err(error) => Err(ImageError::Unavailable(truncated(format!(": {}", repository.unavailable(&error))))),

@@ -58,7 +58,8 @@ impl From<outbound::Error> for HttpError {
             (Handshake(cause), None) => HttpError::Other(format!("TLS: {cause}")),
             (Dial { reason, .. }, None) => HttpError::Other(format!("cannot connect: {reason}")),
             (HostAddress { address }, None) => HttpError::Other(format!(
-                "{error}, which is closed to this pod: if a registry is there, the node needs --insecure-registry {address}"
+                "{error}, which is closed to this pod: if a registry runs there, start the node with \
+                 --insecure-registry {address}"
             )),
             (_, None) => HttpError::Other(error.to_string()),
         }

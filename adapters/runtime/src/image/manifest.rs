@@ -147,7 +147,7 @@ impl Config {
         let config: Config = parse_json("image configuration", bytes)?;
         if config.rootfs.is_none() {
             return Err(ImageError::Invalid(
-                "it is not a container image, but another artifact such as a chart".into(),
+                "this is not a container image, but another kind of artifact, such as a Helm chart".into(),
             ));
         }
         if config.diff_ids().len() > MAX_LAYERS {
@@ -165,7 +165,8 @@ impl Config {
         }
         if !self.platform.runs_here() {
             tracing::warn!(
-                "the image {} is for {}, but this host is {}: its programs need an emulator in binfmt_misc",
+                "the image {} is built for {}, but this host is {}: running it requires an emulator registered with \
+                 binfmt_misc",
                 printable(image),
                 printable(&self.platform.architecture),
                 Platform::architecture_of_host()
@@ -185,7 +186,7 @@ impl Config {
         let expected = self.diff_ids().len();
         if listed != expected {
             return Err(ImageError::Invalid(format!(
-                "the manifest has {listed} layers, and the configuration {expected}"
+                "the manifest lists {listed} layers, but the image configuration lists {expected}"
             )));
         }
         Ok(manifest.layers.iter().cloned().zip(self.diff_ids().iter().cloned()).collect())

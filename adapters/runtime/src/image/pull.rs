@@ -123,11 +123,11 @@ impl Pull {
             return Err(ImageError::NotFound(message));
         }
         let advice = match problem {
-            Some(problem) => format!("the accounts of the host are unusable: {problem}"),
+            Some(problem) => format!("the host's registry credentials are unusable: {problem}"),
             None if accounts.is_empty() => {
                 "check the name; a private image needs imagePullSecrets or `docker login`".into()
             }
-            None => "check the name, and the account in imagePullSecrets or ~/.docker/config.json".into(),
+            None => "check the name, and the credentials in imagePullSecrets or ~/.docker/config.json".into(),
         };
         Err(ImageError::Denied(format!("{} ({advice})", first_denial.unwrap_or_default())))
     }

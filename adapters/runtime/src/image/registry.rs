@@ -94,7 +94,7 @@ impl Repository {
         match Document::parse(&bytes) {
             Ok(document) => Ok((digest_of(&bytes), document)),
             Err(ImageError::Invalid(_)) if !may_quote => {
-                Err(ImageError::Invalid(format!("{} sent no valid manifest for {version}", self.endpoint.host)))
+                Err(ImageError::Invalid(format!("{} did not send a valid manifest for {version}", self.endpoint.host)))
             }
             Err(error) => Err(error),
         }
@@ -141,9 +141,9 @@ impl Repository {
         let host = &self.endpoint.host;
         // A short secret can be guessed from its digest.
         if self.http.is_confined() {
-            return ImageError::Invalid(format!("{host} sent content with another digest for {expected}"));
+            return ImageError::Invalid(format!("{host} sent content that does not match the digest {expected}"));
         }
-        ImageError::Invalid(format!("{host} sent content with the digest {found} for {expected}"))
+        ImageError::Invalid(format!("{host} sent content with the digest {found} instead of {expected}"))
     }
 
     async fn request(&self, method: Method, path: &str, offset: u64) -> Result<Response<Body>, ImageError> {
@@ -234,7 +234,7 @@ impl Repository {
         let invalid = |reason: &str| ImageError::Unavailable(format!("{}: {reason}", self.endpoint.host));
         let realm = challenge.get("realm").map_or("", String::as_str);
         if !(realm.starts_with("https://") || realm.starts_with("http://") && self.is_plain.load(Ordering::Relaxed)) {
-            return Err(invalid("its token service has no HTTPS address"));
+            return Err(invalid("the registry's token service does not use HTTPS"));
         }
         let scope = format!("repository:{}:pull", self.image.repository());
         let mut fields = vec![("scope", challenge.get("scope").unwrap_or(&scope).as_str())];
@@ -259,7 +259,7 @@ impl Repository {
                 (Method::GET, format!("{realm}{separator}{}", encode(&fields)), Bytes::new())
             }
         };
-        let uri = url.parse().map_err(|_| invalid("its token service has an invalid address"))?;
+        let uri = url.parse().map_err(|_| invalid("the registry's token service has an invalid address"))?;
         let unavailable = |error| invalid(&format!("token service: {error}"));
         let authorizations = authorization.map(|value| (Origin::of(&uri), value)).into_iter().collect();
         let response = self.send(&method, &uri, &headers, &authorizations, body).await.map_err(unavailable)?;
@@ -274,7 +274,7 @@ impl Repository {
         let token = ["token", "access_token"].iter().find_map(|field| json[field].as_str().filter(|t| !t.is_empty()));
         token
             .and_then(|token| format!("Bearer {token}").parse().ok())
-            .ok_or_else(|| invalid("its token service sent no token"))
+            .ok_or_else(|| invalid("the registry's token service did not return a token"))
     }
 
     async fn expect_success(&self, response: Response<Body>) -> Result<Response<Body>, ImageError> {

@@ -85,7 +85,7 @@ impl FromStr for RegistryMirror {
         let scheme = uri.scheme_str().filter(|scheme| matches!(*scheme, "http" | "https")).ok_or_else(invalid)?;
         let authority = uri.authority().filter(|_| !registry.trim().is_empty()).ok_or_else(invalid)?;
         if authority.as_str().contains('@') {
-            return Err("the URL must not have an account: put it in ~/.docker/config.json".into());
+            return Err("the URL must not contain credentials: put them in ~/.docker/config.json".into());
         }
         let path = uri.path().trim_end_matches('/');
         let api = if path.split('/').any(|part| part == "v2") { "" } else { "/v2" };

@@ -39,13 +39,14 @@ fn uncompressed(disk: &Disk, layer: &Descriptor, diff_id: &str) -> Result<Descri
     let path = disk.path(BLOBS, diff_id);
     if !path.exists() {
         let invalid = |reason: String| ImageError::Invalid(format!("invalid layer {}: {reason}", layer.digest));
-        let blob = File::open(disk.path(BLOBS, &layer.digest)).map_err(|_| invalid("the archive lacks it".into()))?;
+        let blob = File::open(disk.path(BLOBS, &layer.digest))
+            .map_err(|_| invalid("the layer is missing from the archive".into()))?;
         let mut content = Hashed::new(File::create(&path).map_err(|error| disk.failed(error))?);
         let copied = decompress(blob).and_then(|mut plain| io::copy(&mut plain, &mut content));
-        copied.map_err(|error| invalid(format!("cannot decompress it: {error}")))?;
+        copied.map_err(|error| invalid(format!("failed to decompress the layer: {error}")))?;
         if content.digest() != diff_id {
             return Err(invalid(format!(
-                "its content has the digest {}, but the image names {diff_id}",
+                "its content has the digest {}, but the image expects {diff_id}",
                 content.digest()
             )));
         }

@@ -52,24 +52,25 @@ impl Certificates {
         for file in &self.authorities {
             let found = read_certificates(file)?;
             if RootCertStore::empty().add_parsable_certificates(found.iter().cloned()).0 == 0 {
-                return Err(format!("{} has no certificate in PEM format", file.display()));
+                return Err(format!("{} does not contain a PEM certificate", file.display()));
             }
             named.extend(found);
         }
         let builder = tls::client(Trust::SystemAnd(named));
         let Some(client) = &self.client else { return Ok(Arc::new(builder.with_no_client_auth())) };
         let key_file = client.with_extension("key");
-        let key = PrivateKeyDer::from_pem_file(&key_file)
-            .map_err(|error| format!("{} needs its key in {}: {error}", client.display(), key_file.display()))?;
+        let key = PrivateKeyDer::from_pem_file(&key_file).map_err(|error| {
+            format!("failed to read the private key for {} from {}: {error}", client.display(), key_file.display())
+        })?;
         let config = builder.with_client_auth_cert(read_certificates(client)?, key);
-        config.map(Arc::new).map_err(|error| format!("the client certificate {}: {error}", client.display()))
+        config.map(Arc::new).map_err(|error| format!("invalid client certificate {}: {error}", client.display()))
     }
 }
 
 /// Returns the reason for a failed handshake, and its remedy.
 pub(super) fn explain(error: &Error) -> String {
     tls::explain(error).unwrap_or_else(|| match error {
-        Error::InvalidCertificate(_) => format!("{error}: for a private authority, set --registry-ca"),
+        Error::InvalidCertificate(_) => format!("{error}: if the registry uses a private CA, set --registry-ca"),
         Error::AlertReceived(AlertDescription::CertificateRequired | AlertDescription::BadCertificate) => format!(
             "the server requires a valid client certificate: put client.cert and client.key in {DOCKER_CERTIFICATES}/HOST"
         ),

@@ -45,7 +45,7 @@ pub(super) fn check_space(directory: &Path, bytes: u64) -> io::Result<()> {
     }
     let needed = bytes.div_ceil(1 << 20);
     let free = free >> 20;
-    let message = format!("no space left on the disk of the images: {needed} MiB more are needed, {free} MiB are free");
+    let message = format!("no space left on the image disk: {needed} MiB more are needed, {free} MiB are free");
     Err(io::Error::new(io::ErrorKind::StorageFull, message))
 }
 
@@ -63,7 +63,7 @@ pub(crate) fn unpack(blob: impl Read, into: &Path, diff_id: &str, is_in_user_nam
     io::copy(&mut content, &mut io::sink())?;
     let found = content.get_ref().digest();
     if found != diff_id {
-        return Err(invalid(format!("its content has the digest {found}, but the image names {diff_id}")));
+        return Err(invalid(format!("its content has the digest {found}, but the image expects {diff_id}")));
     }
     for (path, time) in layer.directory_times.iter().filter(|(path, _)| path.is_dir()) {
         set_time(path, *time)?;
@@ -143,7 +143,7 @@ impl Layer {
         for directory in missing.into_iter().rev() {
             self.reserve(0)?;
             fs::create_dir(directory).map_err(|error| {
-                io::Error::new(error.kind(), format!("cannot create its directory {directory:?}: {error}"))
+                io::Error::new(error.kind(), format!("failed to create the parent directory {directory:?}: {error}"))
             })?;
             // It may have inherited the set-group-ID bit.
             rustix::fs::chmod(directory, Mode::from_raw_mode(0o755))?;
@@ -169,7 +169,7 @@ impl Layer {
         }
         let hidden = OsStr::from_bytes(&name.as_bytes()[WHITEOUT.len()..]);
         if matches!(hidden.as_bytes(), b"" | b"." | b"..") {
-            return Err(invalid("the whiteout names no file"));
+            return Err(invalid("the whiteout entry has no valid file name"));
         }
         // A whiteout applies only to lower layers.
         match fs::symlink_metadata(parent.join(hidden)) {
@@ -232,7 +232,9 @@ fn absolute(path: &Path) -> io::Result<PathBuf> {
     for part in path.components() {
         match part {
             Component::Normal(name) => result.push(name),
-            Component::ParentDir if !result.pop() => return Err(invalid("its `..` could leave the image")),
+            Component::ParentDir if !result.pop() => {
+                return Err(invalid("the path contains `..` and could escape the image"));
+            }
             _ => {}
         }
     }
@@ -272,7 +274,10 @@ fn link(target: &Path, path: &Path) -> io::Result<()> {
         fs::hard_link(directory.join(target.file_name().unwrap_or_default()), path)
     });
     linked.map_err(|error| {
-        io::Error::new(error.kind(), format!("hard link to {target:?}, which must be in its layer: {error}"))
+        io::Error::new(
+            error.kind(),
+            format!("failed to create a hard link to {target:?}, which must be in the same layer: {error}"),
+        )
     })
 }
 

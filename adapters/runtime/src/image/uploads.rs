@@ -39,7 +39,7 @@ struct Waiting<'a> {
 impl<'a> Waiting<'a> {
     fn lock(disk: &'a Disk, namespace: &'a str) -> Result<Self, UploadError> {
         if namespace.is_empty() || !namespace.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
-            return Err(UploadError::Refused(format!("{namespace:?} is not the name of a namespace")));
+            return Err(UploadError::Refused(format!("{namespace:?} is not a valid namespace name")));
         }
         let directory = disk.root.join(UPLOADS).join(namespace);
         let created = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
@@ -76,7 +76,8 @@ impl<'a> Waiting<'a> {
         }
         if others.len() + wanted.len() > MAX_WAITING_BLOBS {
             return Err(UploadError::Refused(format!(
-                "the namespace would have more than {MAX_WAITING_BLOBS} unfinished layers: wait for its other uploads"
+                "the namespace would have more than {MAX_WAITING_BLOBS} unfinished layers: wait for its other uploads \
+                 to finish"
             )));
         }
         Ok(())
@@ -96,7 +97,7 @@ impl<'a> Waiting<'a> {
         let found = content.digest();
         if *digest != found {
             fs::remove_file(&path).map_err(failed)?;
-            return Err(ImageError::Invalid(format!("the content that was sent for {digest} has the digest {found}")));
+            return Err(ImageError::Invalid(format!("the content uploaded as {digest} has the digest {found}")));
         }
         file.sync_all().and_then(|()| fs::rename(&path, self.disk.path(BLOBS, digest))).map_err(failed)
     }
@@ -172,7 +173,9 @@ pub(super) fn write(
         // Another upload with the same layer has finished.
         Err(_) if waiting.owned()?.contains(&entry) => return Ok(()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Err(UploadError::Refused(format!("no upload of the layer {digest} is open: send the image again")));
+            return Err(UploadError::Refused(format!(
+                "no upload is in progress for layer {digest}: send the image again"
+            )));
         }
         Err(error) => return Err(disk.failed(error).into()),
     };
@@ -180,7 +183,9 @@ pub(super) fn write(
     let count = bytes.len() as u64;
     if offset > length || offset + count > blob.size {
         let size = blob.size;
-        let reason = format!("the layer {digest} has {length} of {size} bytes, and takes no {count} more at {offset}");
+        let reason = format!(
+            "layer {digest} has received {length} of {size} bytes, and cannot accept {count} more at offset {offset}"
+        );
         return Err(UploadError::Refused(reason));
     }
     let written = check_space(&disk.root, count).and_then(|()| file.write_all_at(bytes, offset));
@@ -206,7 +211,9 @@ fn add(disk: &Disk, image: &HeldImage) -> Result<(), UploadError> {
     match disk.record(&record.image.name) {
         Some(present) if present.origin.loaded_at > record.origin.loaded_at => return Ok(()),
         None if waiting.records()?.len() >= MAX_NAMES => {
-            let reason = format!("the namespace has {MAX_NAMES} images: remove some with `steer image remove`");
+            let reason = format!(
+                "the namespace has reached the limit of {MAX_NAMES} images: remove some with `steer image remove`"
+            );
             return Err(UploadError::Refused(reason));
         }
         Some(_) | None => {}
@@ -221,7 +228,7 @@ fn add(disk: &Disk, image: &HeldImage) -> Result<(), UploadError> {
     config.check_platform(&record.image.name)?;
     // The store finds an unpacked layer by the digest in the configuration, which could name that of another namespace.
     if let Some((layer, diff_id)) = config.layers_of(&record.manifest)?.iter().find(|(layer, id)| layer.digest != *id) {
-        let reason = format!("the configuration names the layer {diff_id}, but {} was sent", layer.digest);
+        let reason = format!("the image configuration expects layer {diff_id}, but {} was sent", layer.digest);
         return Err(UploadError::Refused(reason));
     }
     disk.unpack_all(&record.manifest)?;

@@ -18,7 +18,7 @@ pub(super) fn claim(ip: Ipv4Addr) -> io::Result<UnixListener> {
     UnixListener::bind_addr(&name).map_err(|error| match error.kind() {
         io::ErrorKind::AddrInUse => io::Error::new(
             io::ErrorKind::AddrInUse,
-            format!("the pod address {ip} is in use by a pod of another cluster on this host: end that pod"),
+            format!("the pod address {ip} is in use by a pod from another cluster on this host: stop that pod"),
         ),
         _ => error,
     })

@@ -17,11 +17,11 @@ const MAX_STOPPED: u32 = 3;
 /// The evidence that a process hangs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 enum Hang {
-    #[error("a signal has stopped it")]
+    #[error("it was stopped by a signal")]
     Stopped,
-    #[error("all its threads sleep")]
+    #[error("all of its threads are sleeping")]
     Asleep,
-    #[error("it computes without end")]
+    #[error("it is stuck in a busy loop")]
     Spinning,
 }
 
@@ -109,7 +109,7 @@ pub async fn kill_if_hung<T>(name: &str, pid: u32, patience: u32, response: impl
             break hang;
         }
     };
-    tracing::error!(pid, "the process {name} does not respond, and {hang}: killing it");
+    tracing::error!(pid, "the process {name} is not responding ({hang}): killing it");
     process.signal(Signal::KILL);
     response.await
 }

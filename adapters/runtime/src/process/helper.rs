@@ -91,7 +91,7 @@ impl Helper {
         serde_json::from_slice(&output.stdout).unwrap_or_else(|_| {
             let status = output.status;
             let text = String::from_utf8_lossy(&output.stderr);
-            Err(HelperError::Failed(format!("{} ended with {status}: {}", program.display(), text.trim())))
+            Err(HelperError::Failed(format!("{} exited with {status}: {}", program.display(), text.trim())))
         })
     }
 

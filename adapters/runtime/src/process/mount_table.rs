@@ -104,7 +104,10 @@ pub(super) fn detach(is_selected: impl Fn(&Mount) -> bool) -> io::Result<()> {
             })?;
         }
     }
-    Err(io::Error::new(io::ErrorKind::ResourceBusy, format!("more than {MAX_PASSES} mounts cover each other")))
+    Err(io::Error::new(
+        io::ErrorKind::ResourceBusy,
+        format!("more than {MAX_PASSES} mounts are stacked on top of each other"),
+    ))
 }
 
 fn detach_tree(point: &Path, has_inner: bool) -> io::Result<()> {

@@ -121,7 +121,7 @@ impl LocalNodes {
             if !self.0.exited_cleanly(&name).await
                 && let Err(error) = self.0.stop_pods(&name, Records::Keep).await
             {
-                tracing::warn!(node = %name, %error, "pods of a node without an agent are still running");
+                tracing::warn!(node = %name, %error, "pods are still running on a node that has no agent");
             }
         }
     }
@@ -213,10 +213,11 @@ impl Inner {
     /// Kills the agent of a node, if it is running.
     async fn kill_agent(&self, name: &str) -> Result<(), ProvisionError> {
         let Some(agent) = self.agents.lock().get(name).cloned() else { return Ok(()) };
-        send_signal(&agent.process, Signal::KILL).map_err(unavailable(format!("cannot end the agent of {name}")))?;
+        send_signal(&agent.process, Signal::KILL)
+            .map_err(unavailable(format!("failed to stop the agent of {name}")))?;
         let gone = tokio::time::timeout(KILL_TIMEOUT, wait_for_exit(&agent.process)).await;
         let pid = agent.process.pid;
-        gone.map_err(|_| ProvisionError::Unavailable(format!("the agent of {name} (pid {pid}) does not exit")))
+        gone.map_err(|_| ProvisionError::Unavailable(format!("the agent of {name} (pid {pid}) did not exit")))
     }
 
     /// Ends all pods of a node without an agent.
@@ -247,7 +248,10 @@ impl Inner {
         // Pods with unreadable records were skipped, and may be running.
         let left = fs::read_dir(&pods).map_err(unavailable(pods.display()))?.next().is_some();
         if left {
-            Err(failed(&format!("{} is not empty: check for processes that still run there", pods.display())))
+            Err(failed(&format!(
+                "{} is not empty: check whether pod processes are still running there",
+                pods.display()
+            )))
         } else {
             Ok(())
         }

@@ -32,7 +32,7 @@ pub(super) const READY: &str = "ready";
 pub(super) fn parse_start_report(report: &str) -> io::Result<()> {
     match report {
         READY => Ok(()),
-        "" => Err(io::Error::other("the shim ended before it was ready")),
+        "" => Err(io::Error::other("the shim exited before it was ready")),
         reason => Err(io::Error::other(reason)),
     }
 }

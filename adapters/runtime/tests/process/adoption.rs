@@ -186,7 +186,7 @@ async fn a_released_pod_keeps_its_records_and_frees_its_address() {
     let over = Pod { fixture: &fixture, uid: uid.clone(), ip };
     assert_eq!(over.log(LogQuery::default()).await.unwrap(), "words\n");
     let again = ContainerSpec { attempt: 1, ..over.spec("exit 0") };
-    assert!(over.refused(&again).await.contains("has ended: nothing can start in it"));
+    assert!(over.refused(&again).await.contains("has terminated: no more processes can be started in it"));
     fixture.runtime().remove_sandbox(&uid).await.unwrap();
     assert!(!fixture.pod_dir(&uid).exists());
     assert_ne!(fixture.pod("third").await.ip, ip, "the address is the new pod's");

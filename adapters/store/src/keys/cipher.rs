@@ -17,7 +17,9 @@ pub(super) struct Cipher(hkdf::Prk);
 
 pub(super) fn random<const N: usize>() -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
-    SystemRandom::new().fill(&mut bytes).map_err(|_| io::Error::other("the system has no random numbers"))?;
+    SystemRandom::new()
+        .fill(&mut bytes)
+        .map_err(|_| io::Error::other("failed to get random numbers from the operating system"))?;
     Ok(bytes)
 }
 

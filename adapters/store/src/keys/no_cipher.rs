@@ -6,7 +6,7 @@ use std::io;
 pub(super) enum Cipher {}
 
 pub(super) fn random<const N: usize>() -> io::Result<[u8; N]> {
-    Err(io::Error::new(io::ErrorKind::Unsupported, "this program is built without the feature `encryption`"))
+    Err(io::Error::new(io::ErrorKind::Unsupported, "this program was built without the `encryption` feature"))
 }
 
 impl Cipher {

@@ -144,7 +144,7 @@ impl SnapshotReader {
                 self.sharing.share(object);
             }
             let Some(at) = time else {
-                let object = object.ok_or("a snapshot starts with objects, not with deletions")?;
+                let object = object.ok_or("the initial objects in a snapshot cannot include deletions")?;
                 let revision = object.meta().resource_version;
                 self.state.current.insert(Stored::new(key, revision, object).written_by(&by));
                 continue;

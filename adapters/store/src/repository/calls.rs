@@ -18,7 +18,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) enum CallError {
     #[error("failed: {0}")]
     Returned(RepositoryError),
-    #[error("rejects it: {0}")]
+    #[error("rejected it: {0}")]
     Rejected(String),
     #[error("panicked: {0}")]
     Panicked(String),

@@ -109,7 +109,8 @@ fn query_error(error: sqlx::Error) -> RepositoryError {
     match error {
         // The pool retries a refused connection, and does not keep the cause.
         sqlx::Error::PoolTimedOut => unavailable(format_args!(
-            "PostgreSQL has accepted no connection within {CONNECT_TIMEOUT:?}: check that it runs at the host and port of the URL"
+            "failed to connect to PostgreSQL within {CONNECT_TIMEOUT:?}: check that it is running at the host and \
+             port in the URL"
         )),
         sqlx::Error::Database(error) => unavailable(format_args!("PostgreSQL: {}", error.message())),
         error => unavailable(error),
@@ -185,7 +186,7 @@ impl PostgresRepository {
         let key = object.key();
         let expected = object.meta().resource_version;
         let rows = self.fetch(sqlx::query("SELECT nextval('steersman_repository_revision')")).await?;
-        let row = rows.first().ok_or_else(|| unavailable("the database has returned no revision"))?;
+        let row = rows.first().ok_or_else(|| unavailable("the database did not return a revision"))?;
         let revision: i64 = row.try_get(0).map_err(unavailable)?;
         let object = stamped(object, revision.unsigned_abs());
         let write = sqlx::query(if expected == Revision(0) { INSERT } else { UPDATE });
@@ -231,7 +232,7 @@ impl PostgresRepository {
         }));
         let locked = locked.await.map_err(unavailable)?;
         let ownership =
-            locked.map_err(|error| unavailable(format!("waiting for the lock {lock:?} of the repository: {error}")))?;
+            locked.map_err(|error| unavailable(format!("waiting for the repository lock {lock:?}: {error}")))?;
         // The task ends a moment after the guard, so the guard has a reference of its own.
         let ownership = ownership.map(Arc::new);
         if let Some(ownership) = &ownership {
@@ -250,7 +251,7 @@ fn ensure_held(ownership: Option<&Ownership>) -> Result<(), RepositoryError> {
     match ownership.map(Ownership::state) {
         None | Some(State::Held) => Ok(()),
         Some(State::Interrupted) => {
-            Err(unavailable("the database has dropped the lock of this cluster, which is taking it again"))
+            Err(unavailable("the database dropped this cluster's lock; the cluster is reacquiring it"))
         }
         Some(State::Lost) => Err(unavailable("another cluster has taken over the repository")),
     }

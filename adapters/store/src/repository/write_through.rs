@@ -59,8 +59,10 @@ impl From<WriteError> for StoreError {
 fn describe(key: &Key, error: &CallError) -> String {
     let mut message = format!("cannot write {key} to the {}, which {error}", port_of(key.kind));
     if error.is_conflict() {
-        message
-            .push_str(". A running cluster must be its only writer: restart the cluster to take over the other change");
+        message.push_str(
+            ". A running cluster must be the repository's only writer: restart the cluster to pick up the other \
+                 change",
+        );
     }
     message
 }
@@ -104,7 +106,7 @@ impl WriteThroughStore {
                 CallError::TimedOut => ": if another cluster uses these `repositories`, stop it first",
                 CallError::Returned(_) | CallError::Rejected(_) | CallError::Panicked(_) => "",
             };
-            StoreError::Unavailable(format!("cannot take the lock of the PodRepository, which {error}{hint}"))
+            StoreError::Unavailable(format!("cannot acquire the lock on the PodRepository, which {error}{hint}"))
         })?;
         let mut objects = Vec::new();
         for kind in [Kind::Node, Kind::Pod] {
@@ -162,7 +164,7 @@ impl WriteThroughStore {
 
     fn ensure_owned(&self) -> Result<(), StoreError> {
         if self.lock.lock().is_none() {
-            return Err(StoreError::Unavailable("the cluster has stopped, and has left its repositories".into()));
+            return Err(StoreError::Unavailable("the cluster has stopped and released its repositories".into()));
         }
         if self.pods.has_lost_lock(RepositoryLock::Cluster) {
             return Err(StoreError::Unavailable(LOST_LOCK.into()));
@@ -316,7 +318,7 @@ impl WriteThroughStore {
         }
         let result = self.try_settle(content, &keys).await.map_err(StoreError::from);
         if let Err(error) = &result {
-            tracing::warn!(%error, objects = keys.len(), "the repositories may still have changes of failed writes");
+            tracing::warn!(%error, objects = keys.len(), "the repositories may still contain changes from failed writes");
         }
         result.is_ok()
     }

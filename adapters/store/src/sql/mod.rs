@@ -93,7 +93,7 @@ pub enum SqlError {
         place: String,
     },
     /// The note about the new location cannot be written.
-    #[error("writing a note beside the old store failed ({0}): nothing was moved")]
+    #[error("failed to record the new location next to the old store ({0}): nothing was moved")]
     Note(io::Error),
     /// The journal with the initial content is unusable.
     #[error(transparent)]

@@ -367,8 +367,8 @@ impl Log for Postgres {
                 Ok(true) => return Ok(()),
                 Ok(false) if self.lock_connection.is_some() && !self.session.timeline_changed() => {
                     return Err(LogError::Fatal(format!(
-                        "another server has used the store {} since it was moved there: restart this server, so that \
-                            they share it",
+                        "another server has used the store {} since the data was moved there: restart this server so \
+                         that both servers share the store",
                         self.session.location().0
                     )));
                 }

@@ -74,7 +74,7 @@ fn cannot_start(view: &View<'_>, container: Observed<'_>) -> Option<Finding> {
         "ErrImagePull" | "ImagePullBackOff" => return Some(images::failed_pull(view, container, &waiting.message)),
         _ => {}
     }
-    // The message has the form "the node has no 1 of RESOURCE free".
+    // The message has the form "the node does not have 1 of RESOURCE free".
     if waiting.message.contains("its condition Devices")
         && let Some(resource) = word_after(&waiting.message, " of ")
         && let Some(node) = view.get::<Node>("", &container.pod.spec.node_name)

@@ -127,7 +127,7 @@ mod tests {
         // A directory blocks the path of the copy.
         std::fs::create_dir_all(dir.path().join("raft.format-1.state/full")).expect("made");
         let refused = run_steps(dir.path(), &keys, &[RENAME]).await.expect_err("no copy").to_string();
-        assert!(refused.contains("is not migrated without a copy"), "{refused}");
+        assert!(refused.contains("must be backed up before it is migrated"), "{refused}");
         assert_eq!((format_of(dir.path()), dir.path().join(RAFT_DIR).exists()), (1, true));
     }
 }

@@ -89,6 +89,6 @@ pub(crate) fn no_tree_takes_more_than_a_multiple_of_its_paths() {
     }
     // Its paths have 100 MB.
     let (allocated, result) = Tree { depth: 200, files: 2000, name_length: 250, ..small }.measure();
-    assert!(result.as_ref().is_err_and(|error| error.to_string().contains("too long paths")), "{result:?}");
+    assert!(result.as_ref().is_err_and(|error| error.to_string().contains("paths are too long")), "{result:?}");
     assert!(allocated <= FIXED_BYTES + 4 * LIMIT, "the refusal takes {allocated} bytes");
 }

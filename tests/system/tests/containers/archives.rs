@@ -92,7 +92,7 @@ fn a_bad_archive_adds_nothing() {
         (vec![], "neither index.json nor manifest.json"),
         (vec![b'x'; 2000], "not a complete tar archive"),
         (Layer::new().file("bin/sh", "").tar(), "not `docker export`"),
-        (small.docker_archive(&["a:1"])[..5000].to_vec(), "ends within it"),
+        (small.docker_archive(&["a:1"])[..5000].to_vec(), "ends in the middle of this entry"),
         (small.docker_archive(&[]), "--name"),
         (small.docker_archive(&["a:1", "Upper:1"]), "lowercase"),
     ] {

@@ -122,7 +122,7 @@ fn containers_get_the_file_systems_and_block_devices_of_a_driver() {
     let target = shell(k, "driver", "echo /var/lib/kubelet/plugins/kubernetes.io/csi/volumeDevices/publish/disk/*");
     let stolen = json!({"volumes": [{"name": "disk", "hostPath": {"path": target}}]});
     apply(k, &[pod("stranger", stolen, json!({"volumeDevices": devices}))]);
-    has(&waiting_message(k, "stranger", "CreateContainerConfigError"), "not a block device of a CSI driver");
+    has(&waiting_message(k, "stranger", "CreateContainerConfigError"), "not a CSI block device");
 
     k.ok(&["delete", "pod", "user", "stranger"]);
     eventually(TIMEOUT, "the removal of the records", || match fs::read_dir(node.join("csi")).unwrap().count() {

@@ -156,7 +156,7 @@ fn links_in_an_image_do_not_lead_to_the_host() {
     assert_eq!(std::fs::read_dir(outside).unwrap().count(), 0);
     let linked = registry().push("linked-dev:1", &busybox().with(Layer::new().link("dev", "/tmp")));
     apply(&k, &[pod("dev", json!({}), json!({"image": linked}))]);
-    has(&waiting_message(&k, "dev", "CreateContainerConfigError"), "/dev of the image is a symbolic link");
+    has(&waiting_message(&k, "dev", "CreateContainerConfigError"), "/dev in the image is a symbolic link");
     for fd in 3..12 {
         let status = crate::wait_for_status(&k, &format!("fd-{fd}"), |status| status["phase"] == "Failed");
         has(&status.to_string(), "working directory");

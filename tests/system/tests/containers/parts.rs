@@ -91,10 +91,10 @@ fn each_process_is_replaced_or_continued_under_load() {
         relayed.write_all(b"!").and_then(|()| relayed.read_exact(&mut [0])).unwrap();
 
         for (name, fault, line) in [
-            ("steer-router", Signal::KILL, "the process steer-router has ended"),
-            ("steer-router", Signal::STOP, "the process steer-router does not respond, and a signal has stopped it"),
-            ("steer-network", Signal::KILL, "the process steer-network has ended"),
-            ("steer-network", Signal::STOP, "the process steer-network does not respond, and a signal has stopped it"),
+            ("steer-router", Signal::KILL, "the process steer-router exited"),
+            ("steer-router", Signal::STOP, "the process steer-router is not responding (it was stopped by a signal)"),
+            ("steer-network", Signal::KILL, "the process steer-network exited"),
+            ("steer-network", Signal::STOP, "the process steer-network is not responding (it was stopped by a signal)"),
         ] {
             let network = only(&up, "steer-network");
             let pid = only(&up, name);
@@ -109,7 +109,7 @@ fn each_process_is_replaced_or_continued_under_load() {
         drop(relayed);
 
         assert!(signal(shim, Signal::STOP));
-        logs(&up, "pod default/web: a signal has stopped its shim");
+        logs(&up, "pod default/web: its shim was stopped by a signal");
         shell(&k, "web", "true");
         k.wait_for(TIMEOUT, "pod/web", RESTARTS, "0");
         assert!(signal(shim, Signal::KILL));
@@ -118,8 +118,8 @@ fn each_process_is_replaced_or_continued_under_load() {
         are_served(&clients, &up);
 
         for (client, fault, line) in [
-            ("first", Signal::KILL, "the process steer-template has ended"),
-            ("second", Signal::STOP, "the process steer-template does not respond"),
+            ("first", Signal::KILL, "the process steer-template exited"),
+            ("second", Signal::STOP, "the process steer-template is not responding"),
         ] {
             let template = only(&up, "steer-template");
             assert!(signal(template, fault));

@@ -148,7 +148,7 @@ async fn a_tag_follows_the_registry_and_a_digest_is_verified() {
 async fn an_interrupted_download_continues() {
     let f = Fixture::new();
     f.filter_layers(|response| Response { cut_at: Some(if response.status == 200 { 100_000 } else { 0 }), ..response });
-    has(&f.failure(&f.name).await, "ends after 100000 of 301568 bytes");
+    has(&f.failure(&f.name).await, "is truncated after 100000 of 301568 bytes");
     f.filter_layers(|response| Response { cut_at: Some(150_000), ..response });
     f.layer_ranges();
     let last = Mutex::new(PullProgress::default());
@@ -207,16 +207,16 @@ async fn unusable_images_are_named_as_such() {
     let cut_gzip = |tar: &[u8]| gzip(tar)[..100].to_vec();
     let large = || Layer::new().file("data", vec![7; 300_000]);
     for (image, expected) in [
-        (with(EntryType::Regular, "a/../../escaped", ""), "could leave the image"),
-        (with(EntryType::Link, "shadow", "../../etc/shadow"), "could leave the image"),
+        (with(EntryType::Regular, "a/../../escaped", ""), "could escape the image"),
+        (with(EntryType::Link, "shadow", "../../etc/shadow"), "could escape the image"),
         (with(EntryType::Link, "shadow", "/etc/passwd"), "No such file"),
         (with(EntryType::new(b'M'), "part", ""), "unsupported type 'M'"),
-        (with(EntryType::Regular, "a/.wh...", ""), "names no file"),
+        (with(EntryType::Regular, "a/.wh...", ""), "has no valid file name"),
         (Image::default().with(Layer::new().file(&"a".repeat(2 << 20), "")), "exceed 1 MiB"),
-        (Image::default().with_packed(large(), cut), "the archive ends within it"),
+        (Image::default().with_packed(large(), cut), "the archive ends in the middle of this entry"),
         (Image::default().with_packed(large(), cut_gzip), "invalid layer"),
-        (Image { diff_ids: vec![digest(b"other")], ..f.image.clone() }, "but the image names"),
-        (Image { diff_ids: vec![], ..f.image.clone() }, "the manifest has 1 layers"),
+        (Image { diff_ids: vec![digest(b"other")], ..f.image.clone() }, "but the image expects"),
+        (Image { diff_ids: vec![], ..f.image.clone() }, "the manifest lists 1 layers"),
     ] {
         has(&f.failure(&f.registry.push("bad:1", &image)).await, expected);
     }
@@ -243,7 +243,7 @@ async fn a_full_disk_fails_the_pull_until_there_is_room() {
     let mut f = Fixture::new();
     f.store = open(&disk.path(), |_| {});
     let bomb = Image::default().with_packed(Layer::new().file("zeros", vec![0; 40 << 20]), gzip);
-    has(&f.failure(&f.registry.push("bomb:1", &bomb)).await, "no space left on the disk of the images");
+    has(&f.failure(&f.registry.push("bomb:1", &bomb)).await, "no space left on the image disk");
 
     let filler = disk.path().join("filler");
     let path = filler.clone();
@@ -331,7 +331,7 @@ fn the_credential_helper_of_docker_is_called() {
     let dir = f.dir.path();
     std::fs::write(dir.join("config.json"), r#"{"auths": {}, "credsStore": "vault"}"#).unwrap();
     let pull = || f.pull_by_command(&f.name, &[("PATH", dir.into())]);
-    has(&pull(), "the accounts of the host are unusable: docker-credential-vault");
+    has(&pull(), "the host's registry credentials are unusable: docker-credential-vault");
     let script = format!(
         r#"read -r host; [ "$1 $host" = "get {}" ] && echo '{{"Username": "ada", "Secret": "secret"}}'"#,
         f.registry.host()

@@ -235,7 +235,7 @@ async fn the_repositories_win_over_a_store_that_persists() {
     let handle = cluster.handle().clone();
     cluster.stop().await;
     let error = handle.create(pod("late", 1)).await.expect_err("stopped").to_string();
-    assert!(error.contains("has left its repositories"), "{error}");
+    assert!(error.contains("released its repositories"), "{error}");
 
     pods.remove("default", "old").await.expect("removed");
     pods.save(bound("new", 1)).await.expect("saved");

@@ -83,7 +83,7 @@ async fn acknowledged_writes_survive_a_power_failure() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root"]
 async fn a_full_disk_refuses_writes_until_space_is_freed() {
-    check_full_disk(Backend::Raft, "no space left: writes are rejected until some is freed").await;
+    check_full_disk(Backend::Raft, "no space left: writes are rejected until space is freed").await;
     check_full_disk(Backend::Sqlite, "free disk space and retry").await;
 }
 

@@ -71,7 +71,7 @@ impl Attempt<'_> {
         let mut signer = self.signer().await?;
         let mut result = self.new_order(&signer).await;
         if result.as_ref().is_err_and(|error| error.is_problem("accountDoesNotExist")) {
-            tracing::warn!(secret = %signer.secret.name, "the ACME authority has forgotten an account: deleting it");
+            tracing::warn!(secret = %signer.secret.name, "the ACME server no longer recognizes an account: deleting the stored account");
             self.context.secrets.delete(&signer.secret).await?;
             signer = self.signer().await?;
             result = self.new_order(&signer).await;

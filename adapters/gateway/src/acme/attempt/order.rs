@@ -46,7 +46,7 @@ impl Attempt<'_> {
             // The orders of Let's Encrypt expire after a week.
             Some(Progress::Proved { url, key, at }) if self.context.clock.now() < at.after(WEEK) => {
                 match self.resume(url, key).await {
-                    Err(error) if error.ends_order() => tracing::debug!(%error, "an ACME order cannot be resumed"),
+                    Err(error) if error.ends_order() => tracing::debug!(%error, "failed to resume an ACME order"),
                     result => return result,
                 }
             }

@@ -110,7 +110,7 @@ impl Dns {
             Provider::Rfc2136 { server, .. } => server.clone(),
             Provider::Program(program) => program.display().to_string(),
         };
-        format!("DNS-01 by {provider} for {}", names.join(" "))
+        format!("DNS-01 through {provider} for {}", names.join(" "))
     }
 
     pub(super) fn allows(&self, namespace: &str, name: &str) -> bool {

@@ -51,7 +51,7 @@ fn a_response_without_the_right_signature_is_refused() {
 async fn the_failure_of_a_program_is_reported() {
     let record = TxtRecord::new("*.a.test", "value".into());
     assert_eq!(record.name, "_acme-challenge.a.test.");
-    for (program, expected) in [("false", "has failed with exit status: 1"), ("./absent", "cannot run")] {
+    for (program, expected) in [("false", "command failed with exit status: 1"), ("./absent", "failed to run")] {
         let error = Dns::by_program(program.into(), Vec::new(), Duration::ZERO).add(&record).await.unwrap_err();
         assert!(error.to_string().contains(expected), "{error}");
     }

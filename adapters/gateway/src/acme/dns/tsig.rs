@@ -55,7 +55,8 @@ impl<'de> Deserialize<'de> for TsigKey {
 pub enum InvalidTsigKey {
     /// The text is not one statement `key`.
     #[error(
-        "it must have one key as tsig-keygen prints it: key \"NAME\" {{ algorithm hmac-sha256; secret \"BASE64\"; }};"
+        "the file must contain exactly one key in tsig-keygen format: key \"NAME\" {{ algorithm hmac-sha256; secret \
+         \"BASE64\"; }};"
     )]
     Syntax,
     /// The algorithm is not supported.

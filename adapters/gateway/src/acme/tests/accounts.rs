@@ -62,7 +62,7 @@ async fn a_namespace_gets_no_certificate_by_the_proof_of_another() {
         assert_eq!(has_proof, !is_finalized);
 
         world.attempt_in(&mut world.issuer().await, "bank", "a.test").await;
-        world.assert_event("the name must lead to port 80 of a node");
+        world.assert_event("the hostname must point to a node that is reachable on port 80");
         assert_eq!(world.certificate("bank"), None);
         world.attempt_in(&mut issuer, "shop", "a.test").await;
         world.assert_event("has a new certificate");
@@ -75,7 +75,7 @@ async fn a_name_that_needs_no_proof_needs_the_administrator() {
     world.state().authority.needs_no_proof = true;
     let mut issuer = world.issuer_with(with_wildcard("false")).await;
     world.attempt_in(&mut issuer, "bank", "x.c.test").await;
-    world.assert_event("the authority asks for no proof of x.c.test");
+    world.assert_event("the certificate authority did not ask for proof of control over x.c.test");
     world.attempt_in(&mut issuer, "shop", "x.c.test").await;
     assert_eq!([world.certificate("shop"), world.certificate("bank")], [Some(1), None]);
 }
@@ -91,7 +91,7 @@ async fn only_the_allowed_namespace_gets_a_wildcard() {
     assert!(issuer.records[&secret_key("shop")].txt_records.is_empty());
 
     world.attempt_in(&mut issuer, "bank", "*.c.test").await;
-    world.assert_event("the wildcard *.c.test needs the administrator's permission");
+    world.assert_event("an administrator must allow the wildcard *.c.test");
     assert_eq!(world.state().authority.orders.len(), 1);
 }
 

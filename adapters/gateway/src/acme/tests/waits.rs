@@ -133,7 +133,7 @@ async fn a_validation_that_fails_at_once_has_the_same_delays_and_advice() {
     world.state().authority.is_quick = true;
     for expected in [10, 120, 900] {
         assert_eq!(world.attempt(&mut world.issuer().await, "elsewhere.test").await, expected);
-        world.assert_event("the name must lead to port 80 of a node");
+        world.assert_event("the hostname must point to a node that is reachable on port 80");
     }
 }
 
@@ -143,7 +143,7 @@ async fn a_name_fails_four_times_an_hour_in_all_secrets_and_its_owner_keeps_the_
     world.order("bank", "a.test", &["one", "two", "three", "four", "five", "six"]);
     world.lead_for(50 * MINUTE).await;
     assert_eq!(world.failures(), 4);
-    world.assert_event("the validation of a.test has failed 4 times in an hour");
+    world.assert_event("validation of a.test failed 4 times in an hour");
     world.attempt(&mut world.issuer().await, "a.test").await;
     assert_eq!(world.certificate("shop"), Some(1));
 }

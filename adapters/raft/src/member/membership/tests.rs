@@ -62,7 +62,7 @@ async fn members_are_added_promoted_elected_and_removed() {
     assert_eq!((status.reported_by, status.leader), (1, Some(1)));
 
     let refused = first.transfer_leader(3).await.expect_err("it has no vote").to_string();
-    assert!(refused.contains("member 3 has no vote"), "{refused}");
+    assert!(refused.contains("member 3 is not a voter"), "{refused}");
     let refused = second.promote(7).await.expect_err("unknown member").to_string();
     assert!(refused.contains("no member 7"), "{refused}");
     second.promote(3).await.expect("it is there");

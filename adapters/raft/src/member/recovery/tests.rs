@@ -121,8 +121,8 @@ async fn member_halts_when_the_leader_conflicts_with_an_applied_entry() {
     let same = RaftResponse::decode(&member.handle_rpc(&request(last)).await);
     assert!(matches!(same, Ok(RaftResponse::Append(_))), "it is the same entry");
     let other = RaftResponse::decode(&member.handle_rpc(&request(log_id(8, last.index))).await);
-    assert!(matches!(other, Ok(RaftResponse::Refused(reason)) if reason.contains("replaced entries")));
-    assert!(member.halted().await.contains("replaced entries"));
+    assert!(matches!(other, Ok(RaftResponse::Refused(reason)) if reason.contains("replaced log entries")));
+    assert!(member.halted().await.contains("replaced log entries"));
     let refused = member.commit(Vec::new()).await.expect_err("it has ended").to_string();
-    assert!(refused.contains("replaced entries"), "{refused}");
+    assert!(refused.contains("replaced log entries"), "{refused}");
 }

@@ -54,7 +54,7 @@ impl StagedFile {
                     punched => Ok(punched?),
                 }
             }
-            _ => Err(invalid("a record of the round is out of place")),
+            _ => Err(invalid("unexpected record in the sync round")),
         }
     }
 }

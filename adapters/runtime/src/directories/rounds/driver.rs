@@ -25,7 +25,7 @@ fn broken(error: io::Error) -> RuntimeError {
 }
 
 fn unexpected(end: &str) -> RuntimeError {
-    RuntimeError::Unavailable(format!("the {end} has ended the round early"))
+    RuntimeError::Unavailable(format!("the {end} ended the sync round early"))
 }
 
 impl Driver {

@@ -16,7 +16,7 @@ pub(super) fn invalid(message: impl Into<String>) -> io::Error {
 
 fn checked(length: usize) -> io::Result<usize> {
     if length > MAX_BYTES {
-        return Err(invalid("a frame of a round exceeds 16 MiB"));
+        return Err(invalid("a sync frame exceeds 16 MiB"));
     }
     Ok(length)
 }
@@ -53,7 +53,7 @@ pub(super) fn read<T: DeserializeOwned>(from: &mut impl Read, payload: &mut Vec<
 
 fn fill(from: &mut impl Read, buffer: &mut [u8]) -> io::Result<()> {
     from.read_exact(buffer).map_err(|error| match error.kind() {
-        io::ErrorKind::UnexpectedEof => invalid("the data of the round ends early"),
+        io::ErrorKind::UnexpectedEof => invalid("the sync data ended unexpectedly"),
         _ => error,
     })
 }

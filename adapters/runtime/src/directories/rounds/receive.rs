@@ -28,13 +28,15 @@ pub(in crate::directories) fn receive(mut socket: &File, path: &Path, budget: &B
     let mut input = BufReader::with_capacity(BUFFER_BYTES, socket);
     let hello: Record = frames::read(&mut input, &mut Vec::new())?;
     let Record::Hello { version: VERSION, generation, known } = hello else {
-        return Err(invalid("the round is of another release of steer: update both nodes"));
+        return Err(invalid("the sync data comes from a different version of steer: update both nodes"));
     };
     let standby = Standby::create(path)?;
     standby.settle()?;
     let own = read_head(path)?.map_or(0, |head| head.generation);
     if generation < own {
-        return Err(io::Error::other(format!("the round is of generation {generation}, and the standby of {own}")));
+        return Err(io::Error::other(format!(
+            "the sync round has generation {generation}, but the standby is already at generation {own}"
+        )));
     }
     let (mut table, digest) = standby.table(budget)?;
     let is_known = known == Some(digest);
@@ -122,7 +124,7 @@ impl<'a> Receiver<'a> {
 
     fn begin_file(&mut self, id: Id, size: u64) -> io::Result<()> {
         if i64::try_from(size).is_err() {
-            return Err(invalid("a file of the round has an impossible size"));
+            return Err(invalid("a file in the sync data has an invalid size"));
         }
         if !self.sizes.contains_key(&id) {
             self.budget.take(FILE_BYTES)?;
@@ -144,7 +146,7 @@ impl<'a> Receiver<'a> {
     fn file_with(&self, index: u64, length: usize) -> io::Result<&Current> {
         let end = index.saturating_mul(BLOCK).saturating_add(length as u64);
         let current = self.current.as_ref().filter(|file| end <= file.size);
-        current.ok_or_else(|| invalid("a block of the round is outside of its file"))
+        current.ok_or_else(|| invalid("a block in the sync data is outside its file"))
     }
 
     fn store_blocks(&mut self, first: u64, payload: &[u8]) -> io::Result<()> {
@@ -153,7 +155,7 @@ impl<'a> Receiver<'a> {
         let is_new = file.new.is_some();
         let hashes = self.table.hashes.entry(id).or_default();
         for (index, block) in (first..).zip(payload.chunks(BLOCK_BYTES)) {
-            let hash = self.table.head.hash(block).ok_or_else(|| invalid("a block of the round is empty"))?;
+            let hash = self.table.head.hash(block).ok_or_else(|| invalid("a block in the sync data is empty"))?;
             if hashes.insert(index, hash, self.budget)?.is_none() && !is_new {
                 self.growth += BLOCK;
             }
@@ -179,7 +181,7 @@ impl<'a> Receiver<'a> {
     fn stage(&mut self, id: Id, kind: &Kind) -> io::Result<()> {
         let path = staged(&self.round, id);
         if self.base.attributes(id).is_some_and(|known| known.kind != *kind) {
-            return Err(invalid("a file of the round changes its type"));
+            return Err(invalid("the sync data changes the type of an existing file"));
         }
         if !self.staged.insert(id) {
             return Ok(());
@@ -194,7 +196,7 @@ impl<'a> Receiver<'a> {
             Kind::File => File::create_new(path).map(drop),
             Kind::Link(target) => std::os::unix::fs::symlink(OsStr::from_bytes(target), path),
             Kind::Fifo => Ok(mknodat(CWD, path, FileType::Fifo, Mode::RUSR, 0)?),
-            Kind::Directory => Err(invalid("a directory of the round is taken for a file")),
+            Kind::Directory => Err(invalid("the sync data treats a directory as a file")),
         }
     }
 
@@ -229,7 +231,7 @@ impl<'a> Receiver<'a> {
         // The table gets its name only when all that it needs is on the disk.
         let table = self.round.join(NEXT);
         if self.table.save(&table, Durability::Unsynced)? != digest {
-            return Err(invalid("the round was damaged on its way"));
+            return Err(invalid("the sync data was damaged in transit"));
         }
         let next = std::mem::take(&mut self.table.tree);
         self.stage_changes(&next)?;

@@ -100,7 +100,7 @@ fn greet(
             drop(kept);
             Ok(Table::read(input, budget)?.0)
         }
-        _ => Err(invalid("the standby does not respond to the start of the round")),
+        _ => Err(invalid("the standby did not respond when the sync round started")),
     }
 }
 

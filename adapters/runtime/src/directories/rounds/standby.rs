@@ -57,11 +57,13 @@ impl Standby {
                 Ok(()) => break,
                 Err(TryLockError::Error(error)) => return Err(error),
                 Err(TryLockError::WouldBlock) if Instant::now() < deadline => std::thread::sleep(LOCK_INTERVAL),
-                Err(TryLockError::WouldBlock) => return Err(io::Error::other("another round still uses the standby")),
+                Err(TryLockError::WouldBlock) => {
+                    return Err(io::Error::other("another sync round is still using the standby"));
+                }
             }
         }
         if fs::metadata(path)?.ino() != directory.metadata()?.ino() {
-            return Err(io::Error::new(io::ErrorKind::NotFound, "the standby was removed meanwhile"));
+            return Err(io::Error::new(io::ErrorKind::NotFound, "the standby was removed in the meantime"));
         }
         Ok(Standby { path: path.to_owned(), directory })
     }
@@ -112,7 +114,10 @@ impl Standby {
         let mut head = match if_present(Table::load(&path, budget))? {
             Some((table, digest)) if has_data && !table.tree.paths.is_empty() => {
                 let Some(difference) = self.compare(&table, budget)? else { return Ok((table, digest)) };
-                tracing::warn!("the standby {} is damaged, and this round mends it: {difference}", data.display());
+                tracing::warn!(
+                    "the standby {} is damaged and will be repaired by this sync round: {difference}",
+                    data.display()
+                );
                 Replacement::new(&self.path.join(DAMAGED), Durability::Full).write(difference.as_bytes())?;
                 table.head
             }
@@ -191,7 +196,8 @@ pub(in crate::directories) fn remove(path: &Path) -> io::Result<()> {
 
 /// Moves the files to the place of a volume. The table stays, as the record that this has happened.
 pub(in crate::directories) fn promote(path: &Path, volume: &Path) -> io::Result<()> {
-    let no_moment = || io::Error::other("the standby shows no moment: no round to it has been completed");
+    let no_moment =
+        || io::Error::other("the standby has no complete copy of the volume: no sync round has finished yet");
     let standby = if_present(Standby::open(path))?.ok_or_else(no_moment)?;
     standby.settle()?;
     read_head(path)?.and_then(|head| head.taken_at_micros).ok_or_else(no_moment)?;

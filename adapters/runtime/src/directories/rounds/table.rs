@@ -54,14 +54,16 @@ impl Head {
     /// Returns the head of a new standby.
     pub(super) fn new(generation: u64, taken_at_micros: Option<i64>) -> io::Result<Self> {
         let mut seed = [0; 8];
-        SystemRandom::new().fill(&mut seed).map_err(|_| io::Error::other("the system has no random numbers"))?;
+        SystemRandom::new()
+            .fill(&mut seed)
+            .map_err(|_| io::Error::other("failed to get random numbers from the operating system"))?;
         Ok(Head { version: VERSION, seed: u64::from_be_bytes(seed), generation, taken_at_micros })
     }
 
     pub(super) fn read(from: &mut impl Read) -> io::Result<Self> {
         match frames::read(from, &mut Vec::new())? {
             Record::Head(head) if head.version == VERSION => Ok(head),
-            _ => Err(invalid("the table of the standby is damaged, or of another release of steer")),
+            _ => Err(invalid("the standby's file table is damaged, or was written by a different version of steer")),
         }
     }
 
@@ -210,7 +212,7 @@ impl Tree {
             Record::NoPath => {
                 self.paths.remove(payload);
             }
-            _ => return Err(invalid("a record of the round is out of place")),
+            _ => return Err(invalid("unexpected record in the sync round")),
         }
         Ok(())
     }
@@ -224,7 +226,7 @@ impl Tree {
             let (parent, name) = split(path);
             let is_plain = !matches!(name, b"" | b"." | b"..") && !name.contains(&0) && !path.starts_with(b"/");
             if !is_plain || !self.is_directory(parent) || !self.nodes.contains_key(id) {
-                return Err(at(path, &invalid("the path does not lead to a file of the volume")));
+                return Err(at(path, &invalid("the path does not refer to a file in the volume")));
             }
         }
         Ok(())
@@ -286,14 +288,14 @@ impl Table {
             let so_far = from.digest.digest128();
             match frames::read(&mut from, &mut payload)? {
                 Record::End { digest } if digest == so_far => return Ok((table, digest)),
-                Record::End { .. } => return Err(invalid("the table of the standby is damaged")),
+                Record::End { .. } => return Err(invalid("the standby's file table is damaged")),
                 Record::Hashes(id) => {
                     let hashes = table.hashes.entry(id).or_default();
                     let mut entries = payload.as_slice();
                     while entries.len() >= HASH_ENTRY_BYTES {
                         let index = entries.get_u64();
                         let hash = BlockHash::new(entries.get_u128());
-                        let hash = hash.ok_or_else(|| invalid("the table of the standby is damaged"))?;
+                        let hash = hash.ok_or_else(|| invalid("the standby's file table is damaged"))?;
                         hashes.insert(index, hash, budget)?;
                     }
                 }

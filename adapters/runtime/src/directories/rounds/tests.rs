@@ -303,7 +303,7 @@ async fn a_round_that_is_cut_off_or_damaged_changes_nothing() {
     let before = fixture.shown().await;
     fixture.open("a").write_all_at(&noise(9, 16_384), 0).unwrap();
     let error = faulty_round(&fixture, 4000, false).await.unwrap_err();
-    assert!(error.to_string().contains("damaged on its way"), "{error}");
+    assert!(error.to_string().contains("damaged in transit"), "{error}");
     assert_eq!(fixture.shown().await, before);
     rearrange(&fixture);
     for at in [0, 5, 4000, 17_000, 30_000] {

@@ -38,7 +38,7 @@ pub(super) fn has_checksum(header: &Header) -> bool {
 }
 
 fn not_a_number(bytes: &[u8]) -> io::Error {
-    invalid(format!("a header has \"{}\" in place of a number", bytes[..bytes.len().min(32)].escape_ascii()))
+    invalid(format!("a header contains \"{}\" instead of a number", bytes[..bytes.len().min(32)].escape_ascii()))
 }
 
 /// Parses a field in octal digits or, if its first bit is set, in two's complement. An empty one is 0.

@@ -29,7 +29,7 @@ fn too_large() -> io::Error {
 }
 
 fn truncated() -> io::Error {
-    invalid("the archive ends within it")
+    invalid("the archive ends in the middle of this entry")
 }
 
 /// A file, directory or link, with its extended headers applied.
@@ -212,13 +212,15 @@ fn read_header(source: &mut dyn BufRead) -> io::Result<Option<Header>> {
     let block = read_block(source)?;
     if is_empty(&block) {
         let is_end = is_empty(&read_block(source)?);
-        return if is_end { Ok(None) } else { Err(invalid("entries follow a block of zeros")) };
+        return if is_end { Ok(None) } else { Err(invalid("unexpected entries after a block of zeros")) };
     }
     if block.len() < BLOCK_BYTES {
-        return Err(invalid("the archive ends within a header"));
+        return Err(invalid("the archive ends in the middle of a header"));
     }
     let header = Header::from_byte_slice(&block);
-    fields::has_checksum(header).then(|| Some(header.clone())).ok_or_else(|| invalid("a header has a wrong checksum"))
+    fields::has_checksum(header)
+        .then(|| Some(header.clone()))
+        .ok_or_else(|| invalid("a header has an invalid checksum"))
 }
 
 #[test]

@@ -28,7 +28,7 @@ impl Map {
         if fits && extents.iter().map(|extent| extent.length).sum::<u64>() == stored {
             return Ok(extents);
         }
-        Err(invalid("the map of the sparse file does not match its content"))
+        Err(invalid("the sparse file's map does not match its content"))
     }
 }
 

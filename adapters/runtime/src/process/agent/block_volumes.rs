@@ -19,7 +19,7 @@ pub(super) fn add(
     for (volume, path) in devices {
         let refused = |reason: &str| RuntimeError::Refused(format!("volumeDevices {volume}: {reason}"));
         let Some(image) = &mut launch.image else {
-            return Err(refused("only containers get block devices: set runtimeClassName to container"));
+            return Err(refused("block devices are only available to containers: set runtimeClassName to container"));
         };
         let (source, _) = volumes::find(&pod.dir, volume)?;
         // A device can be opened, unlike a mount. So a `hostPath` must lead neither to a disk of the host nor to the
@@ -28,7 +28,7 @@ pub(super) fn add(
             .canonicalize()
             .is_ok_and(|real| real.ends_with(pod.uid().as_str()) && kubelet_mounts::containing(inner, &real).is_some());
         if !is_own || !source.metadata().is_ok_and(|file| file.file_type().is_block_device()) {
-            return Err(refused("it is not a block device of a CSI driver: use a claim with volumeMode Block"));
+            return Err(refused("the volume is not a CSI block device: use a claim with volumeMode Block"));
         }
         image.devices.push(DeviceFile { source, target: Path::new("/").join(path) });
     }

@@ -16,10 +16,10 @@ impl Inner {
                 "HostNames",
                 self.privileges.can_mount(),
                 if self.privileges.can_mount() {
-                    "each container has the host name of its pod, and resolves Services by DNS".to_owned()
+                    "each container uses its pod's hostname and resolves Services through DNS".to_owned()
                 } else {
-                    "steer does not run as root: process pods see the host's name ($HOSTNAME is the pod's), and find \
-                        Services by environment variables instead of DNS"
+                    "steer is not running as root: process pods see the host's hostname ($HOSTNAME is still the \
+                     pod's), and find Services through environment variables instead of DNS"
                         .to_owned()
                 },
             ),
@@ -29,8 +29,8 @@ impl Inner {
                 if self.privileges.can_mount() {
                     "each container has volumes in its own mount namespace".to_owned()
                 } else {
-                    "steer does not run as root: in process pods, volumes are symbolic links below the workingDir, and an \
-                        emptyDir in memory is an ordinary directory"
+                    "steer is not running as root: in process pods, volumes are symbolic links under the workingDir, \
+                     and a memory-backed emptyDir is an ordinary directory"
                         .to_owned()
                 },
             ),
@@ -57,7 +57,7 @@ impl Inner {
     fn limits_condition(&self) -> Condition {
         let missing = &self.detected.missing;
         let message = match missing.iter().next() {
-            None => "limits of CPU, memory and processes are enforced by cgroups".to_owned(),
+            None => "CPU, memory and process limits are enforced by cgroups".to_owned(),
             // One reason is enough to act on. `steer up` prints this for every user without root.
             Some((_, reason)) => {
                 let controllers: Vec<_> = missing.iter().map(|(controller, _)| controller.to_string()).collect();

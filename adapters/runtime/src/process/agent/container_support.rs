@@ -22,12 +22,15 @@ const APPARMOR_RESTRICTION: &str = "/proc/sys/kernel/apparmor_restrict_unprivile
 fn check_network() -> Result<(), String> {
     if rustix::fs::statvfs(NETWORK_SETTINGS).is_ok_and(|mount| mount.f_flag.contains(StatVfsMountFlags::RDONLY)) {
         return Err(format!(
-            "only pods with hostNetwork can run: {NETWORK_SETTINGS} is read-only, as in a container: start that with \
-                --privileged"
+            "only pods with hostNetwork can run: {NETWORK_SETTINGS} is read-only: if steer runs in a container, start \
+             the container with --privileged"
         ));
     }
     File::options().read(true).write(true).open(TUN_DEVICE).map(drop).map_err(|error| {
-        format!("only pods with hostNetwork can run: {TUN_DEVICE}: {error}; load the module tun, and give that file the mode 666")
+        format!(
+            "only pods with hostNetwork can run: {TUN_DEVICE}: {error}; load the tun kernel module, and set that \
+             file's mode to 666"
+        )
     })
 }
 
@@ -46,7 +49,8 @@ impl Inner {
             let is_restricted =
                 !self.privileges.can_mount() && fs::read(APPARMOR_RESTRICTION).is_ok_and(|on| on.starts_with(b"1"));
             let advice = if is_restricted {
-                ". AppArmor restricts user namespaces: install the package, which has a profile"
+                ". AppArmor restricts user namespaces: install the Steersman package, which includes an AppArmor \
+                 profile"
             } else {
                 ""
             };
@@ -62,14 +66,14 @@ impl Inner {
         let network = check_network();
         let has_users = *images.helper().ids() != IdMap::Single;
         let users = match has_users {
-            true => "containers can run as any user of their image",
+            true => "containers can run as any user in their image",
             false => {
-                "containers can only run as root, and programs that change the user or the owner of a file fail: \
-                install newuidmap, and give this user a range in /etc/subuid and /etc/subgid"
+                "containers can only run as root, and programs that switch users or change file ownership will fail: \
+                 install newuidmap, and give this user a range in /etc/subuid and /etc/subgid"
             }
         };
         vec![
-            condition("Containers", true, "pods with images run in namespaces of their own".into()),
+            condition("Containers", true, "pods with images run in their own namespaces".into()),
             condition(
                 "ContainerNetwork",
                 network.is_ok(),

@@ -55,7 +55,7 @@ pub(super) async fn node_condition(inner: &Inner) -> Option<Condition> {
         return None;
     }
     Some(match problems.is_empty() {
-        true => condition(DEVICES_CONDITION, true, "the files of all devices exist".to_owned()),
+        true => condition(DEVICES_CONDITION, true, "all device files exist".to_owned()),
         false => condition(DEVICES_CONDITION, false, format!("devices are missing: {}", problems.join("; "))),
     })
 }
@@ -84,7 +84,10 @@ pub(super) async fn add(
     });
     let mut edits = assigned.await.map_err(|error| RuntimeError::Unavailable(error.to_string()))??;
     if !edits.skipped.is_empty() {
-        let message = format!("The container starts without these parts of a CDI file: {}", edits.skipped.join(", "));
+        let message = format!(
+            "Starting the container without these unsupported parts of a CDI file: {}",
+            edits.skipped.join(", ")
+        );
         warn(inner, pod, &launch.name, "DeviceEditsSkipped", message);
     }
     // The groups of the host do not exist in a user namespace.
@@ -146,7 +149,7 @@ pub(super) fn stop_unplugged(inner: &Arc<Inner>, pod: &Pod) {
     }
     for assignment in read(pod).unwrap_or_default().into_iter().filter(|assignment| assignment.is_running(pod)) {
         let Some(file) = assignment.files.iter().find(|file| !file.is_current()) else { continue };
-        let message = format!("Stopping the container, since {} was unplugged or replaced", file.path.display());
+        let message = format!("Stopping the container because {} was unplugged or replaced", file.path.display());
         warn(inner, pod, &assignment.container, "DeviceChanged", message);
         let runtime = ProcessRuntime { inner: inner.clone() };
         let uid = pod.uid().clone();

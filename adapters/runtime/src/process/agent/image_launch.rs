@@ -128,7 +128,7 @@ async fn kept_root(
     let name = spec.name.clone();
     let created = tokio::task::spawn_blocking(move || inner.kept_root(&dir, &name, &image_id)).await;
     let created = created.map_err(std::io::Error::other).flatten();
-    created.map_err(|error| RuntimeError::Unavailable(format!("the files of the container: {error}")))
+    created.map_err(|error| RuntimeError::Unavailable(format!("failed to prepare the container's files: {error}")))
 }
 
 /// Adds a mount for each `VOLUME` of the image if the pod asks for that. Returns those that no mount covers.
@@ -177,7 +177,7 @@ fn check_shim(pod: &Pod) -> Result<(), RuntimeError> {
     if pod.to_record().containers.is_empty() {
         return Err(RuntimeError::NotFound(format!("a shim of pod {} that mounts images", pod.uid())));
     }
-    refuse("an earlier release has started this pod, and cannot mount images in it: create the pod again".into())
+    refuse("this pod was started by an earlier version of steer that cannot mount images: recreate the pod".into())
 }
 
 /// `command` replaces the entrypoint and the arguments of the image, `args` only its arguments.
@@ -223,8 +223,8 @@ fn credentials(
         account.groups.into_iter().filter(|group| *group <= last_group || account.user != 0).collect();
     if account.user > last_user || groups.iter().chain([&account.group]).any(|group| *group > last_group) {
         return refuse(format!(
-            "user {} with groups {groups:?} does not exist without root, where the highest ID is {last_user}: install \
-                newuidmap and give this user a large enough range in /etc/subuid and /etc/subgid",
+            "cannot run as user {} with groups {groups:?}, because the highest ID available without root is \
+             {last_user}: install newuidmap and give this user a large enough range in /etc/subuid and /etc/subgid",
             account.user
         ));
     }
@@ -244,7 +244,9 @@ fn stop_signal(annotations: &Map<Str>, of_image: Option<&str>) -> Result<Option<
     let Some(name) = annotations.get(STOP_SIGNAL).map(Str::as_str) else { return Ok(of_image.and_then(signal)) };
     match signal(name) {
         Some(number) => Ok(Some(number)),
-        None => refuse(format!("{name:?} is no signal: set stop_signal or {STOP_SIGNAL} to a name such as SIGINT")),
+        None => {
+            refuse(format!("{name:?} is not a valid signal: set stop_signal or {STOP_SIGNAL} to a name such as SIGINT"))
+        }
     }
 }
 
@@ -273,6 +275,6 @@ mod tests {
         assert_eq!(stop_signal(&Map::default(), Some("SIGQUIT")).unwrap(), Some(3));
         assert_eq!(stop_signal(&annotated("SIGINT"), Some("SIGQUIT")).unwrap(), Some(2));
         let error = stop_signal(&annotated("SIGFLY"), None).unwrap_err().to_string();
-        assert!(error.contains("\"SIGFLY\" is no signal"), "{error}");
+        assert!(error.contains("\"SIGFLY\" is not a valid signal"), "{error}");
     }
 }

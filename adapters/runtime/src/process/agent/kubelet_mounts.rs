@@ -26,7 +26,8 @@ pub(super) fn link_on_host(inner: &Inner, source: &Path) {
         && let Err(error) = kubelet_link::claim(&root)
     {
         let link = KubeletDirectory::PATH;
-        tracing::info!(%error, "{link} of the host does not lead to this node: CSI drivers that enter the host will fail");
+        tracing::info!(%error, "{link} on the host does not point to this node's directory: CSI drivers that access it from the host's \
+             mount namespace will fail");
     }
 }
 

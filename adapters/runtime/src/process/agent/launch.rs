@@ -39,7 +39,7 @@ pub(super) fn check(inner: &Inner, spec: &ContainerSpec) -> Result<(), RuntimeEr
         let missing = &inner.detected.missing;
         let names: Vec<String> = missing.iter().map(|(controller, _)| controller.to_string()).collect();
         let reason = missing.first().map_or("", |(_, reason)| reason.as_str());
-        tracing::warn!("limits of {} are not enforced on this node: {reason}", names.join(", "));
+        tracing::warn!("limits on {} are not enforced on this node: {reason}", names.join(", "));
     }
     Ok(())
 }
@@ -49,7 +49,8 @@ pub(super) fn add_binary_variables(pod: &Pod, options: &StartOptions, launch: &m
     let Some((first, _)) = options.binary_variables.first() else { return Ok(()) };
     if !pod.sandbox.sets_binary_variables {
         return refuse(format!(
-            "an earlier release has started this pod, and cannot set {first}, which is not UTF-8: create the pod again"
+            "this pod was started by an earlier version of steer that cannot set {first} to a non-UTF-8 value: \
+             recreate the pod"
         ));
     }
     let names: BTreeSet<&String> = options.binary_variables.iter().map(|(name, _)| name).collect();
@@ -104,7 +105,7 @@ pub(super) fn prepare(
 ) -> Result<Launch, RuntimeError> {
     if spec.command.first().is_none_or(String::is_empty) {
         return refuse(format!(
-            "container {}: a process has no image with a default command: set `command`",
+            "container {}: a process pod has no image to take a default command from: set `command`",
             spec.name
         ));
     }

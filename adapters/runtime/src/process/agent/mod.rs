@@ -152,7 +152,7 @@ impl ProcessRuntime {
 fn check(config: &ProcessConfig, has_images: bool) -> Result<(), OpenError> {
     let invalid = |message: String| Err(OpenError::Invalid(message));
     if has_images && !is_container_address(config.pod_subnet) {
-        return invalid(format!("addresses of containers must be within 10.216.0.0/13, not {}", config.pod_subnet));
+        return invalid(format!("container addresses must be within 10.216.0.0/13, not {}", config.pod_subnet));
     }
     if !has_images && config.pod_subnet.octets()[0] != 127 {
         return invalid(format!("pod addresses must be loopback addresses (127.x.y.0), not {}", config.pod_subnet));

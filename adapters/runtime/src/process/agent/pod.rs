@@ -80,7 +80,10 @@ impl Pod {
 
     pub(super) fn check_not_released(&self) -> Result<(), RuntimeError> {
         match self.released.load(Ordering::Acquire) {
-            true => Err(RuntimeError::Refused(format!("pod {} has ended: nothing can start in it", self.uid()))),
+            true => Err(RuntimeError::Refused(format!(
+                "pod {} has terminated: no more processes can be started in it",
+                self.uid()
+            ))),
             false => Ok(()),
         }
     }
@@ -176,7 +179,7 @@ impl Pod {
 
     async fn connect(self: &Arc<Self>, inner: &Arc<Inner>) -> Result<Arc<ShimConnection>, RuntimeError> {
         let unavailable =
-            |e: io::Error| RuntimeError::Unavailable(format!("pod {}: its shim does not respond: {e}", self.uid()));
+            |e: io::Error| RuntimeError::Unavailable(format!("pod {}: its shim is not responding: {e}", self.uid()));
         if !self.has_shim() {
             return Err(RuntimeError::Unavailable(format!("pod {}: its shim is not running", self.uid())));
         }
@@ -202,8 +205,8 @@ impl Pod {
         match connection.request(hello).await? {
             Reply::Hello { version, .. } if version != VERSION => {
                 return Err(RuntimeError::Unavailable(format!(
-                    "pod {}: its shim uses version {version} of the protocol, and this agent {VERSION}: remove the \
-                        pod, or run the version of steer that started it",
+                    "pod {}: its shim uses protocol version {version}, but this agent uses version {VERSION}: remove \
+                     the pod, or run the version of steer that started it",
                     self.uid()
                 )));
             }
@@ -232,8 +235,8 @@ impl Pod {
         pod_limits: Option<Limits>,
     ) -> Result<(), RuntimeError> {
         if self.container(name).is_some_and(|container| !container.is_resizable) {
-            let message =
-                "an earlier release of steer has started it: set a resizePolicy that restarts, or recreate the pod";
+            let message = "the container was started by an earlier version of steer: set a resizePolicy that restarts the \
+                 container, or recreate the pod";
             return Err(RuntimeError::Refused(message.to_owned()));
         }
         match self.request(inner, Request::Resize { name: name.into(), limits, pod_limits }).await? {
@@ -250,7 +253,7 @@ impl Pod {
         if !self.knows_pauses() {
             let name = &self.sandbox.spec.name;
             return Err(RuntimeError::Refused(format!(
-                "an earlier release of steer has started pod {name}: recreate it"
+                "pod {name} was started by an earlier version of steer: recreate the pod"
             )));
         }
         match self.request(inner, Request::Pause { limit_ms: millis(limit) }).await? {

@@ -37,14 +37,14 @@ pub(super) fn prepare(
     let target = mount.path.display();
     if !reaches_host {
         return Err(RuntimeError::Refused(format!(
-            "mountPath {target}: Bidirectional propagation needs steer to run as root of the host: run it so, or remove \
-                mountPropagation"
+            "mountPath {target}: Bidirectional propagation needs steer to run as root on the host: run steer as root, \
+             or remove mountPropagation"
         )));
     }
     if !mount_table::is_shared(source).map_err(unavailable)? {
         return Err(RuntimeError::Refused(format!(
-            "mountPath {target}: Bidirectional propagation needs a shared mount, and {} is on none: run `mount \
-                --make-rshared /` on the host",
+            "mountPath {target}: Bidirectional propagation needs a shared mount, but {} is not on one: run `mount \
+             --make-rshared /` on the host",
             source.display()
         )));
     }

@@ -66,9 +66,11 @@ impl Inner {
         match pod.unless_silent(pod.connection(self)).await {
             Ok(_) => {}
             Err(error) if pod.has_shim() => {
-                tracing::warn!(pod = %pod.uid(), %error, "a shim is running but does not respond yet");
+                tracing::warn!(pod = %pod.uid(), %error, "a shim is running but is not responding yet");
             }
-            Err(_) => pod.shim_lost(self, "its shim ended while no agent was running (for example by a reboot)"),
+            Err(_) => {
+                pod.shim_lost(self, "its shim exited while no agent was running (for example, because of a reboot)")
+            }
         }
     }
 
@@ -305,7 +307,7 @@ impl Inner {
         if pod.released.load(Ordering::Acquire) {
             return Ok(());
         }
-        self.stop_pod(&pod, "the pod has ended").await?;
+        self.stop_pod(&pod, "the pod has terminated").await?;
         let pod_ = pod.clone();
         let sandbox = SandboxFile { released: true, ..pod.sandbox.clone() };
         let inner = self.clone();

@@ -80,7 +80,7 @@ impl Pod {
     pub(super) fn continue_stopped_shim(&self) {
         if let Some(shim) = self.shim().filter(ProcessId::is_stopped) {
             let spec = &self.sandbox.spec;
-            tracing::warn!("pod {}/{}: a signal has stopped its shim: continuing it", spec.namespace, spec.name);
+            tracing::warn!("pod {}/{}: its shim was stopped by a signal: sending SIGCONT", spec.namespace, spec.name);
             shim.signal(Signal::CONT);
         }
     }
@@ -94,12 +94,12 @@ impl Pod {
         if !is_known_to_be_slow && let Ok(result) = tokio::time::timeout(CHECK_INTERVAL, call).await {
             return result;
         }
-        Err(RuntimeError::Unavailable(format!("pod {}: its shim does not respond", self.uid())))
+        Err(RuntimeError::Unavailable(format!("pod {}: its shim is not responding", self.uid())))
     }
 
     fn silence(&self) -> String {
         let spec = &self.sandbox.spec;
         let remedy = self.shim().map(|shim| format!(" (`kill -9 {}` on its host restarts the pod)", shim.pid));
-        format!("the shim of pod {}/{} does not respond{}", spec.namespace, spec.name, remedy.unwrap_or_default())
+        format!("the shim of pod {}/{} is not responding{}", spec.namespace, spec.name, remedy.unwrap_or_default())
     }
 }

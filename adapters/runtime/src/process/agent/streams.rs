@@ -170,7 +170,7 @@ async fn exit_code(socket: &mut UnixStream, buffer: &mut Vec<u8>) -> Result<i32,
             Some(Reply::StreamEnded { exit_code }) => return Ok(exit_code),
             Some(Reply::Failed(failure)) => return Err(failure.into()),
             Some(other) => return Err(unexpected(&other)),
-            None if socket.read_buf(buffer).await.map_err(lost)? == 0 => return Err(lost("the pod has ended")),
+            None if socket.read_buf(buffer).await.map_err(lost)? == 0 => return Err(lost("the pod has terminated")),
             None => {}
         }
     }

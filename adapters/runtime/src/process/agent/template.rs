@@ -56,7 +56,7 @@ impl Inner {
         if let Some(running) = &*template {
             match running.request(pod, report.as_fd()).await {
                 Ok(pid) => return Ok(pid),
-                Err(error) => tracing::warn!(%error, "the process steer-template has ended: starting another"),
+                Err(error) => tracing::warn!(%error, "the process steer-template exited: starting a new one"),
             }
         }
         let mut command = self.shim_command().map_err(io::Error::other)?;

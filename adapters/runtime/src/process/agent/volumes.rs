@@ -137,7 +137,7 @@ fn restrict(inner: &Inner, pod: &Pod, dir: &Path, options: &VolumeOptions) -> Re
         };
         // The start of a container says why this node cannot have that user.
         if let Err(error) = given {
-            tracing::warn!(file = %path.display(), user, %error, "cannot give a token to the user of its pod");
+            tracing::warn!(file = %path.display(), user, %error, "failed to make the pod's user the owner of a token file");
         }
     }
     Ok(())
@@ -155,7 +155,8 @@ fn set_group(inner: &Inner, pod: &Pod, path: &Path, is_writable: bool) -> Result
         }
         None => fs_group::apply(path, group, is_writable).map_err(|error| match error.kind() {
             io::ErrorKind::PermissionDenied => RuntimeError::Refused(format!(
-                "fsGroup {group} needs steer to run as root or as a member of that group: run it so, or remove fsGroup"
+                "fsGroup {group} needs steer to run as root or as a member of that group: run steer as such a user, \
+                 or remove fsGroup"
             )),
             _ => unavailable(path, &error),
         }),
@@ -310,11 +311,18 @@ pub(super) fn link(pod: &Path, source: &Path, target: &Path) -> Result<()> {
         Ok(present) if present.starts_with(pod) => fs::remove_file(target).map_err(|e| unavailable(target, &e))?,
         Ok(_) => {
             return Err(refused(
-                "a symbolic link exists at this path; without root, a volume can only be linked".to_owned(),
+                "a symbolic link already exists at this path; without root, steer must create its own link to the \
+                 volume there"
+                    .to_owned(),
             ));
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(_) => return Err(refused("the path exists; without root, a volume can only be linked".to_owned())),
+        Err(_) => {
+            return Err(refused(
+                "the path already exists; without root, steer must create a symbolic link to the volume there"
+                    .to_owned(),
+            ));
+        }
     }
     let record_path = pod.join(layout::LINKS);
     // A power failure may leave the record empty.
@@ -400,7 +408,7 @@ mod tests {
         link(&pod, &pod.join("w"), &work.join("deep/conf")).unwrap();
         assert_eq!(fs::read_link(work.join("deep/conf")).unwrap(), pod.join("w"));
         let error = link(&pod, &pod.join("v"), &work.join("taken")).unwrap_err();
-        assert!(error.to_string().contains("the path exists"), "{error}");
+        assert!(error.to_string().contains("the path already exists"), "{error}");
         remove_links(&pod);
         assert!(fs::symlink_metadata(work.join("deep/conf")).is_err());
         assert!(work.join("taken").exists());

@@ -187,8 +187,8 @@ fn detect_v2(tree: &Tree, parent: &str) -> Outcome {
     }
     best.ok_or_else(|| {
         format!(
-            "cannot create cgroups ({reason}): run steer as root, or by `systemd-run --user --scope -p Delegate=yes \
-                steer up`; in a container, start that with --privileged"
+            "cannot create cgroups ({reason}): run steer as root, or with `systemd-run --user --scope -p Delegate=yes \
+             steer up`; if steer runs in a container, start the container with --privileged"
         )
     })
 }
@@ -200,10 +200,10 @@ fn absence(tree: &Tree, controller: Controller) -> Option<String> {
     }
     Some(match is_host_root(&tree.mount) {
         true => format!(
-            "the {controller} controller is not available in this kernel: on its command line, replace any \
-                cgroup_disable={controller} by cgroup_enable={controller} (Raspberry Pi: /boot/firmware/cmdline.txt)"
+            "the {controller} controller is not available in this kernel: on the kernel command line, replace any \
+             cgroup_disable={controller} with cgroup_enable={controller} (Raspberry Pi: /boot/firmware/cmdline.txt)"
         ),
-        false => format!("the {controller} controller is not available in this container: enable it on its host"),
+        false => format!("the {controller} controller is not available in this container: enable it on the host"),
     })
 }
 
@@ -255,7 +255,7 @@ fn enable(candidate: &Path, root: &Path, controller: Controller) -> Result<(), S
             // The kernel would accept `cpu` and `pids`, and then refuse every process below the cgroup.
             if has_own_processes(group) {
                 return Err(format!(
-                    "{} has processes of its own: start steer in a cgroup below it (systemd: DelegateSubgroup=main)",
+                    "{} already contains processes: start steer in a child cgroup (systemd: DelegateSubgroup=main)",
                     group.display()
                 ));
             }
@@ -351,7 +351,10 @@ mod tests {
         let (hierarchy, problems) = detect_v2(&tree, "steersman").unwrap();
         // The kernel would also remove the process from the root, and the controller would be enabled.
         assert_eq!(fs::read_to_string(dir.path().join("init/cgroup.procs")).unwrap(), "7");
-        assert!(hierarchy.controllers.is_empty() && problems[0].1.contains("processes of its own"), "{problems:?}");
+        assert!(
+            hierarchy.controllers.is_empty() && problems[0].1.contains("already contains processes"),
+            "{problems:?}"
+        );
         assert_eq!(fs::read_to_string(dir.path().join("cgroup.subtree_control")).unwrap(), "");
     }
 

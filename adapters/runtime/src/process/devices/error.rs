@@ -10,17 +10,18 @@ use steersman_domain::ports::RuntimeError;
 pub(in crate::process) enum DeviceError {
     #[error("{}: {source}", path.display())]
     Unreadable { path: PathBuf, source: io::Error },
-    #[error("{} is neither a device nor a directory with devices", .0.display())]
+    #[error("{} is neither a device nor a directory that contains devices", .0.display())]
     NotADevice(PathBuf),
     #[error("{} is not a CDI file: {reason}", path.display())]
     InvalidCdi { path: PathBuf, reason: String },
-    #[error("no CDI file has a device of the kind {0}: generate one with the tool of its vendor")]
+    #[error("no CDI file defines a device of kind {0}: generate one with the vendor's tool")]
     UnknownKind(String),
     #[error(
-        "the node has no {amount} of {resource} free: wait for another container to end, or see its condition Devices"
+        "the node does not have {amount} of {resource} free: wait for another container to exit, or see its condition \
+         Devices"
     )]
     NoneFree { resource: Str, amount: i64 },
-    #[error("the node no longer offers {0}: add it to --devices, or create the pod again")]
+    #[error("the node no longer offers {0}: add it to --devices, or recreate the pod")]
     Withdrawn(Str),
     #[error("cannot record the devices of a pod: {0}")]
     Record(io::Error),

@@ -109,7 +109,7 @@ pub(super) fn remove(kept: &Path) {
     if let Err(error) = fs::remove_dir_all(kept)
         && error.kind() != io::ErrorKind::NotFound
     {
-        tracing::warn!(directory = %kept.display(), %error, "cannot delete the log of an ended container");
+        tracing::warn!(directory = %kept.display(), %error, "failed to delete the log of a terminated container");
     }
 }
 

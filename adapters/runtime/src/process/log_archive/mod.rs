@@ -96,7 +96,7 @@ impl LogArchive {
                     let kept = KeptRun { run, kept: now };
                     match files::link(&source, &target, &kept) {
                         Ok(()) => runs.push(kept),
-                        Err(error) => tracing::warn!(pod = %origin.pod, %error, "cannot keep the log of a container"),
+                        Err(error) => tracing::warn!(pod = %origin.pod, %error, "failed to archive a container's log"),
                     }
                 }
             }
@@ -108,7 +108,7 @@ impl LogArchive {
     pub(crate) fn delete_portion(&self) -> bool {
         let count = self.delete(take_portion);
         if count > 0 {
-            tracing::info!(count, "deleted logs of ended containers because the disk is nearly full");
+            tracing::info!(count, "deleted the logs of terminated containers because the disk is nearly full");
         }
         count > 0
     }

@@ -85,7 +85,7 @@ impl Connection {
             }
         }
         if self.output.len() > MAX_OUTPUT_BUFFER {
-            return Err(io::Error::other("the agent does not read its responses"));
+            return Err(io::Error::other("the agent is not reading the shim's responses"));
         }
         Ok(())
     }

@@ -42,7 +42,7 @@ impl Shim {
     /// Starts a container, or returns the existing one for the same attempt.
     pub(super) fn start(&mut self, launch: Launch) -> Result<ContainerState, Failure> {
         if self.shutdown_waiters.is_some() {
-            return Err(Failure::Unavailable("the pod is ending".to_owned()));
+            return Err(Failure::Unavailable("the pod is terminating".to_owned()));
         }
         let known = self.containers.get(&launch.name);
         if let Some(known) = known {
@@ -62,7 +62,7 @@ impl Shim {
         );
         let dir = layout::attempt_dir(&self.dir, &launch.name, launch.attempt);
         if dir.join(layout::STARTED).exists() {
-            let message = "the container may have run before its record was lost, and must not start twice";
+            let message = "the container's record was lost; it may already have run, and must not be started twice";
             return Err(Failure::CannotRun { message: message.to_owned(), exit_code: 137 });
         }
         self.pod_limits = launch.pod_limits.unwrap_or(self.pod_limits);
@@ -94,7 +94,7 @@ impl Shim {
         fs::create_dir_all(dir).map_err(|e| failed("log directory", e))?;
         if launch.starts_once {
             let marked = fs::File::create(dir.join(layout::STARTED)).and_then(|_| fs::File::open(dir)?.sync_all());
-            marked.map_err(|e| failed("record of the start", e))?;
+            marked.map_err(|e| failed("start marker", e))?;
         }
         let log = LogWriter::create(dir, self.sandbox.log_max_bytes, self.sandbox.log_max_files)
             .map_err(|e| failed("log", e))?;
@@ -163,7 +163,9 @@ impl Shim {
         match PublishedLog::create(&self.dir, &self.sandbox.spec, &state.name, state.attempt, &log_format::file(dir, 0))
         {
             Ok(published) => log.published = Some(published),
-            Err(error) => drop(writeln!(io::stderr(), "cannot link the log of {} for collectors: {error}", state.name)),
+            Err(error) => {
+                drop(writeln!(io::stderr(), "failed to link the log of {} for log collectors: {error}", state.name))
+            }
         }
         log
     }

@@ -97,7 +97,7 @@ impl Shim {
             }
         };
         let entry = self.entry(pids, Root::Image(dir.join(layout::ROOT)));
-        entry.map(Some).ok_or_else(|| Failure::Refused("the pod was created for processes".into()))
+        entry.map(Some).ok_or_else(|| Failure::Refused("the pod was created to run processes, not containers".into()))
     }
 
     /// Returns the entry of a command beside the container with this first process.

@@ -71,7 +71,8 @@ pub(super) fn start(program: Program<'_>) -> Result<Process, Failure> {
         }
     })?;
     let ends = ends.map(Ok).or_else(|| started.terminal.map(ParentEnds::of_terminal));
-    let ends = step("standard streams", ends.unwrap_or_else(|| Err(io::Error::other("the process ended early"))))?;
+    let ends =
+        step("standard streams", ends.unwrap_or_else(|| Err(io::Error::other("the process exited unexpectedly"))))?;
     Ok(Process { pid: started.pid, ends, binds: started.binds })
 }
 
@@ -84,7 +85,7 @@ pub(super) fn start_pause(program: &Program<'_>) -> Result<(u32, OwnedFd), Failu
         let Err(failure) = unsafe { pause(program, report) };
         failure
     })?;
-    Ok((started.pid, step("PID namespace", started.namespace.ok_or("the process ended early"))?))
+    Ok((started.pid, step("PID namespace", started.namespace.ok_or("the process exited unexpectedly"))?))
 }
 
 /// Turns the child into the process that collects orphans. Returns only on failure.
@@ -250,7 +251,7 @@ unsafe fn finish_process(
     }
     step("parent death signal", rustix::process::set_parent_process_death_signal(Some(Signal::KILL)))?;
     if rustix::process::getppid() != parent {
-        return Err(Failure::Unavailable("the shim ended while a process was starting".to_owned()));
+        return Err(Failure::Unavailable("the shim exited while a process was starting".to_owned()));
     }
     exec::close_from_3_on_exec();
     Ok(())

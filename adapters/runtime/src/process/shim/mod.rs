@@ -72,7 +72,9 @@ pub fn shim_main(args: Vec<OsString>) -> ExitCode {
         (Some("template"), Some(pods)) => template::run(Path::new(&pods)),
         (Some("task"), Some(task)) => tasks::run(&task),
         (Some("probe"), None) => probe::run(),
-        _ => Err(io::Error::new(io::ErrorKind::InvalidInput, "steer starts the shim itself")),
+        _ => {
+            Err(io::Error::new(io::ErrorKind::InvalidInput, "the shim is started by steer and cannot be run directly"))
+        }
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

@@ -151,7 +151,7 @@ fn bind(mount: &MountPoint, source: &Source) -> Result<(), Failure> {
     if source.directory != target.is_dir() {
         let (kind, other) = if target.is_dir() { ("file", "directory") } else { ("directory", "file") };
         return Err(Failure::Refused(format!(
-            "mountPath {}: the volume is a {kind} there, but the host has a {other}",
+            "mountPath {}: the volume is a {kind}, but that path is a {other} on the host",
             target.display()
         )));
     }
@@ -211,8 +211,8 @@ fn cover_with_tmpfs(dir: &Path, scratch: &Path) -> Result<(), Failure> {
     for (count, entry) in step(dir.display(), fs::read_dir(dir))?.enumerate() {
         if count >= MAX_ENTRIES {
             return Err(Failure::Refused(format!(
-                "a mountPath below {} does not exist on the host, and that directory has too many entries to replace \
-                    it: create the mountPath on the host",
+                "a mountPath below {} does not exist on the host, and that directory has too many entries to recreate \
+                 for the pod: create the mountPath on the host",
                 dir.display()
             )));
         }

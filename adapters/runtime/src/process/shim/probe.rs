@@ -79,5 +79,5 @@ fn supervise(socket: &OwnedFd) -> io::Result<()> {
             }
         }
     }
-    Err(io::Error::other("the test of rewriting a bind timed out"))
+    Err(io::Error::other("the check for bind rewriting support timed out"))
 }

@@ -74,7 +74,7 @@ fn collect(socket: &OwnedFd, started: &mut Started) -> Result<(), Failure> {
         let mut polled = [rustix::event::PollFd::new(socket, rustix::event::PollFlags::IN)];
         if rustix::event::poll(&mut polled, Some(&timeout)) == Ok(0) {
             return Err(Failure::Unavailable(format!(
-                "the program did not start within {} s: check that its file system responds",
+                "the program did not start within {} s: check that its file system is responding",
                 START_TIMEOUT.as_secs()
             )));
         }

@@ -112,8 +112,9 @@ impl Holder {
         let out = tun("out", false)?;
         let mesh = tun("mesh", true)?;
         SETTINGS.iter().try_for_each(|(name, value)| set_sysctl(&format!("net.ipv4.{name}"), value))?;
-        let filter = netlink(Some(netlink::NETFILTER))
-            .map_err(|error| explain("cannot open a socket of netfilter, which needs the module nfnetlink", &error))?;
+        let filter = netlink(Some(netlink::NETFILTER)).map_err(|error| {
+            explain("cannot open a netfilter socket, which requires the nfnetlink kernel module", &error)
+        })?;
         let _optional = load_connection_tracking(&filter.into());
         OPTIONAL_SETTINGS.iter().for_each(|(name, value)| drop(set_sysctl(name, value)));
         let _missing = fs::remove_file(SOCKET);

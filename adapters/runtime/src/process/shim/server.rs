@@ -235,7 +235,8 @@ impl Shim {
         match frame.body {
             Request::Hello { version } if version != wire::VERSION => {
                 let ours = wire::VERSION;
-                let message = format!("the pod's shim uses version {ours} of the protocol, and the agent {version}");
+                let message =
+                    format!("the pod's shim uses protocol version {ours}, but the agent uses version {version}");
                 self.fail(waiter, Failure::Unavailable(message));
             }
             Request::Hello { .. } => {
@@ -319,7 +320,7 @@ impl Shim {
         let unanswered = if pause.is_frozen { None } else { Some(pause.waiter) };
         drop(pause);
         if let Some(waiter) = unanswered {
-            let message = "a container did not stand still in time, as when it waits for a slow disk";
+            let message = "timed out freezing a container; it may be waiting for a slow disk";
             self.fail(waiter, Failure::Unavailable(message.to_owned()));
         }
         for (connection, frame) in delayed {

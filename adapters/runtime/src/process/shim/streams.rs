@@ -27,7 +27,9 @@ impl Shim {
     /// Opens a session on a connection.
     pub(super) fn open_stream(&mut self, waiter: ResponseTarget, target: StreamTarget) -> Result<(), Failure> {
         if self.sessions.len() >= MAX_SESSIONS || self.sessions.contains_key(&waiter.connection) {
-            return Err(Failure::Refused(format!("the pod has {MAX_SESSIONS} exec and attach sessions: end some")));
+            return Err(Failure::Refused(format!(
+                "the pod has reached the limit of {MAX_SESSIONS} exec and attach sessions: close some and retry"
+            )));
         }
         let (opened, container) = match target {
             StreamTarget::Exec { container, command, stdio } => (self.exec(&container, &command, stdio)?, container),

@@ -91,7 +91,7 @@ impl Ownership {
             let renewed = tokio::time::timeout(CHECK_TIMEOUT, self.renew(pool, holder.take())).await;
             holder = renewed.ok().and_then(Result::ok).flatten();
             if was_held && holder.is_none() {
-                tracing::warn!("the connection with the lock of the repository has ended: taking the lock again");
+                tracing::warn!("lost the connection that held the repository lock: reacquiring the lock");
             }
             self.set_state(if holder.is_some() { State::Held } else { State::Interrupted });
         }

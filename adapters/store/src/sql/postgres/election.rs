@@ -121,7 +121,7 @@ fn unavailable(error: LogError) -> ConsensusError {
 fn reason(error: LogError) -> String {
     match error {
         LogError::Refused(reason) | LogError::OutcomeUnknown(reason) | LogError::Fatal(reason) => reason,
-        LogError::Outdated => "another server has written first".into(),
+        LogError::Outdated => "another server committed a write first".into(),
     }
 }
 
@@ -228,7 +228,7 @@ impl LeaseTask {
         let started = self.shared.clock.monotonic();
         let Member { name, address } = &shared.member;
         let rows = self.leader().await?;
-        let row = rows.first().ok_or_else(|| LogError::Refused("there has never been a leader".into()))?;
+        let row = rows.first().ok_or_else(|| LogError::Refused("no leader has been elected yet".into()))?;
         let known = shared.read(row, started).map_err(|error| LogError::Refused(error.to_string()))?;
         #[cfg(feature = "redis")]
         let known = match &self.redis {

@@ -113,7 +113,7 @@ async fn connect(options: PgConnectOptions, init_sql: String) -> Result<NewConne
     }
     connection.execute(sqlx::raw_sql(AssertSqlSafe(init_sql))).await.map_err(|error| {
         match code(&error).as_deref() {
-            Some(LOCKED) => refused("an earlier write is still waiting for a standby of the database"),
+            Some(LOCKED) => refused("an earlier write is still waiting for a database standby"),
             _ => error,
         }
     })?;
@@ -217,8 +217,8 @@ impl Session {
         self.timed_out = is_timeout(&error);
         let Some(db_error) = error.as_database_error() else {
             return Err(LogError::OutcomeUnknown(format!(
-                "the store {location} does not respond ({error}): the outcome of this write will be known when it is \
-                    available again"
+                "the store {location} is not responding ({error}): the outcome of this write is unknown until the \
+                 store is available again"
             )));
         };
         let refused = LogError::Refused(format!(

@@ -34,7 +34,7 @@ pub(super) async fn detect_format(connection: &mut SqliteConnection, location: &
         APPLICATION_ID if format > known => Err(SqlError::Newer { place: location, found: format, known }),
         APPLICATION_ID => Ok(format),
         0 if tables == 0 && format == 0 => Ok(0),
-        _ => Err(SqlError::Foreign { place: location, what: "it is a database of another program".into() }),
+        _ => Err(SqlError::Foreign { place: location, what: "the database belongs to another program".into() }),
     }
 }
 
@@ -90,10 +90,10 @@ pub(super) async fn read(
     keys: &KeyRing,
 ) -> Result<LoadedState, SqlError> {
     let map_error = |error: sqlx::Error| location.map_error(&error);
-    let unsigned = |number: i64| u64::try_from(number).map_err(|_| location.damaged(format!("{number} is below 0")));
+    let unsigned = |number: i64| u64::try_from(number).map_err(|_| location.damaged(format!("{number} is negative")));
     let head = sqlx::query_as("SELECT oldest, time, term FROM head").fetch_optional(&mut *connection).await;
     let head: Option<(i64, i64, i64)> = head.map_err(map_error)?;
-    let (oldest, time, term) = head.ok_or_else(|| location.damaged("the head is missing"))?;
+    let (oldest, time, term) = head.ok_or_else(|| location.damaged("the head row is missing"))?;
     let mut loaded =
         LoadedState::since(Revision(unsigned(oldest)?), Time::from_micros(time), unsigned(term)?, keys.clone());
     let page = format!("SELECT {COLUMNS} FROM log WHERE revision > ? ORDER BY revision LIMIT {PAGE_ROWS}");

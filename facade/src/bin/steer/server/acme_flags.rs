@@ -141,12 +141,12 @@ mod tests {
         assert!(error.to_string().contains("need --acme-directory"), "{error}");
         for (flags, expected) in [
             ("eab-key-id=a".to_owned(), "must be used together"),
-            (format!("eab-key-id=a eab-key-file={file}"), "in base64url"),
+            (format!("eab-key-id=a eab-key-file={file}"), "encoded as base64url"),
             ("dns-names=a.test".to_owned(), "must be NAME=NAMESPACE"),
             ("dns-names=a.test=shop".to_owned(), "DNS-01 needs either"),
             ("dns-server=ns.test".to_owned(), "must be HOST:PORT"),
             ("dns-server=ns.test:53 dns-program=/bin/sh".to_owned(), "DNS-01 needs either"),
-            (format!("dns-server=ns.test:53 dns-key-file={file}"), "as tsig-keygen prints it"),
+            (format!("dns-server=ns.test:53 dns-key-file={file}"), "in tsig-keygen format"),
             (format!("dns-server=ns.test:53 dns-key-file={file}.absent"), "cannot read --acme-dns-key-file"),
             (format!("dns-program={file}"), "is not executable"),
             ("dns-program=/bin/sh".to_owned(), "needs --acme-dns-names"),

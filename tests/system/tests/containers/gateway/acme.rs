@@ -130,7 +130,11 @@ fn a_certificate_is_ordered_served_and_renewed() {
         let is_renewed =
             || Some(curl(&request)).filter(|it| it.contains("HTTP/2 200")).is_some_and(|it| end(it) != first);
         until(TIMEOUT, "another certificate", is_renewed, || curl(&request));
-        wait_for_event(&k, "lost", &["CertificateFailed", "the name must lead to port 80 of a node"]);
+        wait_for_event(
+            &k,
+            "lost",
+            &["CertificateFailed", "the hostname must point to a node that is reachable on port 80"],
+        );
         let counts = ["get", "events", "--field-selector=reason=CertificateIssued", "-o", "jsonpath={.items[*].count}"];
         let is_one_event = || k.ok(&counts).trim().parse::<u32>().is_ok_and(|count| count > 1);
         until(TIMEOUT, "one Event for both certificates", is_one_event, || k.ok(&counts));
@@ -166,7 +170,7 @@ fn a_wildcard_is_proved_by_dynamic_updates_for_an_external_account() {
         let are_removed = || bind.stdout().matches("deleting an RR at _acme-challenge.shop.test TXT").count() == 2;
         until(TIMEOUT, "both values are removed", are_removed, || bind.stdout());
 
-        wait_for_event(&k, "closed", &["responds with REFUSED for _acme-challenge.www.closed.test."]);
+        wait_for_event(&k, "closed", &["responded with REFUSED for _acme-challenge.www.closed.test."]);
         wait_for_event(&k, "alias", &["_acme-challenge.alias.shop.test. is a CNAME"]);
         let shown = k.ok(&["get", "events", "-o", "yaml"]) + &up.output();
         assert!(!shown.contains("c2VzYW1l") && !shown.contains(EXTERNAL_KEY), "{shown}");
@@ -211,7 +215,11 @@ fn a_program_writes_the_records_and_no_other_namespace_gets_the_proof() {
         k.ok(&["delete", "ingress", "shop"]);
         let other = k.in_new_namespace("other");
         apply(&other, &[secured("shop", "a.shop.test", &[])]);
-        wait_for_event(&other, "shop", &["CertificateFailed", "the name must lead to port 80 of a node"]);
+        wait_for_event(
+            &other,
+            "shop",
+            &["CertificateFailed", "the hostname must point to a node that is reachable on port 80"],
+        );
         other.fails(&["get", "secret", "shop"], &["not found"]);
     });
 }

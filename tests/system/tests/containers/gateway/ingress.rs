@@ -223,7 +223,7 @@ fn bad_certificates_and_a_taken_port_are_named() {
         let mut mixed = tls_secret("tls", "shop.example", 2999);
         mixed["data"]["tls.key"] = tls_secret("tls", "shop.example", 2999)["data"]["tls.key"].take();
         apply(&k, &[mixed]);
-        names("tls.key is not the key of the first certificate");
+        names("tls.key does not match the first certificate");
         apply(&k, &[tls_secret("tls", "shop.example", 2020)]);
         names("has a certificate that expired at 2020-01-01");
         k.wait_for_output(TIMEOUT, &["get", "events", "--field-selector=reason=InvalidCertificate"], &["expired"]);

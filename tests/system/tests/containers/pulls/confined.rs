@@ -19,7 +19,7 @@ async fn pull(store: &LocalImages, name: &str) -> Result<(), String> {
 async fn a_registry_on_the_loopback_must_be_named() {
     let f = Fixture::new();
     let host = f.registry.host();
-    has(&pull(&f.store, &f.name).await.unwrap_err(), &format!("the node needs --insecure-registry {host}"));
+    has(&pull(&f.store, &f.name).await.unwrap_err(), &format!("start the node with --insecure-registry {host}"));
     assert!(f.registry.take_requests().is_empty());
 
     let store = open(f.dir.path(), |settings| settings.insecure_registries = vec![host]);
@@ -52,7 +52,7 @@ async fn an_error_shows_nothing_of_the_body_of_another_server() {
     for (response, expected) in [
         (Response::error(400, "private"), "400 Bad Request"),
         (Response { status: 400, ..Response::ok("private") }, "400 Bad Request"),
-        (Response::ok(r#"{"config": "private"}"#), "sent no valid manifest"),
+        (Response::ok(r#"{"config": "private"}"#), "did not send a valid manifest"),
     ] {
         other.filter(move |_, _| response.clone());
         let error = pull(&f.store, &format!("{}/app:1", other.host())).await.unwrap_err();

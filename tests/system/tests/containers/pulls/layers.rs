@@ -35,8 +35,8 @@ async fn a_layer_with_doubtful_content_is_refused() {
     let tar = Layer::new().file("a", "content").tar();
     let sparse = |records: &[(&str, &[u8])]| Layer::new().records(records).file("a", "content").tar();
     for (tar, expected) in [
-        ([&tar[..1536], &tar].concat(), "entries follow a block of zeros"),
-        ([&tar[..1024], &tar[..100]].concat(), "ends within a header"),
+        ([&tar[..1536], &tar].concat(), "unexpected entries after a block of zeros"),
+        ([&tar[..1024], &tar[..100]].concat(), "ends in the middle of a header"),
         (sparse(&[("GNU.sparse.size", b"9"), ("GNU.sparse.map", b"0,6")]), "does not match its content"),
         (sparse(&[("GNU.sparse.size", b"9"), ("GNU.sparse.map", b"3,7")]), "does not match its content"),
         (sparse(&[("GNU.sparse.size", b"9"), ("GNU.sparse.major", b"2")]), "unknown format"),

@@ -124,8 +124,8 @@ fn tls_server(dir: &Path, curve: &str, hash: &str, verifies_clients: bool) -> Re
 fn registries_and_webhooks_trust_the_directories_of_the_system() {
     const CASES: [(&str, &str, &str); 3] = [
         ("P-384", "sha384", "404"),
-        ("P-384", "sha512", "signed by ECDSA with SHA-512, which is not supported"),
-        ("P-521", "sha256", "signed by ECDSA with a P-521 key, which is not supported"),
+        ("P-384", "sha512", "signed with ECDSA with SHA-512, which is not supported"),
+        ("P-521", "sha256", "signed with ECDSA with a P-521 key, which is not supported"),
     ];
     let f = Fixture::new();
     let trusted = f.dir.path().join("trusted");
@@ -164,7 +164,9 @@ async fn the_client_certificate_of_a_registry_is_sent() {
     f.failure(&name).await;
     issue(&issued, "client", "P-256", "sha256");
     fs::copy(issued.join("client.crt"), directory.join("client.cert")).unwrap();
-    has(&f.failure(&name).await, "client.cert needs its key in");
+    let error = f.failure(&name).await;
+    has(&error, "failed to read the private key for");
+    has(&error, "client.cert from");
     fs::copy(issued.join("client.key"), directory.join("client.key")).unwrap();
     f.pull(&name, &[]).await.unwrap();
 }

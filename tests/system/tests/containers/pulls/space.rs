@@ -71,8 +71,12 @@ fn a_pull_that_finds_no_room_says_so_and_leaves_nothing() {
         echo "kept: $(image list -o name), $(ls data/images/blobs | wc -l) blobs, $(ls data/images/partial | wc -l) parts"
     "#;
     let output = run(&registry, &script.replace("MIRROR", &mirror.host()));
-    assert_eq!(output.matches("MiB are free; each remaining image was loaded, is in use").count(), 2, "{output}");
-    has(&output, "MiB are free; unused images stay, since --image-gc-high-threshold is 100");
+    assert_eq!(
+        output.matches("MiB are free; every remaining image was loaded manually, is in use").count(),
+        2,
+        "{output}"
+    );
+    has(&output, "MiB are free; unused images are not removed because --image-gc-high-threshold is 100");
     has(&output, &format!("kept: {}/old:1, 2 blobs, 0 parts", registry.host()));
     let manifests =
         registry.take_requests().iter().filter(|request| request.path.ends_with("/new/manifests/1")).count();

@@ -51,7 +51,7 @@ async fn a_namespace_has_only_the_layers_whose_content_it_has_sent() {
     assert_eq!(store.begin("bank", &same.blobs, QUOTA).await.unwrap().len(), 2);
     has(&store.finish(&same).await.unwrap_err().to_string(), "is not complete");
     let mismatched = Image { diff_ids: private.diff_ids.clone(), ..image("other") };
-    has(&send(&store, "bank", &mismatched).await.unwrap_err().to_string(), "the configuration names the layer");
+    has(&send(&store, "bank", &mismatched).await.unwrap_err().to_string(), "the image configuration expects layer");
     assert_eq!(store.list().await.unwrap().len(), 1);
 }
 

@@ -104,7 +104,7 @@ fn the_node_sends_nothing_to_the_loopback_for_a_pod(admin: &Kubectl, ann: &Kubec
     let hooked = pod("hooked", json!({"restartPolicy": "Never"}), json!({"lifecycle": {"postStart": request}}));
     apply(ann, &[probed, hooked, pod("pulled", json!({}), json!({"image": format!("{host}/a/b:1")}))]);
     wait_for_status(ann, "pulled", |status| status.to_string().contains("closed to this pod"));
-    let closed = "127.0.0.1 is the loopback of the node";
+    let closed = "127.0.0.1 is the node's loopback address";
     let events = [format!("Readiness probe failed: {closed}"), format!("PostStartHook failed: {closed}")];
     ann.wait_for_output(TIMEOUT, &["get", "events"], &[&events[0], &events[1]]);
 

@@ -97,7 +97,7 @@ fn a_firewall_between_the_hosts_is_found_with_the_port_to_open() {
         let other = SteerUp::start_with(options(&hosts, "c"));
         let port = other.kubectl().wait_for_output(TIMEOUT, &["get", "node/c", "-o", &format!("jsonpath={PORT}")], &[]);
         assert!(!["", "0", "6450"].contains(&port.as_str()), "{port}");
-        let warning = format!("port 6450 is in use, so other nodes reach this one at 10.214.7.1:{port}");
+        let warning = format!("port 6450 is in use, so other nodes connect to this node at 10.214.7.1:{port}");
         eventually(TIMEOUT, &warning, || if other.output().contains(&warning) { Ok(()) } else { Err(other.output()) });
         drop(other);
 

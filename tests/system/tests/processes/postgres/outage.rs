@@ -31,7 +31,7 @@ fn a_cluster_outlives_a_database_that_is_silent_for_long() {
     // The first write was sent and may be applied later. On a busy machine, this is the heartbeat
     // of the node.
     let early = k.fails(&["create", "configmap", "early"], &["the store postgres://"]);
-    let is_first = early.stderr.contains("the outcome of this write will be known");
+    let is_first = early.stderr.contains("the outcome of this write is unknown until");
     assert!(is_first || early.stderr.contains("nothing was changed"), "{early}");
     assert!(!is_first || began.elapsed() > STORE_TIMEOUT, "{:?}", began.elapsed());
     // Later writes are rejected after ten attempts.

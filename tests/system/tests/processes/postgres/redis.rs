@@ -203,7 +203,7 @@ async fn the_start_names_a_redis_that_is_down() {
     let clock = Arc::new(SystemClock::new());
     let joined = DatabaseGroup::join_with_redis("postgres://127.0.0.1:1/none", &redis, Member::default(), clock).await;
     let error = joined.expect_err("down").to_string();
-    assert!(error.contains(&format!("Redis at {socket}")) && error.contains("the setting `redis`"), "{error}");
+    assert!(error.contains(&format!("Redis at {socket}")) && error.contains("the `redis` setting"), "{error}");
     assert!(!error.contains("secret") && !error.contains("quorum"), "{error}");
 }
 

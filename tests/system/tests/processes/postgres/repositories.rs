@@ -99,7 +99,7 @@ async fn a_cluster_stops_writing_when_another_has_got_its_lock() {
     drop(lock.expect("taken"));
 
     let error = cluster.create(pod("late", 1)).await.expect_err("refused").to_string();
-    assert!(error.contains("another cluster") || error.contains("dropped the lock"), "{error}");
+    assert!(error.contains("another cluster") || error.contains("dropped this cluster's lock"), "{error}");
     let is_dead =
         async || cluster.diagnose().await.findings.iter().any(|it| it.cause.contains("not live: another cluster"));
     eventually("the server is not live", is_dead).await;

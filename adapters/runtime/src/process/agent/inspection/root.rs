@@ -60,6 +60,6 @@ pub(in crate::process::agent) fn remember(pod: &Path, launch: &Launch) {
         user: credentials.user.map(|id| Account { id, groups }),
     };
     if let Err(error) = record::write_json(&layout::root_file(pod, &launch.name), &root, false) {
-        tracing::debug!(container = %launch.name, %error, "cannot record the root of a container");
+        tracing::debug!(container = %launch.name, %error, "failed to record a container's root filesystem");
     }
 }

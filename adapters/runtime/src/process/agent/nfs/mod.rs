@@ -30,13 +30,13 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 enum NfsError {
     #[error("cannot resolve the NFS server {server:?} on the host: {source}")]
     Unresolved { server: String, source: io::Error },
-    #[error("the NFS server {0} is on the loopback of the host, which is closed to this pod")]
+    #[error("the NFS server {0} is on the host's loopback interface, which is closed to this pod")]
     Loopback(SocketAddr),
     #[error("cannot connect to the NFS server {address}: {source}")]
     Unreachable { address: SocketAddr, source: io::Error },
     #[error("cannot mount {export}: {source}{}", remedy(*.source))]
     Rejected { export: String, source: Errno },
-    #[error("the pod is ending")]
+    #[error("the pod is terminating")]
     PodEnds,
     #[error("cannot prepare an NFS volume: {0}")]
     Host(#[from] io::Error),
@@ -44,10 +44,12 @@ enum NfsError {
 
 fn remedy(error: Errno) -> &'static str {
     match error {
-        Errno::NODEV => ": the kernel of the host needs the modules nfs and nfsv4",
-        Errno::PROTONOSUPPORT => ": the server lacks this version of NFS, and only version 4 is tried by default",
+        Errno::NODEV => ": the host needs the nfs and nfsv4 kernel modules",
+        Errno::PROTONOSUPPORT => {
+            ": the server does not support this NFS version, and only version 4 is tried by default"
+        }
         Errno::NOENT | Errno::ACCESS | Errno::PERM => ": check that the server exports this path to the node",
-        Errno::INVAL => ": check the mountOptions, for which `dmesg` has the reason",
+        Errno::INVAL => ": check the mountOptions, and see `dmesg` for details",
         _ => "",
     }
 }

@@ -54,7 +54,7 @@ pub(super) fn enter(plan: &RootPlan<'_>) -> Result<(), Failure> {
     for name in ["dev", "proc", "sys"] {
         // If one of these were a symbolic link, the container could later point the link at files of its own.
         if rustix::fs::readlinkat(&root.0, name, Vec::new()).is_ok() {
-            return Err(Failure::Refused(format!("/{name} of the image is a symbolic link, but must be a directory")));
+            return Err(Failure::Refused(format!("/{name} in the image is a symbolic link, but must be a directory")));
         }
     }
     fill_volumes(&root, launch)?;
@@ -170,7 +170,7 @@ fn image_volumes<'a>(plan: &RootPlan<'a>) -> Result<BTreeMap<&'a Path, Tree>, Fa
 fn open_in_image(image: &Tree, mount: &MountPoint) -> Result<OwnedFd, Failure> {
     image.open(Path::new("/").join(&mount.sub_path)).map_err(|error| {
         Failure::Refused(format!(
-            "cannot mount {}: the subPath {} is not in the image of its volume: {error}",
+            "cannot mount {}: the subPath {} is not in the image used by the volume: {error}",
             mount.target.display(),
             mount.sub_path.display()
         ))
@@ -247,9 +247,9 @@ pub(in crate::process::shim) fn probe_mounts(directory: &Path) -> io::Result<()>
     let mounted = overlay(&[], Changes::Discarded(directory), MountFlags::empty());
     let mounted = mounted.map_err(|error| {
         let what = match error.raw_os_error() {
-            Some(libc::ENODEV) => "cannot mount overlayfs, which needs the module overlay",
+            Some(libc::ENODEV) => "cannot mount overlayfs, which requires the overlay kernel module",
             Some(libc::EPERM) if is_in_user_namespace() => {
-                "cannot mount overlayfs, which without root needs Linux 5.11"
+                "cannot mount overlayfs, which requires Linux 5.11 or later when running without root"
             }
             _ => "cannot mount overlayfs in the data directory, which must not be on an overlay or NFS",
         };
@@ -274,7 +274,8 @@ fn probe_proc() -> io::Result<()> {
     match rustix::process::wait(WaitOptions::empty())?.and_then(|(_, status)| status.exit_status()) {
         Some(0) => Ok(()),
         _ => Err(io::Error::other(
-            "cannot mount /proc, since parts of it are covered, as in a container: start that with --privileged",
+            "cannot mount /proc because parts of it are masked: if steer runs in a container, start the container \
+             with --privileged",
         )),
     }
 }

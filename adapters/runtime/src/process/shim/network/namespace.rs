@@ -34,8 +34,8 @@ pub(in crate::process::shim) fn open_tun() -> io::Result<OwnedFd> {
     let tun = rustix::fs::open("/dev/net/tun", OFlags::RDWR | OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty());
     tun.map_err(|error| {
         let advice = match error {
-            Errno::NOENT | Errno::NODEV => "; load the module tun, or give this container the device",
-            Errno::ACCESS => "; give that file the mode 666",
+            Errno::NOENT | Errno::NODEV => "; load the tun kernel module, or pass the device to this container",
+            Errno::ACCESS => "; set that file's mode to 666",
             _ => "",
         };
         io::Error::other(format!("cannot open /dev/net/tun: {error}{advice}"))

@@ -61,12 +61,12 @@ impl DatabaseGroup {
     ) -> Result<Self, SqlError> {
         // The URL may contain a password, so errors show the address only.
         let client = client(redis).map_err(|error| SqlError::Unavailable {
-            place: "of the setting `redis`".into(),
+            place: "in the `redis` setting".into(),
             what: format!("{error}; expected redis://[USER:PASSWORD@]HOST:PORT/DB, or rediss:// for TLS"),
         })?;
         let connection = client.get_multiplexed_async_connection().await.map_err(|error| SqlError::Unavailable {
             place: format!("Redis at {}", client.get_connection_info().addr()),
-            what: format!("{error}; start it, or correct the setting `redis`"),
+            what: format!("{error}; start Redis, or correct the `redis` setting"),
         })?;
         let lease = RedisLease { connection: Some(connection), ..RedisLease::new(client) };
         Self::start(url, member, clock, |task| task.redis = Some(lease)).await
@@ -155,7 +155,7 @@ impl RedisLease {
     /// keeps its term.
     fn has_failed(&mut self, is_leader: bool, now: Duration, error: &str) -> bool {
         let since = *self.failing_since.get_or_insert_with(|| {
-            tracing::warn!(error, "Redis is unreachable: the lease of the leader is in the database meanwhile");
+            tracing::warn!(error, "Redis is unreachable: keeping the leader lease in the database until Redis is back");
             now
         });
         is_leader || now >= since + LEASE_DURATION
