@@ -25,7 +25,7 @@ CAUSES = {
     "unready": ("has not passed its health check", "the cache is still cold"),
     "errors": ("got a 5xx status", "the price list is empty"),
 }
-SUCCEEDED = " has succeeded"
+SUCCEEDED = " succeeded"
 # The line that follows the moment from which the cluster goes on alone.
 STORED = rf"release {NAMESPACE}-\d+:"
 
@@ -84,7 +84,7 @@ class Life:
         # The observation ends with the failure, so its length costs nothing.
         result = self.deploy(client, f"--observe={TIMEOUT}s").result()
         require(result.code == 1, f"the exit code is {result.code}:\n{result.output}")
-        release_number(result.output, " is undone")
+        release_number(result.output, " was undone")
         for text in CAUSES[flaw]:
             require(text in result.output, f"the output lacks {text!r}:\n{result.output}")
         self.checks.has_migrated_once(version)
@@ -129,7 +129,7 @@ class Life:
         target = named or numbers[-1]
         runs = self.checks.rows("runs")
         output = self.any_client().steer("rollback", *([str(named)] if named else []))
-        require(f"returns to release {target}\n" in output, f"the rollback is not to release {target}:\n{output}")
+        require(f"rolls back to release {target}\n" in output, f"the rollback is not to release {target}:\n{output}")
         self.record(output, self.expected.releases[target])
         require(self.checks.rows("runs") == runs, "the rollback has run a migration")
 
@@ -188,7 +188,7 @@ class Life:
         if result.code == 0:
             self.record(result.output, version)
         else:
-            release_number(result.output, " is undone")
+            release_number(result.output, " was undone")
 
     def save(self) -> Backup:
         server = self.random.choice(self.team.servers)

@@ -34,7 +34,7 @@ fn check_document(document: &Document) -> anyhow::Result<()> {
         let hint = if others.is_empty() {
             "Steersman does not support it".into()
         } else {
-            format!("it is in {}", others.join(", "))
+            format!("it is available in {}", others.join(", "))
         };
         bail!("no matches for kind {kind:?} in version {api_version:?}: {hint}");
     }

@@ -94,7 +94,7 @@ async fn send_input(mut sender: ChannelSender, has_terminal: bool) {
 
 async fn print_output(mut receiver: ChannelReceiver) -> anyhow::Result<ExitCode> {
     loop {
-        match receiver.next().await?.context("the server closed the connection before the command ended")? {
+        match receiver.next().await?.context("the server closed the connection before the command finished")? {
             (STDOUT, data) => {
                 let mut stdout = std::io::stdout().lock();
                 stdout.write_all(&data).and_then(|()| stdout.flush())?;

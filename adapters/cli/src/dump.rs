@@ -85,11 +85,11 @@ pub fn objects(origin: &str, text: &str) -> anyhow::Result<Vec<Value>> {
 /// Refuses a misspelt kind. The diagnosis would pass over its content.
 fn check_spelling(GroupKind { group, kind }: &GroupKind, json: &Value) -> anyhow::Result<()> {
     let is_list = json["items"].is_array() && json["metadata"]["name"].is_null();
-    ensure!(!is_list, "the kind {kind} is unknown, so its items are not read: write List");
+    ensure!(!is_list, "unknown kind {kind}, so its items were skipped: use List");
     let letters = kind.trim_matches(|char: char| !char.is_alphanumeric()).to_lowercase();
     for known in GroupKind::builtins().filter(|known| known.group == *group) {
         if known.kind.eq_ignore_ascii_case(&letters) || known.guessed_plural() == letters {
-            bail!("the kind {kind} is unknown: write {}", known.kind);
+            bail!("unknown kind {kind}: use {}", known.kind);
         }
     }
     Ok(())
@@ -124,9 +124,9 @@ impl Dump {
             }
         }
         let unknown = Vec::from_iter(unknown).join(", ");
-        ensure!(has_known, "no known object was read, only {unknown}: check kind and apiVersion");
+        ensure!(has_known, "no objects of a known kind were found, only {unknown}: check kind and apiVersion");
         if !unknown.is_empty() {
-            out::eprintln(format!("note: these kinds are unknown, and not checked: {unknown}"));
+            out::eprintln(format!("note: these kinds are unknown and were not checked: {unknown}"));
         }
         Ok(dump)
     }
@@ -222,9 +222,9 @@ mod tests {
             Dump::read(&[file.path().to_owned()])
         };
         for (text, remedy) in [
-            ("kind: LIST\nitems: []", "write List"),
-            ("kind: List.\nitems: []", "write List"),
-            ("kind: POD\nmetadata: {name: a}", "write Pod"),
+            ("kind: LIST\nitems: []", "use List"),
+            ("kind: List.\nitems: []", "use List"),
+            ("kind: POD\nmetadata: {name: a}", "use Pod"),
         ] {
             let error = format!("{:#}", read(text).unwrap_err());
             assert!(error.ends_with(remedy), "{error}");

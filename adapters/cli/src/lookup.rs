@@ -120,8 +120,8 @@ async fn by_name(
     let absence = format!("no service or workload {word:?} was found in the namespace {}", namespaces.join(" or "));
     match refusal {
         Some(refusal) if !has_looked => Err(refusal),
-        Some(refusal) => bail!("{absence}, but you may not read all of them: {refusal}"),
-        None => bail!("{absence}: name another with --namespace, or write TYPE/NAME"),
+        Some(refusal) => bail!("{absence}, but you are not allowed to read all of them: {refusal}"),
+        None => bail!("{absence}: select another namespace with --namespace, or write TYPE/NAME"),
     }
 }
 

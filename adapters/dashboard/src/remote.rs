@@ -94,9 +94,9 @@ fn refusal(method: &Method, path: &str, is_shell: bool, is_read_only: bool) -> O
     let is_stream = address.get(2).is_some_and(|subresource| STREAMS.contains(subresource));
     let only_reads = matches!(*method, Method::GET | Method::HEAD) || REVIEWS.contains(&path);
     if is_stream && !is_shell {
-        Some("this site opens no connections to pods: use the API server's address")
+        Some("the dashboard does not proxy connections to pods: use the API server's address")
     } else if is_read_only && (is_stream || !only_reads) {
-        Some("this dashboard is read-only: start it without --view, and name the kubeconfig")
+        Some("this dashboard is read-only: start it without --view, and specify the kubeconfig")
     } else if is_read_only && address.first() == Some(&"secrets") {
         Some("a read-only dashboard may not read secrets")
     } else {

@@ -157,7 +157,8 @@ impl Sessions {
         let sessions: BTreeMap<_, _> = sessions.iter().filter(|(_, entry)| entry.persistent).collect();
         let json = serde_json::to_string(&sessions).map_err(|error| error.to_string());
         if let Err(error) = json.and_then(|text| write_private(file, &text).map_err(|error| error.to_string())) {
-            tracing::warn!(%error, "saving dashboard sessions failed: users must sign in again after a restart");
+            tracing::warn!(%error, "failed to save dashboard sessions: users will have to sign in again after a \
+                restart");
         }
     }
 }

@@ -45,7 +45,7 @@ pub enum NoAccess {
     #[error("{0}")]
     Api(String),
     /// The pages would be empty.
-    #[error("{user} may not list the pods of {namespace}: select a context with the namespace of your role")]
+    #[error("{user} may not list pods in {namespace}: select a context for a namespace where you have a role")]
     NoPods {
         /// The name of the user.
         user: String,
@@ -227,10 +227,7 @@ impl Site {
                 // A browser has one session at a time.
                 cookie.into_iter().for_each(|cookie| sessions.sign_out(&cookie));
                 let cookie = sessions.sign_in(&user, token.is_none()).map_err(|error| {
-                    Rejection::new(
-                        StatusCode::SERVICE_UNAVAILABLE,
-                        format!("no random numbers from the system: {error}"),
-                    )
+                    Rejection::new(StatusCode::SERVICE_UNAVAILABLE, format!("failed to generate random bytes: {error}"))
                 })?;
                 token.filter(|_| !user.can_read()).into_iter().for_each(|token| sessions.bind(&cookie, token));
                 let response = json_response(StatusCode::CREATED, &self.user_json(&user).await?);
@@ -251,12 +248,12 @@ impl Site {
         let is_remote = matches!(self.0.api, Api::Remote(_));
         let user = match (request["link"].as_str(), request["token"].as_str()) {
             (Some(key), None) => self.0.sessions.take_link(key.trim()).ok_or_else(|| {
-                let message = "this link was used before or has expired: run `steer dashboard` for a new one";
+                let message = "this link was already used or has expired: run `steer dashboard` for a new one";
                 Rejection::new(StatusCode::UNAUTHORIZED, message)
             })?,
             // The session would have the rights of the kubeconfig, and not those of the token.
             (None, Some(_)) if is_remote => {
-                let message = "this dashboard takes no tokens: run `steer dashboard` again for a new link";
+                let message = "this dashboard does not accept tokens: run `steer dashboard` again for a new link";
                 return Err(Rejection::new(StatusCode::UNAUTHORIZED, message));
             }
             (None, Some(token)) => members::token_user(&self.0.api, token.trim())
@@ -274,7 +271,7 @@ impl Site {
         let message = if token.is_none() || members::namespaces(&self.0.api, &user, "list").await?.is_empty() {
             "may not list pods: give the user a role, or the group system:masters or steersman:viewers"
         } else if request["view"] == true {
-            "may change what its roles allow: sign in without \"Read-only\""
+            "cannot have a read-only session, because its roles determine its access: sign in without \"Read-only\""
         } else {
             return Ok((user, token));
         };

@@ -12,11 +12,11 @@ use steersman_network::http_server::TlsSource;
 /// The dashboard cannot get a certificate.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum IssueError {
-    #[error("creating the dashboard's certificate failed: {0}")]
+    #[error("failed to create the dashboard certificate: {0}")]
     Signing(#[from] PkiError),
-    #[error("reading the dashboard's certificate failed: {0}")]
+    #[error("failed to read the dashboard certificate: {0}")]
     Pem(#[from] pem::Error),
-    #[error("using the dashboard's certificate failed: {0}")]
+    #[error("failed to use the dashboard certificate: {0}")]
     Config(#[from] rustls::Error),
 }
 

@@ -175,7 +175,7 @@ impl Registry {
     /// Parses the parameters of a function. Returns `None` if there is no such function.
     pub(crate) fn prepare(&self, name: &str, document: Option<&str>) -> Option<Result<Prepared, String>> {
         let prepare = self.0.read().get(name).cloned()?;
-        Some(prepare(document).map_err(|error| format!("the parameters of {name} cannot be read: {error}")))
+        Some(prepare(document).map_err(|error| format!("invalid parameters for {name}: {error}")))
     }
 }
 
@@ -202,7 +202,7 @@ fn parameters<P: DeserializeOwned>(document: Option<&str>) -> Result<P, String> 
         Some(text) => read(text),
         None => read("{}").or_else(|error: String| {
             read("null")
-                .map_err(|_| format!("{} needs parameters, and there are none: {error}", short_type_name::<P>()))
+                .map_err(|_| format!("{} requires parameters, but none were given: {error}", short_type_name::<P>()))
         }),
     }
 }

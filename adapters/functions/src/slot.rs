@@ -76,11 +76,11 @@ impl Slot {
     pub(crate) fn ping(&self, pod: &Uid, message: Message) -> Result<(), String> {
         let inbox = self.inbox.read();
         let inbox = inbox.as_ref().filter(|inbox| inbox.owner.0 == *pod);
-        let inbox = inbox.ok_or("it accepts no messages")?;
+        let inbox = inbox.ok_or("the mailbox is not accepting messages")?;
         inbox.sender.try_send(message).map_err(|error| match error {
-            mpsc::error::TrySendError::Closed(_) => "it accepts no messages".to_owned(),
+            mpsc::error::TrySendError::Closed(_) => "the mailbox is not accepting messages".to_owned(),
             mpsc::error::TrySendError::Full(_) => {
-                format!("its mailbox is full with {} messages", inbox.sender.max_capacity())
+                format!("the mailbox is full ({} messages)", inbox.sender.max_capacity())
             }
         })
     }

@@ -191,7 +191,7 @@ async fn start_errors_name_the_cause_and_the_remedy() {
     assert_eq!(cannot(refused(&spec("p", "sum", None)).await).1, far);
     let parameters = cannot(refused(&spec("p", "workers/echo_worker", Some("300"))).await);
     assert_eq!((parameters.0, parameters.2), ("InvalidParameters", 126));
-    let expected = "the parameters of workers/echo_worker cannot be read: invalid value: integer `300`, expected u8";
+    let expected = "invalid parameters for workers/echo_worker: invalid value: integer `300`, expected u8";
     assert!(parameters.1.starts_with(expected), "{}", parameters.1);
     let mut two = spec("p", "workers/echo_worker", Some("1"));
     two.command.push("2".into());
@@ -358,9 +358,9 @@ async fn a_probe_goes_through_the_mailbox_and_back() {
     let reason =
         async |pod: &str, container: &str, command: &str| probe(pod, container, command).await.expect_err("unhealthy");
     assert!(reason("b", "main", "mailbox").await.contains("did not check its mailbox within 0.1 s"));
-    assert!(reason("b", "main", "mailbox").await.contains("its mailbox is full with 1 messages"));
+    assert!(reason("b", "main", "mailbox").await.contains("the mailbox is full (1 messages)"));
     assert!(reason("a", "main", "cat").await.contains("use exec with the command [\"mailbox\"]"));
-    assert!(reason("a", "side", "mailbox").await.contains("only container main of this pod has a mailbox"));
+    assert!(reason("a", "side", "mailbox").await.contains("only container main has a mailbox in this pod"));
     assert!(reason("c", "main", "mailbox").await.contains("not found in the runtime"));
 }
 
@@ -427,7 +427,7 @@ async fn volumes_are_accessed_by_name() {
     assert_eq!(fixture.exit().await, (0, String::new()));
     assert_eq!(std::fs::read_to_string(dir.path().join("seen")).expect("written"), "blue");
     for (content, words) in [
-        (VolumeContent::Empty { limit_bytes: 0, memory: false }, "an emptyDir needs a cluster with a data directory"),
+        (VolumeContent::Empty { limit_bytes: 0, memory: false }, "an emptyDir volume requires a data directory"),
         (VolumeContent::Empty { limit_bytes: 0, memory: true }, "remove the medium of the emptyDir"),
         (VolumeContent::Persistent { path: dir.path().join("gone") }, "is not a directory on this node"),
     ] {

@@ -49,7 +49,9 @@ impl Volumes {
                 let files = files.iter().map(|(path, bytes, _)| (path.clone(), Arc::from(&bytes[..])));
                 Volume::Files(files.collect())
             }
-            _ if !live => return refused("virtual time has no directories: use only ConfigMaps and Secrets"),
+            _ if !live => {
+                return refused("directories are not available in virtual time: use only ConfigMaps and Secrets");
+            }
             VolumeContent::Empty { memory: true, .. } => {
                 return refused("functions share the memory of the host program: remove the medium of the emptyDir");
             }
@@ -57,7 +59,10 @@ impl Volumes {
                 Some(_) if !is_directory_name(name) => return refused("not a valid directory name"),
                 Some(scratch) => Volume::Directory(ensure_dir(scratch.join(name), true)?),
                 None => {
-                    return refused("an emptyDir needs a cluster with a data directory: set one, or use a hostPath");
+                    return refused(
+                        "an emptyDir volume requires a data directory: configure one for the cluster, or use a \
+                         hostPath",
+                    );
                 }
             },
             VolumeContent::Persistent { path } => Volume::Directory(ensure_dir(path.clone(), false)?),
@@ -89,6 +94,6 @@ pub(crate) fn clear(scratch: Option<&Path>, pod: Option<&Uid>) {
     if let Err(error) = fs::remove_dir_all(&path)
         && error.kind() != std::io::ErrorKind::NotFound
     {
-        tracing::warn!(path = %path.display(), %error, "cannot remove the empty directories of a function");
+        tracing::warn!(path = %path.display(), %error, "failed to remove a function's emptyDir volumes");
     }
 }

@@ -164,7 +164,7 @@ pub async fn serve<H: Handler>(listener: TcpListener, router: Arc<SniRouter<H>>,
         let (stream, permit) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::warn!(%error, "accepting a connection failed");
+                tracing::warn!(%error, "failed to accept a connection");
                 tokio::time::sleep(ACCEPT_RETRY_INTERVAL).await;
                 continue;
             }
@@ -219,7 +219,7 @@ async fn reject_plain_http(stream: &mut TcpStream) -> io::Result<()> {
     let _taken = stream.read(&mut [0; 4096]).await?;
     stream.write_all(PLAIN_HTTP_RESPONSE).await?;
     stream.shutdown().await?;
-    Err(io::Error::new(io::ErrorKind::InvalidData, "the client speaks HTTP without TLS"))
+    Err(io::Error::new(io::ErrorKind::InvalidData, "the client sent plain HTTP to an HTTPS port"))
 }
 
 /// Performs the TLS handshake for the handler of the requested server name.

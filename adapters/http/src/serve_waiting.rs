@@ -5,7 +5,8 @@ use http::{HeaderValue, Request, Response, StatusCode, header};
 use steersman_apiserver::status::Failure;
 
 /// All that a client without a certificate learns. Tokens cannot be checked without the store.
-const PUBLIC_REASON: &str = "no leader elected: this server waits for the others, which its log names";
+const PUBLIC_REASON: &str =
+    "no leader elected: this server is waiting for the other servers; see its log for their names";
 
 /// Responds to any request. `reason` is for clients with a certificate of the cluster.
 pub(crate) fn respond<B>(request: &Request<B>, reason: &str, has_certificate: bool) -> Response<Body> {

@@ -28,7 +28,8 @@ impl Recorder {
             match std::fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice::<MetricsHistory>(&bytes)?)) {
                 Ok(history) => *self.history() = history,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => tracing::warn!(%error, path = %path.display(), "the past of workloads starts anew"),
+                Err(error) => tracing::warn!(%error, path = %path.display(), "failed to load workload history; \
+                    starting with an empty history"),
             }
             Mutex::new(path)
         });

@@ -39,7 +39,7 @@ pub async fn save_trends(service: &ApiService) {
     if recorder.is_kept()
         && let Ok(Err(error)) = spawn_blocking(move || recorder.write()).await
     {
-        tracing::warn!(%error, "cannot save the past of workloads; it stays in memory");
+        tracing::warn!(%error, "failed to save workload history; keeping it in memory");
     }
 }
 

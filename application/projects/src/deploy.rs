@@ -96,7 +96,7 @@ impl DeployOptions {
             (None, Some(name)) => Ok(namespace_of(name)),
             (None, None) => match project_of_folder(host, self.folder(host)) {
                 Some(name) => Ok(name),
-                None => bail!("cannot derive a project name from the folder: name it with --project"),
+                None => bail!("cannot derive a project name from the folder: specify one with --project"),
             },
         }
     }
@@ -110,7 +110,8 @@ impl DeployOptions {
         let declared: BTreeSet<String> = declared.filter(|name| !name.is_empty()).map(String::from).collect();
         ensure!(
             declared.len() <= 1,
-            "a release has one namespace, and the manifests name {}: deploy them one by one, or use `steer apply`",
+            "a release is limited to one namespace, but the manifests use {}: deploy them separately, or use `steer \
+             apply`",
             Vec::from_iter(declared).join(", ")
         );
         Ok(self.namespace.clone().or(declared.into_iter().next()).unwrap_or_else(|| api.namespace.clone()))

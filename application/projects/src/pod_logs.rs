@@ -26,13 +26,13 @@ pub async fn list(api: &ApiClient, request: ApiRequest) -> anyhow::Result<Option
 pub fn gaps(list: &RunList) -> Vec<String> {
     let mut gaps = Vec::new();
     if !list.silent_nodes.is_empty() {
-        gaps.push(format!("{} did not answer, so lines from there are missing", named(&list.silent_nodes)));
+        gaps.push(format!("{} did not respond, so some log lines are missing", named(&list.silent_nodes)));
     }
     if !list.outdated_nodes.is_empty() {
         gaps.push(format!("steer on {} is too old to keep the logs of terminated pods", named(&list.outdated_nodes)));
     }
     if list.omitted > 0 {
-        gaps.push(format!("the {} oldest container runs are left out: use a shorter time range", list.omitted));
+        gaps.push(format!("the {} oldest container runs are omitted: use a shorter time range", list.omitted));
     }
     gaps
 }
@@ -61,7 +61,7 @@ pub async fn read_page(
     let Some(asked) = query.take() else { return Ok(()) };
     let hiding = if hides_secrets { "&hideSecrets=true" } else { "" };
     let page = api.json(ApiRequest::get(asked.path(namespace) + hiding)).await?;
-    let page: LogPage = serde_json::from_value(page).context("the page of the log is invalid")?;
+    let page: LogPage = serde_json::from_value(page).context("the server returned an invalid log page")?;
     text.extend(page.text);
     *query = page.next.map(|position| PageQuery { position: Some(position), ..asked });
     Ok(())
@@ -106,7 +106,7 @@ pub(crate) async fn last_lines(
     if runs.is_empty() {
         let text = last_live_lines(api, &path, container, lines).await?;
         if text.is_empty() && !gaps(&list).is_empty() {
-            bail!("found no log of pod {pod}: {}", gaps(&list).join("; "));
+            bail!("no logs found for pod {pod}: {}", gaps(&list).join("; "));
         }
         return Ok(text);
     }
@@ -178,6 +178,6 @@ mod tests {
         assert_eq!(last_lines_from(None, RunList::default()).await.expect("no output"), "");
         let list = RunList { silent_nodes: vec!["far".into()], ..RunList::default() };
         let error = last_lines_from(None, list).await.expect_err("unknown").to_string();
-        assert!(error.contains("node far did not answer"), "{error}");
+        assert!(error.contains("node far did not respond"), "{error}");
     }
 }

@@ -16,7 +16,9 @@ pub const DATA_NOTE: &str = "data is not rolled back: volumes stay as they are, 
 
 fn numbered(releases: &[Release], number: u64) -> anyhow::Result<&Release> {
     let found = releases.iter().find(|release| release.spec.number == number);
-    found.with_context(|| format!("the project has no release {number}: `steer releases` lists those that are kept"))
+    found.with_context(|| {
+        format!("the project has no release {number}: run `steer releases` to list the retained releases")
+    })
 }
 
 /// Returns the lines of a diff between two releases. If `numbers` has only one, it is compared with the current release.
@@ -27,13 +29,13 @@ pub async fn compare(history: History<'_>, numbers: &[u64]) -> anyhow::Result<Ve
     let all = history.list().await?;
     let mut compared: Vec<&Release> = numbers.iter().map(|number| numbered(&all, *number)).collect::<Result<_, _>>()?;
     if compared.len() == 1 {
-        compared.push(current(&all).context("no release runs: name a second one")?);
+        compared.push(current(&all).context("no release is running: specify a second release to compare")?);
     }
     let mut records = Vec::new();
     for release in compared {
         let record = history.record(release).await?;
         records.push(record.with_context(|| format!("release {} has no stored objects", release.spec.number))?);
     }
-    let [from, to] = records.as_slice() else { bail!("--diff takes one release or two") };
+    let [from, to] = records.as_slice() else { bail!("--diff takes one or two releases") };
     Ok(diff::lines(from, to))
 }

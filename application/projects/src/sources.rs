@@ -36,7 +36,7 @@ impl ComposeOptions {
             !self.with_registry_auth,
             "--with-registry-auth applies only to Compose files: manifests have imagePullSecrets"
         );
-        ensure!(*self == Self::default(), "--profile and --env-file apply only to Compose files: name one with -f");
+        ensure!(*self == Self::default(), "--profile and --env-file apply only to Compose files: specify one with -f");
         Ok(())
     }
 }
@@ -243,7 +243,7 @@ impl Compose {
     pub fn note_devices_of(host: &Host, devices: &[String]) {
         if !devices.is_empty() {
             let setting = shell_quote(&devices.join(","));
-            host.note(format!("note: the node has to offer the devices: start it with --devices {setting}"));
+            host.note(format!("note: the node must expose these devices: start it with --devices {setting}"));
         }
     }
 

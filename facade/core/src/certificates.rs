@@ -172,8 +172,8 @@ impl Certificates {
             && self.clock.monotonic() >= self.warn_at
         {
             self.warn_at = self.clock.monotonic() + WARNING_INTERVAL;
-            tracing::warn!(%end, "kubectl and pods refuse the API once its authority expires: replace the authority \
-                with `steer authority add`");
+            tracing::warn!(%end, "kubectl and pods will reject the API server once the cluster CA expires: rotate the \
+                CA with `steer authority add`");
         }
     }
 

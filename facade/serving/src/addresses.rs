@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 /// Parses the value of `--listen`.
 pub fn listen_address(text: &str) -> Result<SocketAddr, &'static str> {
-    text.trim().parse().map_err(|_| "write IP:PORT, such as 0.0.0.0:6443")
+    text.trim().parse().map_err(|_| "expected IP:PORT, such as 0.0.0.0:6443")
 }
 
 /// The `--dashboard` option.
@@ -21,7 +21,7 @@ impl FromStr for DashboardAddress {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         match text.trim() {
             text if text.eq_ignore_ascii_case("off") => Ok(DashboardAddress::Off),
-            text => text.parse().map(DashboardAddress::At).map_err(|_| "write IP:PORT, or `off`"),
+            text => text.parse().map(DashboardAddress::At).map_err(|_| "expected IP:PORT or `off`"),
         }
     }
 }
@@ -34,7 +34,7 @@ mod tests {
     fn invalid_listen_address_shows_the_form() {
         assert_eq!(listen_address("0.0.0.0:1"), Ok(([0, 0, 0, 0], 1).into()));
         for text in ["6443", "localhost:6443"] {
-            assert_eq!(listen_address(text), Err("write IP:PORT, such as 0.0.0.0:6443"));
+            assert_eq!(listen_address(text), Err("expected IP:PORT, such as 0.0.0.0:6443"));
         }
     }
 

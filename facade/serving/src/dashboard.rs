@@ -67,10 +67,8 @@ struct Links {
 
 impl LinkIssuer for Links {
     fn issue(&self, user: &User) -> Result<String, String> {
-        let key = self
-            .sessions
-            .create_link(user)
-            .map_err(|error| format!("the system provides no random numbers: {error}"))?;
+        let key =
+            self.sessions.create_link(user).map_err(|error| format!("failed to generate random bytes: {error}"))?;
         // Browsers never send the fragment after `#`, so it appears in no log and on no other site.
         Ok(format!("{}/#/sign-in/{key}", self.origin))
     }

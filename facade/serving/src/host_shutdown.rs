@@ -20,6 +20,6 @@ pub(crate) async fn has_begun() -> bool {
         Ok(Err(error)) => error,
         Err(elapsed) => elapsed.into(),
     };
-    tracing::warn!(%error, "cannot ask systemctl whether the host is shutting down, so the pods keep running");
+    tracing::warn!(%error, "failed to ask systemctl whether the host is shutting down; leaving pods running");
     false
 }

@@ -54,7 +54,7 @@ pub fn ready(status: &str) -> Watchdog {
 /// Reports that the command is stopping.
 pub fn stopping(pods: PodShutdown) {
     let status = match pods {
-        PodShutdown::Terminate => "stopping, with all pods",
+        PodShutdown::Terminate => "stopping, along with all pods",
         PodShutdown::Leave => "stopping; pods keep running",
     };
     // After `up --detach`, the listener has ended with the command that waited for the start.

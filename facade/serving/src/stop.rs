@@ -154,7 +154,9 @@ impl PodShutdown {
     pub fn announce(self, running: &[Arc<Pod>]) {
         notify::stopping(self);
         if self == PodShutdown::Leave {
-            return out::eprintln("stopping; pods keep running: the next start adopts them, `steer down` ends them");
+            return out::eprintln(
+                "stopping; pods keep running: the next start will adopt them, or run `steer down` to stop them",
+            );
         }
         let pods = match running.iter().map(|pod| pod.grace_seconds()).max() {
             Some(grace) if running.len() == 1 => format!(" 1 pod (up to {grace}s)"),

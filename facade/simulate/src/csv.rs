@@ -161,7 +161,7 @@ pub(crate) fn read<T>(
 fn check_length(row: &Row<'_>) -> anyhow::Result<()> {
     let found = row.cells.len();
     let expected = row.header.len();
-    ensure!(found == expected, "the cell count is {found}, but the header has {expected}");
+    ensure!(found == expected, "the row has {found} cells, but the header has {expected}");
     Ok(())
 }
 
@@ -231,8 +231,8 @@ mod tests {
     fn errors_name_the_line_of_the_file() {
         for (text, expected) in [
             ("name,duration\r\na,1\r\n\r\nb,\"16,000\"\r\n", "line 4: duration is \"16,000\""),
-            ("\nname,duration\n,\na\n", "line 4: the cell count is 1, but the header has 2"),
-            ("name,duration\na,1,5\n", "line 2: the cell count is 3"),
+            ("\nname,duration\n,\na\n", "line 4: the row has 1 cells, but the header has 2"),
+            ("name,duration\na,1,5\n", "line 2: the row has 3 cells"),
         ] {
             let error = durations(text).expect_err(text).to_string();
             assert!(error.starts_with(expected), "{error}");

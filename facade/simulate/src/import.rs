@@ -73,7 +73,9 @@ pub(crate) async fn fetch(flags: &ClientFlags) -> anyhow::Result<Vec<Document>> 
             format!("/{}/{}/{}", if info.group.is_empty() { "api" } else { "apis" }, info.api_version, info.plural);
         match api.list(&ApiRequest::get(path)).await {
             Ok(all) => documents.extend(all.into_iter().map(|object| Document { origin: api.server().into(), object })),
-            Err(error) if has_status(&error, 403) => return Err(error.context("a simulation must see all namespaces")),
+            Err(error) if has_status(&error, 403) => {
+                return Err(error.context("a simulation requires access to all namespaces"));
+            }
             Err(error) => return Err(error),
         }
     }
@@ -210,11 +212,11 @@ impl Import {
         let gaps = [
             (!lost.is_empty(), "the volumes of pods and templates whose claims are not bound to a known volume"),
             (!has_class, "the priorities of pods and templates whose class is unknown"),
-            (is_foreign, "the other schedulers of pods and templates"),
+            (is_foreign, "custom schedulers in pods and templates"),
             (spec["runtimeClassName"].is_string(), "the RuntimeClasses of pods and templates"),
             (
                 spec["resourceClaims"].is_array() || spec["resources"].is_object(),
-                "the resources of whole pods and templates",
+                "pod-level resources in pods and templates",
             ),
         ];
         gaps.into_iter().filter(|(applies, _)| *applies).for_each(|(_, what)| self.leave_out(what));
@@ -253,7 +255,7 @@ impl Import {
                     let is_unmanaged = object["kind"] == "Pod" && owner.is_none();
                     reference
                         .filter(|_| is_unmanaged)
-                        .map(|it| format!("the replacement of pods of a {}", text(&it["kind"])))
+                        .map(|it| format!("replacement of pods owned by a {}", text(&it["kind"])))
                 }
                 Err(reason) => Some(reason),
             };
@@ -261,7 +263,7 @@ impl Import {
         }
         cluster.start_controllers();
         let counted = left_out.into_iter().map(|(what, count)| format!("{what} ({count})"));
-        Ok(counted.chain(["what admission webhooks add to new pods".to_owned()]).collect())
+        Ok(counted.chain(["changes that admission webhooks make to new pods".to_owned()]).collect())
     }
 }
 

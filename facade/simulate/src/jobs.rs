@@ -55,7 +55,7 @@ fn parse(text: &str) -> anyhow::Result<(Vec<Job>, Vec<String>)> {
 }
 
 fn job(row: &Row<'_>) -> anyhow::Result<Job> {
-    let name = row.text("name").context("every row needs a value in the column name")?;
+    let name = row.text("name").context("every row needs a value in the `name` column")?;
     let seconds = |column: &str| row.number(column);
     let at = seconds("creation_time")?.unwrap_or(0.0);
     let started = seconds("scheduled_time")?.unwrap_or(at);
@@ -150,14 +150,14 @@ mod tests {
     fn invalid_rows_are_rejected_with_their_line() {
         for (text, expected) in [
             ("name\n", "no jobs found"),
-            ("id\na\n", "line 2: every row needs a value in the column name"),
+            ("id\na\n", "line 2: every row needs a value in the `name` column"),
             ("name,cpu_milli\na,1\nb,much\n", "line 3: cpu_milli is \"much\": expected a non-negative number"),
             ("name,cpu_milli\na,-1\n", "expected a non-negative number"),
             ("name,creation_time,deletion_time\na,5,3\n", "deleted at 3 before it starts at 5"),
             ("name,creation_time\na,0\nb,999999999999\n", "\"b\" arrives more than 10 years after the first job"),
             ("name\na\na\n", "duplicate job name \"a\""),
             ("name,num_gpu,gpu_milli\na,2,500\n", "line 2: requests 500/1000 of each of 2 GPUs"),
-            ("name,cpu_milli\na\n", "line 2: the cell count is 1"),
+            ("name,cpu_milli\na\n", "line 2: the row has 1 cells"),
         ] {
             let error = format!("{:#}", parse(text).expect_err(expected));
             assert!(error.contains(expected), "{text}: {error}");

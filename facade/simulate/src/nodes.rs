@@ -66,8 +66,8 @@ fn documents(text: &str) -> anyhow::Result<Vec<Spec>> {
             // The rest of a dump.
             _ if is_exported(&document) => {}
             _ => bail!(
-                "a document is neither a Node nor a list `nodes:`, such as\nnodes:\n- {{name: small, count: 3, cpu: \
-                    4, memory: 16Gi, labels: {{topology.kubernetes.io/zone: a}}}}"
+                "each document must be a Node or a `nodes:` list, such as\nnodes:\n- {{name: small, count: 3, cpu: 4, \
+                 memory: 16Gi, labels: {{topology.kubernetes.io/zone: a}}}}"
             ),
         }
         ensure!(nodes.len() <= MAX_NODES, "more than {MAX_NODES} nodes");
@@ -126,7 +126,7 @@ fn table(text: &str) -> anyhow::Result<Vec<Spec>> {
         let name = row
             .text("name")
             .or_else(|| row.text("sn"))
-            .context("every row needs a value in the column name (or sn)")?;
+            .context("every row needs a value in the `name` (or `sn`) column")?;
         let mut amounts = row.amounts()?;
         if let Some(count) = row.number("gpu")?.filter(|count| *count > 0.0) {
             amounts.insert(GPU.into(), csv::round_up(count).into());
@@ -192,8 +192,7 @@ fn spec(value: Value) -> anyhow::Result<Spec> {
     let mut size = Resources::of_list(amounts);
     ensure!(
         size.cpu_milli >= 0 && size.memory_bytes >= 0 && size.pods >= 0,
-        "the node has a negative amount of a \
-        resource"
+        "the node has a negative resource quantity"
     );
     if !amounts.contains_key("pods") {
         size.pods = DEFAULT_MAX_PODS;
@@ -255,7 +254,7 @@ mod tests {
         for (text, expected) in [
             ("nodes: [{name: Big Box, cpu: 4, memory: 8Gi}]", "node \"Big Box\": metadata.name"),
             ("nodes: [{name: a, cpu: 4, memory: 8Gi, labels: {zone: Zürich West}}]", "Zürich West"),
-            ("kind: Pod", "neither a Node nor a list `nodes:`"),
+            ("kind: Pod", "must be a Node or a `nodes:` list"),
             ("nodes: []", "no nodes found"),
             ("nodes: [{cpu: 1, memory: 1Gi}]", "nodes[0]: name is missing"),
             ("nodes: [{name: n, cpu: 1, memory: 1Gi}]", "nodes[0]: name must be a string, not false: put it in quotes"),
@@ -263,7 +262,7 @@ mod tests {
             ("nodes: [{name: a, cpu: 1, memory: 1Gi, colour: red}]", "unknown field \"colour\": the fields are name"),
             ("nodes: [{name: a, count: 0, cpu: 1, memory: 1Gi}]", "from 1 to"),
             ("nodes: [{name: a, cpu: much, memory: 1Gi}]", "status.allocatable.cpu"),
-            ("nodes: [{name: a, cpu: -1, memory: 1Gi}]", "negative amount of a resource"),
+            ("nodes: [{name: a, cpu: -1, memory: 1Gi}]", "negative resource quantity"),
             ("nodes: [{name: a, cpu: 1, memory: 1}, {name: a, cpu: 1, memory: 1}]", "duplicate node name \"a\""),
             ("{apiVersion: v1, kind: Node, metadata: {name: a}}", "neither status.allocatable nor"),
         ] {

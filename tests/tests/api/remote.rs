@@ -235,14 +235,14 @@ async fn a_node_joins_once_and_accesses_only_its_objects() {
     let foreign = token.reveal().replace(&token.fingerprint, &"0".repeat(64));
     let foreign = JoinToken::parse(&foreign).expect("reads");
     let error = join_cluster(&served.server, &foreign, "n1").await.expect_err("another cluster");
-    assert!(matches!(&error, ClientError::Unreachable(m) if m.contains("another cluster")), "{error}");
+    assert!(matches!(&error, ClientError::Unreachable(m) if m.contains("a different cluster")), "{error}");
     let joined = join_cluster(&served.server, &token, "n1").await.expect("joins");
     let again = join_cluster(&served.server, &token, "n2").await.expect_err("used");
-    assert!(matches!(&again, ClientError::Refused(m) if m.contains("wrong, used or expired")), "{again}");
+    assert!(matches!(&again, ClientError::Refused(m) if m.contains("invalid, expired or already used")), "{again}");
     let late = create_join_token(&env.api, &served.authority, (Joins::Node, hour)).await.expect("a token");
     env.clock.advance(hour);
     let late = join_cluster(&served.server, &late, "n3").await.expect_err("expired");
-    assert!(matches!(&late, ClientError::Refused(m) if m.contains("wrong, used or expired")), "{late}");
+    assert!(matches!(&late, ClientError::Refused(m) if m.contains("invalid, expired or already used")), "{late}");
 
     let node = RemoteClient::new(&joined).expect("a client");
     let options = WriteOptions::default();

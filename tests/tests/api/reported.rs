@@ -41,7 +41,12 @@ async fn invalid_reports_are_rejected_with_a_reason() {
         (QUEUE.to_owned(), json!({"value": "many"}), 422, "invalid quantity many"),
         (QUEUE.to_owned(), json!({"valeu": "1"}), 400, "unknown field `valeu`"),
         (QUEUE.to_owned(), json!([]), 400, "send {\"value\": \"12\"}"),
-        (format!("{CUSTOM}/pods/*/requests"), json!({"value": "1"}), 400, "write its name in the path instead of *"),
+        (
+            format!("{CUSTOM}/pods/*/requests"),
+            json!({"value": "1"}),
+            400,
+            "replace * in the path with the object's name",
+        ),
         (format!("{CUSTOM}/wonders/web/requests"), json!({"value": "1"}), 404, ""),
     ] {
         let response = env.request("POST", &path, body).await;

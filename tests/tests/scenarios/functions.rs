@@ -164,11 +164,7 @@ fn a_stalled_function_is_killed_and_a_failed_start_is_reported() {
         // An unregistered function name, and invalid parameters.
         for (function, argument, words) in [
             ("test/fragil", "\"x\"", "did you mean \"test/fragile\"?"),
-            (
-                "test/fragile",
-                "7",
-                "the parameters of test/fragile cannot be read: invalid type: integer `7`, expected a string",
-            ),
+            ("test/fragile", "7", "invalid parameters for test/fragile: invalid type: integer `7`, expected a string"),
         ] {
             cluster.apply(&deployment(1, function, argument)).await.expect("applied");
             until(cluster, words, |snapshot| {

@@ -136,7 +136,7 @@ fn a_compose_project_is_planned_released_undone_and_rolled_back() {
         release(&api).await.unwrap_or_else(|error| panic!("{error:#}\n{}", output.take()));
         let printed = output.take();
         assert!(
-            printed.contains(&first.changes.to_string()) && printed.contains("release shop-1 has succeeded"),
+            printed.contains(&first.changes.to_string()) && printed.contains("release shop-1 succeeded"),
             "{printed}"
         );
         assert!(env.now() - began >= DeployOptions::default().observe);
@@ -145,7 +145,7 @@ fn a_compose_project_is_planned_released_undone_and_rolled_back() {
         let error = release(&shop(env, "web:crashing", &output)).await.expect_err("a bad release");
         let printed = output.take();
         assert!(error.is::<AlreadyPrinted>(), "{error:#}");
-        assert!(printed.contains("exited with 3") && printed.contains("release shop-3 is undone"), "{printed}");
+        assert!(printed.contains("exited with 3") && printed.contains("release shop-3 was undone"), "{printed}");
         assert!(printed.contains("changes deployment/web: containers"), "{printed}");
         assert_eq!(web_images(&api).await, ["web:2"]);
 
@@ -183,7 +183,10 @@ fn a_rollback_aborts_the_release_in_progress_and_a_second_one_joins_it() {
         assert!(env.now() - began < Duration::from_secs(30));
         assert_eq!(web_images(&api).await, ["web:1"]);
         let printed = output.take();
-        assert!(printed.contains("aborting release shop-2") && printed.contains("is already returning"), "{printed}");
+        assert!(
+            printed.contains("aborting release shop-2") && printed.contains("is already rolling back"),
+            "{printed}"
+        );
         assert_eq!(history.list().await.expect("listed").len(), 3);
     };
     check(Setup { life, ..Setup::default() }, scenario, |_| {});

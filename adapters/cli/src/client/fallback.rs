@@ -39,5 +39,5 @@ pub(super) fn chosen() -> Option<&'static PathBuf> {
 /// Says once which cluster is read.
 pub(super) fn announce(context: &str, server: &str, file: &str) {
     static ANNOUNCED: Once = Once::new();
-    ANNOUNCED.call_once(|| out::eprintln(format!("note: reading the context {context} ({server}) of {file}")));
+    ANNOUNCED.call_once(|| out::eprintln(format!("note: using context {context} ({server}) from {file}")));
 }

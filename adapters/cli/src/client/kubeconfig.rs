@@ -236,8 +236,8 @@ fn default_path() -> anyhow::Result<PathBuf> {
         && let Some(other) = fallback::kubectl_config()
     {
         bail!(
-            "no kubeconfig at {}: start a cluster with `steer up`, or set --kubeconfig. This command uses {} only if \
-             you name it",
+            "no kubeconfig at {}: start a cluster with `steer up`, or set --kubeconfig. This command does not use {} \
+             unless you specify it",
             path.display(),
             other.display()
         );

@@ -64,7 +64,7 @@ impl Plugin {
         let output = command.stdin(if is_interactive { Stdio::inherit() } else { Stdio::null() }).output();
         let output =
             output.with_context(|| format!("cannot start the credential plugin {name}. {}", self.install_hint))?;
-        ensure!(output.status.success(), "the credential plugin {name} has failed: {}", output.status);
+        ensure!(output.status.success(), "the credential plugin {name} failed: {}", output.status);
         // The error of the parser could quote a secret.
         let credential: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
         let text = |field: &str| credential["status"][field].as_str().filter(|text| !text.is_empty());

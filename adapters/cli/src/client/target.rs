@@ -40,7 +40,7 @@ pub fn resolve(args: &[String], discovery: &Discovery) -> anyhow::Result<Vec<Tar
         } else if names.is_empty() {
             category.into_iter().for_each(&mut add);
         } else {
-            bail!("{word:?} stands for several types, so no name can follow it");
+            bail!("{word:?} refers to several resource types, so it cannot be followed by a name");
         }
     }
     Ok(targets)
@@ -50,7 +50,7 @@ fn resolve_pairs(args: &[String], discovery: &Discovery) -> anyhow::Result<Vec<T
     let mut targets: Vec<Target> = Vec::new();
     for word in args {
         let Some((kind, name)) = word.split_once('/') else {
-            bail!("there is no need to name a type as a separate word when TYPE/NAME is used: see {word:?}");
+            bail!("{word:?} is not in TYPE/NAME form: do not mix TYPE/NAME with separate type or name arguments");
         };
         if name.is_empty() || name.contains('/') {
             bail!("write {word:?} as TYPE/NAME");

@@ -19,7 +19,7 @@ impl HttpTransport {
     /// Opens a WebSocket on a connection of its own.
     pub(super) async fn open_websocket(&self, call: &ApiRequest, protocol: &'static str) -> anyhow::Result<WebSocket> {
         let mut key = [0; 16];
-        getrandom::fill(&mut key).map_err(|error| anyhow::anyhow!("no random numbers: {error}"))?;
+        getrandom::fill(&mut key).map_err(|error| anyhow::anyhow!("failed to generate random bytes: {error}"))?;
         let headers = HeaderMap::from_iter([
             (header::CONNECTION, HeaderValue::from_static("Upgrade")),
             (header::UPGRADE, HeaderValue::from_static("websocket")),

@@ -125,7 +125,7 @@ pub async fn run(command: Access) -> anyhow::Result<()> {
         Access::List(client) => list(&Api::new(&client)?).await,
         Access::Revoke { name, client } => {
             revoke(&Api::new(&client)?, &name).await?;
-            out::println(format!("the access of {name} is revoked"))
+            out::println(format!("revoked access for {name}"))
         }
     }
 }
@@ -141,7 +141,8 @@ impl Grant {
         let scope = self.scope.scope(&api.namespace);
         let namespace = scope.namespace();
         if let Some(namespace) = namespace {
-            names::subdomain(namespace).map_err(|reason| anyhow!("{namespace:?} is no namespace: {reason}"))?;
+            names::subdomain(namespace)
+                .map_err(|reason| anyhow!("{namespace:?} is not a valid namespace name: {reason}"))?;
             ensure!(
                 namespace != NAMESPACE,
                 "a role in {NAMESPACE} would give access to the other grants: choose another namespace"
@@ -320,7 +321,7 @@ async fn revoke(api: &Api, name: &str) -> anyhow::Result<()> {
     let path = format!("{ACCOUNTS}/{name}");
     let account = api.find(ApiRequest::get(&path)).await?.as_ref().map(Account::of);
     let Some(Account { namespace, role: Some(_), .. }) = account else {
-        bail!("{name} has no grant: `steer access list` shows all");
+        bail!("{name} has no grant: see `steer access list`");
     };
     delete_binding(api, namespace.as_deref(), name).await?;
     api.find(ApiRequest::delete(path, &json!({}))).await.map(drop)

@@ -130,7 +130,9 @@ pub async fn run(apply: Apply, images: &dyn NodeImages) -> anyhow::Result<()> {
         None => ready.await?,
         Some(limit) => match tokio::time::timeout(limit, ready).await {
             Ok(ready) => ready?,
-            Err(_) => bail!("not all workloads are ready after {limit:?}: `steer why` shows what they wait for"),
+            Err(_) => {
+                bail!("not all workloads are ready after {limit:?}: run `steer why` to see what they are waiting for")
+            }
         },
     }
     verify_addresses(&api, &documents, &namespace, Promise::Valid).await

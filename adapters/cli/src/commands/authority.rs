@@ -8,7 +8,7 @@ use serde_json::json;
 use steersman_application::authority::{AuthorityStatus, Stage, StageRequest, TrustedAuthority};
 
 const PATH: &str = "/apis/steersman.io/v1/authority";
-const OTHER_VERSION: &str = "the response is not valid: does the server run another version?";
+const OTHER_VERSION: &str = "invalid response: the server may be running a different version";
 
 /// Subcommands of `authority`.
 #[derive(Debug, Subcommand)]
@@ -57,7 +57,8 @@ pub async fn run(command: Authority) -> anyhow::Result<()> {
                 API, and see `steer authority status`"
         }
         Stage::Issuing => {
-            "the new authority issues: replace all copies of kubeconfigs again, and see `steer authority status`"
+            "the new authority now issues certificates: replace all copies of kubeconfigs again, and see `steer \
+             authority status`"
         }
         Stage::Single => "the servers trust one authority: if it is new, back up their ca.crt and ca.key",
     })

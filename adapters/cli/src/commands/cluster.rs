@@ -97,7 +97,7 @@ async fn remove_server(Remove { server: ServerArg { name, client }, force }: Rem
     // A caller who may remove servers need not be allowed to read volumes.
     let claims = claims_beside(&api, &group, &name).await.unwrap_or_default();
     if !claims.is_empty() {
-        let problem = format!("the machine of {name} has the files of {}", claims.join(", "));
+        let problem = format!("the machine running {name} stores the data for {}", claims.join(", "));
         let is_only_voter = servers(&group).all(|server| (server["role"] == "learner") != (server["name"] == *name));
         if is_only_voter && servers(&group).count() > 1 && !force {
             anyhow::bail!("{problem}: move them with `steer volume move` first, or leave them there with --force");
@@ -147,8 +147,9 @@ async fn add_server(add: Add) -> anyhow::Result<()> {
     }
     let body = json!({"lifetimeSeconds": add.ttl.as_secs().max(1), "joins": "server"});
     let response = api.json(ApiRequest::post("/apis/steersman.io/v1/jointokens", &body)).await?;
-    let token =
-        response["token"].as_str().context("the response has no token: does the server run another version?")?;
+    let token = response["token"]
+        .as_str()
+        .context("the response has no token: the server may be running a different version")?;
     if add.token_only {
         return out::println(token);
     }
@@ -236,7 +237,7 @@ fn summary(group: &Value) -> String {
     ));
     if voting > 0 && voting.is_multiple_of(2) {
         lines.push(format!(
-            "{voting} voters tolerate no more failures than {}: add a server with `steer cluster add`",
+            "{voting} voters are no more fault-tolerant than {}: add a server with `steer cluster add`",
             voting - 1
         ));
     }
@@ -274,7 +275,7 @@ mod tests {
         let even = json!({"term": 4, "servers": [server("a", "leader", 0.0), server("b", "voter", 0.1)]});
         assert!(
             summary(&even)
-                .ends_with("\n2 voters tolerate no more failures than 1: add a server with `steer cluster add`\n")
+                .ends_with("\n2 voters are no more fault-tolerant than 1: add a server with `steer cluster add`\n")
         );
         let alone = summary(&json!({"term": 1, "servers": [server("a", "leader", 0.0)]}));
         assert!(alone.contains("servers: 1, voters: 1, further failures tolerated: 0"), "{alone}");

@@ -49,15 +49,15 @@ pub struct Convert {
 pub fn run(convert: &Convert) -> anyhow::Result<()> {
     for source in &convert.files {
         if source.is_dir() && compose_files(host::local(), source).is_empty() {
-            bail!("{} has no compose.yaml or docker-compose.yml: name the Compose file with -f", source.display());
+            bail!("{} has no compose.yaml or docker-compose.yml: specify the Compose file with -f", source.display());
         }
     }
     let sources =
         Sources::read(host::local(), &convert.files, false, &convert.compose.options(), convert.namespace.as_deref())?;
     if let Some(manifest) = sources.manifests.first() {
-        bail!("{} is a manifest already: name only Compose files", manifest.origin);
+        bail!("{} is already a manifest: specify only Compose files", manifest.origin);
     }
-    let Some(compose) = sources.compose else { bail!("name a Compose file with -f") };
+    let Some(compose) = sources.compose else { bail!("specify a Compose file with -f") };
     for (name, service) in &compose.project.services {
         if service.build.is_some() {
             let place = service.keys.of("build");

@@ -65,8 +65,9 @@ impl Dashboard {
             }
             response => response?,
         };
-        let link =
-            response["url"].as_str().context("the response has no link: does the server run another version?")?;
+        let link = response["url"]
+            .as_str()
+            .context("the response has no link: the server may be running a different version")?;
         out::println(link)?;
         if is_remote && is_loopback(link) {
             out::eprintln("note: this link works only on the server's host: elsewhere, run `steer dashboard --serve`");

@@ -223,7 +223,7 @@ async fn sources(delete: &Delete, api: &Api) -> anyhow::Result<Sources> {
         if translation.objects.iter().any(|object| object.kind() == "PersistentVolumeClaim") {
             let selector = steersman_compose::project_selector(&compose.project);
             let command = format!("steer delete pvc -l {selector} -n {}", shell_quote(&translation.namespace));
-            out::eprintln(format!("note: the volumes stay: `{command}` deletes their files"));
+            out::eprintln(format!("note: the volumes were kept: run `{command}` to delete their data"));
         }
         translation.objects.retain(|object| !matches!(object.kind(), "Namespace" | "PersistentVolumeClaim"));
     }
@@ -266,7 +266,9 @@ async fn select_by_files(delete: &Delete, api: &Arc<Api>, discovery: &Discovery)
         }
         if KINDS_WITH_DATA.contains(&kind) {
             let origin = &document.origin;
-            out::eprintln(format!("note: the {kind} of {origin} stays with its data: name that file to delete it"));
+            out::eprintln(format!(
+                "note: the {kind} in {origin} was kept, along with its data: specify that file to delete it"
+            ));
         } else {
             documents.push(document);
         }

@@ -40,7 +40,7 @@ pub async fn run(exec: Exec) -> anyhow::Result<ExitCode> {
     let (pod, _) = pod_of(&api, &namespace, &exec.what).await?;
     let has_terminal = exec.tty && std::io::stdin().is_terminal();
     if exec.tty && !has_terminal {
-        out::eprintln("Warning: standard input is not a terminal, so the command gets none");
+        out::eprintln("Warning: standard input is not a terminal, so no TTY is allocated");
     }
     let name = pod["metadata"]["name"].as_str().unwrap_or_default();
     let call = ApiRequest::get(format!("/api/v1/namespaces/{namespace}/pods/{name}/exec"))

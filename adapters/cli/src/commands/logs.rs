@@ -150,7 +150,7 @@ async fn print_live(logs: &Logs, api: &Arc<Api>, namespace: &str, pods: &[Value]
         return Ok(());
     }
     if logs.follow && sources.len() > MAX_STREAMS {
-        bail!("cannot follow {} containers, at most {MAX_STREAMS}: select fewer with -l or -c", sources.len());
+        bail!("cannot follow {} containers (the limit is {MAX_STREAMS}): select fewer with -l or -c", sources.len());
     }
     let with_prefix = logs.prefix || (logs.selector.is_some() && sources.len() > 1);
     let mut streams = JoinSet::new();
@@ -196,7 +196,7 @@ async fn pods(logs: &Logs, api: &Api, namespace: &str, pods_path: &str) -> anyho
     if let Some(selector) = &logs.selector {
         return api.list(&ApiRequest::get(pods_path).query("labelSelector", selector.as_str())).await;
     }
-    let target = logs.what.first().context("name a pod")?;
+    let target = logs.what.first().context("specify a pod")?;
     let (mut found, _) = pods_of(api, namespace, target).await?;
     if found.len() > 1 {
         let first = found[0]["metadata"]["name"].as_str().unwrap_or_default();

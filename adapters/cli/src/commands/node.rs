@@ -25,12 +25,12 @@ pub enum Node {
 /// When the name is invalid, or the server rejects the request.
 pub async fn run(command: Node) -> anyhow::Result<()> {
     let Node::Revoke { name, client } = command;
-    names::subdomain(&name).map_err(|reason| anyhow!("{name:?} is not the name of a node: {reason}"))?;
+    names::subdomain(&name).map_err(|reason| anyhow!("{name:?} is not a valid node name: {reason}"))?;
     let request = ApiRequest::post(format!("/apis/steersman.io/v1/nodes/{name}/revoke"), &json!({}));
     let response = Api::new(&client)?.json(request).await?;
     let next = match response["nodeExists"] == true {
-        true => format!("once its pods have ended, remove it with `steer delete node {name}`"),
-        false => "the cluster has no node of this name".to_owned(),
+        true => format!("once its pods have stopped, remove it with `steer delete node {name}`"),
+        false => "the cluster has no node with this name".to_owned(),
     };
     out::println(format!("the certificates of node {name} are revoked; {next}"))
 }

@@ -69,8 +69,9 @@ pub async fn create_token(options: TokenOptions) -> anyhow::Result<()> {
     let api = Api::new(&options.client)?;
     let body = json!({"lifetimeSeconds": options.ttl.as_secs().max(1)});
     let response = api.json(ApiRequest::post("/apis/steersman.io/v1/jointokens", &body)).await?;
-    let token =
-        response["token"].as_str().context("the response has no token: does the server run another version?")?;
+    let token = response["token"]
+        .as_str()
+        .context("the response has no token: the server may be running a different version")?;
     out::println(token)?;
     if !options.token_only && std::io::stderr().is_terminal() {
         out::eprintln(instructions(&advertised_servers(&api).await, token));

@@ -100,7 +100,7 @@ pub async fn run(top: Top) -> anyhow::Result<()> {
     let path = match (top.what, scope.namespace()) {
         (TopTarget::Workloads, _) => return workloads::run(&api, &top).await,
         _ if top.name.is_some() || top.since.is_some() || top.output.is_some() => {
-            anyhow::bail!("a name, --since and --output are for `steer top workloads`")
+            anyhow::bail!("a name, --since and --output can only be used with `steer top workloads`")
         }
         (TopTarget::Nodes, _) => "/apis/metrics.k8s.io/v1beta1/nodes".to_owned(),
         (TopTarget::Pods, Some(namespace)) => format!("/apis/metrics.k8s.io/v1beta1/namespaces/{namespace}/pods"),

@@ -60,7 +60,7 @@ pub async fn run(command: Volume) -> anyhow::Result<()> {
         Volume::List(flags) => list(&flags).await,
         Volume::Move { request, to } => {
             if let Some(node) = &to {
-                names::subdomain(node).map_err(|reason| anyhow!("{node:?} is not the name of a node: {reason}"))?;
+                names::subdomain(node).map_err(|reason| anyhow!("{node:?} is not a valid node name: {reason}"))?;
             }
             ask(&request, MOVE_TO, to.as_deref()).await
         }
@@ -79,7 +79,7 @@ async fn ask(request: &Request, annotation: &str, value: Option<&str>) -> anyhow
         return cancel(&api, &volume, &copies).await;
     }
     let value = value.or(copies.standby_node().map(Str::as_str));
-    let value = value.context("the volume has no standby: name its new node with --to")?;
+    let value = value.context("the volume has no standby: specify the new node with --to")?;
     let name = &volume.metadata.name;
     annotate(&api, name, json!({annotation: value})).await?;
     if request.no_wait {
@@ -97,7 +97,7 @@ async fn read(api: &Api, name: &str) -> anyhow::Result<PersistentVolume> {
 async fn volume_of(api: &Api, namespace: &str, claim: &str) -> anyhow::Result<PersistentVolume> {
     // `steer why` and `get -o name` print a claim with its kind.
     let name = ["persistentvolumeclaim/", "pvc/"].iter().find_map(|kind| claim.strip_prefix(kind)).unwrap_or(claim);
-    names::subdomain(name).map_err(|reason| anyhow!("{claim:?} is not the name of a claim: {reason}"))?;
+    names::subdomain(name).map_err(|reason| anyhow!("{claim:?} is not a valid claim name: {reason}"))?;
     let path = format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}");
     let claim: PersistentVolumeClaim = serde_json::from_value(api.json(ApiRequest::get(path)).await?)?;
     if claim.spec.volume_name.is_empty() {

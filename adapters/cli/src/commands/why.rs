@@ -73,7 +73,7 @@ pub struct Why {
 pub async fn run(args: Why) -> anyhow::Result<()> {
     ensure!(
         !args.all_namespaces || !args.is_named(),
-        "a name cannot be combined with --all-namespaces: name its namespace, or use a selector"
+        "a name cannot be combined with --all-namespaces: specify the namespace, or use a selector"
     );
     if !args.files.is_empty() {
         return args.of_dump().await;
@@ -251,7 +251,9 @@ impl Why {
             None => {
                 let mut kinds = lookup::NAMED_KINDS.iter();
                 let found = kinds.find_map(|kind| dump.find(kind.info().plural, namespace, &self.what[0]).ok());
-                Subject::Object(found.context("the dump has no workload of that name: name the object as TYPE/NAME")?)
+                Subject::Object(
+                    found.context("the dump has no workload with that name: specify the object as TYPE/NAME")?,
+                )
             }
         };
         self.report(&examine(&dump, &subject, dump.time).await, "")

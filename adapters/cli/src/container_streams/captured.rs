@@ -72,7 +72,7 @@ pub(crate) async fn run_captured(
     let receiving = async {
         let mut errors = Tail::default();
         loop {
-            match receiver.next().await?.context("the server closed the connection before the command ended")? {
+            match receiver.next().await?.context("the server closed the connection before the command finished")? {
                 (STDOUT, data) => output.write_all(&data)?,
                 (STDERR, data) => errors.write_all(&data)?,
                 (RESULT, data) => {

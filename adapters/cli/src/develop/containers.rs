@@ -65,7 +65,7 @@ impl Container {
             }
             anyhow::Ok(())
         };
-        tokio::time::timeout(COPY_TIMEOUT, Box::pin(copying)).await.context("the container does not respond")?
+        tokio::time::timeout(COPY_TIMEOUT, Box::pin(copying)).await.context("the container is not responding")?
     }
 
     /// Runs a command, and returns the end of its output. The error of a failed command has that output too.
@@ -73,7 +73,7 @@ impl Container {
         let mut output = Tail::default();
         let ended = run_captured(api, &self.path, &self.pod, command, input, &mut output).await?;
         let text = format!("{}\n{}", output.text(), ended.errors).trim().to_owned();
-        ensure!(ended.code == 0, "the command has failed: {text}");
+        ensure!(ended.code == 0, "the command failed: {text}");
         Ok(text)
     }
 }

@@ -125,7 +125,7 @@ impl RemoteImages {
 }
 
 fn needs_node() -> anyhow::Error {
-    anyhow!("this needs a node of the cluster on this machine")
+    anyhow!("this requires a cluster node on this machine")
 }
 
 #[async_trait::async_trait]

@@ -40,7 +40,7 @@ impl Rule {
     fn new(project: &Project, service: &str, watch: &Watch) -> anyhow::Result<Self> {
         ensure!(
             watch.action != WatchAction::Rebuild || build_of(project, service).is_some(),
-            "{service} is not built, so it cannot be rebuilt: give it `build` without `pull_policy: always`"
+            "{service} is not built, so it cannot be rebuilt: add `build`, and do not set `pull_policy: always`"
         );
         if watch.exec.as_ref().is_some_and(|hook| hook.user.is_some() || hook.privileged) {
             bail!("a command runs with its container's user and privileges: remove `user` and `privileged`");

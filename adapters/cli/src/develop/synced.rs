@@ -101,7 +101,7 @@ impl Synced {
         if let Some(holders) = &self.holders
             && !ids.as_ref().is_some_and(|ids| ids.is_subset(holders))
         {
-            return Some("a new container lacks the synced files".to_owned());
+            return Some("a new container does not have the synced files".to_owned());
         }
         if plan.for_image.is_empty() {
             return None;

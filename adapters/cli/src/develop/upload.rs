@@ -56,7 +56,7 @@ pub(super) async fn send(
     let Begun { node, missing } =
         endpoint.call(ApiRequest::post(endpoint.path("/begin"), &upload).idempotent()).await?;
     if !missing.is_empty() {
-        let blobs = blobs.with_context(|| format!("the layers of {name} have just been removed: try again"))?;
+        let blobs = blobs.with_context(|| format!("the layers of {name} were just removed: try again"))?;
         let layers = missing.iter().filter(|missing| missing.blob.digest != image.image.id).count();
         let bytes: u64 = missing.iter().map(|missing| missing.blob.size.saturating_sub(missing.offset)).sum();
         let all = image.blobs.len().saturating_sub(1);

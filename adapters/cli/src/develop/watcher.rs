@@ -54,7 +54,7 @@ pub fn prepare<'a>(
     Box::pin(async move {
         match &mut sources.compose {
             Some(compose) if is_watching => Watcher::start(compose, images).await.map(Some),
-            None if is_watching => Err(anyhow!("--watch needs a Compose file: name one with -f")),
+            None if is_watching => Err(anyhow!("--watch needs a Compose file: specify one with -f")),
             _ => steersman_projects::build(sources, images).await.map(|()| None),
         }
     })
@@ -81,7 +81,7 @@ impl Watcher {
         let rules: Arc<[Rule]> = Rule::all(project)?.into();
         ensure!(
             !rules.is_empty(),
-            "--watch finds no rules: give a service `develop: {{watch: [{{path: ., action: rebuild}}]}}`, or the \
+            "--watch found no rules: give a service `develop: {{watch: [{{path: ., action: rebuild}}]}}`, or the \
              action `sync` with a `target`"
         );
         for rule in rules.iter() {
@@ -188,7 +188,7 @@ impl Watcher {
         let definition = Tree::of_files(&self.project.files);
         for change in definition.since(&self.definition) {
             if let Change::Written(file) = change {
-                out::eprintln(format!("note: {} has changed: start this command again to apply it", file.display()));
+                out::eprintln(format!("note: {} changed: run this command again to apply the change", file.display()));
             }
         }
         self.definition = definition;

@@ -48,7 +48,7 @@ impl Builder {
         }
         ensure!(
             choice.is_empty(),
-            "{CHOICE} is {choice:?}: set it to docker, podman or buildah, and have that in PATH"
+            "{CHOICE} is {choice:?}: set it to docker, podman or buildah, and make sure that program is in PATH"
         );
         Ok(None)
     }
@@ -134,10 +134,11 @@ impl ImageBuilder for Builder {
         let name = self.name;
         if !status.success() {
             let remedy =
-                if name == "docker" { format!("{CHOICE} chooses another builder") } else { SHORT_NAMES.into() };
-            bail!("{name} has failed ({status}): see its output above. {remedy}");
+                if name == "docker" { format!("Set {CHOICE} to use another builder") } else { SHORT_NAMES.into() };
+            bail!("{name} failed ({status}): see its output above. {remedy}");
         }
-        let id = std::fs::read_to_string(&id_file).with_context(|| format!("{name} has not named its result"))?;
+        let id = std::fs::read_to_string(&id_file)
+            .with_context(|| format!("{name} did not report the ID of the built image"))?;
         Ok(id.trim().to_owned())
     }
 

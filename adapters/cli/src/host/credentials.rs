@@ -57,7 +57,7 @@ fn ask_helper(helper: &str, registry: &str) -> anyhow::Result<Option<RegistryCre
     let output = run().with_context(|| format!("cannot run {program}"))?;
     if !output.status.success() {
         let message = String::from_utf8_lossy(&output.stdout);
-        ensure!(message.contains("credentials not found"), "{program} has failed for {registry}: {}", message.trim());
+        ensure!(message.contains("credentials not found"), "{program} failed for {registry}: {}", message.trim());
         return Ok(None);
     }
     // The error of the parser could quote the password.

@@ -7,7 +7,7 @@ const MAX_BYTES: usize = 32 * 1024;
 
 /// Puts a text between two marks. They have a random part, so a log line cannot imitate the closing one.
 pub(super) fn as_data(text: &str) -> anyhow::Result<String> {
-    let random = getrandom::u64().map_err(|error| anyhow::anyhow!("no random numbers: {error}"))?;
+    let random = getrandom::u64().map_err(|error| anyhow::anyhow!("failed to generate random bytes: {error}"))?;
     let mark = format!("data-{random:016x}");
     let text = shortened(out::escaped(text).trim_end());
     Ok(format!(
@@ -24,5 +24,5 @@ fn shortened(text: &str) -> String {
     let start = &text[..text.floor_char_boundary(MAX_BYTES / 2)];
     let end = &text[text.ceil_char_boundary(text.len() - MAX_BYTES / 2)..];
     let left_out = text.len() - start.len() - end.len();
-    format!("{start}\n[truncated: {left_out} bytes are left out here; a narrower call shows more]\n{end}")
+    format!("{start}\n[truncated: {left_out} bytes omitted; narrow the request to see more]\n{end}")
 }

@@ -86,7 +86,7 @@ impl Invocation {
     pub(super) fn new(command: &[&str], parameters: &[Parameter], arguments: &JsonObject) -> anyhow::Result<Self> {
         let names: Vec<&str> = parameters.iter().map(|parameter| parameter.name).collect();
         if let Some(unknown) = arguments.keys().find(|name| !names.contains(&name.as_str())) {
-            bail!("there is no argument `{unknown:.60}`: the arguments are {}", names.join(", "));
+            bail!("unknown argument `{unknown:.60}`: the arguments are {}", names.join(", "));
         }
         let mut invocation = Invocation { words: command.iter().map(ToString::to_string).collect(), ..Self::default() };
         for Parameter { name, description, form, is_required } in parameters {
@@ -117,25 +117,25 @@ impl Invocation {
             Form::ObjectOrUrl => self.set_subject(value, |it| is_object(it) || is_url(it), "TYPE/NAME or a URL")?,
             Form::Name(flag) => {
                 let name = word(value)?;
-                ensure!(is_name(name), "write a name of letters, digits and hyphens");
+                ensure!(is_name(name), "expected a name made of letters, digits and hyphens");
                 self.words.push(format!("{flag}={name}"));
             }
             Form::Text(flag) => self.words.push(format!("{flag}={}", word(value)?)),
             Form::Texts(flag) => {
-                let items = value.as_array().context("write a list of strings")?;
-                ensure!(items.len() <= MAX_ITEMS, "it has more than {MAX_ITEMS} items");
+                let items = value.as_array().context("expected a list of strings")?;
+                ensure!(items.len() <= MAX_ITEMS, "must not have more than {MAX_ITEMS} items");
                 for item in items {
                     self.add(Form::Text(flag), item)?;
                 }
             }
             Form::Switch(flag) => {
-                if value.as_bool().context("write true or false")? {
+                if value.as_bool().context("expected true or false")? {
                     self.words.push(flag.to_owned());
                 }
             }
             Form::Count { flag, .. } => {
                 let count = value.as_u64().filter(|count| (1..=MAX_COUNT).contains(count));
-                let count = count.with_context(|| format!("write an integer from 1 to {MAX_COUNT}"))?;
+                let count = count.with_context(|| format!("expected an integer from 1 to {MAX_COUNT}"))?;
                 self.words.push(format!("{flag}={count}"));
             }
             Form::Manifests => {
@@ -155,14 +155,14 @@ impl Invocation {
 }
 
 fn text(value: &Value, max_bytes: usize) -> anyhow::Result<&str> {
-    let text = value.as_str().context("write a string")?;
-    ensure!(text.len() <= max_bytes, "it is longer than {max_bytes} bytes");
+    let text = value.as_str().context("expected a string")?;
+    ensure!(text.len() <= max_bytes, "must not be longer than {max_bytes} bytes");
     Ok(text)
 }
 
 fn word(value: &Value) -> anyhow::Result<&str> {
     let word = text(value, MAX_WORD_BYTES)?.trim();
-    ensure!(!word.contains(char::is_control), "it has a control character");
+    ensure!(!word.contains(char::is_control), "must not contain control characters");
     Ok(word)
 }
 

@@ -45,14 +45,18 @@ impl Runner {
 
     /// Does the work of a call when its turn has come, and within its time.
     pub(super) async fn in_turn<T>(&self, work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
-        let Ok(_call) = self.calls.try_acquire() else { bail!("{MAX_CALLS} calls are open: wait for their answers") };
+        let Ok(_call) = self.calls.try_acquire() else {
+            bail!("{MAX_CALLS} calls are already in progress: wait for them to finish")
+        };
         let turn = async {
             let _turn = self.running.acquire().await?;
             work.await
         };
         match tokio::time::timeout(TIMEOUT, turn).await {
             Ok(result) => result,
-            Err(_) => bail!("no answer within {} s: the cluster is slow, or the call asks too much", TIMEOUT.as_secs()),
+            Err(_) => {
+                bail!("timed out after {} s: the cluster is slow, or the request is too large", TIMEOUT.as_secs())
+            }
         }
     }
 
@@ -72,7 +76,7 @@ impl Runner {
             read(child.stderr.take().expect("stderr is piped")),
         )?;
         let status = child.wait().await?;
-        ensure!(status.code().is_some(), "the command was ended by a {status}");
+        ensure!(status.code().is_some(), "the command was terminated by {status}");
         Ok(Printed { is_success: status.success(), stdout, stderr })
     }
 }
@@ -88,6 +92,6 @@ async fn write(mut stdin: ChildStdin, input: &str) -> anyhow::Result<()> {
 async fn read(stream: impl AsyncRead + Unpin) -> anyhow::Result<String> {
     let mut bytes = Vec::new();
     stream.take(MAX_OUTPUT_BYTES + 1).read_to_end(&mut bytes).await?;
-    ensure!(bytes.len() as u64 <= MAX_OUTPUT_BYTES, "the output has more than {MAX_OUTPUT_BYTES} bytes: ask for less");
+    ensure!(bytes.len() as u64 <= MAX_OUTPUT_BYTES, "the output exceeds {MAX_OUTPUT_BYTES} bytes: narrow the request");
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }

@@ -114,7 +114,7 @@ impl Source<'_> {
         if let Err(error) = self.read_present(&mut known, namespaces).await {
             // A mirror answers while its cluster is away.
             let mirror = Api::mirror(self.client).await.ok_or(error);
-            let mirror = mirror.context("cannot read the values that the answer must not show")?;
+            let mirror = mirror.context("failed to read the secret values to redact from the response")?;
             known.note_unread_secrets();
             read(&mut known, &mirror.without_warnings(), namespaces, "").await?;
         }
@@ -145,7 +145,7 @@ async fn read(known: &mut KnownSecrets, api: &Api, namespaces: &[Option<&str>], 
 
 fn parse<T: DeserializeOwned>(json: &str) -> anyhow::Result<T> {
     // The error of the parser could quote a value.
-    serde_json::from_str(json).ok().context("the server's response has an unknown form")
+    serde_json::from_str(json).ok().context("the server's response has an unexpected format")
 }
 
 /// Returns whether `TYPE` or `TYPE/NAME` is of Secrets, in any spelling, such as `Secret/a` or `secrets.v1`.

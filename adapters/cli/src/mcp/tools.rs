@@ -30,9 +30,9 @@ pub(super) static TOOLS: [Tool; 7] = [WHY, HISTORY, DIFF, LIST, GET, LOGS, SIMUL
 const OBJECT: Parameter =
     Parameter::required("resource", Form::Object, "TYPE/NAME, such as deployment/web or pod/db-0");
 const NAMESPACE: Parameter =
-    Parameter::optional("namespace", Form::Name("--namespace"), "Default: the namespace of the context");
+    Parameter::optional("namespace", Form::Name("--namespace"), "Default: the context's namespace");
 const ANY_NAMESPACE: Parameter =
-    Parameter { description: "Default: all namespaces, or for one object the namespace of the context", ..NAMESPACE };
+    Parameter { description: "Default: all namespaces, or the context's namespace for a single object", ..NAMESPACE };
 const AT: Parameter = Parameter::optional(
     "at",
     Form::Text("--at"),
@@ -41,8 +41,9 @@ const AT: Parameter = Parameter::optional(
 
 const WHY: Tool = Tool {
     name: "why",
-    description: "Names the causes of failures, the changes that brought them, and remedies: for the cluster, a \
-        namespace or one object, now or in the past. Also explains why a URL of the cluster fails.",
+    description: "Diagnoses failures in the cluster, a namespace or a single object, now or in the past. Reports each \
+        cause, the change that introduced it, and how to fix it. Also explains why a URL served by the cluster is \
+        failing.",
     command: &["why"],
     parameters: &[
         Parameter::optional(
@@ -58,13 +59,17 @@ const WHY: Tool = Tool {
 
 const HISTORY: Tool = Tool {
     name: "history",
-    description: "Lists the recorded changes of one object, also of a deleted one, with their times, revisions, \
-        authors and fields.",
+    description: "Lists the recorded changes to an object, even a deleted one, with the time, revision, author and \
+        fields of each change.",
     command: &["history", "--output=json", "--hide-secrets"],
     parameters: &[
         OBJECT,
         NAMESPACE,
-        Parameter::optional("limit", Form::Count { flag: "--limit", default: 20 }, "The number of latest changes"),
+        Parameter::optional(
+            "limit",
+            Form::Count { flag: "--limit", default: 20 },
+            "Maximum number of recent changes to return",
+        ),
     ],
     output: Output::Changes,
 };
@@ -72,11 +77,11 @@ const HISTORY: Tool = Tool {
 const DIFF: Tool = Tool {
     name: "diff",
     description: "Shows which objects were created, changed or deleted between `at` and `to`, by whom, and in which \
-        fields. `leftOut` names the types that you may not list.",
+        fields. `leftOut` contains the types you are not allowed to list.",
     command: &["diff", "--output=json", "--hide-secrets"],
     parameters: &[
         Parameter { is_required: true, ..AT },
-        Parameter::optional("to", Form::Text("--to"), "The end, in the form of `at`. Default: now"),
+        Parameter::optional("to", Form::Text("--to"), "End of the range, in the same format as `at`. Default: now"),
         Parameter::optional("resource", Form::TypeOrObject, "TYPE or TYPE/NAME. Default: all objects"),
         ANY_NAMESPACE,
     ],
@@ -99,8 +104,8 @@ const LIST: Tool = Tool {
 
 const GET: Tool = Tool {
     name: "get",
-    description: "Shows one object as YAML, now or as it was in the past. Passwords and the values of Secrets \
-        are `***`, so the answer is no manifest to apply.",
+    description: "Shows one object as YAML, now or as it was in the past. Passwords and Secret values are replaced \
+        with `***`, so do not apply the output as a manifest.",
     command: &["get", "--output=json", "--hide-secrets"],
     parameters: &[OBJECT, NAMESPACE, AT],
     output: Output::Object,
@@ -108,30 +113,38 @@ const GET: Tool = Tool {
 
 const LOGS: Tool = Tool {
     name: "logs",
-    description: "Shows the last lines of the log of a pod, or of one pod of a workload.",
+    description: "Shows the most recent log lines from a pod, or from one of a workload's pods.",
     command: &["logs", "--hide-secrets"],
     parameters: &[
         OBJECT,
         NAMESPACE,
         Parameter::optional("container", Form::Name("--container"), "Default: the pod's default container"),
-        Parameter::optional("previous", Form::Switch("--previous"), "Show the run before the last restart"),
-        Parameter::optional("timestamps", Form::Switch("--timestamps"), "Show the time of each line"),
+        Parameter::optional("previous", Form::Switch("--previous"), "Show logs from before the last restart"),
+        Parameter::optional("timestamps", Form::Switch("--timestamps"), "Include a timestamp on each line"),
         Parameter::optional("since", Form::Text("--since"), "Show only lines newer than this, such as 5m"),
-        Parameter::optional("tail", Form::Count { flag: "--tail", default: 200 }, "The number of lines"),
+        Parameter::optional("tail", Form::Count { flag: "--tail", default: 200 }, "Number of lines to show"),
     ],
     output: Output::Text,
 };
 
 const SIMULATE: Tool = Tool {
     name: "simulate",
-    description: "Tells whether all pods would fit after manifests are applied, or nodes are drained or fail. It runs \
-        on a copy of the cluster in virtual time, and changes nothing.",
+    description: "Checks whether all pods would still fit after applying manifests, draining nodes or losing nodes. \
+        Runs on a copy of the cluster in virtual time and changes nothing.",
     command: &["simulate", "--from-cluster"],
     parameters: &[
-        Parameter::optional("manifests", Form::Manifests, "YAML to apply at the start: the text, not a path"),
+        Parameter::optional("manifests", Form::Manifests, "YAML to apply at the start (the content, not a file path)"),
         Parameter::optional("drain", Form::Texts("--drain"), "NODE@TIME or LABEL=VALUE@TIME, such as node-1@1m"),
-        Parameter::optional("fail", Form::Texts("--fail"), "As `drain`. With node-1@1m+5m, the node returns after 5m"),
-        Parameter::optional("for", Form::Text("--for"), "The simulated time, such as 1h. Default: until all is quiet"),
+        Parameter::optional(
+            "fail",
+            Form::Texts("--fail"),
+            "Same format as `drain`. With node-1@1m+5m, the node recovers after 5m",
+        ),
+        Parameter::optional(
+            "for",
+            Form::Text("--for"),
+            "How long to simulate, such as 1h. Default: until the cluster settles",
+        ),
     ],
     output: Output::Report,
 };

@@ -142,7 +142,7 @@ impl Follower {
         let mut gone: BTreeSet<Key> = batch.keys(&self.collection).await?.into_iter().collect();
         let mut revision = String::new();
         let mut chunks = api.in_chunks(ApiRequest::get(&self.path));
-        while let Some(mut chunk) = timeout(WATCH_TIME, chunks.next()).await.context("the list has stalled")?? {
+        while let Some(mut chunk) = timeout(WATCH_TIME, chunks.next()).await.context("the list request stalled")?? {
             chunk["metadata"]["resourceVersion"].as_str().unwrap_or_default().clone_into(&mut revision);
             for object in chunk["items"].as_array_mut().map(std::mem::take).unwrap_or_default() {
                 gone.remove(&self.key(&object));

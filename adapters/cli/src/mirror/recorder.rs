@@ -87,7 +87,7 @@ impl Recorder {
         let dir = times.parent().unwrap_or(&times).display();
         ensure!(
             namespaces.is_empty() || namespaces == recorded,
-            "the recording covers other namespaces: leave out --namespace, or delete {dir}"
+            "the recording covers other namespaces: omit --namespace, or delete {dir}"
         );
         let mut namespaces: Vec<Str> = recorded;
         if is_first {
@@ -131,8 +131,10 @@ impl Recorder {
         loop {
             tokio::time::sleep(TICK).await;
             let probe = async { self.source.api(false).await?.json(ApiRequest::get("/version")).await };
-            let silence =
-                tokio::time::timeout(PROBE_TIMEOUT, probe).await.err().map(|_| "it does not respond".to_owned());
+            let silence = tokio::time::timeout(PROBE_TIMEOUT, probe)
+                .await
+                .err()
+                .map(|_| "the cluster is not responding".to_owned());
             let before = self.coverage.borrow().clone();
             // After a silence or a suspend, the connections may be dead without an error.
             let has_slept = before.lost.is_none() && now().since(before.seen) > PROBE_TIMEOUT * 2;
@@ -197,7 +199,9 @@ impl Recorder {
             let collection = collection.clone();
             // Pods stand for the server. Another kind may fail alone, such as for its webhook.
             match (follower.health.borrow().clone(), collection.key().kind == Kind::Pod) {
-                (Health::Starting, true) => _ = coverage.lost.get_or_insert_with(|| "it is being listed again".into()),
+                (Health::Starting, true) => {
+                    _ = coverage.lost.get_or_insert_with(|| "the cluster is being resynced".into())
+                }
                 (Health::Starting | Health::Current, _) => {}
                 (Health::Flawed(why), _) => _ = coverage.flaws.insert(collection, why),
                 (Health::Refused(why), _) => _ = coverage.unseen.insert(collection, why),
@@ -236,7 +240,7 @@ impl Recorder {
     fn print_notes(&self, before: &Coverage, after: &Coverage) {
         let name = &after.source;
         match (&before.lost, &after.lost) {
-            (None, Some(why)) => out::eprintln(format!("lost {name}, and keeps trying: {why}")),
+            (None, Some(why)) => out::eprintln(format!("lost the connection to {name}, retrying: {why}")),
             (Some(_), None) => out::eprintln(format!("{name} is back")),
             _ => {}
         }
@@ -265,7 +269,7 @@ impl Recorder {
         if !left.is_empty() {
             let kinds = Vec::from_iter(left).join(", ");
             out::eprintln(format!(
-                "note: left out, since neither Steersman nor a readable definition has them: {kinds}"
+                "note: skipping kinds that are not built into Steersman and have no readable definition: {kinds}"
             ));
         }
     }

@@ -87,8 +87,8 @@ impl Source {
         let flags = self.flags.clone();
         let api = tokio::task::spawn_blocking(move || Api::new(&flags)).await??;
         let ContextId { name, server, .. } = &self.context;
-        ensure!(api.server() == server, "the context {name} no longer names {server}");
-        ensure!(user_fingerprint(&self.flags)? == self.user, "the context {name} now has another user");
+        ensure!(api.server() == server, "the context {name} no longer points to {server}");
+        ensure!(user_fingerprint(&self.flags)? == self.user, "the context {name} now uses a different user");
         Ok(Arc::new(api.without_warnings()))
     }
 }

@@ -107,7 +107,7 @@ function show() {
     ? `Last update ${span(time - link.lost)} ago`
     : past
       ? then
-        ? `As it was ${span(time - past)} ago`
+        ? `Snapshot from ${span(time - past)} ago`
         : 'Loading history…'
       : user?.mirror
         ? user.mirror.stale
@@ -116,7 +116,7 @@ function show() {
         : 'Live';
   const said = messageUntil > time ? message : state;
   if ($('link').textContent !== said) $('link').textContent = said;
-  $('link').title = user?.mirror ? `A read-only mirror of ${user.mirror.source}; ${user.mirror.stale ?? 'it is current'}` : '';
+  $('link').title = user?.mirror ? `A read-only mirror of ${user.mirror.source}; ${user.mirror.stale ?? 'up to date'}` : '';
   document.title = `${fresh.querySelector('h1')?.textContent.trim() ?? ''} · ${user?.mirror?.source ?? 'Steersman'}`;
   draw(time, past, kept.oldest || Math.min(time, ...now().nodes.map(({since}) => since)), happened({time, events: now().events}));
 }
@@ -196,10 +196,10 @@ function find() {
       ['Events', 'page', PAGES.e, 'E'],
       ['Healing and scaling', 'page', '#/events/healing'],
       ['Create', 'page', PAGES.c, 'C'],
-      ['One minute back', 'time', 'back', '['],
-      ['One minute forward', 'time', 'on', ']'],
+      ['Back one minute', 'time', 'back', '['],
+      ['Forward one minute', 'time', 'on', ']'],
       ['Now', 'time', 'now', 'N'],
-      ['Light or dark', 'view', 'theme', 'T'],
+      ['Toggle dark mode', 'view', 'theme', 'T'],
       [`Single-key shortcuts: ${keys ? 'on' : 'off'}`, 'view', 'keys'],
       [`Sign out ${user?.user ?? ''}`, 'view', 'leave'],
       ...workloads.filter(({kind}) => kind !== 'Pod').map(({kind, name, ns, href}) => [name, `${kind} in ${ns}`, href]),

@@ -27,7 +27,7 @@ export function unplaced(message, world, pod) {
     .replace(/\.$/, '')
     .replaceAll('node(s) ', '')
     .replace(/Insufficient (\w+)/g, 'without enough $1');
-  return `None of ${plural(+all, 'node')} takes it: ${reasons}.${world && /Insufficient cpu/.test(rest) ? closest(world, pod) : ''}`;
+  return `None of ${plural(+all, 'node')} can run it: ${reasons}.${world && /Insufficient cpu/.test(rest) ? closest(world, pod) : ''}`;
 }
 
 const CRASHES = /^(Crashed|Killed|Completed|OOMKilled|CommandFailed|ExecFormat|NotReady|InitRunning|\w+Probe)$/;

@@ -365,7 +365,7 @@ export function missing(world, kind, ns, name) {
 /** The page for a time that cannot be shown. */
 export const forgotten = (message, oldest) =>
   page(
-    head('This time is not in the retained history.', message, [
+    head('This time is outside the retained history.', message, [
       oldest && ['Earliest retained time', ['time', oldest + 1000]],
       ['Back to now', ['time']],
     ]),

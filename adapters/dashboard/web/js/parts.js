@@ -198,7 +198,7 @@ export function table(pods, time) {
     const used = usage([pod], 'cpu', time);
     return used === undefined ? '–' : `${Math.round(used * 1e3)}m`;
   };
-  if (!shown.length) return h('p.empty', 'No pod matches.');
+  if (!shown.length) return h('p.empty', 'No pods match.');
   return [
     rows(
       ['Pod', 'Status', 'Node', 'CPU', 'Restarts', 'Since'],

@@ -74,7 +74,7 @@ export function trends(world, kind, {ns, name}) {
             ),
             h('ul', {'aria-label': 'Rollouts and releases'}, trend.marks.slice(-MOST_MARKS).reverse().map(line)),
           ]
-        : h('p.empty', data ? 'Nothing was recorded in that time.' : 'Loading…'),
+        : h('p.empty', data ? 'Nothing was recorded in this period.' : 'Loading…'),
     ),
   );
 }

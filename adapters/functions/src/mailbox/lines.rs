@@ -49,10 +49,10 @@ pub(super) fn read(line: &[u8]) -> Result<Request, String> {
         serde_json::from_slice(line).map_err(|error| format!("each line must be one JSON object: {error}"))?;
     if let Some(count) = fields.get("take") {
         let count = count.as_u64().filter(|count| (1..=MAX_TAKEN).contains(count));
-        let count = count.ok_or_else(|| format!("take must be an integer from 1 to {MAX_TAKEN}"))?;
+        let count = count.ok_or_else(|| format!("`take` must be an integer from 1 to {MAX_TAKEN}"))?;
         return Ok(Request::Take(usize::try_from(count).unwrap_or(1)));
     }
-    let request_id = || fields.get("to").and_then(Value::as_u64).ok_or("to must be the id of a request");
+    let request_id = || fields.get("to").and_then(Value::as_u64).ok_or("`to` must be a request ID");
     if fields.contains_key("answer") {
         let request_id = request_id()?;
         return Ok(Request::Answer(request_id, fields.remove("answer").unwrap_or_default()));
@@ -65,7 +65,8 @@ pub(super) fn read(line: &[u8]) -> Result<Request, String> {
     let to = fields.remove(if expects_reply { "ask" } else { "send" });
     let Some(Value::String(to)) = to else {
         return Err(
-            "a line needs one of take, answer, error, ask and send; ask and send need the name of a worker".to_owned()
+            "each line must contain `take`, `answer`, `error`, `ask` or `send`; `ask` and `send` require a worker name"
+                .to_owned(),
         );
     };
     let timeout = match fields.get("timeout") {
@@ -138,10 +139,10 @@ mod tests {
         for (line, expected) in [
             ("nonsense", "one JSON object"),
             ("[1]", "one JSON object"),
-            ("{}", "take, answer"),
+            ("{}", "`take`, `answer`"),
             (r#"{"take": 0}"#, "from 1 to"),
-            (r#"{"answer": 1}"#, "id of a request"),
-            (r#"{"ask": 5}"#, "ask and send need the name of a worker"),
+            (r#"{"answer": 1}"#, "must be a request ID"),
+            (r#"{"ask": 5}"#, "`ask` and `send` require a worker name"),
             (r#"{"ask": "a", "timeout": -1}"#, "timeout"),
         ] {
             let error = read(line.as_bytes()).expect_err(expected);

@@ -189,7 +189,9 @@ impl MailboxRuntime {
         };
         if let Some(user) = spec.identity.user {
             let owned = chown(&mailbox.path, Some(user), spec.identity.group);
-            owned.map_err(|error| RuntimeError::Refused(format!("cannot give the mailbox to user {user}: {error}")))?;
+            owned.map_err(|error| {
+                RuntimeError::Refused(format!("failed to change the mailbox owner to user {user}: {error}"))
+            })?;
         }
         let mut spec = spec.clone();
         spec.env.push((MAILBOX_VARIABLE.to_owned(), mailbox.path.display().to_string()));

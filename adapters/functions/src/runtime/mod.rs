@@ -185,7 +185,7 @@ impl TaskRuntime {
             if sandbox.spec.main_container != check.container {
                 let main = &sandbox.spec.main_container;
                 return Err(Unhealthy(format!(
-                    "only container {main} of this pod has a mailbox, {} has none",
+                    "only container {main} has a mailbox in this pod; {} does not",
                     check.container
                 )));
             }

@@ -69,7 +69,7 @@ impl Runtime for TaskRuntime {
         }
         let addresses = self.0.config.addresses;
         let Some(ip) = state.allocate_address(addresses) else {
-            let reason = format!("all {} addresses for functions on this node are in use", addresses.count);
+            let reason = format!("all {} function addresses on this node are in use", addresses.count);
             return Err(RuntimeError::Unavailable(reason));
         };
         let slot = self.0.config.switchboard.slot(&spec.namespace, &spec.name);
@@ -206,7 +206,7 @@ impl Runtime for TaskRuntime {
             None => container.logs.last(),
             Some(attempt) => container.logs.iter().find(|(of, _)| *of == attempt),
         };
-        let gone = || RuntimeError::NotFound(format!("the log of that attempt of {}", query.container));
+        let gone = || RuntimeError::NotFound(format!("the log for the requested attempt of {}", query.container));
         log.map(|(_, log)| log.read(&query)).ok_or_else(gone)
     }
 

@@ -12,7 +12,7 @@ async fn addresses_are_unique_and_released() {
     given.dedup();
     assert_eq!(given.len(), 3);
     let full = fixture.sandbox("d", &[]).await.expect_err("full").to_string();
-    assert_eq!(full, "all 3 addresses for functions on this node are in use");
+    assert_eq!(full, "all 3 function addresses on this node are in use");
     fixture.runtime.release_sandbox(&"b".into()).await.expect("released");
     assert_eq!(fixture.sandbox("d", &[]).await, Ok(given[1]));
     assert_eq!(fixture.sandbox("d", &[]).await, Ok(given[1]), "a retry returns the same address");

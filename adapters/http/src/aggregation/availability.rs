@@ -45,7 +45,7 @@ impl ApiService {
             let published = if apis.is_empty() { Ok(()) } else { self.publish_authentication().await };
             let checked = join_all(apis.iter().map(|((_, name), api)| self.check(name, api))).await;
             for error in checked.into_iter().chain([published]).filter_map(Result::err) {
-                tracing::debug!(%error, "a write for an APIService failed: retrying");
+                tracing::debug!(%error, "failed to write an APIService update; retrying");
             }
             tokio::select! {
                 _ = stopping.wait_for(|stop| *stop) => return,

@@ -95,8 +95,8 @@ impl AuditLog {
             None => io::stdout().write_all(line.as_bytes()),
         };
         match (self.is_failing.swap(result.is_err(), Ordering::Relaxed), result) {
-            (false, Err(error)) => tracing::error!(%error, "cannot write the audit log: events are lost"),
-            (true, Ok(())) => tracing::warn!("the audit log is written again"),
+            (false, Err(error)) => tracing::error!(%error, "failed to write the audit log; events are being dropped"),
+            (true, Ok(())) => tracing::warn!("audit logging resumed"),
             (true, Err(_)) | (false, Ok(())) => {}
         }
     }

@@ -110,13 +110,13 @@ impl Policy {
 
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let documents = yaml_documents(text).map_err(|error| error.to_string())?;
-        let [document] = &documents[..] else { return Err("the file must have one document".into()) };
+        let [document] = &documents[..] else { return Err("the file must contain exactly one document".into()) };
         let policy = Policy::deserialize(document).map_err(|error| error.to_string())?;
         if (&*policy.api_version, &*policy.kind) != ("audit.k8s.io/v1", "Policy") {
             return Err("set apiVersion: audit.k8s.io/v1 and kind: Policy".into());
         }
         if policy.rules.is_empty() {
-            return Err("it has no rules".into());
+            return Err("the policy has no rules".into());
         }
         match policy.rules.iter().position(|rule| rule.is_for_resources() && !rule.paths.is_empty()) {
             Some(at) => Err(format!("rules[{at}] cannot apply to both resources and non-resource URLs")),

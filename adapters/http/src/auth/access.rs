@@ -59,8 +59,10 @@ impl Access {
     /// path deny access to all but `system:masters`.
     pub(crate) const HANDLER: Access = Access::only(Users::HandlerDecides, "");
     /// The endpoint is authorized like an object, as the resource in its label.
-    pub(crate) const RESOURCE: Access =
-        Access { equivalent: Equivalent::Resource, ..Access::only(Users::Masters, "User {user} has no role for this") };
+    pub(crate) const RESOURCE: Access = Access {
+        equivalent: Equivalent::Resource,
+        ..Access::only(Users::Masters, "User {user} does not have a role that allows this request")
+    };
     /// Only the agent of the node in the path has access.
     pub(crate) const NODE: Access =
         Access::only(Users::NodeInPath, "User {user} is not the agent of node {node}").on_every_method();

@@ -57,8 +57,10 @@ impl Joins {
 
     /// Returns the same error for every invalid token, so that it reveals nothing to strangers.
     pub(crate) fn invalid_token(self) -> Failure {
-        let message =
-            format!("the join token is wrong, used or expired: create a new one with `{}`", self.create_command());
+        let message = format!(
+            "the join token is invalid, expired or already used: create a new one with `{}`",
+            self.create_command()
+        );
         Failure { message, ..Failure::unauthorized() }
     }
 }

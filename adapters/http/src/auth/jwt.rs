@@ -106,7 +106,7 @@ pub(crate) fn web_keys(pem: &str) -> Result<Vec<Value>, String> {
     let private = PrivateKeyDer::pem_slice_iter(pem).map(|der| Some(SigningKey::new(&der.ok()?)?.public));
     let keys: Option<Vec<Value>> = public.chain(certified).chain(private).collect();
     keys.filter(|keys| !keys.is_empty())
-        .ok_or_else(|| format!("it must have keys or certificates as PEM: {SUPPORTED_KEYS}"))
+        .ok_or_else(|| format!("expected PEM-encoded keys or certificates: {SUPPORTED_KEYS}"))
 }
 
 /// A private key.
@@ -129,7 +129,7 @@ impl SigningKey {
         let der = PrivateKeyDer::from_pem_slice(pem.trim_start_matches('\u{feff}').as_bytes()).ok();
         der.as_ref()
             .and_then(Self::new)
-            .ok_or_else(|| format!("it must have an unencrypted private key as PEM: {SUPPORTED_KEYS}"))
+            .ok_or_else(|| format!("expected an unencrypted PEM-encoded private key: {SUPPORTED_KEYS}"))
     }
 
     /// Returns the key for ES256 that follows from a secret.

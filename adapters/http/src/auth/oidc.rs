@@ -30,7 +30,10 @@ pub(crate) struct Provider {
 impl Provider {
     pub(crate) fn new(rules: Authenticator, algorithms: &[&str]) -> Result<Self, String> {
         if tls::config(Some(rules.issuer.certificate_authority.as_bytes()), None).is_err() {
-            return Err(format!("the certificate authority of {} must be certificates as PEM", rules.issuer.url));
+            return Err(format!(
+                "the certificate authority for {} must contain PEM-encoded certificates",
+                rules.issuer.url
+            ));
         }
         let algorithms = algorithms.iter().map(|name| (*name).to_owned()).collect();
         Ok(Provider { rules, algorithms, keys: watch::Sender::default(), fetched: Mutex::default() })
@@ -40,7 +43,7 @@ impl Provider {
     pub(crate) async fn authenticate(&self, api: &Api, token: &Jwt<'_>) -> Result<Identity, String> {
         if !self.algorithms.is_empty() && !self.algorithms.iter().any(|name| name == token.algorithm()) {
             return Err(format!(
-                "the algorithm of the token is none of {:?}: see --oidc-signing-algs",
+                "the token's signing algorithm is not one of {:?}: see --oidc-signing-algs",
                 self.algorithms
             ));
         }
@@ -52,14 +55,14 @@ impl Provider {
         if !is_signed() {
             self.refresh(api, &mut *self.fetched.lock().await, MIN_FETCH_INTERVAL).await;
             if !is_signed() {
-                return Err("no known key of the provider has signed the token".into());
+                return Err("the token is not signed by any of the provider's known keys".into());
             }
         }
         let info = self.rules.user(&token.claims, api.now().secs())?;
         let user = User { name: info.username.into(), groups: info.groups.into() };
         // Servers may fetch the keys of the cluster.
         if user.is_server() {
-            return Err("a provider cannot name a server of the cluster".into());
+            return Err("an OIDC provider cannot authenticate a user as a cluster server".into());
         }
         Ok(Identity { user: user.authenticated(), uid: info.uid, extra: info.extra })
     }
@@ -85,10 +88,13 @@ impl Provider {
         let proxies = Proxies::from_environment();
         let discovered = webhook::get(&issuer.discovery_url(), &issuer.certificate_authority, proxies.clone()).await?;
         if discovered["issuer"] != *issuer.url {
-            return Err(format!("it calls itself {}: use exactly that as its URL", discovered["issuer"]));
+            return Err(format!(
+                "the provider reports its issuer as {}: use exactly that value as the issuer URL",
+                discovered["issuer"]
+            ));
         }
-        let url = discovered["jwks_uri"].as_str().ok_or("its discovery document has no jwks_uri")?;
+        let url = discovered["jwks_uri"].as_str().ok_or("the provider's discovery document has no jwks_uri")?;
         let set = webhook::get(url, &issuer.certificate_authority, proxies).await?;
-        Ok(set["keys"].as_array().ok_or_else(|| format!("{url} has no list of keys"))?.as_slice().into())
+        Ok(set["keys"].as_array().ok_or_else(|| format!("{url} did not return a list of keys"))?.as_slice().into())
     }
 }

@@ -52,7 +52,7 @@ impl ApiService {
         };
         let status = authority.status_of(issue);
         if status == CredentialStatus::Retired {
-            let message = "the authority of this certificate was retired: get a new kubeconfig";
+            let message = "the CA that issued this certificate was retired: get a new kubeconfig";
             return Err(Failure::new(StatusCode::UNAUTHORIZED, "Unauthorized", message));
         }
         // Nodes and servers report their certificates themselves.

@@ -43,7 +43,7 @@ impl Authentication {
     pub fn providers(mut self, configuration: &Value, algorithms: &[&str]) -> Configured {
         if let Some(unknown) = algorithms.iter().find(|name| !ALGORITHMS.contains(name)) {
             return Err(InvalidAuthentication(format!(
-                "the algorithm {unknown:?} is none of {}",
+                "unsupported algorithm {unknown:?}: expected one of {}",
                 ALGORITHMS.join(", ")
             )));
         }
@@ -60,7 +60,9 @@ impl Authentication {
     /// For an empty name, or one with white space.
     pub fn issuer(mut self, name: &str) -> Configured {
         if name.is_empty() || name.contains(char::is_whitespace) {
-            return Err(InvalidAuthentication(format!("{name:?} is no issuer: use a URL such as https://example.com")));
+            return Err(InvalidAuthentication(format!(
+                "{name:?} is not a valid issuer: use a URL such as https://example.com"
+            )));
         }
         self.issuers.push(name.to_owned());
         Ok(self)

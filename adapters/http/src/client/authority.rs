@@ -77,7 +77,7 @@ impl RemoteClient {
 
     pub(crate) async fn server_report(&self) -> Result<ServerReport, ApiError> {
         match tokio::time::timeout(REPORT_TIMEOUT, self.get_decoded(SERVER_PATH)).await {
-            Ok(Err(ApiError::NotFound(_))) => Err(ApiError::NotSupported("it runs an earlier release".into())),
+            Ok(Err(ApiError::NotFound(_))) => Err(ApiError::NotSupported("the server runs an earlier release".into())),
             Ok(report) => report,
             Err(_) => Err(ApiError::Unavailable("no response".into())),
         }
@@ -99,7 +99,7 @@ impl RemoteClient {
                 Ok(None) => continue,
                 Err(error) => error,
             };
-            tracing::debug!(%error, "cannot follow the authority of the cluster");
+            tracing::debug!(%error, "failed to check for changes to the cluster CA");
             let is_unsupported = matches!(error, ApiError::Forbidden { .. });
             clock.sleep(if is_unsupported { UNSUPPORTED_RETRY_INTERVAL } else { RETRY_INTERVAL }).await;
         }

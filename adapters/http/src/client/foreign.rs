@@ -110,7 +110,7 @@ fn by_kind(selection: &Selection) -> impl Iterator<Item = Selection> {
 fn permitted<T>(result: Result<T, ApiError>) -> Result<Option<T>, ApiError> {
     match result {
         Err(error @ ApiError::Forbidden { .. }) => {
-            tracing::warn!(%error, "a kind is left out of the snapshot");
+            tracing::warn!(%error, "omitting a kind from the snapshot");
             Ok(None)
         }
         result => result.map(Some),
@@ -147,9 +147,10 @@ impl Client for ForeignClient {
         let open = async |kind: Selection| permitted(self.objects().watch(&kind, after).await);
         let watches: Vec<_> = try_join_all(by_kind(selection).map(open)).await?.into_iter().flatten().collect();
         match watches.is_empty() {
-            true => {
-                Err(ApiError::Forbidden { key: Key::cluster(Kind::Pod, ""), message: "nothing may be watched".into() })
-            }
+            true => Err(ApiError::Forbidden {
+                key: Key::cluster(Kind::Pod, ""),
+                message: "not allowed to watch any of the requested kinds".into(),
+            }),
             false => Ok(Box::new(Watches(watches))),
         }
     }

@@ -33,7 +33,7 @@ struct FingerprintVerifier {
 impl FingerprintVerifier {
     fn ca_verifier(&self, chain: &[CertificateDer<'_>]) -> Result<Arc<WebPkiServerVerifier>, rustls::Error> {
         let authority = chain.iter().find(|c| fingerprint_of(c) == self.fingerprint).ok_or_else(|| {
-            rustls::Error::General("the server belongs to another cluster than the token: the CA differs".into())
+            rustls::Error::General("the token is for a different cluster: the server's CA does not match".into())
         })?;
         let mut roots = RootCertStore::empty();
         roots.add(authority.clone().into_owned())?;

@@ -204,7 +204,9 @@ impl RemoteClient {
         let path = format!("/apis/steersman.io/v1/nodes/{node}/logs");
         let mut body = match self.send(Method::GET, &format!("{path}?streams=true&pages=true"), Body::empty()).await {
             Ok(response) if response.status() == StatusCode::OK => response.into_body(),
-            Ok(response) => return ApiError::Unavailable(format!("the server accepts no logs: {}", response.status())),
+            Ok(response) => {
+                return ApiError::Unavailable(format!("the server does not accept logs: {}", response.status()));
+            }
             Err(error) => return error,
         };
         let mut buffer = BytesMut::new();
@@ -258,7 +260,7 @@ impl RemoteClient {
         };
         let Ok(request) = request else { return };
         if let Err(error) = self.0.send(request).await {
-            tracing::debug!(%error, "sending a log or a page failed");
+            tracing::debug!(%error, "failed to send a log or a metrics page");
         }
     }
 }
@@ -294,8 +296,8 @@ impl Client for RemoteClient {
         for MetricReport { series, milli, window } in reports {
             let is_routed = |(kind, _): &(Str, Str)| matches!(&**kind, "Ingress" | "HTTPRoute" | "GRPCRoute");
             let Some((kind, name)) = series.about.filter(is_routed) else {
-                let message =
-                    "this client cannot report this metric: report it to the server over HTTP, or in its own process";
+                let message = "this metric cannot be reported through this client: report it over HTTP, or from inside \
+                    the server process";
                 return Err(ApiError::NotSupported(message.into()));
             };
             let key = Source { kind, namespace: series.namespace, name }.key();

@@ -105,7 +105,7 @@ impl Peers {
         let mut others = Vec::new();
         for member in self.other_members().await {
             let client = match member.address.is_empty() {
-                true => Err(ApiError::Unavailable("it has no API address".into())),
+                true => Err(ApiError::Unavailable("the server has no API address".into())),
                 false => self.client(&member),
             };
             others.push((member.name, client));

@@ -45,7 +45,7 @@ impl RemoteClient {
     }
 
     async fn request_certificate(&self, registration: &str) -> Result<Identity, ApiError> {
-        let fail = |e: rcgen::Error| ApiError::Unavailable(format!("creating a key failed: {e}"));
+        let fail = |e: rcgen::Error| ApiError::Unavailable(format!("failed to generate a key: {e}"));
         let key = generate_key().map_err(fail)?;
         let request = CertificateParams::default().serialize_request(&key).and_then(|r| r.pem()).map_err(fail)?;
         let body = json!({"csr": request, "registration": registration}).to_string();
@@ -117,7 +117,7 @@ pub async fn keep_renewed(
             failures += 1;
             let wait = backoff(failures, entropy.random());
             if validity.1 > clock.now() {
-                tracing::warn!(%error, ends = %validity.1, again_in = ?wait, "renewing the node certificate failed");
+                tracing::warn!(%error, ends = %validity.1, again_in = ?wait, "failed to renew the node certificate");
             } else {
                 tracing::error!(%error, ended = %validity.1, "the node certificate has expired: the node cannot \
                     reconnect");
@@ -127,7 +127,7 @@ pub async fn keep_renewed(
         validity = pki::validity(&certificate).unwrap_or(validity);
         tracing::info!(until = %validity.1, "node certificate renewed");
         if !(validity.0..renewal_time(validity.0, validity.1, 0)).contains(&clock.now()) {
-            tracing::warn!(from = %validity.0, "the clocks of this node and its server differ: set both");
+            tracing::warn!(from = %validity.0, "this node's clock differs from the server's: synchronize both clocks");
             clock.sleep(CHECK_INTERVAL.min(validity.1.since(validity.0) / 10)).await;
         }
     }

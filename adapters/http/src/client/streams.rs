@@ -13,7 +13,7 @@ impl RemoteClient {
                 let open = |pod, request| async move { source.open_stream(node, &pod, &request).await };
                 link.connect(body).serve(open).await;
             }
-            Err(error) => tracing::debug!(%error, "opening a stream to the server failed"),
+            Err(error) => tracing::debug!(%error, "failed to open a stream to the server"),
         }
     }
 }

@@ -27,7 +27,7 @@ enum DeliveryError {
     Unreachable(#[from] outbound::Error),
     #[error("no response within {} s", TIMEOUT.as_secs())]
     TimedOut,
-    #[error("it responds with {status}")]
+    #[error("the webhook responded with {status}")]
     Refused { status: StatusCode, retry_after: Duration },
 }
 

@@ -54,15 +54,15 @@ impl FindingsSettings {
 pub enum InvalidFindingsSetting {
     /// It is no URL with `http` or `https`, names an unknown chat, or lacks the path of a chat's webhook.
     #[error(
-        "write a URL such as http://alertmanager:9093/api/v2/alerts, or the whole URL of a chat's webhook after slack+, \
-         mattermost+, discord+ or ntfy+"
+        "expected a URL such as http://alertmanager:9093/api/v2/alerts, or a full chat webhook URL prefixed with \
+         slack+, mattermost+, discord+ or ntfy+"
     )]
     Url,
     /// It is no name with a value.
     #[error("write NAME=VALUE, with a name of letters, digits and underscores that begins with a letter")]
     Label,
     /// The label has the name of a built-in one.
-    #[error("every alert has the label {0} already: choose another name")]
+    #[error("the label {0} is already set on every alert: choose another name")]
     ReservedLabel(String),
 }
 

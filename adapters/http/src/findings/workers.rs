@@ -60,7 +60,7 @@ impl ApiService {
             Ok::<_, Failure>(on_own_thread(diagnosis, async move { _ = abandoned.await }).await)
         });
         let result = task.await.unwrap_or(Ok(None))?;
-        result.ok_or_else(|| ApiError::Unavailable("the diagnosis has failed: see the server's log".into()).into())
+        result.ok_or_else(|| ApiError::Unavailable("diagnosis failed: see the server log".into()).into())
     }
 }
 

@@ -25,7 +25,7 @@ impl Call<'_> {
     /// …/logs/ID`).
     pub(crate) async fn relay_logs(&self, node: &str, id: Option<&str>, body: Body) -> Result<Response<Body>, Failure> {
         let Some(relay) = self.service.config().relay.clone() else {
-            return Err(Failure::not_supported("this server accepts no logs from remote agents"));
+            return Err(Failure::not_supported("this server does not accept logs from remote agents"));
         };
         match (self.method, id) {
             (&Method::GET, None) => {

@@ -56,13 +56,13 @@ fn check(dependents: &[Dependent]) -> Result<(), Failure> {
     if dependents.is_empty() {
         return Ok(());
     }
-    let mut lines = vec!["it is too early for this step:".to_owned()];
+    let mut lines = vec!["the cluster is not ready for this step:".to_owned()];
     lines.extend(dependents.iter().take(MAX_NAMED).map(|dependent| format!("  {dependent}")));
     if dependents.len() > MAX_NAMED {
-        lines.push(format!("  and {} more, which `steer authority status` lists", dependents.len() - MAX_NAMED));
+        lines.push(format!("  and {} more; see `steer authority status`", dependents.len() - MAX_NAMED));
     }
     if !dependents.iter().any(is_indispensable) {
-        lines.push("--force continues without them".to_owned());
+        lines.push("use --force to continue anyway".to_owned());
     }
     Err(refusal(lines.join("\n")))
 }
@@ -98,7 +98,7 @@ impl Call<'_> {
         let authority = self.own_authority()?;
         if *self.method == Method::POST {
             if !self.user.is_server() {
-                return Err(Failure::forbidden("only servers send the keys of an authority: use `steer authority`"));
+                return Err(Failure::forbidden("only servers may send CA keys: use `steer authority`"));
             }
             self.enter_stage(authority, &read(body).await?).await?;
         }
@@ -133,7 +133,9 @@ impl Call<'_> {
         if let Some(peers) = &self.service.config().peers {
             for (name, client) in peers.all_others().await {
                 let sent = async { client?.send_stage(&keys).await }.await;
-                sent.map_err(|error| refusal(format!("server {name} did not follow: {error}; repeat the command")))?;
+                sent.map_err(|error| {
+                    refusal(format!("server {name} did not apply this step: {error}; run the command again"))
+                })?;
             }
         }
         self.record_certificates(&shared_settings(), authority, false).await?;
@@ -149,9 +151,9 @@ impl Call<'_> {
         }
         authority.enter(keys)?;
         if tokio::time::timeout(CONFIRMATION_TIMEOUT, authority.confirmation()).await.is_err() {
-            return Err(Failure::internal("the server has not issued all its certificates again: see its log"));
+            return Err(Failure::internal("the server has not reissued all of its certificates: see the server log"));
         }
-        tracing::info!(stage = ?authority.stage(), issuer = %authority.fingerprint(), "entered a stage of the authority");
+        tracing::info!(stage = ?authority.stage(), issuer = %authority.fingerprint(), "entered a new CA rotation stage");
         for node in self.service.local_nodes() {
             match confirm_authorities(&**self.api(), node, authority.certificate(), self.api().now()).await {
                 Ok(()) | Err(ApiError::NotFound(_)) => {}

@@ -12,14 +12,11 @@ impl Call<'_> {
     /// Responds at once, and then with a line for each step, since a request may take hours.
     pub(crate) async fn backups(self, body: Body) -> Result<Response<Body>, Failure> {
         if !self.server().is_admin(self.user).await? {
-            return Err(Failure::forbidden(format!(
-                "User \"{}\" may not use the backups of the cluster",
-                self.user.name
-            )));
+            return Err(Failure::forbidden(format!("User \"{}\" may not access cluster backups", self.user.name)));
         }
         let Some(backups) = self.service.backups() else {
             return Err(Failure::not_supported(
-                "this server has no repository for backups: start it with --backup-repository",
+                "this server has no backup repository: start it with --backup-repository",
             ));
         };
         let request = body.read().await?;

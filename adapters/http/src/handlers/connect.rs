@@ -27,7 +27,9 @@ impl Call<'_> {
     /// Returns an error if the request may not reach into pods, regardless of its user.
     pub(crate) fn check_streams_allowed(&self) -> Result<(), Failure> {
         match self.extensions.get::<WithoutStreams>() {
-            Some(_) => Err(Failure::forbidden("this site opens no connections to pods: use the API server's address")),
+            Some(_) => Err(Failure::forbidden(
+                "the dashboard does not proxy connections to pods: use the API server's address",
+            )),
             None => Ok(()),
         }
     }

@@ -22,8 +22,8 @@ impl Call<'_> {
         if !self.user.can_read() {
             let place = dashboard.url().unwrap_or_else(|| "the dashboard".to_owned());
             return Err(Failure::forbidden(format!(
-                "User \"{}\" may not get a link: open {place} and sign in with the `token` of your kubeconfig. A \
-                 loopback address works only on the server's host",
+                "User \"{}\" may not create a sign-in link: open {place} and sign in with the `token` of your \
+                 kubeconfig. A loopback address works only on the server's host",
                 self.user.name
             )));
         }

@@ -217,7 +217,7 @@ fn parse_options(value: &Value) -> Result<DeleteOptions, Failure> {
     match value {
         Value::Null => return Ok(options),
         Value::Object(_) => {}
-        _ => return Err(Failure::bad_request("delete options are an object of kind DeleteOptions")),
+        _ => return Err(Failure::bad_request("delete options must be an object of kind DeleteOptions")),
     }
     let wrong_type = |field: &str| Failure::bad_request(format!("DeleteOptions: {field} has the wrong type"));
     match &value["gracePeriodSeconds"] {

@@ -77,7 +77,7 @@ impl Reader for Permitted {
     async fn list(&self, collection: &Collection) -> Result<Vec<Object>, String> {
         yield_now().await;
         if self.confined_to.as_ref().is_some_and(|namespace| namespace != collection.namespace()) {
-            return Err("they are outside of the namespace".to_owned());
+            return Err("they are outside the requested namespace".to_owned());
         }
         let objects = self.reader.list(collection).await?;
         let Some(mirror) = &self.mirror else { return Ok(objects) };

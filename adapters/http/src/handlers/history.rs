@@ -36,7 +36,7 @@ impl Call<'_> {
             return Ok(Some(Revision(index)));
         }
         let time = Time::parse(text).map_err(|_| {
-            let message = format!("Invalid value: {text:?}: a revision or a time such as 2006-01-02T15:04:05Z");
+            let message = format!("Invalid value: {text:?}: must be a revision or a time such as 2006-01-02T15:04:05Z");
             Failure::invalid_parameter(parameter, message)
         })?;
         // Times are given in whole seconds. A time includes all of its second.
@@ -145,7 +145,9 @@ fn stored_kind(resource: &str, definitions: &Objects<CustomKind>) -> Result<Kind
         BUILTIN.iter().find(|known| known.stored_as.is_some() && known.key("", "").qualified_plural() == resource);
     let custom = || definitions.get(&(Default::default(), resource.into())).map(|_| Kind::DYNAMIC);
     builtin.and_then(|known| known.stored_as).or_else(custom).ok_or_else(|| {
-        let message = format!("Invalid value: {resource:?}: a plural with its group, such as deployments.apps");
+        let message = format!(
+            "Invalid value: {resource:?}: must be a plural resource name with its group, such as deployments.apps"
+        );
         Failure::invalid_parameter("resource", message)
     })
 }

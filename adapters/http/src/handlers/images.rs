@@ -37,8 +37,8 @@ async fn read_chunk(body: Body) -> Result<Bytes, Failure> {
     let mut chunk = Vec::new();
     match GzDecoder::new(&packed[..]).take(CHUNK_BYTES as u64 + 1).read_to_end(&mut chunk) {
         Ok(..=CHUNK_BYTES) => Ok(chunk.into()),
-        Ok(_) => Err(Failure::bad_request(format!("a part of a layer may have at most {CHUNK_BYTES} bytes"))),
-        Err(error) => Err(Failure::bad_request(format!("a part of a layer must be compressed with gzip: {error}"))),
+        Ok(_) => Err(Failure::bad_request(format!("a layer chunk must not exceed {CHUNK_BYTES} bytes"))),
+        Err(error) => Err(Failure::bad_request(format!("a layer chunk must be gzip-compressed: {error}"))),
     }
 }
 
@@ -51,7 +51,7 @@ impl Call<'_> {
             return Err(self.user.forbidden(&attributes, &reason));
         }
         if steersman_domain::names::label(namespace).is_err() {
-            return Err(Failure::bad_request(format!("{namespace:?} is not the name of a namespace")));
+            return Err(Failure::bad_request(format!("{namespace:?} is not a valid namespace name")));
         }
         let images = NamespaceImages::new(self.api().clone(), namespace);
         let node = self.query.get("node");

@@ -26,17 +26,20 @@ impl Call<'_> {
         let paths = self.query.all("path").map(str::to_owned).collect();
         let query = Query { container: self.query.get("container").into(), paths };
         if !query.is_bounded() {
-            let limits = format!("Too many or too long: at most {MAX_PATHS} of {MAX_PATH_BYTES} bytes");
+            let limits =
+                format!("Too many or too long: at most {MAX_PATHS} paths of up to {MAX_PATH_BYTES} bytes each");
             return Err(Failure::invalid_parameter("path", limits));
         }
         if query.container.is_empty() && !query.paths.is_empty() {
-            return Err(Failure::invalid_parameter("container", "Required value: the container that has the paths"));
+            return Err(Failure::invalid_parameter("container", "Required value: the container to inspect"));
         }
         let mut reader = ServerReader::new(self.server().clone());
         reader.user = Some(self.user.clone());
         match reader.inspect(&Key::new(Kind::Pod, namespace, name), &query).await {
             Some(inspection) => Ok(self.json(StatusCode::OK, &json!(inspection))),
-            None => Err(Failure::new(StatusCode::NOT_FOUND, "NotFound", format!("no node can look into pod {name:?}"))),
+            None => {
+                Err(Failure::new(StatusCode::NOT_FOUND, "NotFound", format!("no node is able to inspect pod {name:?}")))
+            }
         }
     }
 }

@@ -106,8 +106,8 @@ impl Call<'_> {
             return Ok(range);
         }
         Err(Failure::bad_request(format!(
-            "the containers of this cluster have the range {range}, and releases up to 0.1.2 know only {}: update \
-                steer on the joining host, then use the same token again",
+            "this cluster uses the container address range {range}, but releases up to 0.1.2 support only {}: update \
+             steer on the joining host, then retry with the same token",
             ClusterCidr::default()
         )))
     }
@@ -151,8 +151,8 @@ impl Call<'_> {
         // Only the nodes of servers run functions.
         if self.service.is_local_node(node) || existing.as_ref().is_some_and(|node| node.offers_runtime("task")) {
             return Err(Failure::bad_request(format!(
-                "node {node} is part of a server, which needs no certificate for it: stop that server, or remove it \
-                    with `steer cluster remove`"
+                "node {node} is part of a server, so it does not need its own certificate: stop that server, or remove \
+                 it with `steer cluster remove`"
             )));
         }
         Replacement::read(self.api(), node).await?.store(self.api(), true).await?;
@@ -179,7 +179,8 @@ impl Call<'_> {
             }
             ("confirm", Some(shown)) => Replacement::read(self.api(), node).await?.confirm(self.api(), shown).await?,
             (other, _) => {
-                let problem = format!("{other:?} must be keep, or with the certificate of a node new or confirm");
+                let problem =
+                    format!("{other:?} must be keep; new and confirm are allowed only with a node certificate");
                 return Err(Failure::invalid_parameter("registration", problem));
             }
         }

@@ -69,7 +69,7 @@ impl Call<'_> {
                 Ok(runs) => list.runs.extend(runs),
                 Err(ApiError::NotSupported(_)) => list.outdated_nodes.push(node.clone()),
                 Err(error) => {
-                    tracing::debug!(%node, %error, "a node did not list its logs");
+                    tracing::debug!(%node, %error, "failed to list the logs on a node");
                     continue;
                 }
             }
@@ -103,7 +103,7 @@ impl Call<'_> {
 
     fn page_of_run(&self, pod: &str) -> Result<PageQuery, Failure> {
         let required = |name: &str| match self.query.get(name) {
-            "" => Err(Failure::invalid_parameter(name, "Required value: take it from the list of runs")),
+            "" => Err(Failure::invalid_parameter(name, "Required value: use a value from the list of runs")),
             value => Ok(value),
         };
         let attempt = required("attempt")?.parse();

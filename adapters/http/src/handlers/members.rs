@@ -18,7 +18,8 @@ impl ApiService {
     pub(crate) fn membership(&self) -> Result<&Arc<dyn Membership>, Failure> {
         self.config().membership.as_ref().ok_or_else(|| {
             Failure::not_supported(
-                "no server can join this one: its store is not replicated (--store raft), or it has no listener",
+                "this server cannot accept other servers: its store is not replicated (--store raft), or it has no \
+                 listener",
             )
         })
     }
@@ -29,8 +30,8 @@ impl ApiService {
         if self.config().authority.as_ref().is_none_or(|authority| authority.stage() == Stage::Single) {
             return Ok(());
         }
-        let message = "the authority of the cluster is being replaced: finish that first, as `steer authority status` \
-            shows, and then create a new token";
+        let message =
+            "a CA rotation is in progress: finish it first (see `steer authority status`), then create a new token";
         Err(Failure::new(StatusCode::CONFLICT, "Conflict", message))
     }
 

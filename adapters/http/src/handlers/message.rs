@@ -29,7 +29,7 @@ impl Call<'_> {
         let value: Value = serde_json::from_slice(&bytes)
             .map_err(|error| Failure::bad_request(format!("the body is not valid JSON: {error}")))?;
         let messenger = self.service.config().messenger.clone();
-        let messenger = messenger.ok_or_else(|| Failure::not_supported("this server runs no functions"))?;
+        let messenger = messenger.ok_or_else(|| Failure::not_supported("this server does not run functions"))?;
         // Returns "not found" if the object does not exist.
         self.api().get(&key).await?;
         let result = match address.subresource.as_str() {

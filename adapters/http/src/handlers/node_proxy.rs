@@ -47,7 +47,7 @@ pub(crate) fn page_response(headers: &HeaderMap, content: PageContent) -> Result
     match content {
         PageContent::Json(document) => Ok(json_response(StatusCode::OK, &document)),
         PageContent::Metrics(metrics) if metrics.is_well_named() => Ok(metrics_response(headers, metrics)),
-        _ => Err(Failure::internal("the node has sent an invalid page")),
+        _ => Err(Failure::internal("the node sent an invalid page")),
     }
 }
 

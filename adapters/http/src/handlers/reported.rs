@@ -164,7 +164,8 @@ impl Call<'_> {
         let value = request.quantity()?;
         let about = match &path.object {
             Some(object) if object.name == ALL_NAMES => {
-                let message = "a value belongs to one object: write its name in the path instead of *";
+                let message =
+                    "a value must be reported for a single object: replace * in the path with the object's name";
                 return Err(Failure::bad_request(message));
             }
             Some(object) => Some((object.kind.clone(), object.name.clone())),
@@ -234,8 +235,9 @@ impl Call<'_> {
             return Ok(None);
         }
         let known = Kind::ALL.iter().copied().find(|known| known.info().kind == kind && known.info().served);
-        let kind =
-            known.ok_or_else(|| ApiError::NotSupported(format!("objects of kind {kind} have no labels here")))?;
+        let kind = known.ok_or_else(|| {
+            ApiError::NotSupported(format!("label selectors are not supported for objects of kind {kind}"))
+        })?;
         let scope = Scope::namespaced(kind, &path.namespace);
         let page = self.api().list(&Selection { scope, labels: labels.clone(), ..Selection::default() }).await?;
         Ok(Some(page.items.iter().map(|stored| stored.key.name.clone()).collect()))

@@ -136,7 +136,7 @@ impl Call<'_> {
 fn fallback_explanation(stored: &Stored) -> Explanation {
     let node = stored.typed::<Pod>().map(|pod| &pod.spec.node_name).filter(|node| !node.is_empty());
     let (phase, summary) = match node {
-        None => ("Unknown", "no decision about it since the server started".to_owned()),
+        None => ("Unknown", "no decision recorded since the server started".to_owned()),
         Some(node) => ("Bound", format!("placed on {node}; the reasons are no longer available")),
     };
     Explanation { phase: phase.into(), summary, ..Explanation::default() }

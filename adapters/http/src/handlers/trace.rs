@@ -51,7 +51,7 @@ impl Call<'_> {
         let object = Source::parse(self.query.get("object"));
         let subject = object.clone().map(Subject::Object).or_else(|| parse_url(self.query.get("url")));
         let subject =
-            subject.ok_or_else(|| Failure::bad_request("name a URL such as https://shop.example.com/cart"))?;
+            subject.ok_or_else(|| Failure::bad_request("specify a URL such as https://shop.example.com/cart"))?;
         let mut snapshot = Snapshot::default();
         self.list_into(&mut snapshot, vec![all_entries(), all(Kind::Service), all(Kind::EndpointSlice)]).await?;
         let (trace, passage) = subject.follow(&snapshot);

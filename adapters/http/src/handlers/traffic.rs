@@ -67,7 +67,7 @@ pub(crate) async fn traffic_of(service: &ApiService, reader: &ServerReader, entr
     };
     let objects: Vec<Source> = entrances.iter().map(source).collect();
     let traffic = Inquiry { service, user: reader.user.as_ref() }.traffic(&objects).await;
-    traffic.unwrap_or_else(|_| Traffic::unknown("you may not read them, or the store does not respond"))
+    traffic.unwrap_or_else(|_| Traffic::unknown("you are not allowed to read them, or the store is not responding"))
 }
 
 impl Call<'_> {
@@ -79,7 +79,7 @@ impl Call<'_> {
         }
         let objects: Option<Vec<Source>> = self.query.all("object").map(Source::parse).collect();
         let Some(objects) = objects.filter(|objects| (1..=MAX_OBJECTS).contains(&objects.len())) else {
-            let message = format!("name 1 to {MAX_OBJECTS} objects, such as object=Ingress/default/shop");
+            let message = format!("specify 1 to {MAX_OBJECTS} objects, such as object=Ingress/default/shop");
             return Err(Failure::bad_request(message));
         };
         let traffic = Inquiry { service: self.service, user: Some(self.user) }.traffic(&objects).await?;
@@ -112,7 +112,7 @@ impl Inquiry<'_> {
         }
         let namespaces = namespaces(self.service).await?;
         if !traffic.routes.is_empty() {
-            let gap = |server| format!("server {server} does not respond, or runs an earlier release");
+            let gap = |server| format!("server {server} is not responding, or runs an earlier release");
             traffic.gaps.extend(silent.iter().map(gap));
             self.count_requests(&mut traffic, counts, &namespaces);
         }

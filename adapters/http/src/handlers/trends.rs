@@ -42,7 +42,7 @@ impl Call<'_> {
             return Err(self.user.forbidden(&attributes, &reason));
         }
         if self.service.mirrored().is_some() {
-            return Err(Failure::not_supported("a mirror does not record the past of workloads"));
+            return Err(Failure::not_supported("a mirror does not record workload history"));
         }
         let seconds = self.number_within("seconds", 1..=WEEK.as_secs())?.unwrap_or(DEFAULT_SECONDS);
         let steps = self.number_within("steps", 1..=MAX_STEPS)?.unwrap_or(DEFAULT_STEPS);

@@ -85,8 +85,7 @@ impl Call<'_> {
         if wants_placement && !options.dry_run {
             return Err(Failure::invalid_parameter(
                 "placement",
-                "needs dryRun=All: it returns where the pods would be \
-                scheduled",
+                "requires dryRun=All, because it only previews where the pods would be scheduled",
             ));
         }
         let mut stored = self.create_tracked(address, object, &options).await?;

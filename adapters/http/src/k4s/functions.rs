@@ -24,7 +24,7 @@ impl FunctionNames {
         }
         let known = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
         Err(format!(
-            "there is no function {wanted}: this cluster has {known}. A worker that runs a program needs spec.command"
+            "function {wanted} not found: this cluster has {known}. To run a program as a worker, set spec.command"
         ))
     }
 }

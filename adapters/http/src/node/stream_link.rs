@@ -142,7 +142,7 @@ impl LinkBuilder {
         let reader = Reader { frames, space: space.clone(), replies: self.0, unreturned: 0 };
         tokio::spawn(async move {
             if read_frames(body, &received, &credit, &space).await.is_none() {
-                tracing::warn!("closing a stream into a pod: the other side violates the protocol");
+                tracing::warn!("closing a pod stream: the peer violated the protocol");
             }
             credit.close();
             drop(open);

@@ -57,7 +57,11 @@ impl RemoteStreams {
         pod: &Key,
         request: &StreamRequest,
     ) -> Result<PodStream, ApiError> {
-        let full = |_| ApiError::BadRequest(format!("node {node} has {MAX_STREAMS} streams into pods: end some"));
+        let full = |_| {
+            ApiError::BadRequest(format!(
+                "node {node} reached its limit of {MAX_STREAMS} open pod streams: close some and retry"
+            ))
+        };
         let permit = self.permits.clone().try_acquire_owned().map_err(full)?;
         let id = pending.last_id.fetch_add(1, Ordering::Relaxed);
         let (reply, link) = oneshot::channel();

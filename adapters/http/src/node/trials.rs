@@ -31,11 +31,11 @@ async fn outcomes(dialer: Dialer, request: TrialRequest) -> Result<Vec<Outcome>,
         Ok(StreamOutput::Data(json)) => serde_json::from_slice(&json).ok(),
         _ => None,
     };
-    outcomes.ok_or_else(|| ApiError::Unavailable("the response of the node is unreadable".into()))
+    outcomes.ok_or_else(|| ApiError::Unavailable("the node sent an unreadable response".into()))
 }
 
 pub(crate) fn reason(node: &str, error: ApiError) -> String {
-    let too_old = format!("node {node} cannot be asked, since it or its server runs an earlier release of steer");
+    let too_old = format!("cannot query node {node}: the node or its server runs an earlier release of steer");
     match error {
         ApiError::NotSupported(_) => too_old,
         ApiError::BadRequest(message) if message.contains(UNKNOWN_STREAM) => too_old,

@@ -98,7 +98,7 @@ impl TunnelClient {
         *request.method_mut() = Method::CONNECT;
         *request.uri_mut() = target.address.to_string().parse().expect("address and port form a valid authority");
         let pod = HeaderValue::from_str(&target.pod)
-            .map_err(|_| OpenFailure::Refused("the pod's UID is invalid in a header".into()))?;
+            .map_err(|_| OpenFailure::Refused("the pod UID is not a valid header value".into()))?;
         request.headers_mut().insert(POD_HEADER, pod);
         request.headers_mut().insert(PROTOCOL_HEADER, target.protocol());
         let (response, send) = sender.send_request(request, false).map_err(failed)?;

@@ -33,7 +33,7 @@ impl Revocations {
     pub(super) async fn follow(&self, client: &dyn Client, clock: &dyn Clock) -> String {
         loop {
             let Err(error) = self.list_and_watch(client).await;
-            tracing::debug!(%error, "cannot watch the registrations of nodes");
+            tracing::debug!(%error, "failed to watch node registrations");
             match error {
                 ApiError::Unauthorized(reason) => return reason,
                 ApiError::Forbidden { .. } => {

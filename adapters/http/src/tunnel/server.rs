@@ -134,7 +134,7 @@ pub async fn serve_port<F, A>(
                 });
             }
             Err(error) => {
-                tracing::warn!(%error, "accepting a tunnel failed");
+                tracing::warn!(%error, "failed to accept a tunnel connection");
                 tokio::time::sleep(ACCEPT_RETRY_INTERVAL).await;
             }
         }
@@ -165,8 +165,8 @@ where
     let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(buffered(stream))).await??;
     if stream.get_ref().1.alpn_protocol() == Some(PROTOCOL) {
         let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| pki::peer(chain.first()?));
-        require_node(&certificate.ok_or("the client has no certificate with a name")?)?;
-        let links = keys.links.get().ok_or("this node is not routed")?;
+        require_node(&certificate.ok_or("the client did not present a certificate with a name")?)?;
+        let links = keys.links.get().ok_or("this node does not use routed networking")?;
         return links.send(keys.link(stream.into())).await.map_err(|_| "this node is stopping".into());
     }
     tokio::select! {
@@ -192,7 +192,7 @@ where
         pages(Box::new(stream), peer).await;
         return Ok(());
     }
-    require_node(&peer.ok_or("the client has no certificate with a name")?)?;
+    require_node(&peer.ok_or("the client did not present a certificate with a name")?)?;
     let mut builder = h2::server::Builder::new();
     builder.initial_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
     builder.max_concurrent_streams(MAX_STREAMS);

@@ -27,7 +27,7 @@ pub(crate) enum BodyError {
     TooLarge(usize),
     #[error("the request body did not arrive within {} s", .0.as_secs())]
     Timeout(Duration),
-    #[error("reading the request body failed: {0}")]
+    #[error("failed to read the request body: {0}")]
     Interrupted(BoxError),
 }
 

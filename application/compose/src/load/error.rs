@@ -16,7 +16,7 @@ pub(crate) const MAX_MIB: usize = 128;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LoadError {
-    #[error("there is no readable compose.yaml or docker-compose.yml in {directory:?}: name the file with -f")]
+    #[error("there is no readable compose.yaml or docker-compose.yml in {directory:?}: specify the file with -f")]
     NoFile { directory: String },
     #[error("cannot read {file}: {error}")]
     Unreadable { file: Arc<str>, error: io::Error },
@@ -33,14 +33,16 @@ pub enum LoadError {
     DuplicateKey { place: Place, key: String, first: usize },
     #[error("{place}: the tag {tag:?} is unknown: use !reset or !override, or put the value in quotes")]
     UnknownTag { place: Place, tag: String },
-    #[error("{place}: the file is nested too deeply, or its aliases repeat too much: use `extends` for shared keys")]
+    #[error(
+        "{place}: the file is nested too deeply, or its aliases expand too many times: use `extends` for shared keys"
+    )]
     TooLarge { place: Place },
     #[error(
         "{place}: with its variables, ports, `include` and `extends`, the project expands to more than {MAX_MIB} MiB: make \
          it smaller. For very many ports, use `network_mode: host`"
     )]
     OverBudget { place: Place },
-    #[error("{place}: `{key}` leads through more than {MAX_STEPS} steps: make the chain shorter")]
+    #[error("{place}: `{key}` forms a chain of more than {MAX_STEPS} steps: shorten the chain")]
     LongChain { place: Place, key: &'static str },
 
     #[error("{place}: a `${{` must begin ${{NAME}} or ${{NAME:-default}}: write $$ for a dollar sign")]
@@ -52,7 +54,7 @@ pub enum LoadError {
     #[error("{place}: a quote is not closed: close it, or write a backslash before it")]
     OpenQuote { place: Place },
 
-    #[error("{place}: Compose has no key {key:?} here: {}", remedy_for_key(.similar))]
+    #[error("{place}: unknown Compose key {key:?}: {}", remedy_for_key(.similar))]
     UnknownKey { place: Place, key: String, similar: Option<&'static str> },
     #[error("{place}: {key:?} must be {expected}, not {found}")]
     Invalid { place: Place, key: String, expected: &'static str, found: String },
@@ -65,17 +67,17 @@ pub enum LoadError {
 
     #[error("{place}: there are no services: list them below the key `services`")]
     NoServices { place: Place },
-    #[error("{place}: every service has a profile, and none is active: name one with --profile")]
+    #[error("{place}: every service has a profile, and none is active: enable one with --profile")]
     NoActiveService { place: Place },
     #[error("{place}: the service {service:?} has no image: add `image` or `build`")]
     NoImage { place: Place, service: String },
     #[error("{place}: {name:?} is not defined: add it to the top-level `{section}`, or correct the name")]
     Undefined { place: Place, section: &'static str, name: String },
-    #[error("{place}: the service {name:?} is not active: name its profile with --profile, or add `required: false`")]
+    #[error("{place}: the service {name:?} is not active: enable its profile with --profile, or add `required: false`")]
     InactiveService { place: Place, name: String },
     #[error("{place}: the {what} {name:?} is used twice: change one of them")]
     UsedTwice { place: Place, what: &'static str, name: String },
-    #[error("{place}: `{key}` leads in a circle, {}: remove one step", .steps.join(" -> "))]
+    #[error("{place}: `{key}` forms a cycle ({}): remove one of the references", .steps.join(" -> "))]
     Cycle { place: Place, key: &'static str, steps: Vec<String> },
 }
 
@@ -86,7 +88,7 @@ fn in_brackets(reason: &Option<String>) -> String {
 fn remedy_for_key(similar: &Option<&'static str>) -> String {
     match similar {
         Some(similar) => format!("did you mean `{similar}`?"),
-        None => "check its indentation, or remove it. Keys of your own begin with x-".to_owned(),
+        None => "check its indentation, or remove it. Custom keys must start with x-".to_owned(),
     }
 }
 

@@ -42,7 +42,7 @@ pub(crate) fn boolean(node: &Node) -> Result<bool, LoadError> {
 }
 
 pub(crate) fn count(node: &Node) -> Result<u32, LoadError> {
-    parsed(node, "a whole number from 0", |text| text.parse().ok())
+    parsed(node, "a non-negative integer", |text| text.parse().ok())
 }
 
 /// Reads a limit for which -1 means none.

@@ -74,7 +74,7 @@ pub(crate) fn mount(node: &mut Node, warnings: &mut Vec<Warning>) -> Result<(), 
 
 fn long_mount(text: &str, node: &Node, warnings: &mut Vec<Warning>) -> Result<Node, LoadError> {
     if text.contains(":\\") || text.starts_with(".\\") {
-        return Err(node.invalid("a path of Linux, like ./folder:/path"));
+        return Err(node.invalid("a Linux path, such as ./folder:/path"));
     }
     let parts: Vec<&str> = text.split(':').collect();
     if parts.len() > 3 || parts.contains(&"") {

@@ -90,9 +90,9 @@ fn likely_mistakes_are_warned_of_once() {
 
     let warnings: Vec<String> = project.warnings.iter().map(Warning::to_string).collect();
     assert_eq!(warnings.len(), 3, "{warnings:?}");
-    assert!(warnings[0].starts_with("docker-compose.yml is not read, since there is also compose.yaml"));
+    assert!(warnings[0].starts_with("docker-compose.yml is ignored because compose.yaml also exists"));
     assert!(warnings[1].starts_with("compose.yaml:4: the variable WHO is not set"));
-    assert!(warnings[2].starts_with("compose.yaml:6: no shell runs this command, so it ends before '&'"));
+    assert!(warnings[2].starts_with("compose.yaml:6: this command is not run by a shell, so it is cut off at '&'"));
 }
 
 #[test]

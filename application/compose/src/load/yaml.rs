@@ -97,7 +97,10 @@ impl<'a> Builder<'a> {
 
     fn alias(&mut self, anchor: usize, key: &str, place: Place, depth: usize) -> Result<Node, LoadError> {
         let Some(original) = self.anchors.get(&anchor) else {
-            return Err(LoadError::Syntax { place, message: "the alias is part of its own anchor".to_owned() });
+            return Err(LoadError::Syntax {
+                place,
+                message: "an alias cannot refer to the anchor that contains it".to_owned(),
+            });
         };
         self.copied_bytes += memory(original);
         if self.copied_bytes > MAX_COPIED_BYTES || depth + height(original) > MAX_DEPTH {

@@ -50,9 +50,12 @@ pub struct Project {
 pub enum Warning {
     #[error("{place}: the variable {name} is not set, so it is empty: set it in .env, or write $$ for a dollar sign")]
     UnsetVariable { place: Place, name: String },
-    #[error("{ignored} is not read, since there is also {used}: remove one, or name the file with -f")]
+    #[error("{ignored} is ignored because {used} also exists: remove one, or specify the file with -f")]
     SeveralFiles { used: String, ignored: String },
-    #[error("{place}: no shell runs this command, so it ends before {operator:?}, as in Docker: write sh -c \"...\"")]
+    #[error(
+        "{place}: this command is not run by a shell, so it is cut off at {operator:?}, as in Docker: write sh -c \
+         \"...\""
+    )]
     ShellOperator { place: Place, operator: char },
     #[error(
         "{place}: the mount option {option:?} has no effect, as in Docker: write one such as ro, z, nocopy or rshared"

@@ -30,17 +30,17 @@ const MAX_ENTRIES: usize = 500;
 pub(super) enum Obstacle {
     #[error("is writable")]
     Writable,
-    #[error("is written by a service")]
+    #[error("is written to by a service")]
     Written,
-    #[error("follows the mounts of its host")]
+    #[error("uses mount propagation")]
     Propagated,
-    #[error("is outside of the project's folder")]
+    #[error("is outside the project directory")]
     Outside,
-    #[error("is a path of the node since an earlier apply")]
+    #[error("was mounted from the node by an earlier apply")]
     Earlier,
     #[error("has more than 1 MiB or {MAX_ENTRIES} files")]
     TooLarge,
-    #[error("leads out of the project's folder by the link {}", .0.display())]
+    #[error("points outside the project directory through the symlink {}", .0.display())]
     LinkOutside(PathBuf),
     #[error("contains {}, which is not a regular file with a UTF-8 name", .0.display())]
     Special(PathBuf),
@@ -55,11 +55,13 @@ impl Obstacle {
                 "add `:ro` if the service only reads it, or use a named volume, or COPY it into the image"
             }
             Obstacle::Written | Obstacle::Propagated => "use a named volume",
-            Obstacle::Outside => "move it there and add `:ro`, or use a named volume, or COPY it into the image",
-            Obstacle::Earlier => "`steer deploy` sends the files of this machine instead",
+            Obstacle::Outside => {
+                "move it into the project directory and add `:ro`, or use a named volume, or COPY it into the image"
+            }
+            Obstacle::Earlier => "use `steer deploy` to send the files from this machine instead",
             Obstacle::TooLarge => "COPY it into the image, or use a named volume",
             Obstacle::LinkOutside(_) | Obstacle::Special(_) => "remove that, or COPY the files into the image",
-            Obstacle::Unreadable { .. } => "name files that you may read, or use a named volume",
+            Obstacle::Unreadable { .. } => "use files that you have permission to read, or use a named volume",
         }
     }
 

@@ -96,12 +96,12 @@ pub(super) fn annotations(
             valid.insert(key.clone(), value.clone());
         } else {
             let rule = "use up to 63 letters, digits, `-`, `_` and `.`";
-            report.warn(place, format!("the label {key:?} is left out: {rule}"));
+            report.warn(place, format!("the label {key:?} is ignored: {rule}"));
         }
     }
     if labels.keys().any(|key| key.starts_with("traefik.")) {
         let key = traefik::extension(labels).unwrap_or_else(|| format!("{EXTENSION}: {{host: NAME}}"));
-        report.warn(place, format!("no proxy reads the labels for Traefik: write `{key}` for a host name"));
+        report.warn(place, format!("Traefik labels are not read by any proxy: use `{key}` to set a host name"));
     }
     valid
 }

@@ -176,7 +176,7 @@ pub(super) fn file_objects(project: &Project, files: &dyn Files, report: &mut Re
             let name = names::shared_name(key, &entry.name, entry.external, &entry.keys);
             if entry.external {
                 let kind = kind.object_kind();
-                let need = format!("create the {kind} {name} with the key {key} in the namespace, or name a `file`");
+                let need = format!("create the {kind} {name} with the key {key} in the namespace, or set `file`");
                 report
                     .warn(entry.keys.of("external"), format!("Docker secrets and configs are not accessible: {need}"));
             } else if let Some(content) = content(entry, files, report) {
@@ -196,13 +196,16 @@ fn content(entry: &FileObject, files: &dyn Files, report: &mut Report) -> Option
         Some(path) => match files.read(path) {
             Ok(content) => content,
             Err(error) => {
-                report.refuse(place, format!("cannot read {}: {error}: name a file that you may read", path.display()));
+                report.refuse(
+                    place,
+                    format!("cannot read {}: {error}: use a file that you have permission to read", path.display()),
+                );
                 return None;
             }
         },
     };
     if content.len() > MAX_FILE_BYTES {
-        report.refuse(place, "a secret or config may have at most 1 MiB: list this file in `volumes` instead");
+        report.refuse(place, "a secret or config must not exceed 1 MiB: list this file in `volumes` instead");
         return None;
     }
     Some(content)

@@ -32,7 +32,7 @@ pub(super) fn without_socket(project: &Project) -> String {
     let keys =
         if keys.is_empty() { "each web service `x-steersman: {host: NAME}`".to_owned() } else { keys.join(", ") };
     format!(
-        "there is no Docker engine, and so no socket: remove this service or give it a profile. Instead of a proxy \
-         that reads labels, give {keys}"
+        "there is no Docker engine, so there is no Docker socket: remove this service or give it a profile. Instead of \
+         a proxy that reads labels, give {keys}"
     )
 }

@@ -218,7 +218,7 @@ fn restart(pod: &Pod<'_>, report: &mut Report) -> Restart {
         if is_set {
             report.warn(
                 policy.keys.of(key),
-                format!("{key} has no effect: the delay grows with each failure: remove it"),
+                format!("{key} has no effect because the delay grows with each failure: remove it"),
             );
         }
     }
@@ -244,8 +244,10 @@ fn limit_if_awaited(pod: &Pod<'_>, restart: Restart, report: &mut Report) -> Res
     let service = pod.service;
     let place = service.deploy.restart_policy.as_ref().map_or(service.keys.of("restart"), |policy| &policy.keys.place);
     let remedy = "write `restart: \"no\"`, or `on-failure:N` for retries";
-    report
-        .warn(place, format!("{} has to complete for another service, so it cannot always restart: {remedy}", pod.key));
+    report.warn(
+        place,
+        format!("another service waits for {} to complete, so it cannot always restart: {remedy}", pod.key),
+    );
     Restart::No
 }
 
@@ -254,7 +256,7 @@ fn report_deploy(service: &Service, kind: Kind, report: &mut Report) {
     let deploy = &service.deploy;
     if deploy.mode.as_deref().is_some_and(|mode| mode.starts_with("global")) {
         let remedy = "for a pod on each node, print the manifests with `steer convert` and make it a DaemonSet";
-        report.warn(deploy.keys.of("mode"), format!("a global service runs once in the cluster: {remedy}"));
+        report.warn(deploy.keys.of("mode"), format!("a global service runs only one replica in the cluster: {remedy}"));
     }
     let update = &deploy.update_config;
     let is_concurrent =

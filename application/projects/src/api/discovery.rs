@@ -164,7 +164,9 @@ impl Discovery {
             word.len() > 2 && (plural.starts_with(word) || word.starts_with(plural.trim_end_matches('s')))
         });
         match similar {
-            Some(similar) => bail!("the server doesn't have a resource type {word:?}; it has {}", similar.qualified()),
+            Some(similar) => {
+                bail!("the server doesn't have a resource type {word:?}; available types: {}", similar.qualified())
+            }
             None => bail!("the server doesn't have a resource type {word:?}"),
         }
     }
@@ -210,7 +212,7 @@ impl Discovery {
         if others.is_empty() {
             bail!("no matches for kind {kind:?} in version {api_version:?}: the server does not serve it");
         }
-        bail!("no matches for kind {kind:?} in version {api_version:?}: the server has it in {}", others.join(", "));
+        bail!("no matches for kind {kind:?} in version {api_version:?}: it is available in {}", others.join(", "));
     }
 }
 
@@ -248,7 +250,7 @@ mod tests {
         let unknown = discovery.find("deploymints").expect_err("unknown").to_string();
         assert_eq!(unknown, "the server doesn't have a resource type \"deploymints\"");
         let near = discovery.find("podes").expect_err("unknown").to_string();
-        assert_eq!(near, "the server doesn't have a resource type \"podes\"; it has pods");
+        assert_eq!(near, "the server doesn't have a resource type \"podes\"; available types: pods");
         assert!(discovery.find("pods/log").is_err() && discovery.find("").is_err());
     }
 
@@ -259,7 +261,7 @@ mod tests {
         assert_eq!(all, ["pods", "deployments"]);
         assert!(discovery.of_kind("apps/v1", "Deployment").is_ok());
         let old = discovery.of_kind("apps/v1beta1", "Deployment").expect_err("old").to_string();
-        assert!(old.ends_with("the server has it in apps/v1"), "{old}");
+        assert!(old.ends_with("it is available in apps/v1"), "{old}");
         assert!(discovery.of_kind("v1", "Nope").is_err());
         let cased = discovery.of_kind("apps/v1", "deployment").expect_err("another word").to_string();
         assert!(cased.ends_with("did you mean Deployment?"), "{cased}");

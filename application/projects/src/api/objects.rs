@@ -72,10 +72,7 @@ impl Chunks<'_> {
         let Some(next) = &self.next else { return Ok(None) };
         let chunk = self.api.json(self.call.clone().query("limit", CHUNK_SIZE).continue_from(next)).await?;
         let token = chunk["metadata"]["continue"].as_str().filter(|token| !token.is_empty()).map(str::to_owned);
-        anyhow::ensure!(
-            token.is_none() || token != self.next,
-            "the server returns the same chunk of the list repeatedly"
-        );
+        anyhow::ensure!(token.is_none() || token != self.next, "the server keeps returning the same page of the list");
         self.next = token;
         Ok(Some(chunk))
     }

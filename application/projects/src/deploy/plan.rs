@@ -48,7 +48,7 @@ pub struct Plan {
 
 /// The errors of the dry runs. They are printed only if no other release explains them.
 #[derive(Debug, thiserror::Error)]
-#[error("the cluster refuses {} objects", .0.len())]
+#[error("the cluster rejected {} objects", .0.len())]
 struct Refusals(Vec<anyhow::Error>);
 
 pub(super) fn reference(manifest: &Value) -> Reference {
@@ -109,7 +109,7 @@ impl Planner<'_> {
             let reference = reference(&document.object);
             ensure!(
                 references.insert(reference.clone()),
-                "{}: {reference} is there twice: remove one",
+                "{}: {reference} is defined twice: remove one",
                 document.origin
             );
         }
@@ -199,7 +199,9 @@ impl Planner<'_> {
         let notable: Vec<String> =
             others.filter(|other| !PERMANENT.contains(&other.kind.as_str())).map(|other| other.to_string()).collect();
         if !notable.is_empty() {
-            self.api.host.note(format!("note: no undo or rollback covers these objects: {}", notable.join(", ")));
+            self.api
+                .host
+                .note(format!("note: these objects are not restored by an undo or rollback: {}", notable.join(", ")));
         }
         apply_documents(self.api, documents, Some(self.history.namespace), ApplyOptions::PLAIN).await
     }
@@ -230,8 +232,8 @@ impl Planner<'_> {
         let lost: Vec<String> = dropped.iter().filter(|it| is_workload(it)).map(Reference::to_string).collect();
         ensure!(
             keeps_a_workload || lost.is_empty(),
-            "these files have no workload of the project {}, and would delete {}: name another project with --project, \
-             or delete those first",
+            "these files contain none of the workloads in project {}, so deploying would delete {}: choose another \
+             project with --project, or delete those workloads first",
             self.history.project,
             lost.join(", ")
         );
@@ -246,6 +248,6 @@ fn keep_job(host: &Host, document: &mut Document) {
         && spec.remove("ttlSecondsAfterFinished").is_some()
     {
         let origin = &document.origin;
-        host.note(format!("note: {origin}: ttlSecondsAfterFinished is left out, so that the Job runs only once"));
+        host.note(format!("note: {origin}: ttlSecondsAfterFinished is ignored so that the Job runs only once"));
     }
 }

@@ -84,14 +84,14 @@ impl Preview {
         }
         let deadline = api.host.monotonic() + NAMESPACE_TIMEOUT;
         while api.host.monotonic() < deadline {
-            let preview = api.find(ApiRequest::get(path.clone())).await?.context("the preview has expired at once")?;
+            let preview = api.find(ApiRequest::get(path.clone())).await?.context("the preview expired immediately")?;
             let PreviewStatus { namespace, refusal } = WithStatus::deserialize(&preview)?.status;
             if let Some(refusal) = refusal {
                 api.find(ApiRequest::delete(path, &json!({}))).await?;
                 bail!("{refusal}");
             }
             if let Some(namespace) = namespace {
-                api.host.show(&format!("preview {} has the namespace {namespace} until {expires_at}", self.name));
+                api.host.show(&format!("preview {} uses the namespace {namespace} until {expires_at}", self.name));
                 return Ok(namespace);
             }
             api.host.sleep(POLL_INTERVAL).await;

@@ -12,7 +12,7 @@ pub async fn fetch(api: &ApiClient, query: &Query) -> anyhow::Result<Trends> {
     match api.json(request).await {
         Ok(response) => Ok(serde_json::from_value(response)?),
         Err(error) if has_status(&error, 404) => {
-            Err(anyhow!("the server keeps no workload history: it is Kubernetes, or an earlier release of steer"))
+            Err(anyhow!("the server does not keep workload history: it is Kubernetes, or an earlier release of steer"))
         }
         Err(error) => Err(error),
     }

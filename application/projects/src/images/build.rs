@@ -232,7 +232,7 @@ fn without_sources(
     dockerfile: &Path,
     earlier: Option<Image>,
 ) -> anyhow::Result<Option<Image>> {
-    let cause = format!("there is no {}", dockerfile.display());
+    let cause = format!("{} does not exist", dockerfile.display());
     let written = &project.services[service];
     let may_pull = written.image.is_some() && written.pull_policy.as_deref() != Some("build");
     ensure!(may_pull, "{cause}: correct `context` or `dockerfile`");
@@ -243,8 +243,8 @@ fn without_sources(
 fn warn_of_fallback(host: &Host, project: &Project, service: &str, earlier: Option<&Image>, detail: &str) {
     let place = project.services[service].keys.of("build");
     let name = image_name(project, service);
-    let source = if earlier.is_some() { "that the node has" } else { "of its registry" };
-    host.note(format!("Warning: {place}: {service} is not built, and runs the image {name} {source}: {detail}"));
+    let source = if earlier.is_some() { "already on the node" } else { "from its registry" };
+    host.note(format!("Warning: {place}: {service} was not built and will run the image {name} {source}: {detail}"));
 }
 
 #[cfg(test)]
@@ -283,6 +283,6 @@ services:
         let file = Path::new("/shop/Dockerfile");
         assert_eq!(without_sources(&host(), &project(), "n", file, None).unwrap(), None);
         let error = without_sources(&host(), &project(), "z", file, None).unwrap_err();
-        assert!(error.to_string().starts_with("there is no /shop/Dockerfile: "), "{error}");
+        assert!(error.to_string().starts_with("/shop/Dockerfile does not exist: "), "{error}");
     }
 }

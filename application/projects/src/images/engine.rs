@@ -46,7 +46,7 @@ pub(crate) async fn pin_built_image(
     };
     let remote_store = images.remote_store(namespace);
     let images = remote_store.as_deref().unwrap_or(images);
-    let failed = || format!("cannot take the image {written_name} from {}", builder.name());
+    let failed = || format!("failed to import the image {written_name} from {}", builder.name());
     let present = images.find(&name).await.with_context(failed)?;
     let image = match present.filter(|image| image.id == id || image.digest == id) {
         Some(image) => image,
@@ -71,7 +71,7 @@ pub(crate) async fn note_unused_build(host: &Host, written_name: &str, used: Opt
         Some(_) => "the node will run its own copy",
         None => "the nodes will pull that image, or use a copy they already have",
     };
-    host.note(format!("note: {} has built {written_name} here, but {origin}. {remedy}", builder.name()));
+    host.note(format!("note: {} built {written_name} here, but {origin}. {remedy}", builder.name()));
 }
 
 /// Returns the image that the builder has under a name, or else `present`. An image that has come to the node in another
@@ -98,7 +98,7 @@ pub(crate) async fn from_builder(
         return Ok(present);
     }
     let loaded = builder.export(written_name, &id, name, images).await;
-    let image = loaded.with_context(|| format!("cannot take the image {written_name} from {}", builder.name()))?;
+    let image = loaded.with_context(|| format!("failed to import the image {written_name} from {}", builder.name()))?;
     host.note(format!("image {written_name} loaded from {}", builder.name()));
     if let Some(mark) = &mark {
         images.remove(mark).await?;

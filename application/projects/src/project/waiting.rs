@@ -262,10 +262,10 @@ impl Wait {
             match Stage::of(pod) {
                 // A Job may have further attempts.
                 Stage::Exited(code @ 1..) if service.kind != Kind::Job || service.outcome.is_some() => {
-                    return failure(format!("has exited with {code}"));
+                    return failure(format!("exited with code {code}"));
                 }
                 Stage::Restarting(code) if self.until != Until::Ready && is_backing_off(pod) => {
-                    return failure(format!("has exited with {code} again and again"));
+                    return failure(format!("keeps exiting with code {code}"));
                 }
                 Stage::Running { is_ready: false }
                     if service.kind != Kind::Job

@@ -131,7 +131,7 @@ impl History<'_> {
         if self.withdraw(release).await {
             return Err(error.context("cannot store the objects of the release, so nothing was changed"));
         }
-        Err(error.context("cannot store the objects of the release: `steer releases` shows whether it has started"))
+        Err(error.context("cannot store the objects of the release: `steer releases` shows whether it started"))
     }
 
     /// Deletes a release that the controller has not started. Returns whether it has.
@@ -154,7 +154,9 @@ impl History<'_> {
             let path = format!("{}/{name}", path_of(Kind::Secret, Some(self.namespace)));
             let secret = match self.api.find(ApiRequest::get(path)).await {
                 Err(error) if has_status(&error, 403) => {
-                    return Err(error.context("the objects of a release are in Secrets, which need the role `edit`"));
+                    return Err(
+                        error.context("a release's objects are stored in Secrets, which require the `edit` role")
+                    );
                 }
                 found => found?,
             };

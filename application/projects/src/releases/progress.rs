@@ -88,19 +88,19 @@ async fn show_progress(history: History<'_>, release: &Release) -> anyhow::Resul
                 bail!("release {name} is running, but its site is still down: {}", status.message);
             }
             Phase::Succeeded => {
-                history.api.host.show(&format!("release {name} has succeeded: {}", status.message));
+                history.api.host.show(&format!("release {name} succeeded: {}", status.message));
                 return Ok(());
             }
             Phase::Undoing | Phase::Undone | Phase::Failed => {
                 if !has_shown_cause || status.phase == Phase::Failed {
-                    history.api.host.note(format!("error: release {name} has failed: {}", status.message));
+                    history.api.host.note(format!("error: release {name} failed: {}", status.message));
                 }
                 if !has_shown_cause {
                     explain(history, &status, &filter).await;
                 }
                 has_shown_cause = true;
                 if status.phase == Phase::Undone {
-                    history.api.host.note(format!("release {name} is undone. Changes to data are not rolled back."));
+                    history.api.host.note(format!("release {name} was undone. Changes to data are not rolled back."));
                 }
                 if status.phase.is_final() {
                     return Err(AlreadyPrinted(1).into());
@@ -128,7 +128,7 @@ async fn explain(history: History<'_>, status: &Status, filter: &Filter) {
 async fn print_log(history: History<'_>, name: &ContainerName, filter: &Filter) {
     let ContainerName { pod, container } = name;
     match last_lines(history.api, history.namespace, pod, container, LOG_LINES).await {
-        Ok(log) if log.trim().is_empty() => history.api.host.note(format!("pod {pod} has written no log")),
+        Ok(log) if log.trim().is_empty() => history.api.host.note(format!("pod {pod} has no log output")),
         Ok(log) => {
             history.api.host.note(format!("the log of pod {pod} ends with:"));
             filter.text(&log).lines().for_each(|line| history.api.host.note(format!("  {line}")));
@@ -178,7 +178,7 @@ impl<'a> Poll<'a> {
             && host.elapsed(self.changed) > UNSEEN_TIMEOUT
             && self.history.withdraw(&latest).await
         {
-            bail!("the leader has not started release {name}: update all servers, which `steer cluster status` lists");
+            bail!("the leader has not started release {name}: update all servers (see `steer cluster status`)");
         }
         Ok(Some(latest.status.unwrap_or_default()))
     }

@@ -7,8 +7,8 @@ use anyhow::{Context as _, bail, ensure};
 use std::time::Duration;
 use steersman_application::releases::{DEFAULT_TIMEOUT_SECONDS, Phase, Record, Release, Spec, current};
 
-const NOTHING_SUCCEEDED: &str = "no release of the project has succeeded, so there is nothing to return to. To stop a \
-                                 first release, run `steer delete release NAME`";
+const NOTHING_SUCCEEDED: &str = "no release of the project has succeeded, so there is nothing to roll back to. To stop \
+    a first release, run `steer delete release NAME`";
 
 /// Which release to return to, and how. The defaults are those of `steer rollback`.
 #[derive(Clone, Debug)]
@@ -53,7 +53,7 @@ pub async fn rollback(
             && !options.waivers.no_site_checks
         {
             let name = &other.metadata.name;
-            host.show(&format!("release {name} by {} is already returning to release {target}", author(other)));
+            host.show(&format!("release {name} by {} is already rolling back to release {target}", author(other)));
             return progress::follow(history, other, interrupt).await;
         }
         let target = match options.number {
@@ -69,7 +69,7 @@ pub async fn rollback(
         let number = target.spec.number;
         ensure!(
             unfinished.is_empty() || target.phase() == Phase::Succeeded,
-            "release {number} has not succeeded, so there is nothing to return to: `steer releases` lists the others"
+            "release {number} has not succeeded, so you cannot roll back to it: see `steer releases` for the others"
         );
         let spec = Spec {
             project: history.project.to_owned(),
@@ -82,7 +82,7 @@ pub async fn rollback(
         for aborted in unfinished {
             host.show(&format!("aborting release {} by {}", aborted.metadata.name, author(aborted)));
         }
-        host.show(&format!("release {} returns to release {number}", release.metadata.name));
+        host.show(&format!("release {} rolls back to release {number}", release.metadata.name));
         host.note(format!("note: {DATA_NOTE}"));
         return progress::follow(history, &release, interrupt).await;
     }
@@ -114,7 +114,7 @@ async fn last_good<'a>(history: History<'_>, all: &'a [Release]) -> anyhow::Resu
     }
     match last_rolled_back {
         Some(bad) => bail!(
-            "release {bad} was already rolled back, and no earlier good release is kept: to return to it anyway, run \
+            "release {bad} was already rolled back, and no earlier good release is retained: to restore it anyway, run \
              `steer rollback {bad}`"
         ),
         None => bail!("release {number} is running, and no good release with different objects is kept"),

@@ -51,9 +51,9 @@ pub async fn project(api: &ApiClient, namespace: &str, requested: Option<&str>) 
     let known = Vec::from_iter(projects.iter().map(String::as_str)).join(", ");
     match named.or(of_folder).or(only) {
         _ if projects.is_empty() => {
-            bail!("the namespace {namespace} has no releases: name another with --namespace, or run `steer deploy`")
+            bail!("the namespace {namespace} has no releases: select another with --namespace, or run `steer deploy`")
         }
         Some(project) if projects.contains(&project) => Ok(project),
-        Some(_) | None => bail!("the namespace {namespace} has releases of {known}: name one with --project"),
+        Some(_) | None => bail!("the namespace {namespace} has releases of {known}: select one with --project"),
     }
 }

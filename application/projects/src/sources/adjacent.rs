@@ -29,7 +29,7 @@ impl AdjacentManifests {
     /// Adds the manifests of a directory, except for those that another source of the command line names.
     pub(super) fn add(&mut self, host: &Host, directory: &Path, recursive: bool, named: &[PathBuf]) {
         let paths = files::expand(host, directory, recursive, files::ENDINGS).unwrap_or_else(|error| {
-            host.note(format!("Warning: the manifests beside the Compose file are left out: {error:#}"));
+            host.note(format!("Warning: skipping the manifests next to the Compose file: {error:#}"));
             Vec::new()
         });
         let named = named_apart_from(host, directory, named);
@@ -42,7 +42,7 @@ impl AdjacentManifests {
             }
             match files::read_file(host, &path) {
                 Ok(text) => self.add_file(path, text),
-                Err(error) => host.note(format!("Warning: a file is left out: {}", format_causes(&error))),
+                Err(error) => host.note(format!("Warning: skipping a file: {}", format_causes(&error))),
             }
         }
     }
@@ -81,7 +81,7 @@ impl AdjacentManifests {
             let (api_version, kind) = files::object_kind(&document.object);
             match discovery.of_kind(api_version, kind) {
                 Err(error) if !definitions.iter().any(|definition| defines(definition, api_version, kind)) => {
-                    host.note(format!("Warning: {} is left out: {error}", document.origin));
+                    host.note(format!("Warning: skipping {}: {error}", document.origin));
                 }
                 _ => served.push(document.clone()),
             }
@@ -91,7 +91,7 @@ impl AdjacentManifests {
 
     fn documents(&self, host: &Host) -> Vec<Document> {
         for (directory, refusal) in &self.of_other_tools {
-            host.note(format!("Warning: the manifests in {} are left out: {refusal}", directory.display()));
+            host.note(format!("Warning: skipping the manifests in {}: {refusal}", directory.display()));
         }
         let mut documents = Vec::new();
         for AdjacentFile { path, text } in &self.files {
@@ -101,7 +101,7 @@ impl AdjacentManifests {
             let origin = path.display().to_string();
             match files::parse(host, &origin, text) {
                 Ok(parsed) => documents.extend(without_converted(host, parsed, &origin)),
-                Err(error) => host.note(format!("Warning: {origin} is left out: {}", format_causes(&error))),
+                Err(error) => host.note(format!("Warning: skipping {origin}: {}", format_causes(&error))),
             }
         }
         documents
@@ -135,7 +135,7 @@ fn without_converted(host: &Host, documents: Vec<Document>, file: &str) -> Vec<D
     let (converted, others): (Vec<_>, Vec<_>) = documents.into_iter().partition(is_converted);
     if !converted.is_empty() {
         host.note(format!(
-            "note: the objects of {file} with the label {PROJECT_LABEL} are left out, since they come from a Compose file"
+            "note: skipping the objects in {file} with the label {PROJECT_LABEL}, because they come from a Compose file"
         ));
     }
     others
@@ -148,7 +148,7 @@ fn without_clashes(host: &Host, mut documents: Vec<Document>, others: &[Document
     let origins: BTreeMap<_, _> = others.map(|other| (identity(other, namespace), &other.origin)).collect();
     documents.retain(|document| {
         let Some(other) = origins.get(&identity(document, namespace)) else { return true };
-        host.note(format!("Warning: {} is left out, since {other} describes the same object", document.origin));
+        host.note(format!("Warning: skipping {} because {other} describes the same object", document.origin));
         false
     });
     documents

@@ -165,7 +165,7 @@ impl Cluster {
         }
         self.stop_nodes.send_replace(Stop::KillPods);
         if tokio::time::timeout(KILL_TIMEOUT, self.stop_all_nodes()).await.is_err() {
-            tracing::warn!("some pods did not end; the next start adopts them");
+            tracing::warn!("some pods did not stop; they will be adopted on the next start");
         }
     }
 

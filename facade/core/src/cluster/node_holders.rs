@@ -163,7 +163,7 @@ impl Holder {
                 Err(error) => Err(error),
             };
             if let Err(error) = result {
-                tracing::debug!(%error, "cannot confirm that this server holds its nodes: retrying");
+                tracing::debug!(%error, "cannot confirm that this server still owns its nodes; retrying");
                 self.handle.clock().sleep(RETRY_INTERVAL).await;
             }
         }
@@ -198,7 +198,8 @@ fn replace_last_start(data_dir: &Path, start: &str) -> Option<String> {
     let path = data_dir.join(HOLDER_FILE);
     let previous = std::fs::read_to_string(&path).ok();
     if let Err(error) = steersman_store::write_whole(&path, |file| file.write_all(start.as_bytes())) {
-        tracing::warn!(path = %path.display(), %error, "cannot write the file: a start after a crash will be slower");
+        tracing::warn!(path = %path.display(), %error, "failed to write the file; restarting after a crash will be \
+            slower");
     }
     previous
 }

@@ -27,7 +27,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 const ENDED: &str =
-    "its control loops ended when the cluster stopped, or when the tokio runtime that started it shut down";
+    "the control loops stopped because the cluster stopped, or the tokio runtime that started it shut down";
 
 impl ClusterBuilder {
     /// Starts the cluster, and returns once the API is responding and the nodes in this process are registered.
@@ -176,7 +176,8 @@ pub(super) async fn consensus(
         if leadership.is_self && leadership.term < stored {
             let term = leadership.term;
             let message = format!(
-                "the consensus leads in term {term}, but the store is at term {stored}: start from a higher term"
+                "the consensus leader is in term {term}, but the store is already at term {stored}: start from a \
+                 higher term"
             );
             return Err(ApiError::BadRequest(message).into());
         }

@@ -205,8 +205,8 @@ pub(super) fn check_repositories(options: &ClusterBuilder) -> Result<(), StartEr
     #[cfg(feature = "postgres")]
     let is_shared = is_shared || matches!(options.storage, Storage::Postgres(_));
     if options.repositories.is_some() && is_shared {
-        let problem = "`repositories` are for a single server, but `join` and a `store` in Raft or PostgreSQL are for \
-            several: leave out one or the other";
+        let problem = "`repositories` require a single server, but `join` and a Raft or PostgreSQL `store` are for \
+            multiple servers: remove one or the other";
         return Err(ApiError::BadRequest(problem.into()).into());
     }
     Ok(())
@@ -216,13 +216,13 @@ pub(super) fn check_repositories(options: &ClusterBuilder) -> Result<(), StartEr
 pub(super) fn check_consensus(options: &ClusterBuilder) -> Result<(), StartError> {
     let problem = match () {
         () if options.consensus.is_some() && is_replicated(options) => {
-            "the store `raft` has its own consensus: select another store, or leave out `consensus`"
+            "the `raft` store provides its own consensus: select another store, or remove `consensus`"
         }
         #[cfg(feature = "redis")]
         () if options.redis.is_some()
             && (options.consensus.is_some() || !matches!(options.storage, Storage::Postgres(_))) =>
         {
-            "`redis` needs a `store` in PostgreSQL, and no other consensus"
+            "`redis` requires a PostgreSQL `store` and cannot be combined with another consensus"
         }
         () => return Ok(()),
     };

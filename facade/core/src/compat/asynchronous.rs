@@ -144,7 +144,8 @@ impl AsyncOrchestrator {
     /// See [`KubernetesOrchestrator::append_log_entry`](super::KubernetesOrchestrator::append_log_entry).
     pub async fn append_log_entry(&self, entry: impl Serialize) -> bool {
         let Some(entry) = log_error(serde_json::to_value(entry)) else { return false };
-        let Some(consensus) = log_error(self.consensus.as_ref().ok_or("the log of an existing cluster is its own"))
+        let Some(consensus) =
+            log_error(self.consensus.as_ref().ok_or("cannot append to the log of an existing cluster"))
         else {
             return false;
         };

@@ -90,7 +90,7 @@ impl Live {
         };
         let thread = thread::Builder::new().name("orchestrator".into()).stack_size(STACK_SIZE);
         thread.spawn(body).map_err(StartError::Threads)?;
-        let lost = || Err(StartError::Threads(std::io::Error::other("the thread of the cluster has ended")));
+        let lost = || Err(StartError::Threads(std::io::Error::other("the cluster thread exited")));
         let (orchestrator, runtime) = started_rx.recv().unwrap_or_else(|_| lost())?;
         Ok((orchestrator, Live { runtime, stop, ended: Mutex::new(ended) }))
     }

@@ -315,11 +315,7 @@ impl KubernetesOrchestrator {
     pub fn try_schedule_pod(&self, pod: Pod) -> Result<Pod, NotScheduled> {
         let result = self.call(async move |k8s: AsyncOrchestrator| k8s.try_schedule_pod(pod).await);
         result.unwrap_or_else(|| {
-            Err(NotScheduled::NoNode(
-                "the cluster has ended, or the call came from one of its \
-            own tasks"
-                    .into(),
-            ))
+            Err(NotScheduled::NoNode("the cluster has stopped, or the call came from one of its own tasks".into()))
         })
     }
 

@@ -37,7 +37,7 @@ pub enum NotConfigured {
 impl NotConfigured {
     pub(super) fn ended() -> Self {
         NotConfigured::Api(ApiError::Unavailable(
-            "the cluster has ended, or the call came from one of its own tasks".into(),
+            "the cluster has stopped, or the call came from one of its own tasks".into(),
         ))
     }
 }

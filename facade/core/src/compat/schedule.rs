@@ -174,7 +174,7 @@ impl AsyncOrchestrator {
                 result => return result,
             }
         }
-        Err(ApiError::Unavailable("the pods change faster than they can be deleted".into()))
+        Err(ApiError::Unavailable("the pods are changing faster than they can be deleted".into()))
     }
 
     async fn delete_if_unchanged(&self, pods: &[Object]) -> Result<(), ApiError> {
@@ -232,7 +232,7 @@ impl AsyncOrchestrator {
                 Some(error) => return Err(error.clone()),
             }
         }
-        Err(ApiError::Unavailable("the deployment changes too fast to add or remove pods".into()))
+        Err(ApiError::Unavailable("the deployment is changing too quickly to add or remove pods".into()))
     }
 
     /// Returns whether a ReplicaSet has changed since it was read. Autoscalers write it, too.

@@ -71,7 +71,7 @@ impl Certificates for Authorities {
     }
 
     fn issue(&self, host: &str) -> Result<KeyPair, String> {
-        let authority = self.authority.as_ref().ok_or("the cluster has no authority")?;
+        let authority = self.authority.as_ref().ok_or("the cluster has no certificate authority")?;
         let Identity { certificate, key } = authority.server(&[host], &[]).map_err(|error| error.to_string())?;
         Ok(KeyPair { chain: certificate, key })
     }

@@ -13,7 +13,7 @@ use steersman_application::pod_certificates::PodSigner;
 use steersman_domain::ports::{Clock, Task};
 use steersman_driver::api::Api;
 
-const NO_CERTIFICATES: &str = "certificates need the crate `steersman`";
+const NO_CERTIFICATES: &str = "certificates require the `steersman` crate";
 
 type Orders = fn(Arc<dyn Client>, Arc<dyn Clock>) -> Task;
 
@@ -40,7 +40,7 @@ impl Authorities {
 #[async_trait::async_trait]
 impl WebhookClient for Authorities {
     async fn post(&self, _: &Api, _: &ClientConfig, _: Duration, _: &Value) -> Result<Value, WebhookError> {
-        Err(WebhookError::NoResponse("webhooks need the crate `steersman`".into()))
+        Err(WebhookError::NoResponse("webhooks require the `steersman` crate".into()))
     }
 }
 

@@ -60,16 +60,14 @@ pub enum StartError {
     )]
     Note(io::Error),
     /// The state would not be persisted, or it belongs to a store that the host program provides.
-    #[error("this store does not persist: set a data directory or a database")]
+    #[error("this store is not persistent: configure a data directory or a database")]
     NoPlace,
     /// There are no objects to save.
     #[error("no cluster state in {0}")]
     Absent(std::path::PathBuf),
     /// The database holds encrypted Secrets, so the keys must be stored somewhere else.
     #[cfg(feature = "postgres")]
-    #[error(
-        "PostgreSQL does not store the encryption keys of Secrets: set `data-dir`, or a file for them as `encryption-keys`"
-    )]
+    #[error("PostgreSQL does not store Secret encryption keys: set `data-dir`, or set `encryption-keys` to a key file")]
     NeedsKeys,
     /// The objects are stored in SQLite, but this program was built without SQLite support.
     #[cfg(not(feature = "sqlite"))]

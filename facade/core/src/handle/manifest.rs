@@ -91,7 +91,7 @@ fn merged(address: &Address, document: &Value, stored: Option<&Stored>) -> Resul
 
 fn without_kind(document: &Value) -> ApplyError {
     let message = if document["services"].is_object() {
-        "it is a Compose file, which only `steer` reads: apply the manifests that `steer convert` prints"
+        "it is a Compose file, which only `steer` can read: run `steer convert` and apply the resulting manifests"
     } else {
         "a manifest needs apiVersion, kind and metadata"
     };

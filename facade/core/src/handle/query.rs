@@ -55,7 +55,7 @@ impl Query {
 
     pub(super) fn selection<T: Resource>(&self) -> Result<Selection, ApiError> {
         let invalid = |kind: &str, text: &str, reason: String| {
-            ApiError::BadRequest(format!("the {kind} selector {text:?} cannot be read: {reason}"))
+            ApiError::BadRequest(format!("invalid {kind} selector {text:?}: {reason}"))
         };
         // Cluster-scoped objects match whatever the namespace.
         let namespace = self.namespace.clone().filter(|_| T::KIND.info().namespaced);

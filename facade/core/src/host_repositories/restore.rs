@@ -62,10 +62,10 @@ fn is_same(old: &Object, new: &Object) -> bool {
 fn complete(mut object: Object, now: Time, entropy: &dyn Entropy) -> Result<Object, ApiError> {
     let key = object.key();
     let unusable = |problem: String| {
-        ApiError::BadRequest(format!("the `repositories` have an invalid object: {problem}; correct or remove it"))
+        ApiError::BadRequest(format!("the `repositories` contain an invalid object: {problem}; correct or remove it"))
     };
     if key.kind.info().namespaced == key.namespace.is_empty() {
-        return Err(unusable(format!("{key}: metadata.namespace: pods must have one, and nodes must not")));
+        return Err(unusable(format!("{key}: metadata.namespace: required for pods, and not allowed for nodes")));
     }
     if object.meta().creation_timestamp.is_none() {
         object = with_defaults(&object)?;

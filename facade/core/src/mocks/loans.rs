@@ -48,7 +48,7 @@ impl<T: ?Sized> Lent<T> {
     /// Returns the adapter. After the end of the loan, it unwinds the task that is still asking.
     pub(super) fn adapter(&self) -> Arc<T> {
         let adapter = self.adapter.lock().clone();
-        adapter.unwrap_or_else(|| resume_unwind(Box::new("the cluster has ended")))
+        adapter.unwrap_or_else(|| resume_unwind(Box::new("the cluster has stopped")))
     }
 
     pub(super) fn call<R>(&self, call: impl FnOnce() -> R) -> R {

@@ -58,7 +58,7 @@ pub enum JoinError {
         source: ClientError,
     },
     /// No token was given, and there is no certificate from an earlier join.
-    #[error("no certificate of node {node} in {path}: join with a token (`steer token create`)")]
+    #[error("no certificate for node {node} in {path}: join with a token (`steer token create`)")]
     NoToken {
         /// Name of the node.
         node: String,
@@ -275,7 +275,7 @@ impl JoinedNode {
         if forced {
             self.stop.send_replace(Stop::KillPods);
             if tokio::time::timeout(KILL_TIMEOUT, self.node.ended()).await.is_err() {
-                tracing::warn!("some pods did not end; the next start adopts them");
+                tracing::warn!("some pods did not stop; they will be adopted on the next start");
             }
         }
         self.path.shutdown().await;
@@ -294,7 +294,7 @@ impl Drop for JoinedNode {
 /// Stops the agent with its pods once the certificate is revoked.
 async fn stop_pods_when(revoked: impl Future<Output = String>, stop: watch::Sender<Stop>) {
     let reason = revoked.await;
-    tracing::error!("{reason}: ending all pods");
+    tracing::error!("{reason}: stopping all pods");
     stop.send_modify(|stop| {
         if *stop == Stop::Run {
             *stop = Stop::StopPods;
@@ -307,7 +307,7 @@ async fn stop_pods_when(revoked: impl Future<Output = String>, stop: watch::Send
 async fn end_leftovers(data_dir: Arc<DataDir>, options: &NodeOptions, reason: &str) -> JoinError {
     let ended = async { Leftovers::within(data_dir, options.shim.clone()).await?.end(REVOKED_GRACE).await };
     if let Err(error) = ended.await {
-        tracing::error!(%error, "cannot end the pods of a revoked node: run `steer down`");
+        tracing::error!(%error, "failed to stop the pods of a revoked node: run `steer down`");
     }
     revoked(&options.server, reason)
 }

@@ -162,8 +162,8 @@ fn removal_objection(status: &GroupStatus, id: MemberId) -> Option<String> {
     let learners = remaining.iter().filter(|server| server.role == ServerRole::Learner && is_healthy(server)).count();
     (voters % 2 == 0 && learners == 0).then(|| {
         format!(
-            "{voters} voters would remain, which tolerate no more failures than {}: add another server first (`steer \
-                cluster add`)",
+            "{voters} voters would remain, which is no more fault-tolerant than {}: add another server first (`steer \
+             cluster add`)",
             voters - 1
         )
     })
@@ -178,9 +178,9 @@ fn promotion_objection(status: &GroupStatus, id: MemberId) -> Option<String> {
     let has_second_learner = learners.iter().any(|server| server.id != id && is_healthy(server));
     (is_new && voters.len() % 2 == 1 && !has_second_learner).then(|| {
         format!(
-            "{} voters tolerate no more failures than {}, and need one more server for a quorum: add another server \
-                (`steer cluster add`), and both become voters. To move a single server, remove it, which makes it hand \
-                over to the new one",
+            "{} voters are no more fault-tolerant than {}, and need one more server for a quorum: add another server \
+             (`steer cluster add`), and both will become voters. To move a single server, remove it, and it will hand \
+             over to the new one",
             voters.len() + 1,
             voters.len()
         )
@@ -318,7 +318,7 @@ mod tests {
         assert!(
             removal_objection(&three, 3)
                 .expect("two are left")
-                .contains("2 voters would remain, which tolerate no more failures than 1")
+                .contains("2 voters would remain, which is no more fault-tolerant than 1")
         );
         assert!(
             removal_objection(&three, 2).expect("one of two").contains("only 1 of the 2 remaining voters are healthy")
@@ -332,7 +332,9 @@ mod tests {
     #[test]
     fn promotion_to_an_even_voter_count_needs_a_second_learner() {
         let two = group(&[(Leader, 0), (Learner, 0)]);
-        assert!(promotion_objection(&two, 2).expect("two votes").contains("2 voters tolerate no more failures than 1"));
+        assert!(
+            promotion_objection(&two, 2).expect("two votes").contains("2 voters are no more fault-tolerant than 1")
+        );
         assert_eq!(
             promotion_objection(&group(&[(Leader, 0), (Learner, 0), (Learner, 0)]), 2),
             None,

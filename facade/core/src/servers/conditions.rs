@@ -49,7 +49,8 @@ impl Health {
         let mut events = Vec::new();
         match (&before.leader, &self.leader) {
             (Some(_), None) => events.push(
-                "no leader elected: a majority of the servers is unreachable, and writes are rejected until it is back"
+                "no leader elected: a majority of the servers is unreachable, and writes are rejected until a majority \
+                 is available"
                     .to_owned(),
             ),
             (former, Some(leader)) if former.as_ref() != Some(leader) || before.term != self.term => {

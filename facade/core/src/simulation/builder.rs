@@ -25,7 +25,7 @@ use steersman_driver::virtual_time::Order;
 #[derive(thiserror::Error)]
 pub enum StartError {
     /// A setting requires a real machine.
-    #[error("{0} is not available in virtual time: leave it out, or start a live cluster")]
+    #[error("{0} is not available in virtual time: remove it, or start a live cluster")]
     NeedsMachine(&'static str),
     /// The settings conflict, a repository failed, or the API rejected the initial objects.
     #[error("{}", describe_bootstrap(.0))]

@@ -63,7 +63,7 @@ pub enum FaultError {
         known: Vec<String>,
     },
     /// No container of the pod is running.
-    #[error("no node runs pod {namespace}/{name}: it does not exist, has not started, or has ended")]
+    #[error("pod {namespace}/{name} is not running on any node: it does not exist, has not started, or has terminated")]
     NotRunning {
         /// Namespace of the pod.
         namespace: String,
@@ -296,7 +296,7 @@ impl Nodes {
     /// Cuts the power of a machine. Its agent and its pods are gone; its disk is preserved.
     pub(super) fn power_off(&self, node: &str) -> Result<(), FaultError> {
         self.with(node, |machine| {
-            self.mark_ended(machine, "the machine lost its power");
+            self.mark_ended(machine, "the machine lost power");
             (machine.simulated, machine.runtimes) = self.runtimes(node, machine.first_address);
         })
     }

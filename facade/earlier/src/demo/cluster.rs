@@ -50,7 +50,7 @@ impl DemoCluster {
     pub(super) async fn apply(&self, manifest: &str) -> anyhow::Result<()> {
         for stored in self.cluster.apply(manifest).await? {
             let object: Value = serde_json::from_slice(&stored.json())?;
-            let document = Document::of_object(&object).context("the object does not come from a document")?;
+            let document = Document::of_object(&object).context("the object was not created from a document")?;
             out::println(format!("Applied {}: {}", document.kind, document.name))?;
         }
         Ok(())
@@ -111,7 +111,7 @@ impl DemoCluster {
     pub(super) async fn parameters(&self, name: &str) -> anyhow::Result<Value> {
         let stored = self.cluster.client().get(&Key::new(Kind::Pod, "default", name)).await?;
         let object: Value = serde_json::from_slice(&stored.json())?;
-        let document = Document::of_object(&object).context("the object does not come from a document")?;
+        let document = Document::of_object(&object).context("the object was not created from a document")?;
         Ok(document.original()["spec"]["parameters"].clone())
     }
 }

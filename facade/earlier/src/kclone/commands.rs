@@ -129,7 +129,7 @@ fn runtime_hint(template: &Template) -> &'static str {
     if template.command.is_empty() {
         "is simulated: add a program after `--` to run one"
     } else {
-        "runs as a process while `control-loop` does"
+        "runs as a process while `control-loop` is running"
     }
 }
 

@@ -11,16 +11,19 @@ const STEPS: &[(&str, &[&str])] = &[
         &["node-add node-a --cpu 4 --mem 4096", "node-add node-b --cpu 2 --mem 2048", "nodes"],
     ),
     (
-        "A pod gets the node with the most room, or waits",
+        "A pod goes to the node with the most free capacity, or waits",
         &["pod-create nginx --image nginx", "pod-create huge --image postgres --cpu 16", "pods", "pod-delete pod-2"],
     ),
     (
-        "A deployment keeps its number of pods",
+        "A deployment maintains its replica count",
         &["deploy-create web --image nginx --replicas 2", "deploy-scale web --replicas 3", "pods"],
     ),
-    ("A service routes to them in turn", &["service-create web", "services", "service-route web", "service-route web"]),
-    ("Pods of a lost node move", &["state-save STATE", "remove-node node-a", "node-add node-c --cpu 8", "pods"]),
-    ("A saved state brings everything back", &["state-load STATE", "nodes", "status"]),
+    (
+        "A service routes to its pods in turn",
+        &["service-create web", "services", "service-route web", "service-route web"],
+    ),
+    ("Pods move off a failed node", &["state-save STATE", "remove-node node-a", "node-add node-c --cpu 8", "pods"]),
+    ("Loading a saved state restores everything", &["state-load STATE", "nodes", "status"]),
 ];
 
 #[derive(Parser)]

@@ -48,7 +48,7 @@ pub(super) async fn load(path: &Path) -> anyhow::Result<State> {
     }
     let bytes = std::fs::read(path).with_context(location)?;
     if bytes.starts_with(b"SQLite format 3\0") {
-        bail!("{} is a database: rename it so that it ends in .db", location());
+        bail!("{} is a database: rename it with a .db extension", location());
     }
     let text = String::from_utf8(bytes).ok().with_context(|| format!("{} is not text", location()))?;
     database::parse(&text).with_context(location)

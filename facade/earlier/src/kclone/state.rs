@@ -217,7 +217,7 @@ impl State {
             return Ok(());
         }
         match self.pods.iter().find(|pod| pod.name == uid) {
-            Some(pod) => bail!("pod {uid} not found: this is a name, the UID of the pod is {}", pod.id()),
+            Some(pod) => bail!("pod {uid} not found: that is the pod's name; its UID is {}", pod.id()),
             None => bail!("pod {uid} not found"),
         }
     }
@@ -249,7 +249,7 @@ impl State {
             bail!("service {name} already exists");
         }
         if self.vip_counter >= MAX_VIPS {
-            bail!("no address left for service {name}: all {MAX_VIPS} were assigned, and none is reused");
+            bail!("no address left for service {name}: all {MAX_VIPS} were assigned, and addresses are not reused");
         }
         self.vip_counter += 1;
         let vip = Ipv4Addr::from(u32::from(VIP_BASE) + self.vip_counter);

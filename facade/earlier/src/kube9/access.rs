@@ -53,7 +53,7 @@ impl Access {
 
     pub(super) fn read(path: &Path) -> anyhow::Result<Self> {
         let text = std::fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))?;
-        serde_json::from_str(&text).with_context(|| format!("{} is not a file of this program", path.display()))
+        serde_json::from_str(&text).with_context(|| format!("{} was not created by this program", path.display()))
     }
 
     /// Returns a handle to the cluster of the service.

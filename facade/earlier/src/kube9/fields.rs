@@ -170,7 +170,7 @@ fn check_value(value: &Value, kind: Kind, at: &str, ignored: &mut Vec<String>) -
             Some(number) => Ok(number.into()),
             None => invalid("an id"),
         },
-        Kind::Count => integer(value).map_or_else(|| invalid("an integer from 0"), |number| Ok(number.into())),
+        Kind::Count => integer(value).map_or_else(|| invalid("a non-negative integer"), |number| Ok(number.into())),
         Kind::Amount => match value.as_f64().filter(|number| *number > 0.0 && *number <= 1e9) {
             Some(_) => Ok(value.clone()),
             None => invalid("a number above 0"),

@@ -63,7 +63,7 @@ impl Machines {
         }
         let given_up = |node: Option<&Node>| !node.is_some_and(is_failed);
         match self.cluster.wait_for(("", name), self.restart_delay, given_up).await {
-            Ok(_) => return Err(ProvisionError::Refused("the node was deregistered meanwhile".into())),
+            Ok(_) => return Err(ProvisionError::Refused("the node was deregistered in the meantime".into())),
             Err(WaitError::Timeout(_)) => {}
             Err(WaitError::Api(error)) => return Err(unavailable(&error)),
         }

@@ -183,7 +183,7 @@ async fn serve(
         }
         let _dashboard =
             steersman_serving::dashboard::open(pages, cluster, true, Some(Arc::new(dashboard::Nodes(service.clone()))))
-                .inspect_err(|error| out::eprintln(format!("there is no dashboard: {error:#}")));
+                .inspect_err(|error| out::eprintln(format!("the dashboard is unavailable: {error:#}")));
         tokio::select! {
             biased;
             () = stop.signalled() => {}
@@ -205,7 +205,8 @@ async fn serve(
     stop::stop_with_signals(stop, stop_nodes).await;
     let _sent = shutdown_tx.send(());
     let _panicked = serving.await;
-    restored.map_err(|rejection| anyhow::anyhow!("cannot restore the nodes of the last start: {}", rejection.error))
+    restored
+        .map_err(|rejection| anyhow::anyhow!("failed to restore the nodes from the previous run: {}", rejection.error))
 }
 
 /// Updates the node labels that mark schedulable nodes, in an endless loop.

@@ -40,7 +40,7 @@ pub(super) const ROUTES: &[Route<NodeService>] = &[
     Route {
         method: Method::GET,
         path: "/",
-        about: "Confirms that the node runs",
+        about: "Confirms that the node is running",
         codes: &[200],
         body: None,
         handler: |node, _| Box::pin(async move { Ok(Reply::text(format!("Kube_9 node {} is running!", node.id))) }),
@@ -88,7 +88,7 @@ pub(super) const ROUTES: &[Route<NodeService>] = &[
     Route {
         method: Method::DELETE,
         path: "/pods/{id}",
-        about: "Ends a pod",
+        about: "Stops a pod",
         codes: &[200, 404],
         body: None,
         handler: |node, call| Box::pin(delete(node, call)),

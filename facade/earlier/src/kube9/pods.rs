@@ -95,12 +95,12 @@ impl Pods {
         if pod.status.reason.starts_with("OutOf") {
             self.delete(id, true).await?;
             return Err(ErrorResponse::bad_request(format!(
-                "the node has too little capacity for the pod: {}",
+                "the node does not have enough capacity for the pod: {}",
                 pod.status.message
             )));
         }
         match pod.status.container_statuses.iter().find_map(start_error) {
-            Some(reason) => Err(ErrorResponse::internal(format!("the node rejects pod {id}: {reason}"))),
+            Some(reason) => Err(ErrorResponse::internal(format!("the node rejected pod {id}: {reason}"))),
             None => Ok(pod),
         }
     }

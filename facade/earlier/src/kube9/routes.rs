@@ -90,7 +90,7 @@ macro_rules! route {
 
 /// All routes of the service. If two match a path, the first one handles it.
 pub(super) const ROUTES: &[Route<Service>] = &[
-    route!(GET "/" [200], None, index, "Confirms that the service runs"),
+    route!(GET "/" [200], None, index, "Confirms that the service is running"),
     route!(GET "/test_db" [200], None, test_db, "Checks whether the cluster's objects can be read"),
     route!(POST "/nodes/" [201, 500], Some(NODE), create_node, "Creates a node"),
     route!(GET "/nodes/" [200], None, list_nodes, "All nodes"),

@@ -117,7 +117,7 @@ impl Service {
                 Some(record) if state(&record, &node) == "healthy" => return Ok((record, node)),
                 _ => node.recovery().map(|recovery| recovery.reason.to_string()).unwrap_or_default(),
             },
-            Ok(None) => "the node was deleted meanwhile".to_owned(),
+            Ok(None) => "the node was deleted in the meantime".to_owned(),
             Err(WaitError::Timeout(_)) => "its process did not send a heartbeat in time".to_owned(),
             Err(WaitError::Api(error)) => error.to_string(),
         };
@@ -194,7 +194,7 @@ impl Service {
     pub(super) async fn deregister_node(&self, id: u32) -> Result<(), ErrorResponse> {
         if self.is_stopping.load(Ordering::Relaxed) {
             return Err(ErrorResponse::unavailable(
-                "the service is shutting down and restores its nodes at the next start",
+                "the service is shutting down and will restore its nodes at the next start",
             ));
         }
         self.node(id).await?;

@@ -56,10 +56,10 @@ fn a_wrong_token_is_refused_with_a_reason() {
     let up = SteerUp::start();
     let [fingerprint, id, secret] = token(&up);
     let other = |text: &str| text.chars().rev().collect::<String>();
-    let make_a_new_one = ["join token", "wrong, used or expired", "steer token create"];
+    let make_a_new_one = ["join token", "invalid, expired or already used", "steer token create"];
     cannot_join(&up, &format!("{fingerprint}.{id}.{}", other(&secret)), &make_a_new_one);
     cannot_join(&up, &format!("{fingerprint}.{}.{secret}", other(&id)), &make_a_new_one);
-    cannot_join(&up, &format!("{}.{id}.{secret}", other(&fingerprint)), &["another cluster than the token"]);
+    cannot_join(&up, &format!("{}.{id}.{secret}", other(&fingerprint)), &["the token is for a different cluster"]);
     let torn = ["agent", "--server", up.url(), "--token", "torn"];
     steer_fails(up.kubeconfig(), &torn, &["--token", "steer token create"]);
     let nodes = up.kubectl().ok(&["get", "nodes", "--output", "name"]);
@@ -95,7 +95,7 @@ fn a_token_is_good_for_one_node() {
     let _second = Agent::start(&up, &token, "second");
     let k = up.kubectl();
     k.wait_for(TIMEOUT, "node/second", "{.status.conditions[?(@.type==\"Ready\")].status}", "True");
-    cannot_join(&up, &token, &["join token", "wrong, used or expired", "steer token create"]);
+    cannot_join(&up, &token, &["join token", "invalid, expired or already used", "steer token create"]);
     k.fails(&["get", "node", "third"], &["NotFound"]);
 }
 

@@ -60,7 +60,7 @@ fn invalid_input_is_refused_with_its_position() {
         (&["-f", &web, "--nodes", "/nowhere/nodes.yaml"], &["/nowhere/nodes.yaml"]),
         (&["-f", &web, "--nodes", &torn], &["torn.yaml", "line 2"]),
         (&["-f", &web, "--nodes", &empty], &["empty.yaml", "no nodes found"]),
-        (&["-f", &web, "--nodes", &web], &["neither a Node nor a list `nodes:`"]),
+        (&["-f", &web, "--nodes", &web], &["must be a Node or a `nodes:` list"]),
         (&["-f", &manifest, "--nodes", &nodes], &["pod.yaml", "spec.containers"]),
         (&["--trace", &late, "--nodes", &nodes], &["late.csv", "line 3", "creation_time is \"soon\""]),
         (

@@ -212,7 +212,7 @@ fn arguments_give_no_flags_files_or_further_rights() {
             refuses("history", json!({"resource": "secret/key"}), "Forbidden"),
             refuses("why", json!({"resource": admin}), "`resource` is invalid"),
             refuses("why", json!({"at": admin}), "invalid point in time"),
-            refuses("why", json!({"kubeconfig": "other"}), "there is no argument `kubeconfig`"),
+            refuses("why", json!({"kubeconfig": "other"}), "unknown argument `kubeconfig`"),
             refuses(
                 "logs",
                 json!({"resource": "pod/a", "namespace": "default/secrets/key?"}),
@@ -222,7 +222,7 @@ fn arguments_give_no_flags_files_or_further_rights() {
             refuses("logs", json!({"resource": "pod/a", "tail": -1}), "from 1 to 5000"),
             refuses("diff", json!({}), "`at` is missing"),
             refuses("diff", json!({"at": "1h", "namespace": "kube-system"}), "Forbidden"),
-            refuses("simulate", json!({}), "must see all namespaces"),
+            refuses("simulate", json!({}), "requires access to all namespaces"),
             refuses("simulate", json!({"manifests": viewer.path()}), "standard input is not an object"),
             refuses("delete", json!({}), "protocol error -32602"),
         ],

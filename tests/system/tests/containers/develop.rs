@@ -166,7 +166,7 @@ fn check_later_applies(project: &Project) {
 
     let no_programs = project.folder.path().to_str().unwrap();
     let output = project.apply(no_programs);
-    has(&output, "web is not built, and runs the image shop-web that the node has");
+    has(&output, "web was not built and will run the image shop-web already on the node");
     has(&output, "deployment.apps/web unchanged");
     project.save("compose.yaml", "name: other\nservices: {web: {build: .}}\n");
     has(&project.apply(no_programs), "no builder is installed: install docker, podman or buildah");

@@ -200,7 +200,7 @@ impl Site<'_> {
         for server in [&mut survivor].into_iter().chain(&mut others) {
             server.stop(Signal::KILL);
         }
-        has(&self.repository.shell(&survivor, &printed("Two of three servers", 0)), "it continues without");
+        has(&self.repository.shell(&survivor, &printed("Two of three servers", 0)), "it will continue without");
         self.start_server(&[], Some(survivor.data()));
         self.run("kubectl get configmap last");
         self.expect("a", "saved replicated late");

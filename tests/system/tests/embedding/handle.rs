@@ -35,7 +35,7 @@ async fn exercise_api(cluster: &Handle) {
     let query = Query::all().field("metadata.name=b");
     assert_eq!(named(cluster.list(&query).await.expect("listed")), ["b"]);
     let torn = cluster.list::<ConfigMap>(&Query::all().label("tier in web")).await.expect_err("torn");
-    assert!(torn.to_string().contains("label selector \"tier in web\" cannot be read"), "{torn}");
+    assert!(torn.to_string().contains("invalid label selector \"tier in web\""), "{torn}");
 
     let edited = cluster.edit::<ConfigMap>("default", "a", |map| {
         map.metadata.labels.insert("tier", "api".into());

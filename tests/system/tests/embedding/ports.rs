@@ -202,7 +202,7 @@ async fn a_consensus_whose_writes_the_store_would_reject_is_refused() {
     let mut consensus = MockConsensus::new();
     consensus.expect_leadership().return_const(Leadership { term: 1, leader: None, is_self: true });
     let error = Cluster::builder().store(store).consensus(Arc::new(consensus)).start().await.expect_err("refused");
-    assert!(error.to_string().contains("the store is at term 5"), "{error}");
+    assert!(error.to_string().contains("the store is already at term 5"), "{error}");
     let error = Cluster::builder().redis("redis://127.0.0.1:1").start().await.expect_err("refused");
-    assert!(error.to_string().contains("`redis` needs a `store` in PostgreSQL"), "{error}");
+    assert!(error.to_string().contains("`redis` requires a PostgreSQL `store`"), "{error}");
 }

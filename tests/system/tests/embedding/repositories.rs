@@ -268,14 +268,14 @@ async fn the_start_names_what_is_at_fault() {
     let postgres = Storage::Postgres("postgres://127.0.0.1:1/none".into());
     for storage in [Storage::Raft, postgres.clone()] {
         let error = refusal(builder.clone().storage(storage)).await;
-        assert!(error.starts_with("`repositories` are for a single server"), "{error}");
+        assert!(error.starts_with("`repositories` require a single server"), "{error}");
     }
     let error = builder.clone().servers(3).simulated_time(1).expect_err("refused");
-    assert!(format!("{error:?}").starts_with("`repositories` are for a single server"), "{error}");
+    assert!(format!("{error:?}").starts_with("`repositories` require a single server"), "{error}");
 
     pods.save(pod("Not A Name", 1)).await.expect("saved");
     let error = refusal(builder).await;
-    assert!(error.contains("`repositories` have an invalid object") && error.contains("metadata.name"), "{error}");
+    assert!(error.contains("`repositories` contain an invalid object") && error.contains("metadata.name"), "{error}");
     let error = refusal(Cluster::builder().repositories(Arc::new(MockPodRepository::new()), nodes)).await;
     assert!(error.contains("PodRepository, which panicked") && error.contains("list"), "{error}");
 

@@ -164,7 +164,7 @@ fn mistakes_name_their_cause() {
     let ns = TestNamespace::new("k4s-mistakes");
     let container = |spec: &str| format!("kind: Container\nmetadata: {{name: a}}\nspec: {spec}\n");
     for (manifest, expected) in [
-        (container("{module: workers, function: ecko_worker}"), "there is no function workers/ecko_worker"),
+        (container("{module: workers, function: ecko_worker}"), "function workers/ecko_worker not found"),
         (container("{}"), "nothing to run"),
         ("kind: ReplicaSet\nmetadata: {name: a}\nspec: {container: b, replicas: x}".into(), "spec.replicas is \"x\""),
         ("kind: Container\nmetadata: [".into(), "is malformed"),

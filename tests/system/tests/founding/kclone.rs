@@ -235,7 +235,7 @@ fn unknown_and_duplicate_names_exit_with_1() {
         ("node-add a", "node a already exists"),
         ("remove-node b", "node b not found"),
         ("pod-delete pod-9", "pod pod-9 not found"),
-        ("pod-delete web", "the UID of the pod is pod-1"),
+        ("pod-delete web", "its UID is pod-1"),
         ("deploy-create web --image x", "deployment web already exists"),
         ("service-create web", "service web already exists"),
         ("service-route db", "service db not found"),

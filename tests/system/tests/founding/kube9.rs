@@ -221,7 +221,10 @@ fn a_node_serves_its_own_routes_and_runs_pods_as_processes() {
     assert_eq!(at("GET", "/pods", Value::Null).1, json!({"pod_ids": [7, 8]}));
     assert_eq!(at("GET", "/status", Value::Null).1["cpu_cores_avail"], 0);
     let (code, full) = at("POST", "/pods", json!({"pod_id": 9}));
-    assert!(code == 400 && full["error"].as_str().is_some_and(|e| e.contains("too little capacity")), "{full}");
+    assert!(
+        code == 400 && full["error"].as_str().is_some_and(|e| e.contains("does not have enough capacity")),
+        "{full}"
+    );
     assert_eq!(at("POST", "/pods", json!({})).0, 400);
     assert_eq!(at("GET", "/pods/7/status", Value::Null).1["status"], "running");
     assert_eq!(at("GET", "/pods/9/status", Value::Null).0, 404);
@@ -355,7 +358,7 @@ fn a_finished_pod_reports_its_exit_code_and_releases_its_cores() {
     assert_eq!(badly["containers"][0]["docker_status"], "exited (7)");
     let program = "/no/such/\u{1b}]0;<b>\u{7}";
     let refused = send(up, "POST", "/pods/", Some(pod_of("refused", 50, json!([program]))), 500);
-    assert!(refused["error"].as_str().is_some_and(|error| error.contains("the node rejects pod")), "{refused}");
+    assert!(refused["error"].as_str().is_some_and(|error| error.contains("the node rejected pod")), "{refused}");
     assert!(!up.output().contains(['\u{1b}', '\u{7}']), "untrusted text has no control characters: {:?}", up.output());
     let pods = get(up, "/pods/");
     let stays = pods.as_array().into_iter().flatten().find(|pod| pod["name"] == "refused").expect("it stays");

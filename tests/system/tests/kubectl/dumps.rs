@@ -75,11 +75,11 @@ fn files_without_objects_are_skipped_and_counted() {
 fn unknown_kinds_are_not_taken_for_healthy() {
     let bundle = Bundle::new();
     for (object, message) in [
-        (json!({"apiVersion": "v1", "kind": "LIST", "items": [failed("v1", "Pod")]}), "write List"),
-        (json!({"apiVersion": "v1", "kind": "Status", "code": 403}), "no known object was read"),
-        (failed("v1", "Pods"), "write Pod"),
-        (failed("networking.k8s.io/v1", "INGRESS."), "write Ingress"),
-        (failed("app/v1", "Deployment"), "no known object was read, only Deployment of app/v1"),
+        (json!({"apiVersion": "v1", "kind": "LIST", "items": [failed("v1", "Pod")]}), "use List"),
+        (json!({"apiVersion": "v1", "kind": "Status", "code": 403}), "no objects of a known kind were found"),
+        (failed("v1", "Pods"), "use Pod"),
+        (failed("networking.k8s.io/v1", "INGRESS."), "use Ingress"),
+        (failed("app/v1", "Deployment"), "no objects of a known kind were found, only Deployment of app/v1"),
     ] {
         bundle.write("a.json", object);
         let output = bundle.steer("why -f a.json");

@@ -72,7 +72,7 @@ fn a_recording_outlasts_its_source_and_its_mirror() {
     let user = User::new(up.kubeconfig());
     let (mirror, own) = user.mirror("");
     user.sees("history configmap/settings", "has not changed since");
-    user.sees("mirror", &format!("its mirror already runs as process {}", mirror.pid()));
+    user.sees("mirror", &format!("its mirror is already running as process {}", mirror.pid()));
     k.ok(&["patch", "configmap", "settings", "-p", r#"{"data": {"colour": "green"}}"#]);
     has(&user.sees("history configmap/settings", "data.colour: blue -> green"), "kubectl-patch");
     user.sees("why", "fits on no node");
@@ -88,7 +88,7 @@ fn a_recording_outlasts_its_source_and_its_mirror() {
     up.stop(Signal::TERM);
     has(&user.sees("why", "Warning: this is the state of"), "fits on no node");
     for line in ["why -n default", "why -n default pod/large"] {
-        has(&user.sees(line, "the last state in its mirror"), "Error pod/large: a pod fits on no node");
+        has(&user.sees(line, "the last mirrored state"), "Error pod/large: a pod fits on no node");
     }
     drop(mirror);
     user.sees("mirror -n default", "the recording covers other namespaces");
@@ -170,7 +170,7 @@ fn users_with_entries_of_one_name_have_their_own_mirrors() {
     let mut kubeconfig: serde_json::Value = serde_json::from_str(&admin).expect("JSON");
     user.0 = user.1.path().join("other");
     std::fs::write(&user.0, admin).expect("written");
-    user.sees("mirror", "its mirror already runs");
+    user.sees("mirror", "its mirror is already running");
 
     kubeconfig["users"][0]["user"]["as"] = "ann".into();
     std::fs::write(&user.0, kubeconfig.to_string()).expect("written");

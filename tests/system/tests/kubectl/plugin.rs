@@ -38,14 +38,14 @@ fn only_commands_that_read_fall_back_and_they_name_the_cluster() {
     for line in ["why namespace/default", "get namespaces", "history clusterrole/view", "events"] {
         let output = home.run(binary(), line, &[]);
         assert!(output.status == Some(0) && !output.stdout.contains("note:"), "{output}");
-        assert_eq!(output.stderr.matches("note: reading the context").count(), 1, "{output}");
+        assert_eq!(output.stderr.matches("note: using context").count(), 1, "{output}");
         has(&output.stderr, cluster().url());
     }
     home.write("a.yaml", "{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}");
     for line in
         ["apply -f a.yaml", "delete pod a", "scale deploy/a --replicas=0", "rollout undo deploy/a", "exec a -- ls"]
     {
-        has(&home.run(binary(), line, &[]).stderr, ".kube/config only if you name it");
+        has(&home.run(binary(), line, &[]).stderr, ".kube/config unless you specify it");
     }
     for variable in ["KUBECONFIG", "STEERSMAN_DATA_DIR"] {
         let output = home.run(binary(), "get namespaces", &[(variable, "absent")]);

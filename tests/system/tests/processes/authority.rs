@@ -142,7 +142,7 @@ fn no_request_fails_while_three_servers_and_an_agent_replace_their_authority() {
 
     // All their connections are new, and the agent still has the token of its join.
     let start_third = stop(third, &["--nodes", "0"]);
-    steer(&first).fails(&["authority", "add"], &["gives no report"]);
+    steer(&first).fails(&["authority", "add"], &["did not report its status"]);
     let third = start_third();
     third.kubectl().ok(&["create", "configmap", "after"]);
     let _agent = agent.crash()(&first);
@@ -191,11 +191,11 @@ fn a_step_is_refused_while_something_depends_on_the_old_authority() {
     steer.fails(&["authority", "switch", "--force"], &["node far: has not confirmed"]);
     let join = ["server", "--listen", "127.0.0.1:0", "--join", up.url(), "--token", &server_token(&up), "--data-dir"];
     let data = tempfile::tempdir().expect("a directory");
-    steer.fails(&[&join[..], &[data.path().to_str().expect("UTF-8")]].concat(), &["is being replaced"]);
+    steer.fails(&[&join[..], &[data.path().to_str().expect("UTF-8")]].concat(), &["a CA rotation is in progress"]);
     k.ok(&["delete", "secrets", "-n", "kube-system", "--field-selector=type=steersman.io/join-token"]);
     let _agent = start_agent(&up);
     let joining = kubectl_of_ann(&up, JOINING, &data.path().join("joining"));
-    joining.fails(&["get", "--raw", "/apis/steersman.io/v1/inheritance"], &["is being replaced"]);
+    joining.fails(&["get", "--raw", "/apis/steersman.io/v1/inheritance"], &["a CA rotation is in progress"]);
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let ann = client_of_ann(&up);
     let read_as_ann = || runtime.block_on(ann.get(&Key::cluster(Kind::Namespace, "default")));
@@ -204,7 +204,7 @@ fn a_step_is_refused_while_something_depends_on_the_old_authority() {
     steer.ok(&["authority", "switch"]);
     read_as_ann().expect("the old certificate still works");
     wait_until_ready(&steer, &["node", "secret"]);
-    steer.fails(&["authority", "retire"], &["client ann at 127.0.0.1: has used credentials"]);
+    steer.fails(&["authority", "retire"], &["client ann at 127.0.0.1: used outdated credentials"]);
     kubectl_of_ann(&up, "system:masters", &data.path().join("new")).ok(&["get", "--raw", "/api"]);
 
     steer.ok(&["authority", "retire"]);

@@ -121,7 +121,8 @@ fn down_deletes_a_data_directory_on_request_and_nothing_else() {
     let data = user.home().join(".local/state/steersman");
     std::os::unix::fs::symlink(&photos, data.join("link")).expect("linked");
     let output = user.ok(&["down", "--delete-data"]);
-    assert!(output.contains("has stopped\n") && output.ends_with("is deleted\n"), "{output}");
+    let last = output.lines().last().unwrap_or_default();
+    assert!(output.contains("has stopped\n") && last.starts_with("deleted the data in "), "{output}");
     assert!(!data.exists() && photos.join("addresses").exists());
 }
 
@@ -152,7 +153,7 @@ fn down_unmounts_the_volumes_of_pods_and_refuses_other_mounts() {
 fn a_restart_repeats_all_flags_and_a_start_keeps_the_addresses() {
     let user = User::new();
     let (success, output) = user.steer(&["restart"]);
-    assert!(!success && output.contains("no record of a start"), "{output}");
+    assert!(!success && output.contains("no previous start is recorded"), "{output}");
     let listen = free_address();
     let ready = format!("ready: https://{listen} ");
     let has_room_for = |pods: &str| {
@@ -211,7 +212,7 @@ fn a_start_in_the_background_that_fails_is_reported() {
     let user = User::new();
     let missing = user.home().join("missing.yaml");
     let (success, output) = user.steer(&[&User::UP[..], &["-f", missing.to_str().expect("UTF-8")]].concat());
-    assert!(!success && output.contains("missing.yaml") && output.contains("ended before it was ready"), "{output}");
+    assert!(!success && output.contains("missing.yaml") && output.contains("exited before it was ready"), "{output}");
     let job = "apiVersion: batch/v1\nkind: Job\nmetadata: {name: j}\nspec: {backoffLimit: 0, template: {spec: \
                {restartPolicy: Never, containers: [{name: a, command: ['false']}]}}}";
     std::fs::write(&missing, job).expect("written");

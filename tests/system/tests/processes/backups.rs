@@ -142,7 +142,7 @@ fn backups_are_listed_pruned_and_restored() {
     std::fs::remove_file(half).expect("there");
     let other = tempfile::tempdir().expect("a folder");
     refused(&backup(&up, &["restore", file, "--data-dir", &text(other.path())]), "restore the key file of this store");
-    refused(&backup(&up, &[&restore[..], &["--store", "memory"]].concat()), "this store does not persist");
+    refused(&backup(&up, &[&restore[..], &["--store", "memory"]].concat()), "this store is not persistent");
     assert_eq!(names(data.path()), before, "a rejected command changes nothing");
 
     let printed = ok(&backup(&up, &restore));

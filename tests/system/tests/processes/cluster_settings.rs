@@ -139,7 +139,7 @@ fn alerts_acme_and_backups_go_on_under_another_leader() {
     wait_for(&b, "cluster status", &["backups: ", "set by a (removed), in use on b, c"], &[]);
     steer(&b, "delete secret steersman-setting-backups -n kube-system");
     wait_for(&b, "cluster status", &["alerts: ", "acme: "], &["backups: "]);
-    wait_for(&c, "backup repository list", &["has no repository"], &[]);
+    wait_for(&c, "backup repository list", &["has no backup repository"], &[]);
     let credentials = c.data().path().join("backup-credentials");
     until(TIMEOUT, "the key is deleted", || !credentials.exists(), String::new);
 }

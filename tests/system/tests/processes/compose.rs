@@ -206,7 +206,7 @@ fn a_directory_is_its_project_and_its_manifests() {
         assert!(output.contains(line), "{line}: {output}");
     }
     for file in ["kind.yaml", "typo.yaml"] {
-        assert!(output.contains(&format!("Warning: ./{file} is left out: ")), "{file}: {output}");
+        assert!(output.contains(&format!("Warning: skipping ./{file}: ")), "{file}: {output}");
     }
 
     user.write("refused.yaml", &SETTINGS.replace("settings", "No_Name"));
@@ -232,7 +232,7 @@ fn a_compose_file_that_no_argument_names_stops_no_start() {
     user.write("settings.yaml", SETTINGS);
     let output = user.up("--detach");
     assert!(output.contains("TAG") && output.contains("the cluster starts without the Compose file"), "{output}");
-    assert!(output.contains("./settings.yaml is left out"), "{output}");
+    assert!(output.contains("skipping ./settings.yaml"), "{output}");
     user.ok("down");
 
     let output = user.up("--detach -f .");
@@ -271,6 +271,9 @@ fn a_second_file_and_a_second_project_take_nothing_from_the_first() {
     assert!(!refused.status.success() && message.contains("the project my_app"), "{message}");
 
     user.write("other.yml", &format!("name: blog\n{services}{volume}"));
-    assert!(user.ok("apply -f other.yml").contains("the volume certs is not the one that the namespace my-app has"));
+    assert!(
+        user.ok("apply -f other.yml")
+            .contains("the volume certs is separate from the volume of the same name in the namespace my-app")
+    );
     user.ok("down");
 }

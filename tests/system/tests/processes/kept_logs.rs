@@ -91,7 +91,7 @@ fn a_grant_reads_the_crash_of_a_replaced_pod_on_another_node() {
 
     let _restart = far.crash();
     let partial = ann.run(&["logs", "deploy/web", "--since=24h"]);
-    assert!(partial.stdout == "serving\n" && partial.stderr.contains("node far did not answer"), "{partial}");
+    assert!(partial.stdout == "serving\n" && partial.stderr.contains("node far did not respond"), "{partial}");
 }
 
 #[test]

@@ -443,9 +443,9 @@ fn a_failed_join_reports_the_reason() {
     let output = join(&first, &token(&first));
     assert!(output.contains("this token is for a node, not for a server"), "{output}");
     let output = join(&first, &format!("{good}x"));
-    assert!(output.contains("wrong, used or expired: create a new one with `steer cluster add`"), "{output}");
+    assert!(output.contains("invalid, expired or already used: create a new one with `steer cluster add`"), "{output}");
     let output = join(&stranger, &good);
-    assert!(output.contains("belongs to another cluster"), "{output}");
+    assert!(output.contains("is for a different cluster"), "{output}");
     let output = start_error(&["--join", first.url(), "--token", &good], stranger.data().path());
     assert!(output.contains("in use by another process"), "two servers with one directory: {output}");
     stranger.stop(Signal::TERM);
@@ -454,7 +454,10 @@ fn a_failed_join_reports_the_reason() {
     // The failed attempts neither used up the token nor left any data.
     let second = Backend::start(&["--join", first.url(), "--token", &good], &[], Arc::new(new));
     let output = start_error(&["--join", first.url(), "--token", &good], tempfile::tempdir().expect("a folder").path());
-    assert!(output.contains("the join token is wrong, used or expired"), "{output}");
+    assert!(output.contains("the join token is invalid, expired or already used"), "{output}");
     let k = second.kubectl();
-    k.fails(&["get", "--raw", "/apis/steersman.io/v1/inheritance"], &["only those may read the keys of the cluster"]);
+    k.fails(
+        &["get", "--raw", "/apis/steersman.io/v1/inheritance"],
+        &["only joining servers may read the cluster keys"],
+    );
 }

@@ -126,7 +126,7 @@ fn every_store_can_begin_with_a_saved_state() {
     let dir = text(dir.path());
     let nowhere = state(&up, &["load", &file, "--data-dir", &dir, "--store", "memory", "--encryption-keys", &keys]);
     assert!(
-        !nowhere.status.success() && printed(&nowhere).contains("this store does not persist"),
+        !nowhere.status.success() && printed(&nowhere).contains("this store is not persistent"),
         "{}",
         printed(&nowhere)
     );

@@ -61,7 +61,7 @@ fn a_plugin_gives_the_credentials() {
     let access = parse(&plugin(true)).and_then(|file| file.resolve(None)).expect("a token");
     assert_eq!(access.token.as_deref(), Some("sesame"));
     assert!(failed(&plugin(false)).contains("did not print an ExecCredential"));
-    assert!(failed(&with(serde_json::json!({"command": "false"}))).contains("has failed"));
+    assert!(failed(&with(serde_json::json!({"command": "false"}))).contains("plugin false failed"));
     assert!(
         failed(&with(serde_json::json!({"command": "./absent", "installHint": "Install it."}))).contains("Install it.")
     );

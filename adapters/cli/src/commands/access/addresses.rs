@@ -6,8 +6,8 @@ use serde::Deserialize;
 use std::net::{IpAddr, SocketAddr};
 
 /// The remedy for a cluster whose addresses are all loopback addresses.
-pub(super) const LISTEN_REMEDY: &str = "restart the server with --listen 0.0.0.0:6443, and with --advertise-address IP \
-    if it already listens there. Or name its address with --server";
+pub(super) const LISTEN_REMEDY: &str = "restart the server with --listen 0.0.0.0:6443, and add --advertise-address IP \
+    if it already listens there. Or specify its address with --server";
 
 #[derive(Deserialize)]
 struct ServerList {

@@ -9,7 +9,7 @@ pub(super) async fn describe(api: &Api, servers: &[&str]) -> String {
     let lines = match read(api).await {
         Ok(record) => lines(&record, servers),
         Err(error) if has_status(&error, 404) => Vec::new(),
-        Err(error) => vec![format!("the settings of the cluster cannot be read: {error:#}")],
+        Err(error) => vec![format!("failed to read the cluster settings: {error:#}")],
     };
     lines.into_iter().map(|line| line + "\n").collect()
 }
@@ -39,7 +39,10 @@ fn lines(record: &Record, servers: &[&str]) -> Vec<String> {
     }
     for server in servers.iter().filter(|server| !record.has_server(server)) {
         lines.push(format!("server {server} has not applied the settings"));
-        lines.push("  Start it if it is stopped. A release before 0.1.4 needs an update, or the flags.".to_owned());
+        lines.push(
+            "  Start it if it is stopped. If it runs a release before 0.1.4, update it or pass it the same flags."
+                .to_owned(),
+        );
     }
     lines
 }

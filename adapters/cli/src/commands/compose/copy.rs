@@ -49,12 +49,12 @@ impl Container<'_> {
         let command = command.iter().map(|word| (*word).to_owned()).collect();
         let ran =
             run_captured(&self.project.api, &self.project.pod_path(self.pod), self.pod, command, input, output).await;
-        ran.context("the container needs the programs tar and test")
+        ran.context("the container must have the `tar` and `test` programs")
     }
 
     async fn tar(&self, arguments: &[&str], input: impl Read, output: impl Write) -> anyhow::Result<()> {
         let ended = self.run(&[&["tar"], arguments].concat(), input, output).await?;
-        ensure!(ended.code == 0, "tar has failed in the container: {}", ended.errors);
+        ensure!(ended.code == 0, "tar failed in the container: {}", ended.errors);
         Ok(())
     }
 
@@ -64,7 +64,7 @@ impl Container<'_> {
         let metadata = fs::symlink_metadata(source).with_context(|| format!("cannot read {source}"))?;
         ensure!(
             is_directory || metadata.is_dir() || !destination.ends_with('/'),
-            "the container has no directory {destination}"
+            "directory {destination} does not exist in the container"
         );
         let mut archive = tar::Builder::new(tempfile::tempfile()?);
         archive.follow_symlinks(false);
@@ -94,7 +94,7 @@ impl Container<'_> {
         let fetched: PathBuf = content.join(name).components().collect();
         ensure!(
             fetched.is_dir() || destination.is_dir() || !destination.to_string_lossy().ends_with('/'),
-            "there is no directory {}",
+            "directory {} does not exist",
             destination.display()
         );
         merge(&fetched, &target)

@@ -82,8 +82,8 @@ impl Down {
         images::prune(project, store, &BTreeSet::new()).await;
         if self.services.is_empty() && !is_whole {
             let names = staying.join(", ");
-            let remedy = "name its profile with --profile, or add --remove-orphans";
-            ensure!(!self.volumes, "the named volumes stay, since the project still has {names}: {remedy}");
+            let remedy = "enable its profile with --profile, or add --remove-orphans";
+            ensure!(!self.volumes, "the named volumes were kept because the project still has {names}: {remedy}");
             out::eprintln(format!("Warning: the project still has {names}: to remove such a service, {remedy}"));
         }
         Ok(())
@@ -143,7 +143,7 @@ async fn remove_images(
     which: RemovedImages,
     store: &dyn NodeImages,
 ) -> anyhow::Result<()> {
-    let written = found.written.as_ref().context("--rmi needs the Compose file: name it with -f")?;
+    let written = found.written.as_ref().context("--rmi needs the Compose file: specify it with -f")?;
     let remote_store = store.remote_store(&found.project.namespace);
     let store = remote_store.as_deref().unwrap_or(store);
     for (key, service) in &written.services {
@@ -202,7 +202,7 @@ fn confirm(services: &[&Service]) -> anyhow::Result<bool> {
     let mut answer = String::new();
     ensure!(
         std::io::stdin().read_line(&mut answer)? > 0,
-        "nothing was removed, since there was no answer: add --force"
+        "nothing was removed because the prompt was not answered: use --force to skip it"
     );
     Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
 }

@@ -39,8 +39,8 @@ fn warn_of_lost_files(services: &[&Service]) {
     // A stopped pod counts as ready, which ends a rollout.
     for service in services.iter().filter(|service| service.staying_pods().count() > service.pods.len()) {
         crate::out::eprintln(format!(
-            "Warning: this ends the update of {}, and removes its earlier container: `steer rollout undo` returns to \
-             that version",
+            "Warning: this completes the update of {} and removes its previous container: `steer rollout undo` returns \
+             to that version",
             service.key
         ));
     }

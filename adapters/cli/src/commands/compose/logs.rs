@@ -38,7 +38,7 @@ struct Tail(Option<u64>);
 fn parse_tail(text: &str) -> Result<Tail, &'static str> {
     match text {
         "all" | "-1" => Ok(Tail(None)),
-        _ => text.parse().map(|lines| Tail(Some(lines))).map_err(|_| "write a number, or all"),
+        _ => text.parse().map(|lines| Tail(Some(lines))).map_err(|_| "expected a number or `all`"),
     }
 }
 
@@ -49,7 +49,7 @@ fn parse_since(text: &str) -> Result<jiff::Timestamp, &'static str> {
         .ok()
         .or_else(in_utc)
         .or_else(ago)
-        .ok_or("write a time such as 2026-01-02T15:04:05Z, or a span such as 5m")
+        .ok_or("expected a time such as 2026-01-02T15:04:05Z, or a duration such as 5m")
 }
 
 impl Logs {

@@ -5,7 +5,11 @@ const VERBS: [(&str, &str); 10] = [
     ("attach", "`steer compose logs -f SERVICE` shows the output, and `steer compose exec SERVICE sh` opens a shell"),
     ("create", "`steer compose up -d` creates and starts the containers, and `steer compose stop` stops them"),
     ("events", "`steer events -n PROJECT --watch` follows the events"),
-    ("images", "`steer compose config --images` names the images, and `steer image list` shows those of the node"),
+    (
+        "images",
+        "`steer compose config --images` lists the project's images, and `steer image list` lists the images on the \
+         node",
+    ),
     ("pause unpause", "`steer compose stop` and `start` keep the files of a container"),
     ("push publish", "push the image with the tool that built it, such as `docker push`"),
     ("stats top", "`steer top pods -n PROJECT` shows the usage, and `steer compose exec SERVICE ps` the processes"),
@@ -16,19 +20,19 @@ const VERBS: [(&str, &str); 10] = [
 
 /// The first word of a row lists the flags.
 const FLAGS: [(&str, &str); 13] = [
-    ("--ansi --no-ansi --progress --menu", "the output is plain text: leave the flag out"),
-    ("--compatibility", "`deploy` takes effect without it: leave the flag out"),
-    ("--parallel", "pulls run together, and builds one after the other: leave the flag out"),
+    ("--ansi --no-ansi --progress --menu", "the output is plain text: omit the flag"),
+    ("--compatibility", "`deploy` takes effect without it: omit the flag"),
+    ("--parallel", "pulls always run in parallel, and builds run one at a time: omit the flag"),
     ("--dry-run", "`steer apply -f . --dry-run` shows what would change"),
     ("--no-start", "run `steer compose up -d`, and then `steer compose stop`"),
     ("-V --renew-anon-volumes", "run `steer compose rm -fsv SERVICE` first"),
-    ("--always-recreate-deps", "name the dependencies too, with --force-recreate"),
+    ("--always-recreate-deps", "list the dependencies explicitly, with --force-recreate"),
     (
         "--attach --no-attach --attach-dependencies",
         "run `steer compose up -d`, and then `steer compose logs -f SERVICE…`",
     ),
     ("--privileged --cap-add --cap-drop", "set `privileged`, `cap_add` or `cap_drop` in the file"),
-    ("--use-aliases", "the container of `run` has no names: start the service with `steer compose up -d SERVICE`"),
+    ("--use-aliases", "a `run` container has no network aliases: start the service with `steer compose up -d SERVICE`"),
     ("--until", "add --timestamps, and filter the lines"),
     ("--filter", "use --status, or --format json"),
     ("--push", "push the image with the tool that built it, such as `docker push`"),

@@ -191,7 +191,7 @@ impl Run {
             match find(project, name).await?.pods.first().map(Stage::of) {
                 Some(Stage::Exited(code) | Stage::Stopped(Some(code))) => return Ok(code),
                 Some(Stage::Running { .. } | Stage::Created) => changes.wait(POLL_INTERVAL).await,
-                _ => bail!("the container ended without an exit code: see `steer why -n {}`", project.namespace),
+                _ => bail!("the container stopped without an exit code: see `steer why -n {}`", project.namespace),
             }
         }
     }
@@ -222,5 +222,5 @@ fn is_from_flags(place: &steersman_compose::model::Place) -> bool {
 
 async fn find(project: &Project, name: &str) -> anyhow::Result<Service> {
     let found = project.services().await?.into_iter().find(|service| service.name() == object_name(name));
-    found.with_context(|| format!("the container {name} has been removed"))
+    found.with_context(|| format!("the container {name} was removed"))
 }

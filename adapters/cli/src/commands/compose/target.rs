@@ -182,7 +182,8 @@ impl ProjectFlags {
 /// Starts the cluster in the background, as it last ran. Returns whether it is new, and so offers the devices.
 async fn start_cluster(data_dir: &Path, devices: &[String]) -> anyhow::Result<bool> {
     out::eprintln("starting the cluster in the background: `steer down` stops it");
-    let mut command = tokio::process::Command::new(std::env::current_exe().context("cannot find this program")?);
+    let mut command =
+        tokio::process::Command::new(std::env::current_exe().context("cannot find the path of this program")?);
     let is_new = !data_dir.join("last-start.json").exists();
     if is_new {
         command

@@ -179,7 +179,7 @@ struct Attached {
 
 fn parse_scale(text: &str) -> Result<(String, u32), &'static str> {
     let (service, count) = text.split_once('=').ok_or("write SERVICE=N")?;
-    Ok((service.to_owned(), count.parse().map_err(|_| "write a number after the =")?))
+    Ok((service.to_owned(), count.parse().map_err(|_| "expected a number after the =")?))
 }
 
 impl Up {
@@ -192,7 +192,7 @@ impl Up {
             let Some(service) = compose.project.services.get_mut(name) else { continue };
             ensure!(
                 *count < 2 || service.container_name.is_none(),
-                "{name} has a container_name, so it has one container"
+                "{name} sets container_name, so it cannot have more than one container"
             );
             service.scale = Some(*count);
         }
@@ -341,7 +341,7 @@ impl Attached {
 
 /// Stops the services. A further signal kills them.
 async fn stop(project: &Project, names: &BTreeSet<String>, grace_seconds: Option<u32>) -> anyhow::Result<()> {
-    out::eprintln("stopping the services: another Ctrl-C kills them");
+    out::eprintln("stopping the services: press Ctrl-C again to kill them");
     let all = project.services().await?;
     let own: Vec<&Service> = all.iter().filter(|service| names.contains(&service.key)).collect();
     let stopped = |service: &Service| report(project, service, "Stopped");

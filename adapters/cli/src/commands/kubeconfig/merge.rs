@@ -117,7 +117,7 @@ fn choose_name(config: &Value, cluster: &Value, name: Option<&str>) -> anyhow::R
         if is_free(name) || is_ours(name) {
             return Ok(name.to_owned());
         }
-        bail!("{name} is the name of another cluster, context or user there: choose another --name");
+        bail!("{name} is already used by another cluster, context or user in that file: choose another --name");
     }
     let names = config["clusters"].as_array().into_iter().flatten().filter_map(|cluster| cluster["name"].as_str());
     if let Some(merged) = names.into_iter().find(|name| is_same(name, "certificate-authority-data")) {

@@ -63,7 +63,10 @@ pub(super) async fn print_workload(logs: &Logs, api: &Api, namespace: &str) -> a
     let Some(subject @ Subject::Workload(_)) = Subject::of(logs, api).await? else { return Ok(Remaining::LivePod) };
     let target = &logs.what[0];
     let Some(list) = pod_logs::list(api, logs.with_since(subject.request(namespace))).await? else {
-        out::eprintln("Warning: ended pods are left out: the server keeps no logs of them, or you may not read them");
+        out::eprintln(
+            "Warning: terminated pods are omitted: the server does not keep their logs, or you are not allowed to read \
+             them",
+        );
         return Ok(Remaining::LivePod);
     };
     warn_of_gaps(&list);
@@ -77,7 +80,9 @@ pub(super) async fn print_workload(logs: &Logs, api: &Api, namespace: &str) -> a
     let mut selected = of_containers(logs, list.runs.iter().collect());
     // A container that no pod has is an error, as it is without --since.
     if selected.is_empty() && !list.runs.is_empty() {
-        let Some(object) = live.first() else { bail!("that container of {target} has no logs for that time") };
+        let Some(object) = live.first() else {
+            bail!("the selected container of {target} has no logs in that time range")
+        };
         containers(logs, object)?;
     }
     let mut lines = Vec::new();
@@ -93,7 +98,7 @@ pub(super) async fn print_workload(logs: &Logs, api: &Api, namespace: &str) -> a
     }
     let follows_pod = logs.follow && !live.is_empty();
     if selected.is_empty() && lines.is_empty() && !follows_pod && !list.silent_nodes.is_empty() {
-        bail!("the nodes that answered have no log of {target}");
+        bail!("no logs for {target} were found on the nodes that responded");
     }
     let since = start_of(logs, &list)?;
     lines.extend(selected.into_iter().map(|run| RunLines::of_run(run, since, logs.tail_lines())));
@@ -126,7 +131,7 @@ async fn unlisted_lines(logs: &Logs, api: &Api, pod: &Pod, object: &Value) -> an
         match pod_logs::read_live(api, request).await {
             Ok(text) => lines.push(RunLines::of_text(name, &container, text)),
             Err(error) if has_status(&error, 400) || has_status(&error, 404) => {
-                out::eprintln(format!("Warning: pod/{name} is left out: {error}"));
+                out::eprintln(format!("Warning: skipping pod/{name}: {error}"));
             }
             Err(error) => return Err(error),
         }
@@ -150,7 +155,7 @@ pub(super) async fn print_deleted(
         by_container.entry(&run.id.container).or_default().push(run);
     }
     if by_container.is_empty() {
-        bail!("that container of pod {} has no log: try -c {}", newest.origin.pod, newest.id.container);
+        bail!("the selected container of pod {} has no logs: try -c {}", newest.origin.pod, newest.id.container);
     }
     out::eprintln(format!("Using the log that node {} kept for pod/{}", newest.node, newest.origin.pod));
     let since = start_of(logs, &list)?;
@@ -175,7 +180,9 @@ fn of_containers<'r>(logs: &Logs, mut runs: Vec<&'r LogRun>) -> Vec<&'r LogRun> 
             let had_runs = !runs.is_empty();
             runs.retain(|run| run.id.container == requested.as_str());
             if had_runs && runs.is_empty() {
-                out::eprintln(format!("Warning: container {requested} has no kept log, unlike {known}"));
+                out::eprintln(format!(
+                    "Warning: no logs were kept for container {requested}; logs are available for {known}"
+                ));
             }
         }
         None if logs.all_containers => {}

@@ -19,7 +19,10 @@ const LINES: u32 = 30;
 const JSON_STEPS: u32 = 7 * 24;
 
 pub(super) async fn run(api: &Api, top: &Top) -> anyhow::Result<()> {
-    ensure!(top.selector.is_empty(), "past workloads have no labels: specify a workload name instead of --selector");
+    ensure!(
+        top.selector.is_empty(),
+        "workload history does not include labels: specify a workload name instead of --selector"
+    );
     let span = top.since.unwrap_or(if top.last_hour { HOUR } else { DAY });
     ensure!(
         (1..=WEEK.as_secs()).contains(&span.as_secs()),

@@ -63,7 +63,7 @@ impl ConnectionFlags {
             let outcomes = if revision.is_empty() {
                 try_from(api, &connection.from, &trials).await
             } else {
-                Err("the past cannot be tried".into())
+                Err("connections cannot be tested at a past time".into())
             };
             reachability.record(&node, outcomes);
         }
@@ -104,7 +104,7 @@ fn verdict(reachability: &Reachability) -> String {
     if open == 0 || (has_failed && !has_connected) {
         "does not work".into()
     } else if has_failed {
-        "fails on some of its ways".into()
+        "fails on some paths".into()
     } else if open < reachability.derived.len() {
         format!("fails with {} of {} endpoints", reachability.derived.len() - open, reachability.derived.len())
     } else {

@@ -82,7 +82,7 @@ fn expected_instead(spec: &Value, ordinal: i64) -> Option<String> {
     match first.saturating_add(replicas) {
         end if (first..end).contains(&ordinal) => None,
         _ if replicas == 0 => Some("has no replicas".to_owned()),
-        end => Some(format!("creates those from {first} to {}", end - 1)),
+        end => Some(format!("creates only ordinals {first} to {}", end - 1)),
     }
 }
 
@@ -223,7 +223,7 @@ mod tests {
     fn a_stateful_set_expects_only_its_ordinals() {
         let spec = json!({"replicas": 2, "ordinals": {"start": 3}});
         assert_eq!((expected_instead(&spec, 3), expected_instead(&spec, 4)), (None, None));
-        assert_eq!(expected_instead(&spec, 5).as_deref(), Some("creates those from 3 to 4"));
+        assert_eq!(expected_instead(&spec, 5).as_deref(), Some("creates only ordinals 3 to 4"));
         assert_eq!(expected_instead(&json!({"replicas": 0}), 0).as_deref(), Some("has no replicas"));
     }
 }

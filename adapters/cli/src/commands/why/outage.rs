@@ -36,7 +36,7 @@ pub(super) async fn is_away(cluster: &Api) -> bool {
 
 /// Returns a reader of the last state. It asks for no logs, and its ages end with the last contact.
 pub(super) async fn last_state(mirror: &Api) -> anyhow::Result<ApiReader<'_>> {
-    out::eprintln("note: the cluster does not respond, so this is the last state in its mirror, without logs");
+    out::eprintln("note: the cluster is not responding; showing the last mirrored state, without logs");
     let revisions: Revisions = serde_json::from_value(mirror.json(ApiRequest::get(REVISIONS)).await?)?;
     let mut reader = ApiReader::new(mirror, mirror);
     reader.revision = revisions.newest.resource_version;

@@ -75,7 +75,7 @@ pub(super) async fn explain_url(api: &Api, url: &str, is_json: bool) -> anyhow::
         let mut text = match failure {
             Some(step) => format!("{url}: fails: {}\n", step.message),
             None if !diagnosis.findings.is_empty() => {
-                format!("{url}: no obstacle found on its way, but its route has findings\n")
+                format!("{url}: nothing blocks the request, but its route has findings\n")
             }
             None => format!("{url}: {}\n", without_failure(&untried)),
         };

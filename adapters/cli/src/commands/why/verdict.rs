@@ -3,7 +3,8 @@
 use steersman_diagnosis::Diagnosis;
 
 /// The reason why nothing was tried, if the server has no trials.
-pub(super) const NO_TRIALS: &str = "the server cannot ask nodes: it is Kubernetes, or an earlier release of steer";
+pub(super) const NO_TRIALS: &str =
+    "the server cannot run checks on nodes: it is Kubernetes, or an earlier release of steer";
 
 /// Returns the end of the line of a step.
 pub(super) fn basis(is_tried: bool) -> &'static str {
@@ -12,7 +13,7 @@ pub(super) fn basis(is_tried: bool) -> &'static str {
 
 /// Returns the verdict if no step has failed.
 pub(super) fn without_failure(untried: &[String]) -> &'static str {
-    if untried.is_empty() { "works" } else { "no obstacle found, but not every way was tried" }
+    if untried.is_empty() { "works" } else { "no obstacle found, but not every path was tested" }
 }
 
 /// Returns the verdict of a diagnosis that has no findings.

@@ -32,13 +32,13 @@ pub(super) enum KeySet {
 /// Reason why an authority does not enter a stage.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RotationError {
-    #[error("no replacement of the authority has begun: run `steer authority add` first")]
+    #[error("no CA rotation is in progress: run `steer authority add` first")]
     NotBegun,
-    #[error("the old authority still issues: run `steer authority switch` first")]
+    #[error("the old CA is still issuing certificates: run `steer authority switch` first")]
     NotSwitched,
-    #[error("the last replacement is not finished: run `steer authority retire` first")]
+    #[error("the previous CA rotation is not finished: run `steer authority retire` first")]
     Unfinished,
-    #[error("this server has other authorities than the one that sent the keys: see `steer authority status`")]
+    #[error("this server's CAs differ from those of the server that sent the keys: see `steer authority status`")]
     OutOfOrder,
     #[error(transparent)]
     Pki(#[from] PkiError),

@@ -51,7 +51,7 @@ impl KeyGenerator for PodKeys {
 /// Generates a key in version 1 of PKCS #8. The library writes version 2, which OpenSSL 3.0 cannot read.
 fn generate_ed25519() -> Result<KeyPair, CertificateError> {
     let mut seed = [0_u8; 32];
-    SystemRandom::new().fill(&mut seed).map_err(|_| failed("the system provides no random numbers"))?;
+    SystemRandom::new().fill(&mut seed).map_err(|_| failed("the system random number generator failed"))?;
     let pkcs8 = PrivatePkcs8KeyDer::from([ED25519_PREFIX, seed.as_slice()].concat());
     KeyPair::from_pkcs8_der_and_sign_algo(&pkcs8, &PKCS_ED25519).map_err(failed)
 }

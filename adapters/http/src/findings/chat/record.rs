@@ -46,7 +46,8 @@ pub(super) async fn save(service: &ApiService, webhook: &FindingsWebhook, announ
             Ok(()) => return Some(()),
             Err(ApiError::Conflict { .. } | ApiError::AlreadyExists(_)) => {}
             Err(error) => {
-                tracing::warn!(%error, "cannot record the findings that a chat knows: a restart will repeat them");
+                tracing::warn!(%error, "failed to record which findings were sent to a chat; they will be sent again \
+                    after a restart");
                 return None;
             }
         }

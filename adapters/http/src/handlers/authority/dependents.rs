@@ -43,9 +43,9 @@ fn server_problem(own: &ServerReport, other: &ServerReport) -> Option<&'static s
         Stage::Issuing => other.stage == Stage::Single && other.trusted.first() == own.trusted.first(),
     };
     if !is_level && !is_ahead {
-        Some("has missed the last step: repeat that command")
+        Some("missed the last step: run that command again")
     } else if !other.is_confirmed {
-        Some("has not issued all its certificates again: see its log, and repeat the last command")
+        Some("has not reissued all of its certificates: check its log, then run the last command again")
     } else {
         None
     }
@@ -79,7 +79,7 @@ impl Call<'_> {
     }
 
     async fn dependent_servers_and_clients(&self, own: &ServerReport) -> Vec<Dependent> {
-        let mut reports = vec![(Str::from("(the one that responds)"), Ok(own.clone()))];
+        let mut reports = vec![(Str::from("(the responding server)"), Ok(own.clone()))];
         if let Some(peers) = &self.service.config().peers {
             let others = peers.all_others().await.into_iter();
             let asked = others.map(|(name, client)| async move {
@@ -98,15 +98,14 @@ impl Call<'_> {
                     clients.extend(report.outdated_clients);
                 }
                 Err(error) => {
-                    let reason = format!("gives no report ({error}): start, update or remove it");
+                    let reason = format!("did not report its status ({error}): start, update or remove it");
                     dependents.push(dependent(DependentKind::Server, name.as_str(), reason));
                 }
             }
         }
         let minutes = MEMORY.as_secs() / 60;
         let reason = format!(
-            "has used credentials from before the last step within {minutes} minutes: give it a new kubeconfig, or \
-                restart its pod"
+            "used outdated credentials in the last {minutes} minutes: give it a new kubeconfig, or restart its pod"
         );
         dependents.extend(clients.into_iter().map(|client| dependent(DependentKind::Client, client, reason.as_str())));
         dependents

@@ -59,7 +59,7 @@ impl Rights<'_> {
     fn refusal(&self, named: &[&str]) -> Failure {
         let what = if named.is_empty() { "any objects".to_owned() } else { named.join(", ") };
         let scope = match self.namespace {
-            "" => "in all namespaces: name a namespace".to_owned(),
+            "" => "in all namespaces: specify a namespace".to_owned(),
             namespace => format!("in the namespace {namespace:?}"),
         };
         let user = &self.user.name;

@@ -115,7 +115,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         paths: &["/apis/steersman.io/v1/authority"],
         methods: READ_AND_POST,
-        access: Access::only(Users::Masters, "User {user} may not manage the authority of the cluster"),
+        access: Access::only(Users::Masters, "User {user} may not manage the cluster CA"),
         label: ["steersman.io", "v1", "authority", ""],
         handler: |call, _, body| Box::pin(async move { call.authority(body).await }),
     },
@@ -138,7 +138,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         methods: READ,
         access: Access::only(
             Users::JoiningServers,
-            "User {user} is not a joining server: only those may read the keys of the cluster",
+            "User {user} is not a joining server: only joining servers may read the cluster keys",
         ),
         label: ["steersman.io", "v1", "inheritance", ""],
         handler: |call, _, _| Box::pin(async move { call.join_bundle().await }),

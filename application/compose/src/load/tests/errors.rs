@@ -4,15 +4,15 @@ use super::{WEB, load_shop, load_web};
 
 /// Keys of the service `web` from line 4 on, and the message after `compose.yaml:`.
 const IN_A_SERVICE: &[(&str, &str)] = &[
-    ("enviroment: {}", r#"4: Compose has no key "enviroment" here: did you mean `environment`?"#),
-    ("healthcheck:\n  intervall: 1s", r#"5: Compose has no key "intervall" here: did you mean `interval`?"#),
-    ("database: {}", r#"4: Compose has no key "database" here: check its indentation, or remove it"#),
-    (r#""\e[2J": 1"#, r#"4: Compose has no key "\u{1b}[2J" here"#),
+    ("enviroment: {}", r#"4: unknown Compose key "enviroment": did you mean `environment`?"#),
+    ("healthcheck:\n  intervall: 1s", r#"5: unknown Compose key "intervall": did you mean `interval`?"#),
+    ("database: {}", r#"4: unknown Compose key "database": check its indentation, or remove it"#),
+    (r#""\e[2J": 1"#, r#"4: unknown Compose key "\u{1b}[2J""#),
     ("image: again", r#"4: the key "image" is also on line 3"#),
     ("user: !secret x", r#"4: the tag "!secret" is unknown"#),
     ("user: {{ name }}", "4: not valid YAML: a key must be a name"),
     ("user: *nobody", "4: not valid YAML: "),
-    ("labels: &own {again: *own}", "4: not valid YAML: the alias is part of its own anchor"),
+    ("labels: &own {again: *own}", "4: not valid YAML: an alias cannot refer to the anchor that contains it"),
     ("<<: text", r#"4: "<<" must be the alias of a mapping"#),
     ("user: ${WHO", "4: a `${` must begin ${NAME}"),
     ("user: ${WHO:=me}", "4: a `${` must begin ${NAME}"),
@@ -28,16 +28,16 @@ const IN_A_SERVICE: &[(&str, &str)] = &[
     ("environment:\n  - MODE: test", r#"5: "environment" must be a list of NAME=VALUE, or a mapping without dashes"#),
     ("environment: ['KEY = secret']", r#"4: "environment" must be a list of NAME=VALUE with a name directly before"#),
     ("volumes: [./data]", r#"4: "target" must be an absolute path in the container, not "./data""#),
-    (r"volumes: ['C:\data:/data']", r#"4: "volumes" must be a path of Linux"#),
+    (r"volumes: ['C:\data:/data']", r#"4: "volumes" must be a Linux path"#),
     ("volumes: ['~/a:/a']", r#"4: "source" must be a path without ~, as HOME is unset"#),
     ("volumes: ['data:/data']", r#"4: "data" is not defined: add it to the top-level `volumes`"#),
     ("volumes: [/run]\ntmpfs: /run", r#"5: the mount point "/run" is used twice"#),
     ("networks: [back]", r#"4: "back" is not defined: add it to the top-level `networks`"#),
     ("secrets: [token]", r#"4: "token" is not defined: add it to the top-level `secrets`"#),
     ("links: [database]", r#"4: "database" is not defined: add it to the top-level `services`"#),
-    ("depends_on: [web]", "4: `depends_on` leads in a circle, web -> web"),
+    ("depends_on: [web]", "4: `depends_on` forms a cycle (web -> web)"),
     ("extends: base", r#"4: "base" is not defined: add it to the top-level `services`"#),
-    ("extends: web", "4: `extends` leads in a circle, web of compose.yaml -> web of compose.yaml"),
+    ("extends: web", "4: `extends` forms a cycle (web of compose.yaml -> web of compose.yaml)"),
     ("env_file: web.env", "4: cannot read web.env: "),
     ("restart: false", r#"4: "restart" must be "no", always"#),
     ("mem_limit: much", r#"4: "mem_limit" must be a size such as 512m or 1.5g, not "much""#),
@@ -60,8 +60,8 @@ const IN_A_FILE: &[(&str, &str)] = &[
     ("services:\n  web:\n", r#"2: the service "web" has no image"#),
     ("services:\n  web:\n    image: $IMAGE\n", r#"3: the variable "IMAGE" has no value"#),
     ("services:\n  my web: {image: a}\n", r#"2: "services" must be named with letters"#),
-    ("services:\n  a: {image: a}\nvolume: {}\n", r#"3: Compose has no key "volume" here: did you mean `volumes`?"#),
-    ("include: [compose.yaml]\n", "1: `include` leads in a circle, compose.yaml -> compose.yaml"),
+    ("services:\n  a: {image: a}\nvolume: {}\n", r#"3: unknown Compose key "volume": did you mean `volumes`?"#),
+    ("include: [compose.yaml]\n", "1: `include` forms a cycle (compose.yaml -> compose.yaml)"),
     ("include: ['oci://example.org/shop']\n", "1: only local files are read"),
     (
         "services:\n  a: {image: a, depends_on: [b]}\n  b: {image: b, profiles: [debug]}\n",
@@ -69,7 +69,7 @@ const IN_A_FILE: &[(&str, &str)] = &[
     ),
     (
         "services:\n  a: {image: a, links: [b]}\n  b: {image: b, depends_on: [c]}\n  c: {image: c, depends_on: [b]}\n",
-        "3: `depends_on` leads in a circle, b -> c -> b",
+        "3: `depends_on` forms a cycle (b -> c -> b)",
     ),
     (
         "services:\n  a: {image: a, container_name: one}\n  b: {image: b, container_name: one}\n",
@@ -127,7 +127,7 @@ fn files_that_would_exhaust_memory_or_stack_are_refused() {
     let nested = format!("x-a: {}{}", "[".repeat(100), "]".repeat(100));
     for keys in [doubling.join("\n"), nested] {
         let message = load_web(&keys).unwrap_err().to_string();
-        assert!(message.contains("nested too deeply, or its aliases repeat too much"), "{message}");
+        assert!(message.contains("nested too deeply, or its aliases expand too many times"), "{message}");
     }
 
     let defaults = format!("user: {}{}", "${A:-".repeat(10_000), "}".repeat(10_000));

@@ -73,7 +73,7 @@ fn one_budget_bounds_variables_ports_and_extends() {
 fn a_long_chain_is_not_called_a_circle() {
     let chain: String = (1..40).map(|number| format!("  s{number}: {{extends: s{}}}\n", number - 1)).collect();
     let error = load_shop(&[("compose.yaml", &format!("services:\n  s0: {{image: a}}\n{chain}"))]).unwrap_err();
-    assert!(error.to_string().contains("`extends` leads through more than 32 steps"), "{error}");
+    assert!(error.to_string().contains("`extends` forms a chain of more than 32 steps"), "{error}");
 }
 
 #[test]

@@ -63,7 +63,7 @@ impl Pod<'_> {
         } else if self.options.carry == Carry::Always {
             self.report.refuse(place, format!("no node was found on this machine, and {path} {obstacle}: {remedy}"));
         } else {
-            let effect = "so the pod gets what its own node has at that path";
+            let effect = "so the pod mounts whatever is at that path on its node";
             self.report
                 .warn(place, format!("no node was found on this machine, and {path} {obstacle}, {effect}: {remedy}"));
         }

@@ -36,11 +36,11 @@ enum PortNumber {
 enum Invalid {
     #[error(transparent)]
     Form(#[from] serde_json::Error),
-    #[error("{0:?} is no host name")]
+    #[error("{0:?} is not a valid host name")]
     Host(String),
     #[error("port is not a number from 1 to 65535")]
     Port,
-    #[error("it needs a port, unless `ports` and `expose` have exactly one for TCP")]
+    #[error("port is required unless `ports` and `expose` list exactly one TCP port")]
     NoPort,
     #[error("check_path {0:?} is not a URL path such as /up")]
     CheckPath(String),

@@ -40,7 +40,10 @@ impl Pod<'_> {
             None | Some("missing" | "build") => "IfNotPresent",
             Some("never") => "Never",
             Some(other) => {
-                self.warn("pull_policy", format!("pull_policy {other} counts as missing: write `always` or `missing`"));
+                self.warn(
+                    "pull_policy",
+                    format!("pull_policy {other} is treated as `missing`: use `always` or `missing`"),
+                );
                 "IfNotPresent"
             }
         };

@@ -49,7 +49,10 @@ impl Pod<'_> {
             (MountKind::Volume, None) => self.add_anonymous_volume(owner, mount, read_only),
             (MountKind::Tmpfs, _) => {
                 if mount.tmpfs.mode.is_some() {
-                    self.report.warn(mount.tmpfs.keys.of("mode"), "mode has no effect: all users may write: remove it");
+                    self.report.warn(
+                        mount.tmpfs.keys.of("mode"),
+                        "mode has no effect because all users have write access: remove it",
+                    );
                 }
                 self.mount_memory(target, mount.tmpfs.size, read_only);
             }
@@ -71,7 +74,7 @@ impl Pod<'_> {
             volumes::empty_directory()
         } else if ends_with_pod && !self.context.relations.lenders.contains(owner) {
             let message =
-                format!("each new pod has only the image's files in {target}: to keep yours, name the volume");
+                format!("each new pod resets {target} to the image's files: use a named volume to keep your data");
             self.report.warn(place, message);
             volumes::empty_directory()
         } else {

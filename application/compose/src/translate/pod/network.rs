@@ -43,7 +43,9 @@ impl Pod<'_> {
                 self.add_hostname();
             }
             Some(mode) if mode.contains(':') => self.refuse_shared_namespace("network_mode"),
-            Some(mode) => self.refuse("network_mode", format!("{mode} is no network_mode: list it in `networks`")),
+            Some(mode) => {
+                self.refuse("network_mode", format!("{mode} is not a valid network_mode: list it in `networks`"))
+            }
         }
     }
 
@@ -132,10 +134,10 @@ impl Pod<'_> {
         let Some(domain) = self.service.domainname.as_deref().filter(|domain| is_host_name(domain)) else { return };
         match self.options.edition {
             Edition::First => {
-                let remedy = "`steer compose up --force-recreate` changes that";
+                let remedy = "run `steer compose up --force-recreate` to fix this";
                 self.warn(
                     "domainname",
-                    format!("`hostname -f` lacks the domain in a project of an earlier release: {remedy}"),
+                    format!("`hostname -f` omits the domain in projects created by an earlier release: {remedy}"),
                 );
             }
             Edition::Second => self.annotate(DOMAIN_NAME, domain),
@@ -199,7 +201,7 @@ impl Pod<'_> {
     fn add_name_servers(&mut self) {
         let service = self.service;
         if service.dns.len() > MAX_NAME_SERVERS {
-            self.warn("dns", format!("only the first {MAX_NAME_SERVERS} servers are asked: remove the others"));
+            self.warn("dns", format!("only the first {MAX_NAME_SERVERS} servers are queried: remove the others"));
         }
         for server in distinct(service.dns.iter().take(MAX_NAME_SERVERS)) {
             if server.parse::<IpAddr>().is_err() {

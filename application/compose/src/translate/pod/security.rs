@@ -135,7 +135,7 @@ impl Pod<'_> {
 
     pub(super) fn refuse_shared_namespace(&mut self, key: &str) {
         let remedy = "remove it, print the manifests with `steer convert`, and move both containers into one pod";
-        self.refuse(key, format!("{key} cannot name another container, since each service is a pod: {remedy}"));
+        self.refuse(key, format!("{key} cannot refer to another container, since each service is a pod: {remedy}"));
     }
 }
 

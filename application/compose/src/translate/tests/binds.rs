@@ -55,8 +55,8 @@ fn any_other_mount_of_a_machine_without_a_node_gets_its_remedy() {
     files.extend(names.iter().map(|name| (name.as_str(), "")));
     for (volumes, expected) in [
         ("'./conf:/c'", "/shop/conf is writable: add `:ro`"),
-        ("'./conf:/c:ro', './conf/sites:/s'", "/shop/conf is written by a service: use a named volume"),
-        ("'../other:/c:ro'", "/other is outside of the project's folder"),
+        ("'./conf:/c:ro', './conf/sites:/s'", "/shop/conf is written to by a service: use a named volume"),
+        ("'../other:/c:ro'", "/other is outside the project directory"),
         ("'./large:/c:ro'", "more than 1 MiB or 500 files: COPY it"),
         ("'./many:/c:ro'", "more than 1 MiB or 500 files: COPY it"),
         ("'./missing:/c:ro'", "cannot be read at /shop/missing"),

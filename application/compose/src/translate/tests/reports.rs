@@ -14,8 +14,8 @@ fn a_key_without_an_effect_gets_a_warning_with_its_line() {
         ("group_add: [video]", "the group video is not added"),
         ("gpus: [{count: 2}]", "the service gets one GPU"),
         ("dns: 192.0.2.1", "forwarders"),
-        ("volumes: [/data]\n    build: .", "name the volume"),
-        ("volumes: [/data]\n    scale: 2", "name the volume"),
+        ("volumes: [/data]\n    build: .", "use a named volume"),
+        ("volumes: [/data]\n    scale: 2", "use a named volume"),
         ("labels: {traefik.enable: 'true'}", "x-steersman"),
         ("sysctls: {vm.max_map_count: 1}", "would change the host"),
         ("sysctls: {kernel.msgmax: 1}", "--allowed-unsafe-sysctls"),
@@ -50,8 +50,8 @@ fn a_key_that_a_service_cannot_do_without_is_refused_with_its_line() {
         ("entrypoint: []", "needs a `command`"),
         ("ports: ['127.0.0.1::80']\n    scale: 2", "requires a single replica"),
         ("platform: windows/amd64", "for Linux"),
-        ("x-steersman: {host: a.localhost}", "it needs a port"),
-        ("x-steersman: {host: 'https://a.localhost', port: 80}", "is no host name"),
+        ("x-steersman: {host: a.localhost}", "port is required"),
+        ("x-steersman: {host: 'https://a.localhost', port: 80}", "is not a valid host name"),
         ("x-steersman: {hosts: [a.localhost]}", "unknown field `hosts`"),
     ] {
         let refusal = translated(&web(keys), &[], &Options::default()).expect_err(keys).to_string();

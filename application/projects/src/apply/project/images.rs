@@ -120,7 +120,7 @@ pub(super) async fn resolve(
     for ((name, users), image) in by_name.iter().zip(found) {
         let Some(image) = image? else { continue };
         if !is_dry_run && let Some(pinned) = pinned_name(name, &compose.translation.namespace, &image.id) {
-            pin(name, &image.id, &pinned, store).await.with_context(|| format!("cannot keep the image {name}"))?;
+            pin(name, &image.id, &pinned, store).await.with_context(|| format!("failed to pin the image {name}"))?;
         }
         let details = store.details(&image).await.with_context(|| format!("cannot read the image {name}"))?;
         let check = details.check.as_ref().map(|probe| ImageCheck {
@@ -183,7 +183,7 @@ async fn find(
     if intent.is_up {
         return Err(error.context(cause));
     }
-    let effect = if present.is_some() { "runs the image that the node has" } else { "leaves that to its node" };
+    let effect = if present.is_some() { "uses the image already on the node" } else { "leaves the pull to its node" };
     compose.host().note(format!("Warning: {cause}, so {} {effect}: {error:#}", first.key));
     Ok(present)
 }

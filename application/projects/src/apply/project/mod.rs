@@ -238,8 +238,8 @@ async fn resume(project: &Project, compose: &Compose, before: &[Service], with_n
         Wait { services, until: Until::Resumed, resting, ignores_other_services: false, on_stall: OnStall::GiveUp };
     match project.api.host.timeout(TIMEOUT, Box::pin(wait.run(project))).await {
         Some(Ok(_)) => {}
-        Some(Err(error)) => project.api.host.note(format!("Warning: a stopped service has not started: {error:#}")),
-        None => project.api.host.note("Warning: not all stopped services have started: see `steer compose ps --all`"),
+        Some(Err(error)) => project.api.host.note(format!("Warning: a stopped service failed to start: {error:#}")),
+        None => project.api.host.note("Warning: not all stopped services started: see `steer compose ps --all`"),
     }
 }
 

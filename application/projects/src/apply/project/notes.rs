@@ -123,8 +123,8 @@ async fn warn_of_named_volumes(project: &Project, compose: &Compose) {
         let mut named = claims.iter().map(|claim| &claim.metadata).filter(|claim| claim.name == volume.claim);
         if let Some(other) = named.find(|claim| claim.namespace != project.namespace) {
             compose.host().note(format!(
-                "Warning: {}: the volume {} is not the one that the namespace {} has under this name: to share files, mount \
-                 a directory of the host in both projects, or apply both with the same --namespace",
+                "Warning: {}: the volume {} is separate from the volume of the same name in the namespace {}: to share \
+                 files, mount a directory of the host in both projects, or apply both with the same --namespace",
                 volume.place, volume.claim, other.namespace
             ));
         }

@@ -124,7 +124,7 @@ pub(super) fn announce(compose: &Compose, options: ApplyOptions, intent: &Reconc
     let mut lines = ports.map(|port| port_line(host, port, compose.options.node.is_some(), namespace));
     lines.by_ref().take(MAX_PORT_LINES).for_each(|line| options.print(host, &line));
     if let further @ 1.. = lines.count() {
-        options.print(host, &format!("{further} further ports are published"));
+        options.print(host, &format!("{further} more ports are published"));
     }
 }
 

@@ -31,7 +31,7 @@ const ALIASES: [&str; 2] =
 /// The reason why an object cannot be part of a preview.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 enum Refusal {
-    #[error("a preview cannot have the kind {0}: name the other files with -f")]
+    #[error("a preview cannot include objects of kind {0}: select the other files with -f")]
     Kind(String),
     #[error("the volume {0} is shared with production: make it read-only, or use a named volume or a claim")]
     SharedVolume(String),
@@ -53,7 +53,8 @@ pub(super) fn all(host: &Host, preview: &Preview, documents: &mut Vec<Document>)
     for Document { origin, object } in documents {
         match adapt(preview, object) {
             Ok(true) => {
-                _ = notes.insert(format!("{origin}: a preview publishes no ports: use a host name, or port-forward"))
+                _ = notes
+                    .insert(format!("{origin}: a preview does not publish ports: use a host name, or port-forward"))
             }
             Ok(false) => {}
             Err(refusal) => failures.push(anyhow!("{origin}: {refusal}")),

@@ -72,7 +72,8 @@ impl OwnNodes<'_> {
                 self.rename_node(former, name).await?;
                 until_unchanged(|| self.move_volumes(former, name)).await?;
                 until_unchanged(|| self.move_pods(former, name)).await?;
-                tracing::info!(target: "steersman::events", "node {former} is now {name}, with its volumes and pods");
+                tracing::info!(target: "steersman::events", "node {former} was renamed to {name} and kept its volumes \
+                    and pods");
             }
             std::fs::remove_file(&file).map_err(|error| unusable(&file, error))?;
         }
@@ -177,7 +178,8 @@ impl OwnNodes<'_> {
                 by: AUTHOR.into(),
             };
             if self.core.store.commit(vec![txn]).await?.iter().any(Result::is_err) {
-                let message = format!("it changed while it was moved to node {name}: start again");
+                let message =
+                    format!("the object changed while it was being moved to node {name}: start the server again");
                 return Err(ApiError::Conflict { key: stored.key.clone(), message });
             }
         }

@@ -253,7 +253,7 @@ impl Cluster {
         if endpoint.listener.address.is_ipv4()
             && let Err(error) = self.until("the Service kubernetes exists", SERVICE_TIMEOUT, exists).await
         {
-            tracing::warn!(%error, "serving the API without its Service");
+            tracing::warn!(%error, "serving the API before the kubernetes Service exists");
         }
         endpoint.listener.router.open(tls.config(), self.server.service.clone());
     }

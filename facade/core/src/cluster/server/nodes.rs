@@ -51,7 +51,7 @@ async fn start_provisioned(
         Provisioner::Processes(agent) => {
             let data_dir = cluster.server.data_dir.as_ref().ok_or_else(|| {
                 StartError::Provisioning(
-                    "provisioned nodes that run as processes need a data directory: set one".into(),
+                    "provisioned nodes that run as processes need a data directory: configure one".into(),
                 )
             })?;
             // NAT may not lead a host to its own public address.

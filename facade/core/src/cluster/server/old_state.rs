@@ -86,7 +86,7 @@ fn read_marker(dir: &Path) -> io::Result<Option<(Phase, PathBuf)>> {
         Some(("loading", former)) if former.starts_with(OLD_STATE_PREFIX) => {
             Ok(Some((Phase::Loading, dir.join(former))))
         }
-        _ => Err(io::Error::new(io::ErrorKind::InvalidData, format!("{MARKER} has no valid content"))),
+        _ => Err(io::Error::new(io::ErrorKind::InvalidData, format!("{MARKER} is invalid"))),
     }
 }
 
@@ -204,7 +204,7 @@ fn interrupted(dir: &Path, former: &Path) -> StartError {
 }
 
 fn move_failed(dir: &Path, error: &io::Error) -> StartError {
-    ClusterAdminError::Unavailable(format!("moving the previous state in {} aside failed: {error}", dir.display()))
+    ClusterAdminError::Unavailable(format!("failed to move aside the previous state in {}: {error}", dir.display()))
         .into()
 }
 

@@ -81,7 +81,7 @@ fn open_drivers(data_dir: &Path) -> Option<Arc<dyn VolumeDrivers>> {
     match CsiDrivers::open(data_dir) {
         Ok(drivers) => Some(Arc::new(drivers)),
         Err(error) => {
-            tracing::warn!(directory = %data_dir.display(), %error, "the node has no CSI drivers until its next start");
+            tracing::warn!(directory = %data_dir.display(), %error, "CSI drivers are unavailable on this node until it restarts");
             None
         }
     }
@@ -114,7 +114,7 @@ impl NodePorts {
         let ProcessNode { share, data_dir, addresses, settings } = node;
         let Some(subnet) = addresses.pods(share.index) else {
             return Err(OpenError::Invalid(format!(
-                "one host supports up to {} nodes with processes: reduce --nodes",
+                "a host supports at most {} nodes that run processes: reduce --nodes",
                 crate::data_dir::MAX_LOCAL_NODES
             )));
         };

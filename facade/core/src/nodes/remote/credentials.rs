@@ -157,7 +157,7 @@ pub(super) fn save_credentials(path: &Path, node: &str, authority: &str, identit
 enum RenewalError {
     #[error(transparent)]
     Request(#[from] ApiError),
-    #[error("the certificate is from a server in another stage")]
+    #[error("the certificate was issued by a server in a different CA rotation stage")]
     OtherStage,
     #[error(transparent)]
     Keys(#[from] PkiError),
@@ -208,7 +208,7 @@ impl Renewal {
             certificate = loop {
                 match client.register_again(&install).await {
                     Ok(identity) => break identity.certificate,
-                    Err(error) => tracing::debug!(%error, "cannot register again"),
+                    Err(error) => tracing::debug!(%error, "failed to re-register the node"),
                 }
                 clock.sleep(RETRY_INTERVAL).await;
             };

@@ -104,7 +104,7 @@ impl SimulationBuilder {
         match executor.run(repositories.open(recorder.clone(), clock, &entropy))? {
             Ok(open) => Ok(Some(open)),
             Err(ApiError::Unavailable(problem)) => {
-                let hint = "In virtual time, a repository cannot wait for a database or for tokio";
+                let hint = "In virtual time, a repository cannot wait on a database or the tokio runtime";
                 Err(ApiError::Unavailable(format!("{problem}. {hint}")).into())
             }
             Err(error) => Err(error.into()),

@@ -17,7 +17,7 @@ impl SimulatedServers {
         if let Err(error) = asked.member.add_voter(member_id(number), peer(number)).await {
             self.crash(number);
             return Err(ApiError::Unavailable(format!(
-                "server {number} has not joined: {error}{}",
+                "server {number} failed to join: {error}{}",
                 self.quorum_note()
             )));
         }
@@ -35,7 +35,7 @@ impl SimulatedServers {
         }
         let removed = self.best_informed(Some(number))?.member.remove_member(member_id(number)).await;
         removed.map_err(|error| {
-            ApiError::Unavailable(format!("server {number} is not removed: {error}{}", self.quorum_note()))
+            ApiError::Unavailable(format!("server {number} was not removed: {error}{}", self.quorum_note()))
         })?;
         self.crash(number);
         Ok(())

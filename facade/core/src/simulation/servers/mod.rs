@@ -75,17 +75,17 @@ impl ServersBuilder {
 impl RaftSimulation {
     fn start(mut options: ClusterBuilder, count: usize, seed: u64) -> Result<Self, StartError> {
         if options.repositories.is_some() {
-            let problem = "`repositories` are for a single server: leave out `servers`, or the repositories";
+            let problem = "`repositories` require a single server: remove either `servers` or the repositories";
             return Err(ApiError::BadRequest(problem.into()).into());
         }
         let own_nodes = !options.declared.is_empty() || options.provisioned.is_some();
         if let Some(setting) =
-            options.needs_machine().or(own_nodes.then_some("a declared or provisioned node of several servers"))
+            options.needs_machine().or(own_nodes.then_some("a declared or provisioned node in a multi-server cluster"))
         {
             return Err(StartError::NeedsMachine(setting));
         }
         if options.consensus.is_some() {
-            return Err(StartError::NeedsMachine("a consensus other than Raft for several servers"));
+            return Err(StartError::NeedsMachine("a consensus other than Raft in a multi-server cluster"));
         }
         options.controllers.check()?;
         let loans = options.lend_adapters();
@@ -247,7 +247,7 @@ impl SimulatedServers {
     pub fn crash(&self, number: usize) {
         let _handle = self.machines.lock()[number].handle.take();
         if let Some(server) = self.network.detach(number) {
-            self.hooks.trace(format_args!("server {number} loses its power"));
+            self.hooks.trace(format_args!("server {number} loses power"));
             server.tasks.kill();
         }
     }
@@ -269,7 +269,7 @@ impl SimulatedServers {
 
     /// Moves the wall clock of a server and its nodes ahead by `seconds`, or behind if the value is negative.
     pub fn skew_clock(&self, number: usize, seconds: f64) {
-        self.hooks.trace(format_args!("the clock of server {number} is wrong by {seconds} s"));
+        self.hooks.trace(format_args!("the clock of server {number} is off by {seconds} s"));
         self.machines.lock()[number].clock.set_offset(seconds);
     }
 
@@ -278,7 +278,7 @@ impl SimulatedServers {
     /// # Panics
     /// Panics if the rate is not between 0.1 and 10.
     pub fn clock_rate(&self, number: usize, rate: f64) {
-        assert!((0.1..=10.0).contains(&rate), "the rate of a clock must be between 0.1 and 10, not {rate}");
+        assert!((0.1..=10.0).contains(&rate), "the clock rate must be between 0.1 and 10, not {rate}");
         self.machines.lock()[number].clock.set_rate(rate);
     }
 

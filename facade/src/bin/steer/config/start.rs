@@ -217,7 +217,9 @@ impl Remembered {
             Ok(Some(last)) if (last.command == AGENT) == is_agent => Remembered::of(last, command, matches, file),
             // The start itself reports a directory that cannot be used.
             Err(error) if error.is::<serde_json::Error>() => {
-                steersman_cli::out::eprintln(format!("note: {error:#}: nothing is remembered"));
+                steersman_cli::out::eprintln(format!(
+                    "note: {error:#}: settings from the last start were not restored"
+                ));
                 Remembered::default()
             }
             Ok(_) | Err(_) => Remembered::default(),

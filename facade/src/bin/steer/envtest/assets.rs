@@ -32,7 +32,7 @@ pub(crate) struct EnvtestAssets {
 /// # Errors
 /// When the directory cannot be written, or has other programs with these names.
 pub(crate) fn run(options: &EnvtestAssets) -> anyhow::Result<()> {
-    let steer = std::env::current_exe().context("cannot find this program")?;
+    let steer = std::env::current_exe().context("cannot find the path of this program")?;
     let dir = std::path::absolute(&options.dir).with_context(|| format!("invalid directory {:?}", options.dir))?;
     let version = options.kubernetes_version.or_else(|| version_in_name(&dir)).unwrap_or_default();
     // kube-api-test chooses among these by itself.

@@ -271,7 +271,7 @@ async fn restore_cluster(
     let plan = plan::show(&context(), &FolderStore::describe(&file, "file", state.time), &state, files)?;
     for archive in plan.fills.iter().map(|planned| &planned.fill.snapshot) {
         FolderStore::verify(archive.as_ref()).with_context(|| {
-            format!("{archive} is damaged: move it away to restore the rest, or use --without-volumes")
+            format!("{archive} is damaged: move it elsewhere to restore the rest, or use --without-volumes")
         })?;
     }
     if choices.dry_run {
@@ -280,7 +280,7 @@ async fn restore_cluster(
     let restored = cluster_builder(&store_options)?.restore_state(&state, SystemClock::new().now()).await?;
     DiskQueue::new(&data_dir, None).stage(&plan::entries(&plan)).with_context(|| {
         format!(
-            "the objects are restored, but not the volumes: free up space in {}, then restore again",
+            "the objects were restored, but the volumes were not: free up space in {}, then restore again",
             data_dir.display()
         )
     })?;

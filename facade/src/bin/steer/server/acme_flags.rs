@@ -79,7 +79,7 @@ impl AcmeFlags {
         let Some(directory) = &self.acme_directory else {
             // A settings file with only the contact has always been accepted.
             let only_contact = AcmeFlags { acme_email: self.acme_email.clone(), ..AcmeFlags::default() };
-            ensure!(*self == only_contact, "the flags --acme-eab-… and --acme-dns-… need --acme-directory");
+            ensure!(*self == only_contact, "the --acme-eab-… and --acme-dns-… flags require --acme-directory");
             return Ok(None);
         };
         let mut settings = AcmeSettings::new(directory).email(self.acme_email.clone());
@@ -138,7 +138,7 @@ mod tests {
         std::fs::write(&file, "open sesame").expect("written");
         let file = file.display();
         let error = settings("dns-wait=5").expect_err("no directory");
-        assert!(error.to_string().contains("need --acme-directory"), "{error}");
+        assert!(error.to_string().contains("require --acme-directory"), "{error}");
         for (flags, expected) in [
             ("eab-key-id=a".to_owned(), "must be used together"),
             (format!("eab-key-id=a eab-key-file={file}"), "encoded as base64url"),

@@ -9,7 +9,9 @@ use steersman_kubernetes::yaml_documents;
 /// Reads the only document of a file.
 pub(super) fn document(path: &Path) -> anyhow::Result<Value> {
     let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let Ok([document]) = <[Value; 1]>::try_from(yaml_documents(&text)?) else { bail!("it must have one document") };
+    let Ok([document]) = <[Value; 1]>::try_from(yaml_documents(&text)?) else {
+        bail!("the file must contain exactly one document")
+    };
     Ok(document)
 }
 

@@ -171,10 +171,13 @@ mod tests {
             ("--oidc-issuer-url=https://id.example", "need both"),
             ("~ --authentication-config=a.yaml", "one or the other"),
             ("~ --oidc-required-claim=hd", "CLAIM=VALUE"),
-            ("~ --oidc-signing-algs=HS256", "\"HS256\" is none of"),
-            ("~ --oidc-ca-file=Cargo.toml", "certificates as PEM"),
+            ("~ --oidc-signing-algs=HS256", "unsupported algorithm \"HS256\""),
+            ("~ --oidc-ca-file=Cargo.toml", "must contain PEM-encoded certificates"),
             ("--authentication-config=missing.yaml", "cannot read missing.yaml"),
-            ("--service-account-signing-key-file=Cargo.toml", "Cargo.toml: it must have an unencrypted private key"),
+            (
+                "--service-account-signing-key-file=Cargo.toml",
+                "Cargo.toml: expected an unencrypted PEM-encoded private key",
+            ),
             ("--service-account-key-file=Cargo.toml", "keys or certificates"),
             ("--service-account-jwks-uri=keys", "https://"),
         ] {

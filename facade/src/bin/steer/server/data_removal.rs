@@ -56,7 +56,7 @@ fn holds_number(path: &Path) -> anyhow::Result<bool> {
 pub(super) fn delete(dir: &Path) -> anyhow::Result<()> {
     let context = || format!("cannot delete {}", dir.display());
     let lock = File::open(dir.join(LOCK_FILE)).with_context(context)?;
-    lock.try_lock().context("another process uses it").with_context(context)?;
+    lock.try_lock().context("another process is using it").with_context(context)?;
     let program = std::env::current_exe().context("cannot find the path of this program")?;
     steersman_runtime::process::empty_data_dir(dir, &MARKS, vec![program.into(), "__shim".into()])
         .with_context(context)?;

@@ -69,7 +69,7 @@ pub(crate) async fn run(down: Down) -> anyhow::Result<()> {
     all.iter().try_for_each(|item| out::println(format!("{item} ended")))?;
     if down.delete_data {
         data_removal::delete(&data_dir)?;
-        return out::println(format!("the data in {} is deleted", data_dir.display()));
+        return out::println(format!("deleted the data in {}", data_dir.display()));
     }
     if all.is_empty() && !was_running {
         return out::println(format!("nothing is running in {}", data_dir.display()));

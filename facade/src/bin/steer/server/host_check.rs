@@ -84,7 +84,7 @@ fn clock(now: Time, is_synchronized: bool) -> Verdict {
 fn disk(dir: &Path, free: u64) -> Verdict {
     let text = format!("{} MiB are free in {}", free >> 20, dir.display());
     match free < MIN_FREE_BYTES {
-        true => Verdict::Warning(format!("{text}, so pods may be evicted: free space, or set --data-dir")),
+        true => Verdict::Warning(format!("{text}, so pods may be evicted: free up space, or set --data-dir")),
         false => Verdict::Ok(text),
     }
 }

@@ -31,8 +31,8 @@ pub(crate) async fn run(restart: Restart, check: fn(&[OsString]) -> anyhow::Resu
     let data_dir = local::node_dir(restart.data_dir)?;
     let Some(start) = Start::read(&data_dir)? else {
         bail!(
-            "{} has no record of a start: use `steer down` and then `steer up` or `steer agent`, or `systemctl restart` \
-                for a service",
+            "no previous start is recorded in {}: use `steer down` and then `steer up` or `steer agent`, or `systemctl \
+             restart` for a service",
             data_dir.display()
         );
     };

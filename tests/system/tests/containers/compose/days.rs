@@ -63,7 +63,7 @@ fn the_commands_reach_the_containers_of_a_service() {
     project.ok("compose cp my_web:/tmp/notes/first back");
     assert_eq!(project.read("back"), "copied");
 
-    has(&project.error("compose cp my_web:/version missing/"), "there is no directory missing/");
+    has(&project.error("compose cp my_web:/version missing/"), "directory missing/ does not exist");
     has(&project.error("compose exec --detach my_web nothing"), "nothing: not found");
 
     project.ok("compose kill -s USR1");
@@ -152,7 +152,7 @@ fn a_wait_fails_for_a_service_that_fails_or_stays_unhealthy() {
     // Without a check, it would be ready for the moment in which it runs.
     let seed = "{image: 'busybox:1', command: sh -c 'exit 3', healthcheck: {test: 'false'}}";
     let project = Project::new(&up, &format!("name: bad\nservices:\n  seed: {seed}\n"));
-    has(&project.error("apply -f . --wait"), "service seed has exited with 3");
+    has(&project.error("apply -f . --wait"), "service seed exited with code 3");
     let unhealthy = "{image: 'busybox:1', command: sleep 600, stop_grace_period: 0s, \
         healthcheck: {test: 'false', interval: 1s, retries: 1}}";
     let waiting = "{image: 'busybox:1', depends_on: {db: {condition: service_healthy}}}";

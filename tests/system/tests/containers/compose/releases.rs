@@ -55,13 +55,13 @@ fn a_grant_releases_compares_previews_and_rolls_back() {
     let (up, _) = cluster();
     let project = with_grants(&up, SHOP);
     set_version(&project, "one");
-    has(&project.ok(DEPLOY), "release shop-1 has succeeded");
+    has(&project.ok(DEPLOY), "release shop-1 succeeded");
     assert_in_web(&project, "shop", "echo kept > /data/file; echo $VERSION", "one");
     has(&project.ok(DEPLOY), "release shop-2: changes nothing");
 
     set_version(&project, "bad");
     let error = project.error(DEPLOY);
-    ["job/migrate: pod", "exited with 3", "ERROR no such table", "shop-3 is undone"]
+    ["job/migrate: pod", "exited with 3", "ERROR no such table", "shop-3 was undone"]
         .iter()
         .for_each(|it| has(&error, it));
     assert_in_web(&project, "shop", "echo $VERSION; cat /run/secrets/token", "one\ntoken-one");
@@ -78,10 +78,10 @@ fn a_grant_releases_compares_previews_and_rolls_back() {
     has(&project.error("rollback --kubeconfig viewer"), "forbidden");
     has(&project.error("rollback 3 --kubeconfig ci"), "release 3 did not succeed");
 
-    has(&project.ok("rollback --kubeconfig ci"), "release shop-5 returns to release 2");
+    has(&project.ok("rollback --kubeconfig ci"), "release shop-5 rolls back to release 2");
     assert_in_web(&project, "shop", "echo $VERSION; cat /data/file /run/secrets/token", "one\nkept\ntoken-one");
 
-    has(&project.ok(&format!("{DEPLOY} --preview a")), "has the namespace shop-preview-a");
+    has(&project.ok(&format!("{DEPLOY} --preview a")), "uses the namespace shop-preview-a");
     assert_in_web(&project, "shop-preview-a", "echo $VERSION; ls /data", "two");
     assert_in_web(&project, "shop", "echo $VERSION", "one");
 }
@@ -150,7 +150,7 @@ fn a_release_goes_on_after_ctrl_c_and_the_next_starts_a_stopped_service() {
 
     project.ok("compose stop web");
     assert_eq!(project.ok("compose ps --services --status running"), "");
-    has(&project.ok("deploy --observe 0"), "release shop-2 has succeeded");
+    has(&project.ok("deploy --observe 0"), "release shop-2 succeeded");
     project.wait_in("web", "echo runs", "runs");
 }
 
@@ -176,7 +176,7 @@ fn two_builds_on_one_machine_each_get_their_turn() {
     for (version, deploy, _project, _docker) in waiting {
         let ended = deploy.finish(TIMEOUT * 2);
         assert_eq!(ended.status, Some(0), "{}{}", ended.stdout, ended.stderr);
-        if ended.stdout.contains("release shop-3 has succeeded") {
+        if ended.stdout.contains("release shop-3 succeeded") {
             last = version;
         }
     }
@@ -207,5 +207,5 @@ exit 1
         steer = binary().display(),
     );
     write_script(&project.path().join("docker"), &script);
-    has(&project.ok("deploy --observe 0"), "release shop-2 has succeeded");
+    has(&project.ok("deploy --observe 0"), "release shop-2 succeeded");
 }

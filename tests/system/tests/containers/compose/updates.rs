@@ -87,7 +87,7 @@ fn small_files_reach_the_cluster_from_a_machine_that_sees_no_node() {
 
     let other = tempfile::NamedTempFile::new().unwrap();
     symlink(other.path(), project.path().join("conf/link")).unwrap();
-    has(&String::from_utf8_lossy(&apply().stderr), "leads out of the project's folder by the link");
+    has(&String::from_utf8_lossy(&apply().stderr), "points outside the project directory through the symlink");
 }
 
 fn git(folder: &Path, line: &str) -> String {

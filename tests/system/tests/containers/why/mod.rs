@@ -60,7 +60,7 @@ fn check_limits_of_trials(k: &Kubectl, hosts: &Hosts) {
     }
     let untried =
         prints(&k.with_program(binary()), "why pod/near --to pod/near --port 80", 0, "no commands in this pod");
-    has(&untried, "no obstacle found, but not every way was tried");
+    has(&untried, "no obstacle found, but not every path was tested");
     k.ok(&["delete", "validatingadmissionpolicybinding", "closed"]);
 }
 

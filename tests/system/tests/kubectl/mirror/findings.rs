@@ -117,11 +117,11 @@ fn a_finding_is_reported_outlasts_an_outage_and_is_resolved() {
 fn malformed_webhooks_and_labels_are_refused() {
     let user = User::new(std::path::Path::new("/absent"));
     for url in ["localhost:9093", "ftp://localhost", "http://localhost:99999", "http://:9093"] {
-        user.sees(&format!("mirror --findings-webhook={url}"), "write a URL such as");
+        user.sees(&format!("mirror --findings-webhook={url}"), "expected a URL such as");
     }
     for label in ["cluster", "cluster=", "my-cluster=a"] {
         user.sees(&format!("mirror --findings-labels={label}"), "write NAME=VALUE");
     }
-    user.sees("mirror --findings-labels=severity=page", "every alert has the label severity already");
+    user.sees("mirror --findings-labels=severity=page", "the label severity is already set on every alert");
     user.sees("why --watch http://shop.localhost", "--watch does not accept a URL");
 }

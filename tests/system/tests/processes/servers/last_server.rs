@@ -69,7 +69,7 @@ fn the_last_server_goes_on_with_every_write_that_it_has_acknowledged() {
         let mut steer = Command::new(binary());
         steer.args(["state", "recover", "--data-dir"]).arg(survivor.path()).args(flags).env_clear();
         let printed = String::from_utf8_lossy(&steer.output().expect("it starts").stdout).into_owned();
-        assert!(printed.contains("it continues without") && printed.contains(expected), "{printed}");
+        assert!(printed.contains("it will continue without") && printed.contains(expected), "{printed}");
     }
     let k = start(survivor, &free_address(), &[]);
     assert_eq!(k.kubectl().ok(&["get", "configmaps", "-o", "name"]).matches("/map-").count(), 20);

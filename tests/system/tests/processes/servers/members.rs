@@ -56,7 +56,7 @@ fn servers_join_vote_and_lead_by_command_while_every_write_succeeds() {
     is(&a, "a", "leader");
     let b = join("b");
     is(&b, "b", "learner");
-    refused(&["promote", "b"], "2 voters tolerate no more failures than 1");
+    refused(&["promote", "b"], "2 voters are no more fault-tolerant than 1");
     refused(&["promote", "nobody"], "nobody");
     assert!(output(&b, &["status"]).contains("servers: 2, voters: 1, further failures tolerated: 0"));
 

@@ -45,12 +45,12 @@ impl LocalSetting for Acme {
         let Some(program) = settings.as_ref().and_then(acme::dns_program) else { return Ok(()) };
         let problem = match std::fs::metadata(program) {
             Ok(file) if file.is_file() && file.permissions().mode() & 0o111 != 0 => return Ok(()),
-            Ok(_) => "it is not executable".to_owned(),
+            Ok(_) => "the program is not executable".to_owned(),
             Err(error) => error.to_string(),
         };
         Err(Lack {
             cause: format!("cannot run --acme-dns-program {}: {problem}", program.display()),
-            remedy: "Install the program at that path on that server, with the credentials that it reads.".into(),
+            remedy: "Install the program at that path on that server, along with the credentials it needs.".into(),
         })
     }
 }

@@ -51,8 +51,9 @@ impl LocalSetting for Alerts {
             let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address.as_str())).await;
             if !matches!(connected, Ok(Ok(_))) {
                 return Err(Lack {
-                    cause: format!("nothing listens on {address} of its host"),
-                    remedy: "Give --findings-webhook an address that all servers reach, or run a receiver on each."
+                    cause: format!("nothing is listening on {address} on that host"),
+                    remedy: "Set --findings-webhook to an address that all servers can reach, or run a receiver on \
+                        each server."
                         .into(),
                 });
             }

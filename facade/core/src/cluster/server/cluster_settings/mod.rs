@@ -77,7 +77,7 @@ impl Settings {
 /// Reads the value of another server. The error of the parser is left out, since it may quote a credential.
 fn decode<T: DeserializeOwned>(value: &str) -> Result<T, Lack> {
     serde_json::from_str(value).map_err(|_| Lack {
-        cause: "it does not know the format of the value".into(),
+        cause: "the server does not recognize the value's format".into(),
         remedy: "Upgrade that server to the same release as the others.".into(),
     })
 }

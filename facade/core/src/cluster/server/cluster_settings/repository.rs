@@ -54,7 +54,10 @@ impl Repository {
 
     fn install(&self, shared: &SharedPlan) -> Result<RepositoryPlan, Lack> {
         let Some(data_dir) = &self.data_dir else {
-            return Err(Lack { cause: "it has no data directory".into(), remedy: "Start it with one.".into() });
+            return Err(Lack {
+                cause: "it has no data directory".into(),
+                remedy: "Start that server with a data directory.".into(),
+            });
         };
         let backups = shared.schedule.as_deref().map(Backups::at).transpose().map_err(|error| Lack {
             cause: error.to_string(),

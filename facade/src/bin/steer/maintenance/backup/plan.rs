@@ -43,7 +43,7 @@ pub(super) fn show(
 ) -> anyhow::Result<ClusterPlan> {
     let plan = ClusterPlan::of(backup, &objects_of(state, |kind| KINDS.contains(&kind))?, files);
     out::println(format!("restoring from {name}"))?;
-    out::println(format!("  put all objects back to {}, and keep any present ones aside", backup.time))?;
+    out::println(format!("  restore all objects as of {}, and set aside any existing ones", backup.time))?;
     for step in &plan.steps {
         out::println(format!("  {step}"))?;
     }

@@ -149,7 +149,7 @@ async fn init(flags: RepositoryFlags) -> anyhow::Result<()> {
 
 fn write_key(path: &Path) -> anyhow::Result<()> {
     let mut bytes = [0_u8; 32];
-    getrandom::fill(&mut bytes).map_err(|error| anyhow!("no random numbers: {error}"))?;
+    getrandom::fill(&mut bytes).map_err(|error| anyhow!("failed to generate random bytes: {error}"))?;
     let key = bytes.map(|byte| format!("{byte:02x}")).concat();
     Ok(write_whole(path, |file| writeln!(file, "{key}"))?)
 }
@@ -179,7 +179,7 @@ fn lacks(backup: &RepositoryBackup) -> Vec<String> {
             (None, "") => format!("volume {}", copy.volume),
             (None, claim) => format!("claim {claim}"),
         };
-        lines.push(format!("not saved: {title}; it has the files of {}", copy.backup));
+        lines.push(format!("not saved: {title}; using its files from {}", copy.backup));
     }
     lines.extend(backup.missing.iter().map(|volume| format!("not saved: volume {volume}")));
     lines.extend(backup.left_out.iter().map(|text| format!("not included: {text}")));
@@ -250,7 +250,7 @@ async fn ask(client: &ClientFlags, request: &RepositoryRequest) -> anyhow::Resul
     let call = ApiRequest::post("/apis/steersman.io/v1/backups", &serde_json::to_value(request)?);
     let api = Api::new(client)?;
     let mut lines = api.lines(call).await.map_err(|error| match has_status(&error, 404) {
-        true => anyhow!("the server is too old for a repository: update steer there"),
+        true => anyhow!("the server is too old to support a backup repository: update steer on the server"),
         false => error,
     })?;
     let mut backups = Vec::new();

@@ -133,7 +133,7 @@ pub(crate) fn launch(
                 }
                 ended = child.wait() => {
                     out::eprintln(read_new_output(&mut log_reader)?.trim_end());
-                    bail!("the {subject} ended before it was ready ({}); its log is {}", ended?, path.display());
+                    bail!("the {subject} exited before it was ready ({}); its log is {}", ended?, path.display());
                 }
                 () = tokio::time::sleep(POLL_INTERVAL) => show(&read_new_output(&mut log_reader)?)?,
             }

@@ -108,7 +108,7 @@ pub(super) fn leave_out_adjacent(sources: &mut Sources, folder: Folder) {
     if folder == Folder::Applied {
         for file in std::mem::take(&mut sources.adjacent).paths() {
             out::eprintln(format!(
-                "note: {} is left out because neither it nor its directory was passed to -f",
+                "note: skipping {} because neither it nor its directory was passed to -f",
                 file.display()
             ));
         }
@@ -117,7 +117,7 @@ pub(super) fn leave_out_adjacent(sources: &mut Sources, folder: Folder) {
 
 fn offer_devices(devices: &[String], options: &mut UpOptions, start: Option<&mut Start>) -> anyhow::Result<()> {
     for device in devices {
-        let setting = device.parse().with_context(|| format!("cannot offer the device {device}"))?;
+        let setting = device.parse().with_context(|| format!("cannot expose the device {device}"))?;
         if !options.devices.devices.contains(&setting) {
             options.devices.devices.push(setting);
         }
