@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use steersman_application::gateway::Source;
 use steersman_domain::Str;
 
-/// How long a request or a removed rule remains relevant to a site.
+/// How long a request or a removed rule remains relevant to a site. A site counts as in use if a request matched
+/// within this time before its rules changed, which tells a broken site from an idle one that only scanners visit.
 const RECENT: Duration = Duration::from_secs(600);
 
 /// Why the gateway suspects that a site's rules are wrong.

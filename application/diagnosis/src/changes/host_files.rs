@@ -5,7 +5,8 @@ use std::collections::VecDeque;
 use steersman_domain::inspection::{FileType, MAX_PATH_BYTES, MAX_PATHS, Query};
 use steersman_domain::{Container, Pod, Time};
 
-/// The number of queries for one container. A mounted directory may have any number of files.
+/// The number of queries for one container. A mounted directory may have any number of files. Each query covers up to
+/// [`MAX_PATHS`] paths, so at most 64 are checked.
 const MAX_QUERIES: usize = 4;
 
 /// A file that was last written at a time.

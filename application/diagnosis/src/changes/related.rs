@@ -14,7 +14,8 @@ use steersman_domain::dynamic::builtin::{
 };
 use steersman_domain::{Key, Kind, Pod, Resource as _, Service, Time};
 
-/// The number of objects of each relation, or kind, whose history is read for a finding.
+/// The number of objects of each relation, or kind, whose history is read for a finding. Each history costs a request,
+/// and a cluster can have any number of nodes or policies.
 pub(super) const MAX_RELATED: usize = 12;
 
 /// The way in which an object bears on a failure, the closest first.
