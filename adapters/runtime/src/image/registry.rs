@@ -21,6 +21,7 @@ use steersman_network::outbound::is_loopback;
 /// A request waits this long and this often for a server that throttles it or is in trouble. Longer delays
 /// fail the pull, so that the pod's status shows them.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(3);
+/// The retries of one request after a server error. After that the pull fails, so that the pod's status shows why.
 const MAX_RETRIES: u32 = 3;
 /// The delay after an error of the server that names none. It doubles each time.
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(200);
