@@ -6,7 +6,8 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 
-/// Connections without a user that stay open even if the places are running out.
+/// Connections without a user that stay open even if the places are running out. The newest are kept, because a
+/// legitimate client needs a moment to authenticate.
 const KEPT_UNCLAIMED: usize = 400;
 /// Time for a last response, or for a first request, on a connection that must go.
 const LINGER: Duration = Duration::from_millis(200);
