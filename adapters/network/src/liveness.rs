@@ -17,8 +17,10 @@ use std::time::{Duration, Instant};
 /// The interval at which a relay must call [`ServerWatch::check`].
 pub const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Idle time before the first probe, and the time between probes without a response.
+/// Idle time before the relay probes the server. It is short because the relay keeps answering the pod's keep-alive
+/// probes until one of its own goes unanswered, which delays the pod's error.
 const PROBE_AFTER: Duration = Duration::from_secs(3);
+/// Time between probes that get no response.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// The most that Linux allows. An idle connection so ends after four minutes without a response.
 const MAX_PROBES: u32 = 127;

@@ -20,7 +20,8 @@ use tokio::time::{Instant, timeout};
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time after which the next resolver is asked too. The third one so responds before a client's five seconds end.
 const NEXT_AFTER: Duration = Duration::from_secs(2);
-/// Time for which a resolver is asked last, after a later one has responded before it.
+/// Time for which a slow resolver moves to the end of the list after a later one has answered first. Otherwise, every
+/// query would wait [`NEXT_AFTER`] for a resolver that is down.
 const OVERTAKEN_PERIOD: Duration = Duration::from_secs(10);
 /// Maximum size of a response in a datagram.
 const MAX_RESPONSE_SIZE: usize = 4096;
