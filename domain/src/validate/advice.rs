@@ -112,7 +112,8 @@ fn check_bytes(amounts: &Map<Quantity>, path: &str, found: &mut Vec<String>) {
         if let Some(number) = text.strip_suffix('m').filter(|_| amount.milli() % 1000 != 0) {
             let bytes = f64::from(i32::try_from(amount.milli()).unwrap_or(i32::MAX)) / 1000.0;
             found.push(format!(
-                "{path}[{name}]: {text:?} is {bytes} bytes, since m means thousandths: did you mean \"{number}M\"?"
+                "{path}[{name}]: {text:?} is {bytes} bytes, because the suffix m means thousandths: did you mean \
+                 \"{number}M\"?"
             ));
         }
     }
@@ -152,7 +153,7 @@ mod tests {
     fn a_fraction_of_a_byte_is_probably_a_mistake() {
         let limits = json!({"resources": {"limits": {"memory": "512m", "cpu": "512m"}, "requests": {"memory": "1Gi"}}});
         let path = "spec.template.spec.containers[0].resources.limits[memory]";
-        let words = "is 0.512 bytes, since m means thousandths: did you mean \"512M\"?";
+        let words = "is 0.512 bytes, because the suffix m means thousandths: did you mean \"512M\"?";
         assert_eq!(of(limits), [format!("{path}: \"512m\" {words}")]);
     }
 

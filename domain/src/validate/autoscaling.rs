@@ -128,7 +128,11 @@ fn identifier(metric: &MetricIdentifier, path: &Path<'_>, errors: &mut Errors) {
     if metric.name.is_empty() {
         errors.required(&path.field("name"), "must specify a metric name");
     } else if metric.name.contains(['/', '%']) || matches!(metric.name.as_str(), "." | "..") {
-        errors.invalid(&path.field("name"), metric.name.as_str(), "must be usable as a part of a path: no '/' or '%'");
+        errors.invalid(
+            &path.field("name"),
+            metric.name.as_str(),
+            "must not contain '/' or '%', because it is used in a URL path",
+        );
     }
     if let Some(Err(reason)) = metric.selector.as_ref().map(Selector::from_labels) {
         errors.invalid(&path.field("selector"), metric.name.as_str(), reason);

@@ -55,7 +55,9 @@ pub(super) fn cron_job(cron: &CronJob, errors: &mut Errors) {
     let spec = &cron.spec;
     if cron.metadata.name.len() > MAX_CRON_JOB_NAME {
         let metadata = root.field("metadata");
-        let detail = format!("must be no more than {MAX_CRON_JOB_NAME} characters: its Jobs add a time suffix");
+        let detail = format!(
+            "must be no more than {MAX_CRON_JOB_NAME} characters, because a time suffix is added to name each Job"
+        );
         errors.invalid(&metadata.field("name"), cron.metadata.name.as_str(), detail);
     }
     if spec.schedule.is_empty() {
@@ -178,7 +180,7 @@ fn restarts(spec: &JobSpec, path: &Path<'_>, errors: &mut Errors) {
     let path = template.field("restartPolicy");
     match spec.template.spec.restart_policy {
         RestartPolicy::Always => {
-            errors.required(&path, "valid values: \"OnFailure\", \"Never\"; the pods of a Job must end");
+            errors.required(&path, "valid values: \"OnFailure\", \"Never\"; a Job's pods must be able to finish");
         }
         RestartPolicy::OnFailure if spec.pod_failure_policy.is_some() => {
             errors.invalid(&path, "OnFailure", "only \"Never\" is supported when podFailurePolicy is specified");

@@ -10,7 +10,8 @@ use crate::{ObjectMeta, PodSpec, RestartPolicy, Service};
 
 /// Limit of each list. A controller or the DNS goes through all items whenever it needs one.
 const MAX_ITEMS: usize = 256;
-const HOST_NAME_RULE: &str = "must be a host name: letters, digits, '-' and '_', in parts of up to 63 between dots";
+const HOST_NAME_RULE: &str =
+    "must be a host name of letters, digits, '-' and '_', with at most 63 characters between dots";
 
 /// Validates the annotations of a pod or a pod template; `path` is that of the annotations.
 pub(super) fn pod(metadata: &ObjectMeta, spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
@@ -30,7 +31,7 @@ pub(super) fn pod(metadata: &ObjectMeta, spec: &PodSpec, path: &Path<'_>, errors
     }
     for item in limited_items(metadata, EXTRA_HOSTS, path, errors) {
         if extra_host(item).is_none() {
-            errors.invalid(&path.key(EXTRA_HOSTS), item, "must be a host name, '=' and an IP address");
+            errors.invalid(&path.key(EXTRA_HOSTS), item, "must have the form HOSTNAME=IP");
         }
     }
     host_name(metadata, DOMAIN_NAME, path, errors);

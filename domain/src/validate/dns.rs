@@ -48,8 +48,10 @@ pub(super) fn check(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
     let searches = path.field("searches");
     let chars = config.searches.iter().map(|s| s.len() + 1).sum::<usize>().saturating_sub(1);
     if config.searches.len() > MAX_SEARCHES || chars > MAX_SEARCH_CHARS {
-        let max =
-            format!("must not have more than {MAX_SEARCHES} search paths of {MAX_SEARCH_CHARS} characters in all");
+        let max = format!(
+            "must not have more than {MAX_SEARCHES} search paths, or more than {MAX_SEARCH_CHARS} characters \
+                 in total"
+        );
         errors.invalid(&searches, &config.searches, max);
     }
     for (at, search) in config.searches.iter().enumerate() {

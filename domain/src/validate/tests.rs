@@ -234,7 +234,8 @@ fn autoscalers() {
         ),
         (
             json!({"spec": {"metrics": [{"type": "Pods", "pods": {"metric": {"name": "a/b"}, "target": {"type": "AverageValue", "averageValue": "1"}}}]}}),
-            "spec.metrics[0].pods.metric.name: Invalid value: \"a/b\": must be usable as a part of a path: no '/' or '%'",
+            "spec.metrics[0].pods.metric.name: Invalid value: \"a/b\": must not contain '/' or '%', because it is \
+             used in a URL path",
         ),
         (
             json!({"spec": {"metrics": [{"type": "External", "external": {"metric": {"name": "q"}, "target": {"type": "Value"}}}]}}),
