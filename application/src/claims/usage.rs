@@ -54,9 +54,11 @@ impl Concern {
     pub fn remedy(self) -> &'static str {
         match self {
             Concern::FillsDisk => {
-                "Delete data, or enlarge the disk. Once it is full, writes to all of its volumes fail."
+                "Delete data, or enlarge the disk. Once the disk is full, writes to every volume on it fail."
             }
-            Concern::OverRequest => "Raise its request, or delete data. No limit keeps it from filling the disk.",
+            Concern::OverRequest => {
+                "Raise the claim's request, or delete data. Nothing stops the volume from filling the disk."
+            }
             Concern::LargerThanDisk => {
                 "Enlarge the disk before the data needs it, or create the claim with its real size."
             }
@@ -114,16 +116,20 @@ impl UsageHistory {
             return Report { concern: Some(Concern::FillsDisk), message };
         }
         if usage.size.bytes > requested {
-            let message = format!("it uses {used}, more than the {} that it requested", amount(requested));
+            let message = format!("the volume uses {used}, more than the {} requested", amount(requested));
             return Report { concern: Some(Concern::OverRequest), message };
         }
         if let Some(disk) = usage.disk
             && requested > disk.capacity
         {
-            let message = format!("it requested {}, but its disk is only {}", amount(requested), amount(disk.capacity));
+            let message = format!(
+                "the claim requests {}, but the whole disk holds only {}",
+                amount(requested),
+                amount(disk.capacity)
+            );
             return Report { concern: Some(Concern::LargerThanDisk), message };
         }
-        Report { concern: None, message: format!("it uses {used} of the {} that it requested", amount(requested)) }
+        Report { concern: None, message: format!("the volume uses {used} of the {} requested", amount(requested)) }
     }
 
     /// Says how the claim fills its disk, if it does.
@@ -132,7 +138,7 @@ impl UsageHistory {
             && exhausts(usage.size.inodes, inodes)
         {
             return Some(format!(
-                "it has {} files, and its disk only has enough inodes for {} more",
+                "the disk is running out of inodes: the volume has {} files, and only {} more can be created",
                 usage.size.inodes, inodes.available
             ));
         }
@@ -140,13 +146,17 @@ impl UsageHistory {
         let free = amount(disk.available);
         if exhausts(usage.size.bytes, disk) {
             let used = amount(usage.size.bytes);
-            return Some(format!("it uses {used}, and only {free} of its {} disk is free", amount(disk.capacity)));
+            return Some(format!(
+                "the disk is running out of space: the volume uses {used}, and only {free} of {} is free",
+                amount(disk.capacity)
+            ));
         }
         let hourly = self.hourly_growth()?;
         let minutes = u128::from(disk.available) * 60 / u128::from(hourly);
         (minutes < u128::from(HORIZON.as_secs() / 60)).then(|| {
             format!(
-                "it is growing by {} an hour, and will fill the remaining {free} of its disk in {minutes} minutes",
+                "the volume is growing by {} an hour, and will fill the remaining {free} of its disk in {minutes} \
+                 minutes",
                 amount(hourly)
             )
         })

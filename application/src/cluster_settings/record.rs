@@ -149,7 +149,8 @@ impl Record {
             servers.join(", "),
             setting.name()
         );
-        let remedy = format!("Give them the same values, or restart all but one without {}.", setting.flag());
+        let remedy =
+            format!("Give these servers the same values, or restart all but one of them without {}.", setting.flag());
         Some(Problem { setting, server: None, cause, remedy })
     }
 }

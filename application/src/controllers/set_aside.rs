@@ -95,7 +95,7 @@ impl Reconciler for SetAside {
             uid: object.meta().uid.clone(),
             is_warning: true,
             reason: TooLarge::REASON,
-            message: format!("it is too large, so controllers ignore it: {cause}"),
+            message: format!("the object is too large, so controllers ignore it: {cause}"),
         };
         Outcome { notes: vec![note], requeue_after: Some(REMINDER_INTERVAL), ..Outcome::default() }
     }

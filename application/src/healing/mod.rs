@@ -82,7 +82,7 @@ impl SelfHealer for DefaultHealer {
 fn move_target(input: &HealInput<'_>) -> Result<steersman_domain::Str, String> {
     let failures = input.failures.len();
     if failures < RESTARTS {
-        return Err(format!("{failures} consecutive failures: it may be moved after {RESTARTS}"));
+        return Err(format!("{failures} consecutive failures; the pod may be moved after {RESTARTS}"));
     }
     if let Some(cause) = reason_to_stay(input.pod) {
         return Err(format!("{failures} consecutive failures; not moved: {cause}"));
@@ -93,7 +93,7 @@ fn move_target(input: &HealInput<'_>) -> Result<steersman_domain::Str, String> {
         if until > input.now {
             let left = until.since(input.now).as_secs();
             return Err(format!(
-                "{failures} consecutive failures; moved recently, the next move is possible in {left} s"
+                "{failures} consecutive failures; the pod was moved recently, and cannot move again for {left} s"
             ));
         }
     }

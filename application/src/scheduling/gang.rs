@@ -108,7 +108,11 @@ fn revert_gang(nodes: &mut Nodes, decisions: &mut [Decision], required: &GangReq
     });
     let Some((first, reason, verdicts)) = rejected else { return };
     let max_pods = capacity(nodes, &first, context);
-    let mut text = format!("{}; {found} of {} fit. The others: {reason}", required.describe(), decisions.len());
+    let mut text = format!(
+        "{}, but only {found} of {} fit. The others cannot be placed: {reason}",
+        required.describe(),
+        decisions.len()
+    );
     if max_pods < required.size {
         text = format!(
             "{text} Even without other pods, the matching nodes can fit only {max_pods} such pods: add nodes, or \

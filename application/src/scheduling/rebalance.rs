@@ -307,7 +307,8 @@ impl<'a> Balance<'a> {
         let name = |at: u32| nodes.infos[at as usize].name.clone();
         let from = before.node;
         let weight = before.load.weight;
-        let reason = format!("{} is {} % full, {} {} %", name(from), percent(from), name(to), percent(to));
+        let reason =
+            format!("{} is {} % full, while {} is {} % full", name(from), percent(from), name(to), percent(to));
         self.plan.moves.push(Move { pod: before.pod.clone(), from: name(from), to: name(to), why: reason });
         self.loads[from as usize].subtract(weight);
         self.loads[to as usize].add(weight);

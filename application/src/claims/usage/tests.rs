@@ -35,14 +35,26 @@ fn one_measurement_shows_the_most_urgent_concern() {
     many_files.inodes = Some(Supply::new(1000, 50));
     for (requested, usage, expected) in [
         (GI, usage(GI, 50 * GI), ""),
-        (MI, usage(20 * MI + MI / 2, 50 * GI), "it uses 20.5Mi, more than the 1Mi that it requested"),
-        (900 << 40, usage(0, 50 * GI), "it requested 900Ti, but its disk is only 100Gi"),
-        (GI, usage(60 * GI, 10 * GI), "it uses 60Gi, and only 10Gi of its 100Gi disk is free"),
-        (90 * GI, usage(60 * GI, 0), "it uses 60Gi, and only 0 bytes of its 100Gi disk is free"),
+        (MI, usage(20 * MI + MI / 2, 50 * GI), "the volume uses 20.5Mi, more than the 1Mi requested"),
+        (900 << 40, usage(0, 50 * GI), "the claim requests 900Ti, but the whole disk holds only 100Gi"),
+        (
+            GI,
+            usage(60 * GI, 10 * GI),
+            "the disk is running out of space: the volume uses 60Gi, and only 10Gi of 100Gi is free",
+        ),
+        (
+            90 * GI,
+            usage(60 * GI, 0),
+            "the disk is running out of space: the volume uses 60Gi, and only 0 bytes of 100Gi is free",
+        ),
         (90 * GI, usage(60 * GI, 15 * GI), ""),
         (10 * GI, usage(5 * GI, 10 * GI), ""),
         (GI, usage(MI, 0), ""),
-        (GI, many_files, "it has 900 files, and its disk only has enough inodes for 50 more"),
+        (
+            GI,
+            many_files,
+            "the disk is running out of inodes: the volume has 900 files, and only 50 more can be created",
+        ),
         (u64::MAX, VolumeUsage::default(), ""),
     ] {
         let report = UsageHistory::default().observe(requested, &usage, Duration::ZERO);

@@ -135,7 +135,7 @@ fn no_endpoints_event(service: &Service) -> Note {
         uid: service.metadata.uid.clone(),
         is_warning: true,
         reason: "NoEndpoints",
-        message: "no pod has a matching name: messages to it are rejected".into(),
+        message: "no pod has a matching name, so messages to this Service are rejected".into(),
     }
 }
 
@@ -147,9 +147,9 @@ fn left_out_event(service: &Service, pods: usize) -> Note {
         is_warning: true,
         reason: "TooManyPorts",
         message: format!(
-            "{pods} of its pods receive no connections: their named target ports have different numbers than in the \
-             other pods, and its EndpointSlices would differ in more than {MAX_LISTED_PORTS} ports. Give each name \
-             the same number in all pods, or split the Service"
+            "{pods} of the Service's pods receive no connections, because their named target ports have different \
+             numbers than in the other pods. Including them would make the EndpointSlices differ in more than \
+             {MAX_LISTED_PORTS} ports. Give each name the same number in all pods, or split the Service"
         ),
     }
 }

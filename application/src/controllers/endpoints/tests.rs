@@ -336,5 +336,9 @@ fn a_service_with_very_many_ports_leaves_out_the_pods_with_ever_other_numbers() 
     }
     let outcome = EndpointsReconciler.reconcile(&cluster.snapshot, &key, cluster.now);
     assert_eq!(outcome.why, ["6 endpoints: 5 slices to create, 0 to update, 0 to delete"]);
-    assert!(outcome.notes[0].message.starts_with("1 of its pods receive no connections"), "{:?}", outcome.notes);
+    assert!(
+        outcome.notes[0].message.starts_with("1 of the Service's pods receive no connections"),
+        "{:?}",
+        outcome.notes
+    );
 }

@@ -270,7 +270,7 @@ fn collect_dependent(snapshot: &Snapshot, key: &Key, object: &Object, outcome: &
             outcome.writes.push(Write::Update(current, Part::Main));
             return;
         }
-        outcome.why.push(format!("deleting {key} before its owner, and its dependents before it"));
+        outcome.why.push(format!("deleting the dependents of {key} first, then the object itself, then its owner"));
         outcome.writes.push(delete(key, object, Propagation::Foreground));
         return;
     }

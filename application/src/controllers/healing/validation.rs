@@ -22,7 +22,10 @@ pub(super) fn objection(snapshot: &Snapshot, pod: &Pod, remedy: &Remedy) -> Opti
         return None;
     }
     let Some(node) = snapshot.get::<Node>("", to) else {
-        return Some(format!("the healer chose the node {:?}, which does not exist: not moved", to.as_str()));
+        return Some(format!(
+            "the healer chose the node {:?}, which does not exist, so the pod was not moved",
+            to.as_str()
+        ));
     };
     let allocatable = Resources::of_list(&node.status.allocatable);
     // The agent of a provisioned node has not reported its resources yet.
@@ -37,7 +40,10 @@ pub(super) fn objection(snapshot: &Snapshot, pod: &Pod, remedy: &Remedy) -> Opti
     }
     let shortages = allocated.shortages(&allocatable, &pod.requests());
     let resource = &shortages.first()?.resource;
-    Some(format!("the healer chose the node {:?}, which has insufficient {resource}: not moved", to.as_str()))
+    Some(format!(
+        "the healer chose the node {:?}, which has insufficient {resource}, so the pod was not moved",
+        to.as_str()
+    ))
 }
 
 /// Reports an objection as a condition and an event, or removes the condition if there is no objection any more.

@@ -67,7 +67,7 @@ impl Reconciler for Overdue {
         let mut released = Pod::clone(pod);
         let condition = Condition::new(RELEASED, true, "Overdue", message, now.time.truncated());
         set_condition(&mut released.status.conditions, condition);
-        outcome.why.push("termination is overdue: it no longer counts toward resource quotas".into());
+        outcome.why.push("termination is overdue, so the pod no longer counts toward resource quotas".into());
         outcome.writes.push(Write::Update(Object::Pod(Arc::new(released)), Part::Status));
         outcome
     }

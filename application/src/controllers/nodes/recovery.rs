@@ -109,7 +109,7 @@ fn retire(snapshot: &Snapshot, node: &Node, since: Time, now: Time, outcome: &mu
     let pods = snapshot.pods_on(&node.metadata.name).count();
     let left = DRAIN_TIMEOUT.saturating_sub(now.since(since));
     if pods > 0 && !left.is_zero() {
-        outcome.why.push(format!("no longer needed: will be deleted after its {pods} pods have moved"));
+        outcome.why.push(format!("the node is no longer needed, and will be deleted after its {pods} pods have moved"));
         outcome.requeue_after(left.min(POLL_INTERVAL));
         return;
     }

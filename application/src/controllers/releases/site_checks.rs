@@ -211,7 +211,7 @@ impl SiteChecks {
         notable.extend(plain);
         let more = notable.len().saturating_sub(MAX_LISTED);
         notable.truncate(MAX_LISTED);
-        notable.extend((more > 0).then(|| format!("{more} more sites are in the release's status")));
+        notable.extend((more > 0).then(|| format!("see the release's status for {more} more sites")));
         notable
     }
 

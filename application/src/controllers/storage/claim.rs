@@ -357,7 +357,7 @@ fn sync_bound(snapshot: &Snapshot, claim: &Claim, outcome: &mut Outcome) {
         if volume.spec.claim_ref.is_some() && !volume.is_for(claim) {
             return lost("Two claims are bound to the same volume, this one is bound incorrectly", outcome);
         }
-        outcome.why.push(format!("volume {name} exists again: bound again"));
+        outcome.why.push(format!("volume {name} exists again, so the claim is bound to it again"));
         outcome.writes.push(update_volume(taken(volume, claim)));
         return;
     }

@@ -50,7 +50,9 @@ pub(super) fn reconcile(snapshot: &Snapshot, volume: &Volume, now: Moment) -> Ou
             outcome.why.push(format!("being bound to claim {}/{}", claim.metadata.namespace, claim.metadata.name));
         }
         (Some(_), Some(claim)) => {
-            outcome.why.push(format!("its claim uses volume {}: this one is not needed", claim.spec.volume_name));
+            outcome
+                .why
+                .push(format!("this volume is not needed, because its claim uses volume {}", claim.spec.volume_name));
             if volume.metadata.annotations.contains_key(PROVISIONED_BY) && volume.spec.reclaim_policy == "Delete" {
                 // An external provisioner deletes its volume once that is released.
                 match volume.made_by() {
@@ -98,7 +100,7 @@ fn reclaim(volume: &Volume, now: Moment, outcome: &mut Outcome) {
     let provisioner = volume.metadata.annotations.get(PROVISIONED_BY).or(driver.as_ref());
     match (volume.spec.reclaim_policy.as_str(), volume.made_by(), provisioner) {
         ("Delete", Some(_), _) => {
-            outcome.why.push("its claim no longer exists: deleting it".into());
+            outcome.why.push("deleting the volume, because its claim no longer exists".into());
             outcome.writes.push(delete(volume));
         }
         ("Delete", None, None) => {
@@ -114,7 +116,7 @@ fn reclaim(volume: &Volume, now: Moment, outcome: &mut Outcome) {
             let handler = provisioner
                 .filter(|_| policy == "Delete")
                 .map_or("a person".into(), |provisioner| format!("{provisioner:?}"));
-            outcome.why.push(format!("its claim no longer exists: kept until {handler} handles it"));
+            outcome.why.push(format!("its claim no longer exists, but the volume is kept until {handler} reclaims it"));
             set_phase(volume, "Released", "", "", now, outcome);
         }
     }
@@ -141,7 +143,7 @@ fn finalize(snapshot: &Snapshot, volume: &Volume, is_bound: bool, now: Moment, o
             outcome.why.push(format!("waiting for node {node}, which no longer exists"));
             outcome.requeue_after(end.since(now.time));
         } else {
-            outcome.why.push(format!("node {node} no longer exists: its directory is left there"));
+            outcome.why.push(format!("node {node} no longer exists, so the volume's directory is not removed"));
             outcome.writes.push(without(DIRECTORY));
         }
     } else if volume.status.phase == "Bound" {

@@ -155,7 +155,9 @@ impl Reconciler for Autoscalers {
 pub fn validate_decision(decision: ScaleDecision, input: &ScaleInput<'_>) -> ScaleDecision {
     let max = input.autoscaler.spec.max_replicas.max(input.spec_replicas);
     let Some(replicas) = decision.replicas.filter(|replicas| !(0..=max).contains(replicas)) else { return decision };
-    let message = format!("the autoscaler returned {replicas} replicas, but 0 to {max} are allowed: not scaled");
+    let message = format!(
+        "the autoscaler returned {replicas} replicas, but only 0 to {max} are allowed, so the target was not scaled"
+    );
     ScaleDecision {
         replicas: None,
         recommendation: None,

@@ -259,7 +259,7 @@ impl StatefulSetPass<'_> {
             if let Some(first) = self.awaited_predecessor(pod) {
                 let first = &first.metadata.name;
                 let name = &pod.metadata.name;
-                outcome.why.push(format!("pod {first} is not ready: pod {name} stays for now"));
+                outcome.why.push(format!("waiting for pod {first} to become ready before deleting pod {name}"));
                 return true;
             }
             self.delete(pod, outcome);
@@ -298,7 +298,10 @@ impl StatefulSetPass<'_> {
             // Deleting an unready pod does not reduce availability.
             let is_available = !is_missing(&ordinal);
             if is_available && missing >= max {
-                outcome.why.push(format!("{missing} pods are not ready: pod {} stays for now", pod.metadata.name));
+                outcome.why.push(format!(
+                    "pod {} is not updated yet, because {missing} pods are not ready and maxUnavailable allows no more",
+                    pod.metadata.name
+                ));
                 return;
             }
             missing += usize::from(is_available);

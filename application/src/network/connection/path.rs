@@ -106,7 +106,7 @@ impl Paths<'_> {
         let unrouted = [&self.source, to].into_iter().find(|peer| !peer.is_routed());
         let obstacle = match (to.attachment, unrouted) {
             _ if self.shares_host(to) => None,
-            (Attachment::Loopback, _) => Some("its address is a loopback address there".to_owned()),
+            (Attachment::Loopback, _) => Some("it only has a loopback address".to_owned()),
             (Attachment::Container, Some(peer)) => {
                 Some(format!("the PodNetwork condition on the node of {} is not True", peer.name))
             }

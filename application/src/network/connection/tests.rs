@@ -313,5 +313,7 @@ fn a_denial_says_that_a_policy_is_too_large() {
     let mut fixture = Fixture::with_service();
     fixture.policy(json!({"ingress": vec![json!({}); 1001]}));
     let denial = fixture.ways_to_service("a-container", Protocol::Tcp).derived.remove(1);
-    assert!(!denial.works && denial.message.contains("p is too large: it isolates its pods and allows nothing"));
+    assert!(
+        !denial.works && denial.message.contains("p is too large: the policy isolates its pods and allows no traffic")
+    );
 }

@@ -64,7 +64,7 @@ impl TooLarge {
 
     /// Returns what the limit does to a policy that is already stored.
     pub fn consequence(self) -> String {
-        format!("it isolates its pods and allows nothing, because {self}")
+        format!("the policy isolates its pods and allows no traffic, because {self}")
     }
 }
 

@@ -49,8 +49,8 @@ fn a_gang_that_does_not_fit_leaves_no_trace() {
     for decision in &decisions {
         assert_eq!(
             reason_of(decision),
-            "gang default/train needs 4 pods placed together; 2 of 4 fit. The others: 0/2 nodes are \
-             available: 2 Insufficient cpu. The pod requests 600m cpu. Even without other pods, the \
+            "gang default/train needs 4 pods placed together, but only 2 of 4 fit. The others cannot be placed: \
+             0/2 nodes are available: 2 Insufficient cpu. The pod requests 600m cpu. Even without other pods, the \
              matching nodes can fit only 2 such pods: add nodes, or reduce the gang or its requests."
         );
     }

@@ -49,7 +49,7 @@ fn a_claim_reports_its_use_and_is_cloned_under_its_running_pod() {
     let series = "kubelet_volume_stats_inodes_used{namespace=\"default\",persistentvolumeclaim=\"copy\"} 2";
     wait_for(&k, &["get", "--raw", "/api/v1/nodes/worker/proxy/metrics"], series);
     let events = ["get", "events", "--field-selector", "reason=VolumeOverRequest,involvedObject.name=db"];
-    wait_for(&k, &events, "more than the 1Mi that it requested");
+    wait_for(&k, &events, "more than the 1Mi requested");
 }
 
 /// Returns the names in a directory, which may be missing.

@@ -174,7 +174,7 @@ async fn a_claim_above_its_request_gets_one_warning_and_its_end() {
     events.retain(|event| event.involved_object.kind == "PersistentVolumeClaim");
     let reasons: Vec<_> = events.iter().map(|event| (event.kind.as_str(), event.reason.as_str())).collect();
     assert_eq!(reasons, [("Warning", "VolumeOverRequest"), ("Normal", "VolumeUsageNormal")]);
-    assert_eq!(events[0].message, "it uses 20Mi, more than the 1Mi that it requested");
+    assert_eq!(events[0].message, "the volume uses 20Mi, more than the 1Mi requested");
     assert_eq!(events[0].involved_object.uid.as_str(), "u");
     assert!(fixture.api.pod("p").is_some_and(|pod| pod.is_ready()), "no limit is enforced");
 }

@@ -145,7 +145,10 @@ fn report(ignored: &Ignored, entry: &mut Entry) {
     let may_restrict = RESTRICTIONS.split(' ').any(|word| short_name.contains(word));
     if may_restrict && !is_harmless && !HARMLESS.contains(&short_name) {
         entry.filters = vec![Filter::Fail(503, "the route is disabled".into())];
-        let message = format!("the annotation {name} may restrict access, so all requests fail: {reason}");
+        let message = format!(
+            "the annotation {name} cannot be applied: {reason}. Because it may be meant to restrict \
+             access, all requests are rejected"
+        );
         entry.problems.push(Problem::new("RouteDisabled", message));
     } else {
         let message = format!("the annotation {name} is ignored: {reason}");

@@ -30,8 +30,9 @@ pub(super) fn problem(view: &mut View<'_>, own: &Hosts<'_>, entry: &Entry) -> Op
     };
     let service = service.as_deref().unwrap_or("NAME.NAMESPACE.svc:PORT");
     let message = format!(
-        "all requests fail with 500, because auth-url must point to a Service, or to an Ingress in this namespace or \
-         with the same host, and {cause}: use the URL of the server's Service, http://{service}{}",
+        "all requests fail with 500, because auth-url cannot be used: {cause}. The URL must point to a Service, or to \
+         an Ingress in this namespace or with the same host. Use the URL of the auth server's Service, \
+         http://{service}{}",
         url.target
     );
     Some(Problem::new("AuthUnreachable", message))

@@ -45,7 +45,9 @@ fn check_unnamed(view: &mut View<'_>, classes: &[Class<'_>], ingress: &Parsed<'_
     if is_alone(view, classes, ingress) || classes.iter().any(|class| is_own(class) && is_default(class)) {
         return Ok(());
     }
-    Err(format!("it has no class, and there is another controller: set ingressClassName: {NAME}"))
+    Err(format!(
+        "the Ingress has no class, and the cluster has another ingress controller: set ingressClassName: {NAME}"
+    ))
 }
 
 /// Returns whether there is no sign of another controller.

@@ -191,23 +191,29 @@ impl Reconciler for Fencing {
         let mut changed = Pod::clone(pod);
         match step {
             Step::Suspend(seconds, reason) => {
-                outcome.why.push(format!("it keeps running if its node cannot reach any server: {reason}"));
+                outcome
+                    .why
+                    .push(format!("the pod keeps running even if its node cannot reach any server, because {reason}"));
                 set_toleration_seconds(&mut changed, None);
                 changed.metadata.annotations.insert(SUSPENDED, seconds.to_string().into());
                 changed.metadata.annotations.remove(RESUMING);
             }
             Step::MakeUnique(seconds) => {
-                outcome.why.push("it must never run twice, since its volume has a standby".into());
+                outcome.why.push(
+                    "two copies of the pod must never run at the same time, since its volume has a standby".into(),
+                );
                 set_toleration_seconds(&mut changed, None);
                 changed.metadata.annotations.insert(UNIQUE, "true".into());
                 changed.metadata.annotations.insert(SUSPENDED, seconds.to_string().into());
             }
             Step::AskNode => {
-                outcome.why.push("its node is asked to stop it if it cannot reach any server".into());
+                outcome.why.push("asking the node to stop the pod whenever the node cannot reach any server".into());
                 changed.metadata.annotations.insert(RESUMING, pod.metadata.resource_version.to_string().into());
             }
             Step::Resume(seconds) => {
-                outcome.why.push("its node stops it if it cannot reach any server, so it can be replaced".into());
+                outcome.why.push(
+                    "the pod can be replaced safely, because its node stops it when no server is reachable".into(),
+                );
                 set_toleration_seconds(&mut changed, Some(seconds.into()));
                 changed.metadata.annotations.remove(SUSPENDED);
                 changed.metadata.annotations.remove(RESUMING);

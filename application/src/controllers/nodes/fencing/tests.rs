@@ -116,7 +116,7 @@ fn a_running_pod_whose_claim_gets_a_standby_is_fenced_only_after_the_receipt() {
     let asked = converge(&mut cluster, Some(3));
     assert!(asked.is_unique());
     assert_eq!(asked.is_over_after(LEASE), None, "its node may not know yet");
-    confirm(&mut cluster, &receipt(&asked).expect("its node is asked"));
+    confirm(&mut cluster, &receipt(&asked).expect("asking the node"));
     assert!(converge(&mut cluster, Some(3)).is_over_after(LEASE).is_some());
 }
 

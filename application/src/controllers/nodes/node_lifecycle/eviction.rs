@@ -66,7 +66,7 @@ impl NodeEviction<'_> {
             Ok(write) => write,
             Err(reason) => {
                 if outcome.why.len() < MAX_REASONS {
-                    outcome.why.push(format!("{} stays on node {node} for now: {reason}", pod.key()));
+                    outcome.why.push(format!("{} is not evicted from node {node} yet: {reason}", pod.key()));
                 }
                 return;
             }
@@ -82,7 +82,7 @@ impl NodeEviction<'_> {
             true => self.mark(pod),
             false => write,
         };
-        let problem = format!("it does not tolerate the taints of node {node}");
+        let problem = format!("the pod does not tolerate the taints of node {node}");
         let event = healing_event(HealingKind::PodEvacuation, pod, &problem, "it will be stopped there", self.now);
         let write_at = Some(outcome.writes.len());
         outcome.heals.push(Heal { about: pod.key(), uid: meta.uid.clone(), write: write_at, event });

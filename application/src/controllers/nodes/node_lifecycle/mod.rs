@@ -245,12 +245,12 @@ impl NodeLifecycle {
             outcome.why.push(format!("its pods are evicted according to their tolerations: {reason}"));
         } else if is_allowed {
             outcome.why.push(format!(
-                "its pods stay for another {} s, until after those of other nodes: {reason}",
+                "the node's pods are not evicted for another {} s, because other nodes go first: {reason}",
                 wait.as_secs() + 1
             ));
             outcome.requeue_after(wait);
         } else {
-            outcome.why.push(format!("its pods stay: {reason}"));
+            outcome.why.push(format!("the node's pods are not evicted: {reason}"));
         }
         evicting
     }

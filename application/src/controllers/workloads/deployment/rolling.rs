@@ -32,7 +32,7 @@ impl Rollout<'_> {
         {
             // Without a ReplicaSet for the new template, `rollout undo` would go back past the revision that serves.
             self.ensure_new();
-            self.explain(format!("job/{job} is not complete: the old pods stay for now"));
+            self.explain(format!("keeping the old pods until job/{job} is complete"));
             return self.sync_rollout_status();
         }
         if scaled || self.old_pods_run() {

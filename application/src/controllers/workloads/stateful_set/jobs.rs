@@ -35,7 +35,9 @@ impl<'a> Hold<'a> {
     pub(super) fn keeps(&self, pod: &Pod, snapshot: &Snapshot, outcome: &mut Outcome) -> bool {
         let stays = pod.is_ready() || Record::of_pod(pod, snapshot).has_all_jobs(&pod.metadata);
         if stays {
-            outcome.why.push(format!("job/{} is not complete: pod {} stays for now", self.job, pod.metadata.name));
+            outcome
+                .why
+                .push(format!("waiting for job/{} to complete before replacing pod {}", self.job, pod.metadata.name));
         }
         stays
     }

@@ -137,7 +137,11 @@ fn scaling_down_halts_while_several_pods_are_unready() {
     scale(&mut cluster, 0);
     converge(&mut cluster);
     assert_eq!(cluster.names(Kind::Pod, "d").len(), 3);
-    assert!(reasons(&cluster).contains("pod db-1 is not ready: pod db-2 stays"), "{}", reasons(&cluster));
+    assert!(
+        reasons(&cluster).contains("waiting for pod db-1 to become ready before deleting pod db-2"),
+        "{}",
+        reasons(&cluster)
+    );
     cluster.edit::<Pod>("d", "db-1", |pod| pod.status.conditions = healthy);
     converge(&mut cluster);
     assert_eq!(cluster.names(Kind::Pod, "d").len(), 0);
