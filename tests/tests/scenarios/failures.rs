@@ -401,7 +401,8 @@ fn an_object_that_is_set_aside_is_named_while_it_is_too_large() {
     };
     let report = |yaml: String| simulation().run(async |cluster| play(cluster, &yaml).await).expect("it runs");
     let text = report(case(1001, "ObjectTooLarge"));
-    let cause = "Error deployment/web: it is too large, so controllers ignore it: metadata.finalizers: it has 1001";
+    let cause =
+        "Error deployment/web: the object is too large, so controllers ignore it: metadata.finalizers: it has 1001";
     assert!(text.starts_with(cause) && !text.contains("Only"), "{text}");
     assert_eq!(report(case(1000, "ObjectTooLarge")), "", "it was corrected");
     assert_eq!(report(case(1001, "Other")), "", "Kubernetes has no such limit");

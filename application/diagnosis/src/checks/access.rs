@@ -64,20 +64,20 @@ impl<'l> ForbiddenRequest<'l> {
         let ForbiddenRequest { account, verb, resource, .. } = self;
         let Key { namespace: home, name, .. } = account;
         match self.namespace {
-            None => "If it should have this permission cluster-wide, ask an administrator to grant it with a \
+            None => "If the program should have this permission cluster-wide, ask an administrator to grant it with a \
                  ClusterRole and a ClusterRoleBinding. Otherwise, limit the program to its own namespace."
                 .to_owned(),
             Some(other) if *home != other => format!(
-                "If it should have access to {other}, ask that namespace's owner to grant it with a Role and a \
-                 RoleBinding. Otherwise, point the program at the right namespace."
+                "If the program should have access to {other}, ask that namespace's owner to grant it with a Role and \
+                 a RoleBinding. Otherwise, point the program at the right namespace."
             ),
             Some(_) if name == "default" => {
-                "If it should have this permission, give it its own ServiceAccount, with a Role and a RoleBinding. A \
-                 permission granted to the default account would be shared with all other pods."
+                "If the program should have this permission, give it its own ServiceAccount, with a Role and a \
+                 RoleBinding. A permission granted to the default account would be shared with all other pods."
                     .to_owned()
             }
             Some(_) => format!(
-                "If it should have this permission, run `kubectl create role NAME -n {home} --verb={verb} \
+                "If the program should have this permission, run `kubectl create role NAME -n {home} --verb={verb} \
                  --resource={resource}` and `kubectl create rolebinding NAME -n {home} --role=NAME \
                  --serviceaccount={home}:{name}`."
             ),
@@ -165,7 +165,7 @@ pub(super) fn rights(view: &View<'_>, pod: &Pod, line: &str) -> Option<String> {
 
 /// Describes an account without rights. Most pods that run as `default` do not use the API, so for them it takes a sign.
 fn unbound(view: &View<'_>, account: &Key) -> Option<String> {
-    let clause = format!("it runs as {}, which no RoleBinding refers to", named(account));
+    let clause = format!("the pod runs as {}, which no RoleBinding refers to", named(account));
     if account.name != "default" {
         return Some(clause);
     }
@@ -212,7 +212,10 @@ fn missing_permission(view: &View<'_>, pod: &Pod, request: &ForbiddenRequest<'_>
         None => "in all namespaces".to_owned(),
     };
     let workload = named(&view.workload(pod));
-    let cause = format!("it is not allowed to {} {} {place}, which {workload} needs", request.verb, request.resource);
+    let cause = format!(
+        "{workload} needs to {} {} {place}, but this account is not allowed to",
+        request.verb, request.resource
+    );
     Finding::error(&request.account, "Forbidden", cause).remedy(request.remedy()).part(&request.resource)
 }
 

@@ -9,10 +9,10 @@ use steersman_domain::{ConfigMap, Event, Kind, Object, Str};
 
 const FAILED: &str = "CertificateFailed";
 const FAILED_REMEDY: &str = "Fix that problem. The cluster retries the certificate order automatically.";
-const WAIT_REMEDY: &str = "The cluster orders it through ACME. If this persists, check that each name leads to port \
-     80 on a node, and see `steer cluster status`.";
-const WILDCARD_REMEDY: &str = "The cluster orders it through ACME, but orders a wildcard only if --acme-dns-names \
-     assigns that name to this namespace.";
+const WAIT_REMEDY: &str = "The cluster orders the certificate through ACME. If this persists, check that each host \
+     name leads to port 80 on a node, and see `steer cluster status`.";
+const WILDCARD_REMEDY: &str = "The cluster orders certificates through ACME, but orders a wildcard only if \
+     --acme-dns-names assigns that name to this namespace.";
 const UNKNOWN_REMEDY: &str = "Ask an administrator whether the cluster orders certificates through ACME. If so, it \
      writes this Secret itself. Otherwise, you need to provide one.";
 

@@ -184,7 +184,7 @@ fn alterations(view: &View<'_>, template: &PodSpec, pod: &Pod, cause: &str) -> V
 fn authors_and_remedy(view: &View<'_>, pod: &Pod, alteration: &Alteration, remedy: &str) -> (Vec<Key>, String) {
     let field = &alteration.field;
     if let Some(range) = &alteration.default_of {
-        let remedy = format!("Set {field} in the template. Without that, it gets the default of {}.", named(range));
+        let remedy = format!("Set {field} in the template. Otherwise, the pod gets the default from {}.", named(range));
         return (vec![range.clone()], remedy);
     }
     let mut mutators = Creation::of_pod(view, &pod.metadata.namespace, &pod.metadata.labels).mutators(view);
@@ -195,7 +195,8 @@ fn authors_and_remedy(view: &View<'_>, pod: &Pod, alteration: &Alteration, remed
         (_, true) => format!("{remedy} If {names} injects this container, change its settings there."),
         ("", false) => {
             format!(
-                "Either a mutating webhook or policy set {field}, or the pod was edited. A new pod will show which."
+                "Either a mutating webhook or policy set {field}, or the pod was edited. To find out which, check \
+                 whether a new pod differs too."
             )
         }
         (_, false) => format!(

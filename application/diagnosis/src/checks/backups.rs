@@ -70,12 +70,12 @@ fn check_repository(view: &View<'_>, key: &Key, health: &RepositoryHealth) -> Ve
     if findings.is_empty() && health.overdue_at.is_some() && view.is_older(health.overdue_at, LONG_GRACE) {
         let remedy = "Check that `steer cluster status` shows the repository, and read the leader's log. If the \
              cluster no longer has a repository, delete this ConfigMap.";
-        let cause = format!("{last}, and two more have been due since");
+        let cause = format!("{last}, and two scheduled backups have been missed");
         findings.push(Finding::error(key, OVERDUE, cause).remedy(remedy).since(health.overdue_at));
     }
     if !health.unsaved_binds.is_empty() {
         let cause = format!("scheduled backups leave out {}", health.unsaved_binds.join("; "));
-        let remedy = "Set `backup-bind-mounts = true` on the servers, or `false` if other tools save them.";
+        let remedy = "Set `backup-bind-mounts = true` on the servers, or `false` if other tools back up these mounts.";
         findings.push(Finding::warning(key, BINDS_UNSAVED, cause).remedy(remedy));
     }
     findings
@@ -86,6 +86,7 @@ pub(super) fn failed_restore(view: &View<'_>, claim: &PersistentVolumeClaim) -> 
     let mut events = view.events_about("PersistentVolumeClaim", &claim.metadata).into_iter();
     let last = events.find(|event| [RESTORED, RESTORE_SKIPPED, RESTORE_FAILED].contains(&event.reason.as_str()))?;
     let finding = Finding::warning(&claim.key(), RESTORE_FAILED, &last.message);
-    let remedy = "Fix that problem and retry the restore, or restore another backup. If it was only a copy, delete it.";
+    let remedy =
+        "Fix that problem and retry the restore, or restore another backup. If this claim was only a copy, delete it.";
     (last.reason == RESTORE_FAILED).then(|| finding.remedy(remedy).since(Some(last_seen(last))))
 }

@@ -44,7 +44,7 @@ fn failed_job(view: &View<'_>, job: &Job, failure: &Condition, of_pods: Vec<Find
     let is_timed_out = failure.reason == "DeadlineExceeded";
     let deadline = if is_timed_out { job.spec.active_deadline_seconds } else { None };
     let cause = match deadline {
-        Some(seconds) => format!("it was stopped after reaching its activeDeadlineSeconds of {seconds}"),
+        Some(seconds) => format!("the Job was stopped after reaching its activeDeadlineSeconds of {seconds}"),
         None => format!("it failed: {}", failure.message),
     };
     // At a deadline the pods are killed, so the way in which they have ended is not the cause.
@@ -53,8 +53,8 @@ fn failed_job(view: &View<'_>, job: &Job, failure: &Condition, of_pods: Vec<Find
         return of_pods.into_iter().map(|finding| finding.evidence(&evidence)).collect();
     }
     let remedy = match deadline {
-        Some(_) => "Raise the deadline, or find out why it takes so long.",
-        None => "Its pods are gone. Run it again with restartPolicy: Never, which keeps their logs.",
+        Some(_) => "Raise the deadline, or find out why the run takes so long.",
+        None => "The Job's pods are gone. Run the Job again with restartPolicy: Never, which keeps their logs.",
     };
     let finding = Finding::error(&key, &failure.reason, cause).remedy(remedy).since(failure.last_transition_time);
     vec![finding.suspect(&view.workload_of(key, &job.metadata))]
@@ -120,6 +120,6 @@ fn missed_run(view: &View<'_>, cron_job: &CronJob, due: Time) -> Finding {
         why = "no Job was started".to_owned();
         remedy = format!("See the events in `kubectl describe {}`.", argument(&key));
     }
-    let cause = format!("it was due {} ago, but {why}", view.age(Some(due)));
+    let cause = format!("a run was due {} ago, but {why}", view.age(Some(due)));
     Finding::warning(&key, "MissedSchedule", cause).remedy(remedy).since(Some(due)).suspect(&key)
 }

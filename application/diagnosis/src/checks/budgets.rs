@@ -42,8 +42,12 @@ fn allows_no_eviction(view: &View<'_>, budget: &PodDisruptionBudget, pods: &[&Po
         Some(node) => format!("the drain of node {} cannot finish", node.metadata.name),
         None => "no node that runs one of them can be drained".to_owned(),
     };
-    Finding::error(&key, "EvictionBlocked", format!("it does not allow any of its pods to be unavailable, so {effect}"))
-        .warning_if(drained.is_none())
-        .remedy("Run more replicas, or allow one to be unavailable.")
-        .suspect(&key)
+    Finding::error(
+        &key,
+        "EvictionBlocked",
+        format!("the budget does not allow any of its pods to be unavailable, so {effect}"),
+    )
+    .warning_if(drained.is_none())
+    .remedy("Run more replicas, or let the budget allow one unavailable pod.")
+    .suspect(&key)
 }

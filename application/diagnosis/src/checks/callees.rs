@@ -51,7 +51,7 @@ fn complaint(view: &View<'_>, callee: &Pod) -> Option<String> {
 fn certificate(view: &View<'_>, callee: &Pod) -> Option<String> {
     let given = Configuration::of(view, callee, callee.spec.containers.first()?);
     let file = given.files.iter().find(|file| file.is_certificate() && !file.key.starts_with("ca"))?;
-    Some(format!("it calls {}, whose certificate is in {}", named(&view.workload(callee)), file.title()))
+    Some(format!("the program calls {}, whose certificate is in {}", named(&view.workload(callee)), file.title()))
 }
 
 /// Names a claim that a server has got after its creation, while an older claim is left without a pod.
@@ -70,7 +70,7 @@ fn replaced_claim(view: &View<'_>, callee: &Pod) -> Option<String> {
     let old = claims
         .find(|claim| claim.metadata.creation_timestamp <= Some(first_apply) && is_unused(&claim.metadata.name))?;
     Some(format!(
-        "it calls {}, which uses the new {}, and nothing uses the older {}",
+        "the program calls {}, which uses the new {}, so its data may still be in the older, unused {}",
         named(&workload),
         named(&new.key()),
         named(&old.key())

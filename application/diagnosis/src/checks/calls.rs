@@ -186,7 +186,7 @@ fn calls_absent_port(view: &View<'_>, pod: &Pod, call: Call<'_>) -> Option<Findi
     }
     let service = named(&call.service.key());
     let numbers: Vec<String> = ports.iter().map(|port| port.port.to_string()).collect();
-    let cause = format!("it calls port {called} of {service}, which only exposes {}", numbers.join(", "));
+    let cause = format!("the program calls port {called} of {service}, which only exposes {}", numbers.join(", "));
     let finding = blame::of_pod(view, pod, "PortNotFound", cause);
     let has_port = |other: &&Service| other.spec.ports.iter().any(|port| port.port == i32::from(called));
     let mut others = view.all::<Service>(&pod.metadata.namespace).into_iter().filter(has_port);

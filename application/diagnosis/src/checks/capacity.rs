@@ -56,13 +56,16 @@ pub(super) fn shortage(view: &View<'_>, pod: &Pod, nodes: &[&Node], room: Room) 
         why = "every suitable node has reached its pod limit".to_owned();
         remedy = "Add a node.";
     } else if room == Room::Free {
-        why = format!("it requests {requested} {resource}, but the most available is {free}, on node {node}");
+        why = format!(
+            "it requests {requested} {resource}, but the most that any suitable node has free is {free}, on \
+             node {node}"
+        );
         remedy = "Lower the requests, run fewer pods, or add a node.";
     } else if shortage.free == 0 {
         why = format!("it requests {requested} {resource}, which no suitable node offers");
         remedy = "Add a node with that resource, or fix the resource name. Use `--devices` to offer a host device.";
     } else {
-        why = format!("it requests {requested} {resource}, and the largest suitable node, {node}, has {free}");
+        why = format!("it requests {requested} {resource}, but the largest suitable node, {node}, has only {free}");
         remedy = "Lower the request, or add a larger node.";
     }
     Some(requirements::fits_nowhere(view, pod, "InsufficientResources", &why).remedy(remedy))

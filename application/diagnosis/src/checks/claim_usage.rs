@@ -55,12 +55,12 @@ fn remedy_within_limit(view: &View<'_>, claim: &PersistentVolumeClaim) -> Option
     let (left, limit) = room.into_iter().min()?;
     Some(if left > 0 {
         format!(
-            "Delete data, or raise its request by the {} that {} allows.",
+            "Delete data, or raise the claim's request by up to {}, which is the most that {} allows.",
             Quantity::from_bytes(left),
             named(&limit)
         )
     } else {
-        format!("Delete data, or ask for a higher limit: {} allows no larger request.", named(&limit))
+        format!("Delete data, or ask for a higher limit, because {} does not allow a larger request.", named(&limit))
     })
 }
 

@@ -160,11 +160,11 @@ fn calls_localhost<'a>(view: &View<'a>, pod: &Pod, own: ComposeService<'a>, line
     let is_port_apart = of_host.is_some();
     let field = field.or(of_host);
     let setting = field.map_or_else(|| "in the program's settings".to_owned(), |field| format!("in {field}"));
-    let mut cause = format!("its connection to localhost:{port} is refused: localhost is the container itself");
+    let mut cause = format!("the connection to localhost:{port} is refused, because localhost is the container itself");
     let remedy = match &addresses[..] {
         [] => return None,
         [(server, address)] => {
-            cause = format!("{cause}, and service {}{} has that port", server.name(), server.cite(view, "ports"));
+            cause = format!("{cause}. That port belongs to service {}{}", server.name(), server.cite(view, "ports"));
             match address.split_once(':') {
                 Some((name, inner)) if is_port_apart => format!("Use {name} {setting}, with port {inner}."),
                 _ => format!("Use {address} instead of localhost:{port} {setting}."),
@@ -187,7 +187,10 @@ fn calls_published_port<'a>(view: &View<'a>, pod: &Pod, peer: Peer<'a>) -> Optio
     }
     let name = peer.service.name();
     let line = peer.service.cite(view, &format!("ports.{called}"));
-    let cause = format!("it calls {name}:{called}, but that is the port that {name} publishes on the host{line}");
+    let cause = format!(
+        "the program calls {name}:{called}, but {name} publishes that port only on the host{line}, \
+         not to other containers"
+    );
     let own = ComposeService::of(view, &pod.metadata)?;
     let setting = field_with(own, |text| text.contains(&called.to_string())).map(|field| format!(" in {field}"));
     let finding = blame::of_pod(view, pod, "PortNotFound", cause);
@@ -269,7 +272,7 @@ fn started_too_early<'a>(
     let wait = match awaited_of(server) {
         Some(Awaited::Started) => format!("`depends_on` waits only until {name} has started, not until it is ready"),
         Some(_) => format!("{name} has no healthcheck for `depends_on` to wait for"),
-        None => format!("it started at the same time as {name}, and does not wait for it"),
+        None => format!("the container started at the same time as {name}, without waiting for it"),
     };
     let check = if has_check(server) {
         String::new()
@@ -277,10 +280,11 @@ fn started_too_early<'a>(
         format!(", and give {name} a healthcheck{}", server.cite(view, ""))
     };
     let remedy = format!(
-        "Write `depends_on: {{{name}: {{condition: service_healthy}}}}`{check}. `{}` starts it again now.",
+        "Write `depends_on: {{{name}: {{condition: service_healthy}}}}`{check}. To start the container again now, run \
+         `{}`.",
         own.command("start")
     );
-    Some(Explanation { why: format!("{wait}, and it does not restart"), remedy })
+    Some(Explanation { why: format!("{wait}, and this container does not restart after a failure"), remedy })
 }
 
 /// Explains a refusal on localhost for which no service of the project is known.

@@ -216,6 +216,6 @@ fn unattended(view: &View<'_>, object: &Object, status: &Status) -> Option<Findi
         return None;
     }
     let key = object.key();
-    let finding = Finding::error(&key, "NoController", "no controller has acted on it");
+    let finding = Finding::error(&key, "NoController", "no controller has acted on this object");
     Some(finding.remedy("Check its class, and that its controller is running.").suspect(&key))
 }

@@ -139,7 +139,13 @@ pub(super) fn outdated_settings(view: &View<'_>, container: Observed<'_>) -> Opt
     for reference in references_of_container(container.spec) {
         let source = Key::new(reference.kind, namespace, reference.name);
         if has_changed(view, container, &source, reference.keys.first().copied()) {
-            return Some(outdated(view, container, &source, "OutdatedVariables", "variables keep their values"));
+            return Some(outdated(
+                view,
+                container,
+                &source,
+                "OutdatedVariables",
+                "its variables still have the old values",
+            ));
         }
     }
     for mount in container.spec.volume_mounts.iter().filter(|mount| !mount.sub_path.is_empty()) {
@@ -167,8 +173,8 @@ pub(super) fn outdated_password(view: &View<'_>, container: Observed<'_>) -> Opt
         let source = Key::new(Kind::Secret, &container.pod.metadata.namespace, reference.name);
         change_during_run(view, container, &source, reference.keys.first().copied())?;
         Some(Explanation {
-            why: format!("it started before {} was changed, and still has the old value", named(&source)),
-            remedy: format!("Give it the new value: {}.", restart(view, container.pod)),
+            why: format!("the container started before {} was changed, and still has the old value", named(&source)),
+            remedy: format!("To pick up the new value, {}.", restart(view, container.pod)),
         })
     })
 }
@@ -194,7 +200,7 @@ fn restart(view: &View<'_>, pod: &Pod) -> String {
     let workload = view.workload(pod);
     match workload.kind {
         Kind::Deployment | Kind::StatefulSet | Kind::DaemonSet => {
-            format!("`kubectl rollout restart {}`", argument(&workload))
+            format!("run `kubectl rollout restart {}`", argument(&workload))
         }
         _ => "recreate the pod".to_owned(),
     }
@@ -204,7 +210,7 @@ fn outdated(view: &View<'_>, container: Observed<'_>, source: &Key, reason: &str
     let step = restart(view, container.pod);
     let cause = format!("started before {} was changed, and {effect}", named(source));
     let finding = observed::of_container(view, container, reason, &cause).suspect(source);
-    finding.remedy(format!("If that change is right: {step}.")).into_warning()
+    finding.remedy(format!("If the pods should pick up that change, {step}.")).into_warning()
 }
 
 /// Returns whether the state of a pod is a reason to read the ConfigMaps and Secrets of its namespace.
@@ -238,6 +244,6 @@ fn unmet(view: &View<'_>, pod: &Pod, reference: &Reference<'_>) -> Option<Findin
         None if present.is_empty() || present.len() > MAX_LISTED => "Add the key.".to_owned(),
         None => format!("Add the key, or use one of these: {}.", present.join(", ")),
     };
-    let finding = Finding::error(&key, "KeyNotFound", format!("it has no key {wanted}, but {need}"));
+    let finding = Finding::error(&key, "KeyNotFound", format!("the key {wanted} is missing, but {need}"));
     Some(finding.remedy(remedy).part(wanted).suspect(&key))
 }

@@ -120,7 +120,7 @@ fn calls_itself(view: &View<'_>, pod: &Pod, address: Address<'_>) -> Option<Find
         return None;
     }
     let cause = format!(
-        "its connection to {}:{port} is refused, because that is its own pod; {} has that port",
+        "the connection to {}:{port} is refused, because that address is the pod itself. That port belongs to {}",
         address.host,
         named(&service.key())
     );
@@ -174,7 +174,7 @@ fn foreign_resolver(view: &View<'_>, pod: &Pod) -> Option<Finding> {
         _ => return None,
     };
     let policy = if on_host { "ClusterFirstWithHostNet" } else { "ClusterFirst" };
-    let cause = format!("it cannot resolve the names of Services: {setting}");
+    let cause = format!("the pod cannot resolve the names of Services, because {setting}");
     let finding = blame::of_pod(view, pod, "DNSPolicy", cause);
     Some(finding.remedy(format!("Set dnsPolicy: {policy}.")))
 }
@@ -187,9 +187,10 @@ fn missing_service(view: &View<'_>, pod: &Pod, host: &str) -> Option<Finding> {
     let key = calls::service_key(view, &pod.metadata.namespace, host)?;
     let finding = blame::template(view, view.missing(&key, &need)?, pod);
     if UNSET_VALUES.contains(&host) {
-        return Some(
-            finding.remedy("This is not a host name: it is the placeholder for a missing setting. Set the address."),
-        );
+        return Some(finding.remedy(
+            "Programs use this name as a placeholder when a setting is missing. Set the address that \
+                 the program should call.",
+        ));
     }
     // A Service of that name elsewhere may be another stage of the same application, with other data.
     let is_namesake = |service: &&Service| service.metadata.name == key.name && !is_of_project(&service.metadata);

@@ -22,13 +22,13 @@ const REFUSALS: &[Refusal] = &[
         phrases: &["violates podsecurity"],
         reason: "PodSecurity",
         remedy: "Set the fields listed in the message. If the program needs these privileges, ask the namespace's \
-             owner: its label pod-security.kubernetes.io/enforce protects all of its pods.",
+             owner, because the label pod-security.kubernetes.io/enforce protects every pod in the namespace.",
     },
     Refusal { phrases: &["forbidden sysctl"], reason: "SysctlForbidden", remedy: SYSCTL_REMEDY },
     Refusal {
         phrases: &["usage per container", "usage per pod", "request ratio"],
         reason: "LimitRange",
-        remedy: "Bring its requests and limits within the namespace's LimitRange.",
+        remedy: "Bring the pod's requests and limits within the namespace's LimitRange.",
     },
     Refusal {
         phrases: &["usage per persistentvolumeclaim"],
@@ -59,7 +59,7 @@ pub(super) fn exhausted(quota: &ResourceQuota) -> Vec<Finding> {
         let is_used_up = quota.status.used.get(resource).is_some_and(|used| used.milli() >= hard.milli());
         // A limit of zero forbids a resource on purpose.
         if is_used_up && hard.milli() > 0 {
-            let finding = Finding::warning(&key, "QuotaFull", format!("all {hard} of {resource} are used"))
+            let finding = Finding::warning(&key, "QuotaFull", format!("the quota for {resource} ({hard}) is used up"))
                 .remedy("Raise the quota, or free some of it.")
                 .part(resource);
             findings.push(finding.suspect(&key));
@@ -74,7 +74,7 @@ fn exceeded_quota(workload: &Key, message: &str) -> Option<Finding> {
     let (_, amounts) = message.split_once(", ")?;
     let is_claim = mentions(amounts, &["requests.storage", "persistentvolumeclaims"]);
     let cause = format!(
-        "it does not have enough left for a {} of {}: {amounts}",
+        "the quota would be exceeded by a new {} for {}: {amounts}",
         if is_claim { "claim" } else { "pod" },
         named(workload)
     );

@@ -61,7 +61,7 @@ fn node_ends_no_pods(view: &View<'_>, pod: &Pod) -> Option<Finding> {
     view.load(Kind::Pod, &pod.metadata.namespace);
     let node = pod.spec.node_name.as_str();
     let count = view.overdue.get_or_init(|| count_overdue_pods(view)).get(node).filter(|count| **count > 1)?;
-    let cause = format!("it has not stopped {count} deleted pods, although their grace periods have expired");
+    let cause = format!("the node has not stopped {count} deleted pods, although their grace periods have expired");
     let finding = Finding::error(&Key::cluster(Kind::Node, node), "NotTerminated", cause)
         .remedy("Check the node's load, and the log of its agent (or of the kubelet and the container runtime).");
     let failure = view.warnings("Pod", &pod.metadata).into_iter().find(|event| event.reason == "FailedKillPod");
@@ -121,14 +121,15 @@ fn remedy_for_finalizers(object: &Object) -> String {
     };
     let mut others: Vec<&str> = object.meta().finalizers.iter().map(|name| name.as_str()).collect();
     let Some(position) = others.iter().position(|name| !is_of_cluster(name)) else {
-        return "One of the cluster's controllers removes it. Check that the controller is running, and read its log."
+        return "One of the cluster's controllers removes this finalizer. Check that the controller is running, and \
+             read its log."
             .to_owned();
     };
     let foreign = others.remove(position);
     let others = if others.is_empty() { "null".to_owned() } else { format!("[\"{}\"]", others.join("\",\"")) };
     format!(
-        "Start the controller that owns {foreign}. If it is gone for good, skip its cleanup: `kubectl patch {} \
-         --type=merge -p '{{\"metadata\":{{\"finalizers\":{others}}}}}'`.",
+        "Start the controller that owns {foreign}. If that controller is gone for good, skip its cleanup with \
+         `kubectl patch {} --type=merge -p '{{\"metadata\":{{\"finalizers\":{others}}}}}'`.",
         argument(&object.key())
     )
 }

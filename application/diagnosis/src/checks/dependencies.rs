@@ -27,7 +27,7 @@ pub(super) fn unmet_dependency(view: &View<'_>, pod: &Pod) -> Option<Finding> {
     }
     // The message has the form "job/migrate has failed".
     let workload = unmet.message.split(' ').next().unwrap_or_default();
-    let cause = format!("a pod is waiting for its dependency, and {}", unmet.message);
+    let cause = format!("a pod is waiting for a dependency: {}", unmet.message);
     let remedy = format!("See `steer why {workload} -n {}`.", pod.metadata.namespace);
     let finding = blame::of_pod(view, pod, &unmet.reason, cause).remedy(remedy);
     Some(finding.since(unmet.last_transition_time).warning_if(!has_failed))

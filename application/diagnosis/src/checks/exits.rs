@@ -140,7 +140,7 @@ fn known_crash(container: Observed<'_>, end: &ContainerStateTerminated, detail: 
         return Some(Crash {
             reason: "Completed",
             what: format!("exits without an error, and keeps being restarted{default}"),
-            remedy: "Keep its program in the foreground. Work that ends belongs in a Job.".into(),
+            remedy: "Keep its program in the foreground. If the program is meant to finish, run it as a Job.".into(),
         });
     }
     let signal = signal_of(code)?;

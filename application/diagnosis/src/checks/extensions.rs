@@ -27,7 +27,7 @@ pub(super) fn check_webhooks(view: &View<'_>, object: &Object) -> Vec<Finding> {
 /// Checks the Service of an APIService.
 pub(super) fn check_api_service(view: &View<'_>, object: &Object) -> Vec<Finding> {
     let spec: ClientConfigSpec = spec_of(object);
-    extension_service(view, &spec, &format!("{} is served by it", named(&object.key())))
+    extension_service(view, &spec, &format!("{} sends its requests to it", named(&object.key())))
 }
 
 /// A webhook with the configuration that has it.
@@ -128,7 +128,8 @@ fn extension_service(view: &View<'_>, config: &ClientConfigSpec, need: &str) -> 
     let service = config.service.as_ref().filter(|service| !service.name.is_empty());
     let Some(ServiceReference { namespace, name, .. }) = service else { return Vec::new() };
     if let Some(missing) = view.missing(&Key::new(Kind::Service, namespace, name), need) {
-        let remedy = "Reinstall its program. Remove the references to it only if the program was removed for good.";
+        let remedy = "Reinstall the program behind this Service. Remove the references to the Service only if the \
+             program was removed for good.";
         return vec![missing.remedy(remedy)];
     }
     match view.get::<Service>(namespace, name) {

@@ -100,7 +100,7 @@ fn without_token(view: &View<'_>, pod: &Pod) -> Option<Explanation> {
         return None;
     }
     Some(Explanation {
-        why: format!("it gets no token, because automountServiceAccountToken is false in {place}"),
+        why: format!("the container gets no token, because automountServiceAccountToken is false in {place}"),
         remedy: "If the program should use the API, set that field to true in the pod.".to_owned(),
     })
 }
@@ -132,19 +132,20 @@ fn read_only(container: Observed<'_>, path: &str) -> Option<Explanation> {
             format!("Mount an emptyDir at {directory}.")
         } else {
             format!(
-                "If these files must persist, mount a claim at {directory}. Otherwise, mount an emptyDir. Either \
-                 hides the image's files there."
+                "If these files must persist, mount a claim at {directory}. Otherwise, mount an emptyDir. Both kinds \
+                 of mount hide the image's files in that directory."
             )
         };
         return Some(Explanation {
-            why: format!("readOnlyRootFilesystem is set, and {path} is not on a volume"),
+            why: format!("{path} is read-only, because readOnlyRootFilesystem is set and the path is not on a volume"),
             remedy,
         });
     };
     let remedy = if volume.config_map.is_some() || volume.secret.is_some() || volume.projected.is_some() {
         "This type of volume is read-only: copy its files to an emptyDir, or write elsewhere."
     } else if mount.read_only {
-        "If it should be able to change that data, remove readOnly from the mount. Otherwise, write elsewhere."
+        "If the program should be able to change that data, remove readOnly from the mount. Otherwise, write \
+         elsewhere."
     } else {
         return None;
     };
@@ -157,12 +158,19 @@ fn other_owner(container: Observed<'_>, path: &str) -> Option<Explanation> {
     let user = of_container.or(of_pod).filter(|user| *user != 0)?;
     let trouble = match Mounted::at(container, path) {
         Some(mounted) => Explanation {
-            why: format!("it runs as user {user}, and {path} is on the volume {}", mounted.volume.name),
+            why: format!(
+                "{path} is on the volume {}, which user {user} might not be allowed to access",
+                mounted.volume.name
+            ),
             remedy: "Set securityContext.fsGroup on the pod, or fix the file's owner and mode.".to_owned(),
         },
         None => Explanation {
-            why: format!("it runs as user {user}, and {path} is not on a volume"),
-            remedy: "Run it as the user that the image expects, or mount a volume where it writes.".to_owned(),
+            why: format!(
+                "the container runs as user {user}, who may lack permission for {path} in the image (no \
+                 volume is mounted there)"
+            ),
+            remedy: "Run the container as the user that the image expects, or mount a volume where the program writes."
+                .to_owned(),
         },
     };
     Some(trouble)

@@ -167,7 +167,7 @@ pub(super) fn explain<'a>(view: &View<'a>, client: &Pod, own: ComposeService<'a>
         let place = server.cite(view, &format!("environment.{variable}"));
         Some(Explanation {
             why: format!(
-                "{name} reads {variable}{place} only at its first start, and {} keeps the first value",
+                "{name} reads {variable}{place} only at its first start, so {} still holds the original value",
                 data.title
             ),
             remedy: format!(

@@ -24,13 +24,13 @@ const PULL_FAILURES: &[KnownFailure] = &[
     KnownFailure {
         phrases: &["no space left", "disk quota exceeded"],
         reason: "NoSpaceForImage",
-        cause: "the node does not have enough disk space for it",
+        cause: "the node does not have enough disk space",
         remedy: "Free up disk space on the node, or enlarge its disk. Run `steer image list` there to see the images.",
     },
     KnownFailure {
         phrases: &["cannot copy it from node"],
         reason: "ImageCopy",
-        cause: "another node has it, but copying it from there fails",
+        cause: "another node has the image, but copying it from there fails",
         remedy: "Check the node mentioned in the error, and load or pull the image there again.",
     },
     KnownFailure {
@@ -55,8 +55,8 @@ const PULL_FAILURES: &[KnownFailure] = &[
     KnownFailure {
         phrases: &["platform", "no matching manifest"],
         reason: "ImagePlatform",
-        cause: "it is not built for the node's platform",
-        remedy: "Build it for that platform, or select other nodes.",
+        cause: "the image is not built for the node's platform",
+        remedy: "Build the image for that platform, or select other nodes.",
     },
     KnownFailure {
         phrases: &["x509", "certificate", "http response to https"],
@@ -130,8 +130,11 @@ pub(super) fn failed_pull(view: &View<'_>, container: Observed<'_>, message: &st
     let error = pull_error(view, container, message);
     if mentions(error, &["the node has this image"]) {
         let field = image.policy_field;
-        let cause = format!("cannot pull the image {image}, which its node has, but {field} is Always");
-        let remedy = format!("Set {field}: IfNotPresent to run the node's image, or make the registry serve it.");
+        let cause = format!("cannot pull the image {image}, and cannot use the node's copy because {field} is Always");
+        let remedy = format!(
+            "Set {field}: IfNotPresent to use the node's copy, or push the image to a registry that \
+             the node can pull from."
+        );
         return observed::of_container(view, container, "ImagePullPolicy", &cause).remedy(remedy).evidence(error);
     }
     // The name of the image is left out, since it may itself contain a phrase such as "platform".

@@ -20,7 +20,7 @@ fn of_problem(ingress: &Key, problem: &Problem) -> Finding {
         "RouteDisabled" => {
             "If the annotation restricts access, fix it or use a supported one: removing it would open up the site."
         }
-        "HostConflict" => "Use another host, or have its owner share it.",
+        "HostConflict" => "Use another host, or ask the host's owner to share it.",
         "InvalidCertificate" => "Put a valid certificate and its key into the Secret.",
         TOO_LARGE => TOO_LARGE_REMEDY,
         _ => "Correct the Ingress.",
@@ -150,6 +150,6 @@ fn unserved(view: &View<'_>, ingress: &Object, class: Option<&str>) -> Option<Fi
         None if classes.is_empty() => "Install an ingress controller.".to_owned(),
         None => format!("Set ingressClassName to one of these: {}.", classes.join(", ")),
     };
-    let finding = Finding::warning(&key, "NotServed", "no controller has given it an address");
+    let finding = Finding::warning(&key, "NotServed", "no controller has given the Ingress an address");
     Some(finding.remedy(remedy).since(since).suspect(&key))
 }

@@ -62,7 +62,7 @@ pub(super) fn stopped_server<'a>(view: &View<'a>, client: &Pod, server: ComposeS
     if pods.is_empty() || !pods.iter().all(|pod| is_stopped(pod)) {
         return None;
     }
-    let cause = format!("it is stopped, but {} calls it", named(&view.workload(client)));
+    let cause = format!("the service is stopped, but {} calls it", named(&view.workload(client)));
     let remedy = format!("If it should be running, start it with `{}`.", server.command("start"));
     Some(Finding::error(&server.workload(), "Stopped", cause).remedy(remedy))
 }

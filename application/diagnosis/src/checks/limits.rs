@@ -14,6 +14,6 @@ pub(super) fn set_aside(view: &View<'_>, object: &Object) -> Option<Finding> {
     if warnings.iter().all(|event| event.reason != TooLarge::REASON) {
         return None;
     }
-    let cause = format!("it is too large, so controllers ignore it: {too_large}");
+    let cause = format!("the object is too large, so controllers ignore it: {too_large}");
     Some(Finding::error(&key, TooLarge::REASON, cause).remedy("Make it smaller, or delete it."))
 }

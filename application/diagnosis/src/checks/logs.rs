@@ -154,7 +154,7 @@ fn note(view: &View<'_>, container: Observed<'_>, failure: &Failure, failure_sta
     let state = match (failure_state, failure.last) {
         (FailureState::Recovered, _) => "and has worked since".to_owned(),
         (FailureState::Silent, last) => format!("but not in the last {}", view.age(last)),
-        _ if failure.is_about_client() => "about a client".to_owned(),
+        _ if failure.is_about_client() => "caused by a client".to_owned(),
         _ => "which may be harmless".to_owned(),
     };
     let text = format!("{workload} logged an error {} times, {state}: {}", failure.count, failure.line);

@@ -57,8 +57,8 @@ pub(super) fn lost_directory(
             }
         }
         None => format!(
-            "It has no recorded backup. Check that its disk is mounted. If the files are gone for good, start over \
-             with an empty volume: run `{delete}`, then delete its pod."
+            "The volume has no recorded backup. Check that its disk is mounted. If the files are gone for good, start \
+             over with an empty volume: run `{delete}`, then delete its pod."
         ),
     };
     let cause = format!("its directory {path} is missing on node {node}");
@@ -95,7 +95,7 @@ pub(super) fn unreachable_data(
                 let restore = restore_command(claim, &name);
                 remedy = format!(
                     "{bring_back}. If {gone} is gone for good, restore the backup, which loses the last {age} of \
-                     writes: {first}`{restore}`."
+                     writes. To do so, run {first}`{restore}`."
                 );
             }
             _ => {}

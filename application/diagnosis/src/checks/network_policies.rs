@@ -183,8 +183,8 @@ pub(super) fn blocked_gateway(view: &View<'_>, key: &Key, port: Option<&IntOrStr
     let (_, name) = denial.policies.first()?.split_once('/')?;
     let policy = NETWORK_POLICY.key(namespace, name);
     let remedy = format!(
-        "If it should be reachable, add an ingress rule for that port, with the peer `podSelector: {{matchLabels: \
-         {{{SERVICE_LABEL}: \"true\"}}}}`."
+        "If the backend should be reachable, add an ingress rule for that port, with the peer `podSelector: \
+         {{matchLabels: {{{SERVICE_LABEL}: \"true\"}}}}`."
     );
     let finding = Finding::error(&policy, "GatewayDenied", &denial.message);
     Some(finding.remedy(remedy).part(&key.name).suspect(&policy))

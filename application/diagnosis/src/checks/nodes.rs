@@ -22,7 +22,7 @@ const DISK_REMEDY: &str =
     "Check `dmesg` on its host, and repair the disk. The node becomes ready again once it can write to the disk.";
 
 pub(super) fn cordoned(node: &Node) -> Finding {
-    Finding::error(&node.key(), "Cordoned", "it is cordoned, so it does not accept new pods")
+    Finding::error(&node.key(), "Cordoned", "the node is cordoned, so it does not accept new pods")
         .remedy(format!(
             "If its maintenance is over, run `kubectl uncordon {}`. Otherwise, add a node.",
             node.metadata.name
@@ -36,7 +36,8 @@ pub(super) fn missing_device(node: &Node, resource: &str) -> Option<Finding> {
     // The message has the form "devices are missing: RESOURCE: problem; RESOURCE: problem".
     let (_, problems) = devices.message.split_once(&format!(" {resource}: "))?;
     let problem = problems.split_once("; ").map_or(problems, |(first, _)| first);
-    let finding = Finding::error(&node.key(), "DeviceMissing", format!("it lacks a device for {resource}: {problem}"));
+    let finding =
+        Finding::error(&node.key(), "DeviceMissing", format!("the node lacks a device for {resource}: {problem}"));
     Some(finding.remedy(
         "Plug the device in, or fix `--devices` on that node. The device becomes available within one heartbeat.",
     ))
@@ -46,7 +47,7 @@ pub(super) fn missing_device(node: &Node, resource: &str) -> Option<Finding> {
 fn remedy_for(condition: &Condition) -> Option<&'static str> {
     let remedy = match condition.kind.as_str() {
         "MemoryPressure" => "Give its pods memory limits and realistic requests, or move some of them to other nodes.",
-        "DiskPressure" => "Free up disk space on it. Images, logs and emptyDir volumes usually take the most.",
+        "DiskPressure" => "Free up disk space on the node. Images, logs and emptyDir volumes usually take the most.",
         "PIDPressure" => "Find the pod that starts too many processes.",
         "NetworkUnavailable" => "Check its network plugin.",
         ROUTE_CONFLICT => {
@@ -59,12 +60,12 @@ fn remedy_for(condition: &Condition) -> Option<&'static str> {
         }
         Node::PART_DOWN => "Check the steer log on its host. If this persists, restart steer there.",
         "LoopbackAddress" => {
-            "Restart it with an address that the other hosts can reach. Run `ip address` on its host to list its \
-             addresses."
+            "Restart the node with an address that the other hosts can reach. Run `ip address` on its host to list \
+             its addresses."
         }
         // Kubernetes' node problem detector sets conditions such as KernelDeadlock and ReadonlyFilesystem.
         kind if kind.ends_with("Deadlock") || kind.ends_with("Filesystem") || kind.starts_with("Frequent") => {
-            "Drain it, and see its system log."
+            "Drain the node, and check its system log."
         }
         _ => return None,
     };
@@ -78,7 +79,7 @@ fn troubles(node: &Node) -> Vec<Finding> {
         if condition.is_true()
             && let Some(remedy) = remedy_for(condition)
         {
-            let cause = format!("it has the condition {}: {}", condition.kind, condition.message);
+            let cause = format!("the node reports {}: {}", condition.kind, condition.message);
             let finding = Finding::error(&node.key(), &condition.kind, cause);
             findings.push(finding.remedy(remedy).since(condition.last_transition_time));
         }
@@ -106,7 +107,7 @@ pub(super) fn check_node(view: &View<'_>, node: &Node) -> Vec<Finding> {
         return findings;
     }
     if let Some(network) = missing_router(&node.status.conditions) {
-        let cause = "it has no router, so it cannot start any pod that a NetworkPolicy selects";
+        let cause = "the node has no router, so it cannot start any pod that a NetworkPolicy selects";
         findings.push(Finding::warning(&key, &network.reason, cause).evidence(&network.message).remedy(ROUTER_REMEDY));
     }
     if node.spec.unschedulable {
@@ -132,9 +133,10 @@ fn unready_node(view: &View<'_>, node: &Node) -> Option<Finding> {
     let message = ready.map_or("its agent has never reported", |ready| &ready.message);
     let mut finding = if status == "False" {
         let remedy = if has_failed_disk { DISK_REMEDY } else { "Check the log of its agent or kubelet." };
-        Finding::error(&node.key(), NOT_READY, format!("it has not been ready for {age}: {message}")).remedy(remedy)
+        Finding::error(&node.key(), NOT_READY, format!("the node has not been ready for {age}: {message}"))
+            .remedy(remedy)
     } else {
-        Finding::error(&node.key(), NOT_READY, format!("it has been unreachable for {age}: {message}"))
+        Finding::error(&node.key(), NOT_READY, format!("the node has been unreachable for {age}: {message}"))
             .remedy("Check its power, network and agent. If it is gone for good, delete the node.")
     };
     if let Some(healthy) = condition(&node.status.conditions, "Healthy")
@@ -163,8 +165,8 @@ pub(super) fn cut_off(view: &View<'_>, node: &Node) -> Option<Finding> {
     let port = api.ports.first()?.port?;
     let age = view.age(ready.last_transition_time);
     let cause = format!(
-        "it has been unreachable for {age}: the server's address is {server}:{port}, which its host {address} \
-         cannot reach"
+        "the node has been unreachable for {age}: its host {address} cannot reach the server's address, \
+         {server}:{port}"
     );
     let remedy = format!(
         "If you still need the node, restart the server on the address that the node joined: `steer down`, then \

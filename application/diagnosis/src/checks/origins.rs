@@ -217,7 +217,7 @@ pub(super) fn files_of_settings(container: Observed<'_>, given: &Configuration<'
     for mount in mounts.filter(|mount| mount.read_only && mount.mount_path.starts_with("/etc/")) {
         titles.extend(host_path(container.pod, mount).map(|path| format!("the host path {path}")));
     }
-    (1..MAX_NAMED).contains(&titles.len()).then(|| format!("it has settings in {}", titles.join(" and ")))
+    (1..MAX_NAMED).contains(&titles.len()).then(|| format!("the program's settings include {}", titles.join(" and ")))
 }
 
 /// Returns clauses about settings that have no effect, and were probably meant to have one.

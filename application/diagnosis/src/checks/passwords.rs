@@ -146,7 +146,7 @@ fn credentials<'a>(given: &Configuration<'a>) -> Vec<Credential<'a>> {
 /// Returns a clause that names the only password of a container whose login is refused.
 pub(super) fn lead(given: &Configuration<'_>, line: &str) -> Option<String> {
     let [only] = &credentials(given)[..] else { return None };
-    mentions(line, WRONG_PASSWORD).then(|| format!("its password is in {}", only.title))
+    mentions(line, WRONG_PASSWORD).then(|| format!("the container's password is in {}", only.title))
 }
 
 fn is_credential(variable: &Variable<'_>) -> bool {
@@ -173,11 +173,11 @@ fn other_password(view: &View<'_>, server: &Server<'_>, given: &Configuration<'_
     }
     let why = match &own[..] {
         [only] => format!("the password in {} differs from {theirs}", only.title),
-        _ => format!("none of its settings contains the password in {theirs}"),
+        _ => format!("none of the container's settings contains the password from {theirs}"),
     };
     // A new password of the server would lock out its other clients.
     let remedy = format!(
-        "Give it the password that {} accepts. A database may still use the password from its first start.",
+        "Give the container the password that {} accepts. A database may still use the password from its first start.",
         named(&server.service.key())
     );
     Explanation { why, remedy }
@@ -198,12 +198,17 @@ fn unshared(view: &View<'_>, client: &Pod, given: &Configuration<'_>, line: &str
     let server = named(&view.workload(pod));
     let why = match &own[..] {
         [] if given.is_complete => {
-            format!("it calls {server}, and none of its variables is a password, a token or a key")
+            format!("the program calls {server}, but none of its variables holds a password, a token or a key")
         }
-        [only] => format!("the value of {} does not appear in the settings of {server}, which it calls", only.title),
+        [only] => {
+            format!("the value of {} does not appear in the settings of {server}, which the program calls", only.title)
+        }
         _ => return None,
     };
-    Some(Explanation { why, remedy: format!("If {server} is rejecting it, give it the value that {server} accepts.") })
+    Some(Explanation {
+        why,
+        remedy: format!("If the rejection comes from {server}, give the container the value that {server} accepts."),
+    })
 }
 
 /// Explains a refusal of a user that the server's settings do not have.
@@ -222,7 +227,7 @@ fn other_user(view: &View<'_>, server: &Server<'_>, given: &Configuration<'_>, l
     };
     Some(Explanation {
         why: format!(
-            "{origin}, and {} is given the same password, but no such user",
+            "{origin}, but {} is not configured with that user, although the password matches",
             named(&view.workload(server.pod))
         ),
         remedy: "If that is the wrong user, set one that exists on the server.".to_owned(),
@@ -242,7 +247,7 @@ pub(super) fn explain(view: &View<'_>, container: Observed<'_>, line: &str) -> O
         && only.value.is_empty()
     {
         let why = format!("{} is empty", only.title);
-        return Some(Explanation { why, remedy: "Give it the value that the server accepts.".to_owned() });
+        return Some(Explanation { why, remedy: "Set the value that the server accepts.".to_owned() });
     }
     let is_comparable = environment.is_complete && mentions(line, WRONG_PASSWORD);
     let servers = if is_comparable { servers(view, container.pod, environment, line) } else { Vec::new() };
@@ -261,8 +266,9 @@ pub(super) fn explain(view: &View<'_>, container: Observed<'_>, line: &str) -> O
         [server] if mentions(line, NO_PASSWORD) => {
             let place = server.passwords.iter().find_map(|password| given.with_word(password.value))?.place;
             Some(Explanation {
-                why: format!("it sends no password, although the right one is in {place}"),
-                remedy: "Check that the program reads it from there, and fix the name or the option.".to_owned(),
+                why: format!("the program sends no password, although the right one is in {place}"),
+                remedy: "Check that the program reads the password from there, and fix the name or the option."
+                    .to_owned(),
             })
         }
         [server] => other_user(view, server, given, line).or_else(|| first_password(view, server)),
@@ -273,10 +279,13 @@ pub(super) fn explain(view: &View<'_>, container: Observed<'_>, line: &str) -> O
 fn first_password(view: &View<'_>, server: &Server<'_>) -> Option<Explanation> {
     let (_, claim) = server.pod.claims().next()?;
     let workload = named(&view.workload(server.pod));
-    let remedy =
-        "If the password was changed after its first start, change it inside the database too, or restore the old one.";
+    let remedy = "If the password was changed after the database first started, change it inside the database too, \
+         or restore the old one.";
     Some(Explanation {
-        why: format!("{workload} is given the same password, but keeps its users in the claim {claim}"),
+        why: format!(
+            "{workload} is configured with the same password, but may still use an older one stored in the \
+             claim {claim}"
+        ),
         remedy: remedy.to_owned(),
     })
 }

@@ -37,7 +37,7 @@ fn ignored_by_scheduler(view: &View<'_>, pod: &Pod) -> Vec<Finding> {
         return of_claims;
     }
     let scheduler = pod.scheduler_name();
-    let cause = format!("the scheduler {scheduler} has not processed a pod for {}", view.age(created));
+    let cause = format!("a pod has been waiting for the scheduler {scheduler} for {}", view.age(created));
     let remedy = if scheduler == "default-scheduler" {
         "Check that there is a leader, and read its /livez and its log."
     } else {

@@ -26,7 +26,7 @@ fn shared_port(container: Observed<'_>) -> Option<Explanation> {
     let pod = container.pod;
     if pod.spec.host_network() {
         return Some(Explanation {
-            why: format!("it sets hostNetwork, so it shares the ports of node {}", pod.spec.node_name),
+            why: format!("the pod sets hostNetwork, so it shares the ports of node {}", pod.spec.node_name),
             remedy:
                 "Choose a port that is free there, or declare it in ports so that two such pods never share a node."
                     .to_owned(),
@@ -36,7 +36,7 @@ fn shared_port(container: Observed<'_>) -> Option<Explanation> {
     others.retain(|other| other.spec.name != container.spec.name && other.status.state.running.is_some());
     let others = Vec::from_iter(others.iter().map(Observed::title)).join(" and ");
     (!others.is_empty()).then(|| Explanation {
-        why: format!("it shares its ports with {others} of the same pod"),
+        why: format!("the container shares its ports with {others} in the same pod"),
         remedy:
             "Give each container its own port, and leave the one that the Service uses to the program that serves it."
                 .to_owned(),
@@ -59,7 +59,7 @@ fn aliased_service(view: &View<'_>, pod: &Pod, line: &str) -> Option<Explanation
             if view.peek(&key).and_then(Service::from_object).is_some_and(|it| it.spec.cluster_ip != alias.ip) {
                 return Some(Explanation {
                     why: format!("hostAliases maps {host} to {} instead of {}", alias.ip, named(&key)),
-                    remedy: "If it should reach the Service, remove that entry from hostAliases.".to_owned(),
+                    remedy: "If the program should reach the Service, remove that entry from hostAliases.".to_owned(),
                 });
             }
         }
@@ -79,7 +79,9 @@ fn shared_service(view: &View<'_>, pod: &Pod) -> Option<Explanation> {
         let service = named(&key);
         Some(Explanation {
             why: format!("{service} selects its pods as well as those of {}", named(&other)),
-            remedy: format!("If it should not receive requests for {service}, give its pods different labels."),
+            remedy: format!(
+                "If this workload should not receive requests for {service}, give its pods different labels."
+            ),
         })
     })
 }
@@ -97,7 +99,10 @@ pub(super) fn no_local_pod(view: &View<'_>, client: &Pod, service: &Service) -> 
     }
     let key = service.key();
     let workload = named(&view.workload(client));
-    let cause = format!("its internalTrafficPolicy is Local, and it has no pod on node {node}, where {workload} runs");
+    let cause = format!(
+        "{workload} cannot reach the Service from node {node}, because internalTrafficPolicy is Local \
+         and the Service has no pod there"
+    );
     let finding = Finding::warning(&key, "NoLocalEndpoint", cause).remedy(
         "If its pods may serve other nodes, set internalTrafficPolicy: Cluster. Otherwise, run one on each node.",
     );

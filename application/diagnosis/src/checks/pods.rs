@@ -42,7 +42,7 @@ impl FailedStep {
             },
             "FailedMount" if warning.message.contains("VolumeAttachment") => FailedStep {
                 action: "attach its volume",
-                remedy: "See kubectl get volumeattachments, and the log of the driver's attacher.",
+                remedy: "See `kubectl get volumeattachments`, and the log of the driver's attacher.",
             },
             "FailedMount" | "FailedAttachVolume" => {
                 FailedStep { action: "mount a volume", remedy: "Check the volume's source and its driver." }
@@ -146,7 +146,7 @@ fn ended_pod(view: &View<'_>, pod: &Pod) -> Finding {
         }
         "SysctlForbidden" => blame::of_pod(view, pod, reason, format!("a pod failed: {detail}")).remedy(SYSCTL_REMEDY),
         "DeadlineExceeded" => blame::of_pod(view, pod, reason, format!("a pod failed: {detail}"))
-            .remedy("Raise activeDeadlineSeconds, or find out why it takes so long."),
+            .remedy("Raise activeDeadlineSeconds, or find out why the pod takes so long."),
         _ => blame::of_pod(view, pod, reason, format!("a pod failed: {detail}"))
             .remedy("Recreate the pod once that is resolved."),
     }
@@ -202,7 +202,7 @@ fn readiness_gate(view: &View<'_>, pod: &Pod) -> Option<Finding> {
     }
     let gates = pod.spec.readiness_gates();
     let gate = gates.iter().find(|gate| !condition(conditions, gate).is_some_and(Condition::is_true))?;
-    let cause = format!("the containers are ready, but the condition {gate} of a readiness gate is not True");
+    let cause = format!("the containers are ready, but the readiness gate {gate} is not True");
     let finding = blame::of_pod(view, pod, "ReadinessGate", cause)
         .remedy("Check the controller that sets this condition, or remove the gate.")
         .since(since);

@@ -100,7 +100,8 @@ fn verdict(
     }
     let name = kind.name().to_lowercase();
     let mut cause = format!(
-        "exits with code {} after {}s: either its {name} probe, {}, fails, or the program exits on its own",
+        "exits with code {} after {}s, either because its {name} probe ({}) fails or because the program stops on its \
+         own",
         end.exit_code.0,
         lasted.as_secs(),
         Action::of(probe).description,
@@ -109,7 +110,9 @@ fn verdict(
         cause = format!("{cause}: {line}");
     }
     let finding = observed::of_container(view, container, "ProbeOrExit", &cause).since(end.finished_at);
-    Some(Verdict::Possible(finding.remedy("No Event covers that run. Events from a new pod will show which it is.")))
+    Some(Verdict::Possible(finding.remedy(
+        "No Event covers that run. To find out whether the probe is the cause, check the Events of a new pod.",
+    )))
 }
 
 /// Returns whether a probe has stopped a container, and has failed again in the run that began at a time.
@@ -135,7 +138,7 @@ fn killed(view: &View<'_>, container: Observed<'_>, kind: ProbeKind, probe: &Pro
     let action = Action::of(probe).description;
     let cause = format!("is restarted because its {} probe, {action}, fails", kind.name().to_lowercase());
     observed::of_container(view, container, &format!("{}Probe", kind.name()), &cause)
-        .remedy("Check the port and the path of the probe, and that it waits long enough.")
+        .remedy("Check the port and the path of the probe, and that it gives the program enough time.")
         .since(kill.first_timestamp)
 }
 

@@ -73,9 +73,9 @@ fn remedy_for(container: &Container, kind: ProbeKind, probe: &Probe, error: &str
     } else if mentions(error, &[": 404", "status 404"]) {
         "The program does not serve this path: fix the probe or the program's settings.".to_owned()
     } else if mentions(error, WRONG_COMMAND) {
-        "The command of the probe does not run: correct it.".to_owned()
+        "Correct the command of the probe, which cannot be run.".to_owned()
     } else if container.probe(kind).is_some() && mentions(error, &["timeout", "timed out", "deadline"]) {
-        format!("Raise timeoutSeconds of the probe, now {}, or give it more CPU.", probe.timeout().as_secs())
+        format!("Raise timeoutSeconds of the probe, now {}, or give the container more CPU.", probe.timeout().as_secs())
     } else {
         "The program reports that it is unhealthy: see its log, or correct the probe.".to_owned()
     }
@@ -122,7 +122,7 @@ fn listens_elsewhere(view: &View<'_>, container: Observed<'_>, probe: &Probe, er
         Miss::Elsewhere(_) if is_command || !miss.is_only_on_localhost() => {
             remedy_for_other_port(view, container.pod, &miss, number)
         }
-        _ => format!("Make the program listen on 0.0.0.0:{number}: a probe calls the pod's address."),
+        _ => format!("Make the program listen on 0.0.0.0:{number}, because a probe calls the pod's address."),
     };
     Some(Explanation { why: format!("the program {miss}{}", miss.origin(view, container.pod, number)), remedy })
 }
@@ -131,12 +131,12 @@ fn listens_elsewhere(view: &View<'_>, container: Observed<'_>, probe: &Probe, er
 /// program would let a rollout replace the pods that work with pods that no client reaches.
 fn remedy_for_other_port(view: &View<'_>, pod: &Pod, miss: &Miss, probed: u16) -> String {
     if let Some(way) = way_to(view, pod, probed) {
-        return format!("Make the program listen on 0.0.0.0:{probed}: {way} leads there too.");
+        return format!("Make the program listen on 0.0.0.0:{probed}, because {way} also leads to that port.");
     }
     let otherwise = format!("Otherwise make the program listen on 0.0.0.0:{probed}.");
     match miss.only_port() {
         Some(used) => match way_to(view, pod, used) {
-            Some(way) => format!("Set the port of the probe to {used}, to which {way} leads."),
+            Some(way) => format!("Set the port of the probe to {used}, because {way} leads to that port."),
             None => format!("If its clients call port {used}, point the probe at that port. {otherwise}"),
         },
         None => format!("If its clients call one of those ports, point the probe at that port. {otherwise}"),

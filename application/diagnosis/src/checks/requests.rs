@@ -240,7 +240,7 @@ fn report(view: &View<'_>, way: &Way<'_>, failures: &Failures, findings: &mut Ve
     }
     let Failures { failures: failed, requests, .. } = failures;
     let result = &way.result;
-    let outcome = format!("got {result}, the first at least {} ago", view.age(Some(failures.began)));
+    let outcome = format!("got {result}, starting at least {} ago", view.age(Some(failures.began)));
     let line = format!("{failed} of {requests} {} {outcome}", way.requests(view));
     let mut is_explained = false;
     for finding in findings.iter_mut().filter(|finding| way.is_explained_by(finding)) {
@@ -285,7 +285,7 @@ fn requests_fail(view: &View<'_>, way: &Way<'_>, failures: &Failures, cause: &st
         let workload = view.workload(pod);
         let remedy = if has_empty_log(view, pod) {
             format!(
-                "The log of {} has no recent lines: look at a response body, or make it log its errors.",
+                "The log of {} has no recent lines. Look at a response body, or make the program log its errors.",
                 named(&workload)
             )
         } else {

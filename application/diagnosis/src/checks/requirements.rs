@@ -50,7 +50,7 @@ const SCHEDULER_RULES: &[KnownFailure] = &[
     KnownFailure {
         phrases: &["networkpolicy"],
         reason: "NetworkPolicyNotEnforced",
-        cause: "a NetworkPolicy selects it, and no suitable node has a router to enforce that",
+        cause: "a NetworkPolicy selects it, but no suitable node has a router to enforce the policy",
         remedy: ROUTER_REMEDY,
     },
     KnownFailure {
@@ -145,8 +145,9 @@ pub(super) fn fits_nowhere(view: &View<'_>, pod: &Pod, reason: &str, why: &str) 
 
 fn tainted(view: &View<'_>, pod: &Pod, node: &Node, taint: &Taint) -> Finding {
     let taint = if taint.value.is_empty() { taint.key.to_string() } else { format!("{}={}", taint.key, taint.value) };
-    let why = format!("node {} has the taint {taint}, which it does not tolerate", node.metadata.name);
-    let remedy = "If it should run on that node, add a toleration. Removing the taint would let all pods run there.";
+    let why = format!("node {} has the taint {taint}, which the pod does not tolerate", node.metadata.name);
+    let remedy =
+        "If the pod should run on that node, add a toleration. Removing the taint would let all pods run there.";
     fits_nowhere(view, pod, "Tainted", &why).suspect(&node.key()).remedy(remedy)
 }
 
@@ -161,7 +162,7 @@ fn cordoned_volume(view: &View<'_>, pod: &Pod, nodes: &[&Node]) -> Option<Findin
             && let [node, ..] = near[..]
             && near.iter().all(|node| node.spec.unschedulable)
         {
-            let cause = format!("it is cordoned, but holds the data of {}", named(&claim.key()));
+            let cause = format!("the node is cordoned, but holds the data of {}", named(&claim.key()));
             let mut remedy = format!("If its maintenance is over, run `kubectl uncordon {}`.", node.metadata.name);
             // Only the volumes that a node has created itself can move.
             if volume.made_by().is_some()

@@ -101,13 +101,13 @@ pub(super) fn rising_restarts(view: &View<'_>, container: Observed<'_>) -> Optio
         return None;
     }
     let earlier = match before.restarts {
-        0 => format!("not at all in the {} that its pods had run before", in_words(before.pod_seconds)),
-        _ => format!("about every {} before", in_words(before.period())),
+        0 => format!("had no restarts in the {} that its pods ran before that", in_words(before.pod_seconds)),
+        _ => format!("used to be restarted about every {}", in_words(before.period())),
     };
     let cause = format!("is restarted about every {}, but {earlier}", in_words(after.period()));
     let finding = observed::of_container(view, container, "RestartsRise", &cause).into_warning().began(Some(from));
     let remedy = format!(
-        "Find out why it exits: `steer logs {} -n {} -p`.",
+        "To find out why the container exits, run `steer logs {} -n {} -p`.",
         container.pod.metadata.name, container.pod.metadata.namespace
     );
     Some(finding.remedy(remedy).evidence(format!("it last ended with code {}", end.exit_code.0)))

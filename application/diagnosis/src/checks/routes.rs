@@ -46,8 +46,11 @@ fn port_not_found(route: &Key, service: &Service, wanted: &IntOrString) -> Findi
         service.spec.ports.iter().map(|port| format!("{} {}", port.port, port.name).trim().to_owned()).collect();
     // As JSON, a name is in quotes and a number is not.
     let wanted = json!(wanted);
-    let cause =
-        format!("it sends requests to port {wanted} of {}, which only exposes {}", named(&key), ports.join(", "));
+    let cause = format!(
+        "the route sends requests to port {wanted} of {}, which only exposes {}",
+        named(&key),
+        ports.join(", ")
+    );
     Finding::error(route, "PortNotFound", cause)
         .remedy("Use the Service's port, not the port of its pods.")
         .part(&key.name)

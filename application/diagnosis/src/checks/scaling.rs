@@ -27,7 +27,7 @@ fn at_maximum(scaler: &HorizontalPodAutoscaler) -> Option<Finding> {
         return None;
     }
     let key = scaler.key();
-    let cause = format!("the load needs more than its maxReplicas of {}", scaler.spec.max_replicas);
+    let cause = format!("the load needs more pods than maxReplicas ({}) allows", scaler.spec.max_replicas);
     let finding =
         Finding::warning(&key, "MaxReplicas", cause).remedy("Raise maxReplicas, or give each pod more resources.");
     Some(finding.since(limited.last_transition_time).suspect(&key))
@@ -70,7 +70,7 @@ fn second_autoscaler(view: &View<'_>, scaler: &HorizontalPodAutoscaler, target: 
     // The names are sorted, so that the checks of both autoscalers give the same text.
     let first = name.min(&rival.metadata.name);
     let second = name.max(&rival.metadata.name);
-    let cause = format!("the autoscalers {first} and {second} both scale it");
+    let cause = format!("the autoscalers {first} and {second} both scale this workload, so they conflict");
     let finding = Finding::error(target, "TwoAutoscalers", cause);
     Some(finding.remedy("Keep only one autoscaler, and give it the metrics of both.").suspect(&scaler.key()))
 }
@@ -117,7 +117,7 @@ fn inactive(view: &View<'_>, scaler: &HorizontalPodAutoscaler) -> Option<Finding
         .filter_map(|kind| condition(&scaler.status.conditions, kind))
         .find(|condition| condition.status == "False" && condition.reason != "ScalingDisabled")?;
     let since = failure.last_transition_time;
-    let cause = format!("it cannot scale: {}", failure.message);
+    let cause = format!("the autoscaler cannot scale: {}", failure.message);
     let finding = Finding::error(&key, &failure.reason, cause).since(since);
     if failure.reason == "InvalidDecision" {
         return Some(finding.remedy("Correct the AutoScaler of the program that runs the cluster."));

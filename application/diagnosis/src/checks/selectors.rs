@@ -16,7 +16,7 @@ pub(super) struct Unmatched {
 impl Unmatched {
     /// Describes the mismatch. `holder` is the subject of the sentence, such as "it" or "a rule".
     pub(super) fn cause(&self, holder: &str) -> String {
-        let cause = format!("{holder} selects {}, which no pod has", self.selector);
+        let cause = format!("{holder} selects {}, but no pod matches", self.selector);
         match &self.near_miss {
             Some(near) => format!("{cause}; {} has {}", named(&near.owner), near.has),
             None => cause,

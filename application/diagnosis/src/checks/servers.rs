@@ -17,7 +17,7 @@ fn key_of(name: &str) -> Key {
 
 /// Returns the finding for the problems that `/livez` of a server names.
 pub fn server_not_live(name: &str, problems: &str) -> Finding {
-    Finding::error(&key_of(name), "ServerNotLive", format!("it is not live: {problems}"))
+    Finding::error(&key_of(name), "ServerNotLive", format!("the server is not live: {problems}"))
         .remedy("Check its log. If this persists, restart it.")
 }
 
@@ -32,11 +32,13 @@ pub fn repository_failure(name: &str, error: &str) -> Finding {
 pub fn server_trouble(name: &str, message: &str) -> Option<Finding> {
     let key = key_of(name);
     if mentions(message, &["until a restart"]) {
-        let finding = Finding::error(&key, "StoreStopped", "it has stopped writing to its store").evidence(message);
+        let finding =
+            Finding::error(&key, "StoreStopped", "the server has stopped writing to its store").evidence(message);
         return Some(finding.remedy("See its log and `dmesg` on its host. Repair its disk, and restart it."));
     }
     if mentions(message, &["no leader is elected"]) {
-        let remedy = "Start it. If a majority is lost for good, stop a remaining server and run `steer state recover`.";
+        let remedy =
+            "Start this server. If a majority is lost for good, stop a remaining server and run `steer state recover`.";
         return Some(Finding::error(&key, "QuorumLost", message).remedy(remedy));
     }
     if mentions(message, &["disk space"]) {

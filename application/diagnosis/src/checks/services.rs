@@ -82,7 +82,7 @@ fn stopped_workloads(view: &View<'_>, service: &Service) -> Vec<Finding> {
     if selector.is_empty() || has_ready_pod(view, service) {
         return Vec::new();
     }
-    let cause = format!("it is scaled to 0 replicas, so {} has no pods", named(&service.key()));
+    let cause = format!("the workload is scaled to 0 replicas, so {} has no pods", named(&service.key()));
     let mut findings = Vec::new();
     for workload in view.workloads_with(&service.metadata.namespace, selector) {
         if has_no_replicas(view, &workload) {
@@ -134,7 +134,7 @@ fn without_endpoints(view: &View<'_>, service: &Service) -> Option<Finding> {
             return None;
         }
     }
-    let cause = "it has no selector, and no EndpointSlice lists an endpoint";
+    let cause = "the Service has no endpoints, because it has no selector and no EndpointSlice lists any";
     let finding = Finding::warning(&key, "NoEndpoints", cause);
     Some(finding.remedy("Add a selector, or an EndpointSlice.").suspect(&key))
 }
@@ -158,8 +158,8 @@ fn unexposed(view: &View<'_>, service: &Service) -> Option<Finding> {
         return None;
     }
     let warnings = view.warnings("Service", &service.metadata);
-    let why = warnings.first().map_or("no controller has given it one", |event| &event.message);
-    let finding = Finding::error(&key, "NoLoadBalancer", format!("it has no external address: {why}"))
+    let why = warnings.first().map_or("no controller has assigned one", |event| &event.message);
+    let finding = Finding::error(&key, "NoLoadBalancer", format!("the Service has no external address: {why}"))
         .remedy(
             "Check the cloud controller, or install a load balancer controller. If its port may be opened on all \
              nodes, use the type NodePort.",

@@ -69,14 +69,17 @@ fn lost_volume(
     let loss = human_duration(loss.try_into().unwrap_or(i64::MAX));
     let key = claim.key();
     let cause = format!(
-        "its volume is on node {name}, which {state}; the standby on node {standby} is missing up to {loss} of writes"
+        "its volume is on node {name}, which {state}. The standby on node {standby} is missing up to {loss} of writes"
     );
     let remedy = if !view.get::<Node>("", standby).is_some_and(Node::is_ready) {
         format!("{first_remedy}. A promotion would need node {standby}, which is not ready.")
     } else if volume.metadata.annotations.contains_key(PROMOTE) {
         format!("A promotion has been requested. To cancel it, run `steer volume promote {} --cancel`.", argument(&key))
     } else {
-        format!("{first_remedy}, or give up these writes: `steer volume promote {}`.", argument(&key))
+        format!(
+            "{first_remedy}, or promote the standby and lose those writes with `steer volume promote {}`.",
+            argument(&key)
+        )
     };
     let mut finding = Finding::error(&key, LOST, cause).remedy(remedy).since(since);
     if let Some(obstacle) = &copies.obstacle {
@@ -129,7 +132,7 @@ pub(super) fn standby_behind(view: &View<'_>, claim: &PersistentVolumeClaim) -> 
     }
     let key = claim.key();
     let Some(standby) = &copies.standby else {
-        let cause = format!("it asks for a standby, but {}", copies.obstacle.as_ref()?);
+        let cause = format!("the claim requests a standby, but {}", copies.obstacle.as_ref()?);
         let remedy = "Add a node, or set the claim's steersman.io/standby annotation to off.";
         return Some(Finding::warning(&key, BEHIND, cause).remedy(remedy));
     };

@@ -16,7 +16,7 @@ const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 
 /// Explains a claim that names a volume, but is not bound to it.
 fn volume_mismatch(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Option<Finding> {
-    let mut remedy = "Make both agree.";
+    let mut remedy = "Make the claim and the volume match.";
     let obstacle = match &volume.spec.claim_ref {
         Some(other) if !volume.is_for(claim) => {
             remedy = "Specify another volume, or none. Remove the claimRef only if this claim should get that data.";
@@ -46,10 +46,12 @@ fn absent_nodes(required: &NodeSelector) -> Option<String> {
 pub(super) fn check_volume(view: &View<'_>, volume: &PersistentVolume) -> Option<Finding> {
     let key = volume.key();
     let finding = match volume.status.phase.as_str() {
-        "Failed" => {
-            Finding::warning(&key, "VolumeFailed", format!("it could not be reclaimed: {}", volume.status.message))
-                .remedy("If its data is no longer needed, remove the data by hand, then delete the volume.")
-        }
+        "Failed" => Finding::warning(
+            &key,
+            "VolumeFailed",
+            format!("the volume could not be reclaimed: {}", volume.status.message),
+        )
+        .remedy("If its data is no longer needed, remove the data by hand, then delete the volume."),
         // The policy Retain keeps a volume in this phase on purpose, so only a user who asks for the volume gets a finding.
         "Released" if view.is_subject(&key) => {
             Finding::warning(&key, "VolumeReleased", "its claim was deleted, and no other claim can bind to it")
@@ -189,7 +191,7 @@ fn no_free_volume(view: &View<'_>, claim: &PersistentVolumeClaim) -> Option<Find
     if let Some(source) = claim.spec.source()
         && !free.iter().any(|volume| volume.is_for(claim))
     {
-        let cause = format!("it asks for the data of {source}, and has no provisioner that could copy it");
+        let cause = format!("the claim requests the data of {source}, but has no provisioner to copy that data");
         let remedy = "Use a class with a provisioner, or reserve a volume with that data by its claimRef.";
         return Some(Finding::error(&key, "DataSource", cause).remedy(remedy));
     }
@@ -198,15 +200,17 @@ fn no_free_volume(view: &View<'_>, claim: &PersistentVolumeClaim) -> Option<Find
         return None;
     }
     if free.is_empty() && claim.spec.storage_class_name.is_none() {
-        let cause = "it does not specify a StorageClass, and the cluster has no default class";
+        let cause = "the claim does not specify a StorageClass, and the cluster has no default class";
         let finding = Finding::error(&key, "NoStorageClass", cause);
         return Some(finding.remedy("Set storageClassName, or make a class the default."));
     }
     // The closest volume is the largest one of the right class, or else the largest of all.
     let closest = free.iter().max_by_key(|volume| (volume.spec.storage_class_name == claim.class(), volume.size()));
     let cause = match closest {
-        Some(volume) => format!("no free volume fits it; volume {} {}", volume.metadata.name, volume.lacks(claim)?),
-        None => "no free volume fits it".to_owned(),
+        Some(volume) => {
+            format!("no free volume fits the claim; volume {} {}", volume.metadata.name, volume.lacks(claim)?)
+        }
+        None => "no free volume fits the claim".to_owned(),
     };
     let finding = Finding::error(&key, "NoVolume", cause);
     Some(finding.remedy("Create a PersistentVolume that fits, or use a class with a provisioner."))

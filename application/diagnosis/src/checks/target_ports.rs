@@ -137,8 +137,7 @@ fn missed_port(view: &View<'_>, way: &Way<'_>, sockets: &Sockets, used: Use) -> 
     let is_local = matches!(miss, Miss::Local(_));
     // The ports of a headless Service forward nothing, and are often placeholders.
     let may_be_unused = has_open_port || (service.is_headless() && !is_local);
-    let cause =
-        format!("its port {} leads to port {target}, on which its pods do not listen: their program {miss}", port.port);
+    let cause = format!("its port {} leads to port {target}, but the program in its pods {miss}", port.port);
     let is_spare = may_be_unused && used == Use::Listed;
     if is_spare || !miss.is_settled(view, pod) {
         super::pending::mention_port(view, &key, &cause, is_spare);
@@ -167,7 +166,7 @@ fn wrong_pods(view: &View<'_>, service: &Service, pod: &Pod) -> Option<Finding> 
     let mut workloads = view.templates(&key.namespace).into_iter().map(|(workload, _)| workload.key());
     let namesake = workloads.find(|workload| workload.name == key.name && !selected.contains(workload))?;
     let cause = format!(
-        "its selector {} matches the pods of {}, which do not have its target port, instead of those of {}",
+        "its selector {} matches the pods of {} instead of {}, and those pods do not have the target port",
         near::text(&service.spec.selector),
         named(&view.workload(pod)),
         named(&namesake)
@@ -182,7 +181,7 @@ fn not_listening(view: &View<'_>, service: &Service, port: &ServicePort, pod: &P
     let workload = named(&view.workload(pod));
     let cause = format!("the program of {workload} does not listen on port {number}, which it declares");
     let finding = Finding::error(&service.key(), "TargetPort", cause).part(port.port).remedy(format!(
-        "Make it listen on 0.0.0.0:{number}, or put the port that it uses into containerPort and targetPort."
+        "Make the program listen on 0.0.0.0:{number}, or put the port that it uses into containerPort and targetPort."
     ));
     blame::template(view, finding, pod)
 }

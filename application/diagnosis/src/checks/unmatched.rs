@@ -31,7 +31,8 @@ pub(super) fn without_paths(view: &View<'_>, key: &Key, spec: &IngressSpec) -> O
     if holds_certificate_of_another(view, key, spec) {
         return None;
     }
-    let finding = Finding::warning(key, NO_PATHS, "it has no paths and no default backend, so it serves nothing");
+    let finding =
+        Finding::warning(key, NO_PATHS, "the Ingress has no paths and no default backend, so it serves nothing");
     Some(finding.remedy("Give its rules `http.paths`, or set `defaultBackend`.").suspect(key))
 }
 
@@ -108,14 +109,18 @@ fn requests_unmatched(view: &View<'_>, key: &Key, route: Option<&Object>, site: 
     let is_service = ComposeService::of_ingress(view, key).is_some();
     let (reason, remedy) = if site.state == UnmatchedReason::Lost {
         let (reason, remedy) = match (view.missing(key, "").is_some(), is_service) {
-            (true, true) => {
-                ("it no longer has a host", "Put `x-steersman.host` back, unless you meant to remove the site.")
-            }
+            (true, true) => (
+                "the service no longer has a host",
+                "Put `x-steersman.host` back, unless you meant to remove the site.",
+            ),
             (true, false) => ("it was deleted", "Apply its manifest again, unless you meant to remove the site."),
-            (false, true) => ("it now has another host", "Fix `x-steersman.host`, unless you meant to move the site."),
-            (false, false) => {
-                ("it no longer serves that host", "Give it that host again, unless you meant to move the site.")
+            (false, true) => {
+                ("the service now has another host", "Fix `x-steersman.host`, unless you meant to move the site.")
             }
+            (false, false) => (
+                "the route no longer serves that host",
+                "Add that host to the route again, unless you meant to move the site.",
+            ),
         };
         (reason.to_owned(), remedy)
     } else {
@@ -134,9 +139,9 @@ fn offered(paths: &BTreeSet<String>) -> String {
     let listed = Vec::from_iter(paths.iter().take(MAX_PATHS).map(String::as_str)).join(", ");
     match paths.len() {
         0 => "its rules match other requests".to_owned(),
-        1 => format!("it has only the path {listed}"),
-        2..=MAX_PATHS => format!("it has only the paths {listed}"),
-        all => format!("it has only the paths {listed} and {} more", all - MAX_PATHS),
+        1 => format!("the route only serves the path {listed}"),
+        2..=MAX_PATHS => format!("the route only serves the paths {listed}"),
+        all => format!("the route only serves the paths {listed} and {} more", all - MAX_PATHS),
     }
 }
 

@@ -97,9 +97,12 @@ fn stray_characters(variable: &Variable<'_>, line: &str) -> Option<Explanation> 
     let has_break = value.ends_with(['\n', '\r']);
     let is_quoted = bare.len() > 2 && ['"', '\''].iter().any(|it| bare.starts_with(*it) && bare.ends_with(*it));
     let (flaw, remedy) = if value.contains('\r') {
-        ("ends with a carriage return", "Store it without the carriage return. Its file has Windows line endings.")
+        (
+            "ends with a carriage return",
+            "Store the value without the carriage return. The file that it came from has Windows line endings.",
+        )
     } else if has_break {
-        ("ends with a newline", "Store it without the newline: `echo` adds one, and `printf %s` does not.")
+        ("ends with a newline", "Store the value without the newline: `echo` adds one, and `printf %s` does not.")
     } else if bare != value {
         ("begins or ends with whitespace", "Unless that is intentional, store it without the white space.")
     } else if is_quoted {

@@ -56,7 +56,7 @@ pub(super) fn check_deployment(view: &View<'_>, deployment: &Deployment) -> Vec<
         }
         if findings.is_empty() {
             let finding = Finding::error(&key, "RolloutStalled", stall)
-                .remedy("Raise progressDeadlineSeconds if its pods need that long.")
+                .remedy("If the pods need more time to start, raise progressDeadlineSeconds.")
                 .since(progressing.last_transition_time);
             findings.push(finding.suspect(&key));
         }
@@ -77,7 +77,7 @@ fn unobserved(view: &View<'_>, deployment: &Deployment) -> Option<Finding> {
     if deployment.status.observed_generation != 0 || !view.is_older(created, GRACE * 2) {
         return None;
     }
-    let cause = format!("no controller has acted on it for {}", view.age(created));
+    let cause = format!("no controller has acted on this workload for {}", view.age(created));
     let finding = Finding::error(&deployment.key(), "NoController", cause);
     Some(finding.remedy("Check that the controller manager is running and has a leader."))
 }

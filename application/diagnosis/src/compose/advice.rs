@@ -89,13 +89,15 @@ fn for_reason(finding: &Finding) -> Option<&'static str> {
         "HostPortInUse" | "PortInUse" => "Publish another port in `ports`.",
         "NoLoadBalancer" => "Run one replica, whose host then serves its `ports`.",
         "NodeSelector" => {
-            "Its ports or paths tie it to the host on which the file was applied: bring that node back. On another host, \
-             it would start without its data."
+            "Bring back the node on which the file was applied, because the service's ports or paths tie it to that \
+             host. On another host, the service would start without its data."
         }
         "Tainted" => "If all containers may run on that node again, remove its taint.",
         "DNSPolicy" => "Remove `network_mode` and `dns`, or reach the other services by their published ports.",
-        "RolloutStalled" => "See the log of its new container. Check `healthcheck` if the program needs that long.",
-        "BackoffLimitExceeded" => "Its containers are gone. If it is safe to run again, reapply the file.",
+        "RolloutStalled" => {
+            "See the log of its new container. If the program needs more time to start, check `healthcheck`."
+        }
+        "BackoffLimitExceeded" => "Its containers are gone. If the service is safe to run again, reapply the file.",
         "PodSecurity" => "Remove the keys that request these privileges, or ask for a namespace that allows them.",
         "QuotaNeedsRequests" => "Set `mem_limit` and `cpus`, which the quota requires.",
         "LimitRange" => "Bring `mem_limit`, `cpus` and the reservations into that range.",

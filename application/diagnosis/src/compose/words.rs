@@ -10,7 +10,7 @@ use steersman_domain::{Key, Kind};
 
 /// The phrases that are more than the name of a field, in the order in which they are replaced.
 const PHRASES: &[(&str, &str)] = &[
-    ("Work that ends belongs in a Job", "For work that ends, set `restart: \"no\"`"),
+    ("If the program is meant to finish, run it as a Job", "If the program is meant to finish, set `restart: \"no\"`"),
     ("Sign in with imagePullSecrets", "Run `docker login`, and apply the file with --with-registry-auth"),
     ("imagePullPolicy: IfNotPresent", "`pull_policy: missing`"),
     ("Set securityContext.fsGroup on the pod, or fix", "Correct `user`, or fix"),

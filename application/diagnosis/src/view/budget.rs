@@ -53,7 +53,7 @@ impl View<'_> {
         if !is_left {
             self.skip(
                 format!("further objects of the namespace {namespace}"),
-                "it takes too much work; specify an object",
+                "checking them all would take too long; specify an object",
             );
         }
         is_left

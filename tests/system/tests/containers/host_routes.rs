@@ -132,7 +132,7 @@ fn hosts_keep_their_routes_into_the_range_and_why_names_them() {
         let agent = join_and_connect(&hosts, &up, &k);
         k.wait_for(TIMEOUT, "node/b", CONFLICT, "True");
         k.wait_for(TIMEOUT, "node/a", CONFLICT, "False");
-        fails_with(data.path(), "why", "node/b: it has the condition RouteConflict");
+        fails_with(data.path(), "why", "node/b: the node reports RouteConflict");
         has(&steer(data.path(), "why node/b").1, "(10.216.0.0/24 dev cable)");
         hosts.on(1, || {
             leads_by("10.216.1.1", "steer");

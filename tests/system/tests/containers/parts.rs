@@ -68,7 +68,7 @@ fn logs(up: &SteerUp, text: &str) {
 #[track_caller]
 fn why_until(up: &SteerUp, is_down: bool) {
     eventually(TIMEOUT, "the diagnosis of the node", || match why(up.kubeconfig(), "node/a") {
-        (true, text) if text.contains("it has the condition PartDown: the process steer-") == is_down => Ok(()),
+        (true, text) if text.contains("the node reports PartDown: the process steer-") == is_down => Ok(()),
         (_, text) => Err(text),
     });
 }

@@ -19,7 +19,7 @@ async fn the_failures_in_a_dump_are_named_and_nothing_can_be_changed() {
     page.wait_text("Not live").await;
     page.wait_text("cannot pull the image shop/tool:2.O").await;
     page.wait_text("rollout has stalled").await;
-    page.wait_text("it selects app=absent, which no pod has").await;
+    page.wait_text("it selects app=absent, but no pod matches").await;
     assert!(!page.contains("crash").await);
     page.screenshot("mirror").await;
     page.navigate("#/workload/Deployment/default/web").await;

@@ -179,7 +179,12 @@ async fn try_failed_sync(backend: Backend) -> Option<()> {
     let (mut made, refused) = fill(&admin, 1_000).await;
     assert!(refused.contains("no more changes until a restart"), "{refused}");
     if matches!(backend, Backend::Raft) {
-        until(TIMEOUT, "the cause is named", || why(&up).contains("it has stopped writing to its store"), || why(&up));
+        until(
+            TIMEOUT,
+            "the cause is named",
+            || why(&up).contains("the server has stopped writing to its store"),
+            || why(&up),
+        );
     }
     disk.free_sectors();
     let again_refused = put(&admin, "map-late", 10).await.expect_err("the state of the disk is unknown").to_string();

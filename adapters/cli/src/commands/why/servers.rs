@@ -58,7 +58,7 @@ mod tests {
     async fn a_server_that_is_not_live_is_a_finding() {
         assert_eq!(
             causes("not live: the store does not respond").await,
-            ["it is not live: the store does not respond"]
+            ["the server is not live: the store does not respond"]
         );
         assert!(causes("no healthy upstream").await.is_empty(), "a proxy in front of the server has responded");
     }

@@ -168,7 +168,7 @@ impl<'a> FileError<'a> {
         };
         Some(Explanation {
             why: format!(
-                "the host path {} is an empty directory, not a file: a missing host path is created as a directory",
+                "the host path {} is an empty directory, not a file (a missing host path is created as a directory)",
                 host.path
             ),
             remedy: format!("Remove the empty directory {} and create the file, or correct the path.", host.path),
@@ -260,10 +260,15 @@ impl<'a> FileError<'a> {
                 format!("Give user {id} access to {} on the host.", host.path)
             }
             Some(_) => "Set securityContext.fsGroup on the pod, or fix the file's owner and mode.".into(),
-            None => format!("Give user {id} access to it in the image, or run it as the user that the image expects."),
+            None => format!(
+                "Give user {id} access to that path in the image, or run the container as the user that \
+                 the image expects."
+            ),
         };
-        let why =
-            format!("it runs as user {id}, who may not {lacking} {found} (owner {owner}:{group}, mode {mode:04o})");
+        let why = format!(
+            "the container runs as user {id}, who is not allowed to {lacking} {found} (owner {owner}:{group}, \
+                 mode {mode:04o})"
+        );
         Some(Explanation { why, remedy })
     }
 
@@ -320,7 +325,7 @@ impl<'a> FileError<'a> {
         {
             return Some(Explanation {
                 why: format!(
-                    "the host path {} at {found} is empty: a missing host path is created as an empty directory",
+                    "the host path {} at {found} is empty (a missing host path is created as an empty directory)",
                     host.path
                 ),
                 remedy: "Correct the host path, or put the files there.".to_owned(),

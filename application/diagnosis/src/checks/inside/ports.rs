@@ -15,10 +15,12 @@ const MAX_SERVERS: usize = 20;
 
 /// Reports a program that listens on the right port, but only for its own pod. `way` says what leads to the port.
 pub(in crate::checks) fn only_local(view: &View<'_>, pod: &Pod, port: Port, miss: &Miss, way: &str) -> Finding {
-    let cause = format!("its program {miss}, which only its own pod can reach, but {way} leads to port {port}");
+    let cause =
+        format!("{way} leads to port {port}, but the program {miss}, which cannot be reached from outside its pod");
     let finding = blame::of_pod(view, pod, NOT_LISTENING, cause).part(port);
     // A debugger or a port for administrators is on the loopback on purpose.
-    finding.remedy(format!("If others should be able to reach it, make the program listen on 0.0.0.0:{}.", port.number))
+    finding
+        .remedy(format!("If the program should be reachable from outside, make it listen on 0.0.0.0:{}.", port.number))
 }
 
 /// Checks the ports with a `hostPort`.
@@ -108,10 +110,10 @@ pub(in crate::checks) fn closed_to_caller(
     }
     let callee = view.workload(pod);
     let origin = miss.origin(view, pod, number);
-    let cause = format!("it calls {name}:{number}, but the program of {} {miss}{origin}", named(&callee));
+    let cause = format!("the program calls {name}:{number}, but {} {miss}{origin}", named(&callee));
     let remedy = match other_server(view, caller, port) {
-        Some(other) => format!("Did you mean {other}:{number}? Otherwise correct the port of the address."),
-        None => miss.remedy("the port of the address", number),
+        Some(other) => format!("Did you mean {other}:{number}? Otherwise correct the port in the address."),
+        None => miss.remedy("the port in the address", number),
     };
     Some(blame::of_pod(view, caller, "PortNotFound", cause).remedy(remedy).suspect(&callee).into_warning())
 }

@@ -27,7 +27,7 @@ fn a_finding_names_the_line_also_after_that_has_moved() {
         until(TIMEOUT, text, || printed().contains(text), printed);
     };
     project.ok("apply -f .");
-    await_output("why web", "Error compose.yaml:11: service web: its connection to localhost:5432");
+    await_output("why web", "Error compose.yaml:11: service web: the connection to localhost:5432");
     await_output("why web", "Use my_db:5432 instead of localhost:5432 in `environment.DATABASE_URL`.");
     await_output("why -A -l app.kubernetes.io/name=web", "Error compose.yaml:11: service web in shop: ");
     await_output("logs web", "Connection refused");

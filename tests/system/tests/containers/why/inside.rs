@@ -44,8 +44,9 @@ fn check_look_inside(k: &Kubectl) {
     prints(&steer, "why pod/hidden", 0, "the image has /home/app, but the mount of the host path");
     prints(&steer, "why pod/absent", 0, "absent.conf is an empty directory, not a file");
     prints(&steer, "why service/other", 0, "Set targetPort to 3000");
-    let of_url = prints(&steer, &format!("why http://127.0.0.1:{port}/"), 1, "make the program listen on 0.0.0.0:8000");
-    has(&of_url, "fails: pod/local: its program listens only on 127.0.0.1:8000");
+    let of_url = prints(&steer, &format!("why http://127.0.0.1:{port}/"), 1, "make it listen on 0.0.0.0:8000");
+    has(&of_url, &format!("fails: pod/local: its hostPort {port} leads to port 8000"));
+    has(&of_url, "but the program listens only on 127.0.0.1:8000");
 
     k.ok(&["create", "rolebinding", "ann", "--clusterrole=view", "--user=ann"]);
     let look = |query: &str, user: &str, text: &str| {

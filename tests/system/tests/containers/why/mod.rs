@@ -101,8 +101,7 @@ fn a_firewall_between_the_hosts_is_found_with_the_port_to_open() {
         eventually(TIMEOUT, &warning, || if other.output().contains(&warning) { Ok(()) } else { Err(other.output()) });
         drop(other);
 
-        let finding =
-            "node/a: it has the condition LinkDown: its pods cannot reach the pods on node b at 10.214.7.2:6450";
+        let finding = "node/a: the node reports LinkDown: its pods cannot reach the pods on node b at 10.214.7.2:6450";
         prints(&steer, "why", 1, finding);
 
         // The new agent takes the port over from the network process of its predecessor.
