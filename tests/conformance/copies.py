@@ -37,7 +37,7 @@ FAULTS = [
 # Three times the part of a capture that stays in memory.
 BALLAST_BYTES = 24 << 20
 # The messages about a full disk, and the outcome of a copy that has met one.
-NO_ROOM = re.compile(rb"No space left on device|MiB free")
+NO_ROOM = re.compile(rb"No space left on device|MiB (must remain )?free")
 WAS_FULL = "failed for lack of room, and was repeated"
 # Set in the process that has namespaces of its own.
 INSIDE = "STEERSMAN_COPIES_INSIDE"

@@ -69,7 +69,7 @@ mod tests {
         assert_eq!(check(map(json!({"apiVersion": "example.com/v1", "kind": "Widget", "spec": 1}))), Ok(()));
         for (object, words) in [
             (map(json!({"kind": "ConfigMop"})), "no matches for kind \"ConfigMop\""),
-            (map(json!({"kind": "Deployment"})), "it is in apps/v1"),
+            (map(json!({"kind": "Deployment"})), "it is available in apps/v1"),
             (map(json!({"kind": "Binding"})), "does not support it"),
             (map(json!({"date": {}})), "unknown field \"date\""),
             (map(json!({"data": ["v"]})), "data"),

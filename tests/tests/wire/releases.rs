@@ -39,7 +39,7 @@ async fn a_release_has_its_true_author_and_needs_the_rights_to_its_objects() {
     for _ in 0..2 {
         post_as(&env, "ann", KINDS, &json!({})).await.expect(200);
     }
-    assert!(post_as(&env, "eve", RELEASES, &release(1)).await.failure(403, "Forbidden").contains("the `edit` role"));
+    assert!(post_as(&env, "eve", RELEASES, &release(1)).await.failure(403, "Forbidden").contains("the role `edit`"));
     assert_eq!(post_as(&env, "ann", RELEASES, &release(1)).await.expect(201)["spec"]["author"], "ann");
     let forged = env.patch(&format!("{RELEASES}/app-1"), "merge", &json!({"spec": {"author": "bob"}})).await;
     assert!(forged.failure(422, "Invalid").contains("cannot be changed"));

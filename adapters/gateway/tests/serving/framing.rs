@@ -360,7 +360,7 @@ async fn a_response_keeps_its_status_and_headers_and_leaves_the_connection_usabl
     let chunked = "200 OK|transfer-encoding: chunked||5|hello|0||";
     let empty = "204 No Content|content-length: 0||";
     let unchanged = "304 Not Modified|content-length: 5|etag: a||";
-    let failed = "502 Bad Gateway|content-length: 23|content-type: text/plain; charset=utf-8||";
+    let failed = "502 Bad Gateway|content-length: 34|content-type: text/plain; charset=utf-8||";
     let explained = format!("{failed}the request to the backend failed\n");
     for (reply, expected, expected_for_head) in [
         (&*format!("{cookies}|connection: keep-alive||hello"), &*format!("{cookies}||hello"), &*format!("{cookies}||")),

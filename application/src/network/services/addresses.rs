@@ -95,6 +95,6 @@ mod tests {
         }
         let many = node(&(1..=9).map(|last| format!("192.0.2.{last},")).collect::<String>());
         assert_eq!(further_addresses(&many).len(), MAX_FURTHER_ADDRESSES);
-        assert!(annotation_problem(&many).unwrap().contains("from \"192.0.2.9\" on"));
+        assert!(annotation_problem(&many).unwrap().contains("starting at \"192.0.2.9\""));
     }
 }

@@ -121,7 +121,7 @@ fn no_single_object_stops_a_server_or_its_next_start() {
     assert_refused(&k, POLICIES, &policy(40_000), "JSON objects");
     assert_refused(&k, POLICIES, &policy(1001), "its rules have 1001 ports");
     assert_refused(&k, "/apis/apps/v1/namespaces/default/replicasets", &replica_set(), "spec.template: Forbidden");
-    assert_refused(&k, PODS, &pod_with_terms(), "3000 terms");
+    assert_refused(&k, PODS, &pod_with_terms(), "3000 pod affinity terms");
     let empty_containers = manifest("v1", "Pod", "empty", json!({"containers": vec![json!({}); 1_000_000]}));
     assert_refused(&k, PODS, &empty_containers, "JSON objects");
     for manifest in [ingress(), doubling_pod(), ownerless_set()] {

@@ -134,12 +134,8 @@ fn a_data_directory_of_a_newer_version_is_reported_and_left_unchanged() {
     let block = std::fs::read_to_string(&addresses).expect("it has one");
     for command in ["up", "server"] {
         let args = [command, "--data-dir", location, "--listen", "127.0.0.1:0"];
-        let words = [
-            location,
-            "by a newer version of steer: it has format 2",
-            "supports at most 1",
-            "install the newer version",
-        ];
+        let words =
+            [location, "by a newer version of steer: it has format 2", "supports up to 1", "install the newer version"];
         steer_fails(cluster().kubeconfig(), &args, &words);
         let is_kept = contents(&log) == before && std::fs::read_to_string(&member).is_ok_and(|now| now == newer);
         let is_kept = is_kept && std::fs::read_to_string(&addresses).is_ok_and(|now| now == block);

@@ -153,7 +153,7 @@ fn check_restarts_keep_synced_files(project: &Project) {
 fn check_rebuild(project: &Project) {
     project.save("Dockerfile", "nothing");
     project.wait_for_output("the Dockerfile has no base");
-    project.wait_for_output("compose.yaml:5: cannot build the image of web: docker has failed");
+    project.wait_for_output("compose.yaml:5: cannot build the image of web: docker failed");
     project.docker.set_result(&image("two"));
     project.save("Dockerfile", "FROM b");
     project.wait_for_output("web | started two in red");

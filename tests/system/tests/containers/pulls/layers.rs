@@ -119,7 +119,7 @@ fn an_index_decides_the_platform_and_a_single_manifest_gets_a_warning() {
     let listed = f.pull_by_command(&name, &[]);
     assert!(listed.starts_with("pulled") && !listed.contains("s390x"), "{listed}");
     let single = f.pull_by_command(&format!("{name}@{}", digest(&foreign.manifest())), &[]);
-    assert!(single.starts_with("pulled") && single.contains("is for s390x, but this host is"), "{single}");
+    assert!(single.starts_with("pulled") && single.contains("is built for s390x, but this host is"), "{single}");
 
     let windows = Image { platform: Some(("windows", "amd64")), ..f.image.clone() };
     let name = format!("{}@{}", f.registry.push("windows:1", &windows), digest(&windows.manifest()));
