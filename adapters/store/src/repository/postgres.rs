@@ -3,6 +3,7 @@
 mod locks;
 
 use super::{LocalLocks, check_revision, stamped};
+use crate::sql::CREATE_SCHEMA;
 use locks::{Ownership, State};
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -26,6 +27,10 @@ const SCHEMA: &str = r#"SELECT pg_advisory_xact_lock(hashtext('steersman_reposit
     CREATE TABLE IF NOT EXISTS steersman_repository (kind text, namespace text COLLATE "C", name text COLLATE "C",
         revision bigint NOT NULL, object text NOT NULL, PRIMARY KEY (kind, namespace, name));
     CREATE TABLE IF NOT EXISTS steersman_repository_owner (is_only boolean PRIMARY KEY, number bigint NOT NULL)"#;
+/// Looks only in the first schema of the search path, which is where the tables would be created.
+const HAS_TABLES: &str = "SELECT count(*) = 3 FROM pg_class WHERE relnamespace = \
+    (SELECT oid FROM pg_namespace WHERE nspname = current_schema()) \
+    AND relname IN ('steersman_repository', 'steersman_repository_revision', 'steersman_repository_owner')";
 const GET: &str = "SELECT object FROM steersman_repository WHERE kind = $1 AND namespace = $2 AND name = $3";
 const LIST: &str = "SELECT object FROM steersman_repository WHERE kind = $1 AND ($2::text IS NULL OR namespace = $2) ORDER BY namespace, name";
 // The last parameter of a write is the number of the cluster that has the repository, if one has it in this program.
@@ -125,16 +130,20 @@ fn decode<T: DeserializeOwned>(row: &PgRow) -> Result<Arc<T>, RepositoryError> {
 }
 
 impl PostgresRepository {
-    /// Connects to `postgres://USER:PASSWORD@HOST:PORT/DATABASE`, and creates the table if it is missing.
+    /// Connects to `postgres://USER:PASSWORD@HOST:PORT/DATABASE`, and creates the schema and tables if they are missing.
     ///
     /// # Errors
-    /// When the database is unreachable, or the user may not create the table.
+    /// Fails if the database is unreachable, or if the tables are missing and the user is not allowed to create them.
     pub async fn connect(url: &str) -> Result<Self, RepositoryError> {
         let thread = Arc::new(IoThread::start().await?);
         let url = url.to_owned();
         let connect: PendingQuery<PgPool> = Box::pin(async move {
             let pool = PgPoolOptions::new().acquire_timeout(CONNECT_TIMEOUT).connect(&url).await?;
-            pool.execute(sqlx::raw_sql(SCHEMA)).await?;
+            // PostgreSQL requires the privilege to create a table even for `IF NOT EXISTS`.
+            if !sqlx::query_scalar::<_, bool>(HAS_TABLES).fetch_one(&pool).await? {
+                pool.execute(sqlx::raw_sql(CREATE_SCHEMA)).await?;
+                pool.execute(sqlx::raw_sql(SCHEMA)).await?;
+            }
             Ok(pool)
         });
         let pool = thread.run(connect).await?;

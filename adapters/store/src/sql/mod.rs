@@ -18,6 +18,8 @@ mod writer;
 use self::log::Log;
 use self::migration::{Target, WriteNote};
 #[cfg(feature = "postgres")]
+pub(crate) use self::postgres::CREATE_SCHEMA;
+#[cfg(feature = "postgres")]
 pub use self::postgres::DatabaseGroup;
 use self::writer::{Writer, WriterMetrics, WriterRequest, WriterState};
 use crate::keys::{KeyError, KeyRing};

@@ -41,14 +41,15 @@ const MIGRATIONS: &[&str] = &[
     include_str!("postgres/5.sql"),
 ];
 
-/// Creates the schema in the URL if it is missing, and locks out other servers during a migration.
-/// Versions without support for several servers hold this lock as long as they run.
-///
-/// Another server may create the schema at the same time. Only a new transaction is certain to see it.
-const LOCK: &str = "BEGIN; DO $$ BEGIN IF current_schema() IS NULL THEN EXECUTE format('CREATE SCHEMA %I', \
-                    trim(split_part(current_setting('search_path'), ',', 1))); END IF; \
-                    EXCEPTION WHEN unique_violation OR duplicate_schema THEN NULL; END $$; COMMIT; \
-                    SET lock_timeout = '3s'; SELECT pg_advisory_lock(1400137074, hashtext(current_schema())); \
+/// Creates the schema in the URL if it is missing. Another server may create the schema at the same time, and only a new
+/// transaction is certain to see it.
+pub(crate) const CREATE_SCHEMA: &str = "BEGIN; DO $$ BEGIN IF current_schema() IS NULL THEN \
+    EXECUTE format('CREATE SCHEMA %I', trim(split_part(current_setting('search_path'), ',', 1))); END IF; \
+    EXCEPTION WHEN unique_violation OR duplicate_schema THEN NULL; END $$; COMMIT;";
+
+/// Locks out other servers during a migration. Versions without support for several servers hold this lock as long as
+/// they run.
+const LOCK: &str = "SET lock_timeout = '3s'; SELECT pg_advisory_lock(1400137074, hashtext(current_schema())); \
                     SET lock_timeout = 0;";
 
 /// Starts a transaction that blocks other writers. The timeout limits the delay if this process is
@@ -87,6 +88,7 @@ pub(super) async fn open(
     let (options, location) = parse_url(url)?;
     let map_error = |error: sqlx::Error| location.map_error(&error);
     let mut locked = with_timeout(options.connect()).await.map_err(map_error)?;
+    with_timeout(locked.execute(sqlx::raw_sql(CREATE_SCHEMA))).await.map_err(map_error)?;
     with_timeout(locked.execute(sqlx::raw_sql(LOCK))).await.map_err(map_error)?;
     migrate_schema(&mut locked, &location, &keys).await?;
     let is_first = !is_sealed(&mut locked, &location, &keys).await?;

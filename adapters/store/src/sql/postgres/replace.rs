@@ -1,8 +1,8 @@
 //! Replaces the content of a database. The new tables are filled in a schema of their own, and then
 //! swapped with the old ones in one transaction.
 
-use super::LOCK;
 use super::session::parse_url;
+use super::{CREATE_SCHEMA, LOCK};
 use crate::keys::KeyRing;
 use crate::memory::InitialState;
 use crate::sql::{SqlError, SqlStore};
@@ -41,6 +41,7 @@ pub(in crate::sql) async fn replace(
     let (options, location) = parse_url(url)?;
     let map_error = |error: sqlx::Error| location.map_error(&error);
     let mut connection = options.connect().await.map_err(map_error)?;
+    connection.execute(sqlx::raw_sql(CREATE_SCHEMA)).await.map_err(map_error)?;
     connection.execute(sqlx::raw_sql(LOCK)).await.map_err(map_error)?;
     connection.execute(sqlx::raw_sql(CHECK_UNUSED)).await.map_err(map_error)?;
     let name = sqlx::query_scalar("SELECT 'steersman_new_' || md5(current_schema())");
