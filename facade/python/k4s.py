@@ -3,23 +3,29 @@
 from steersman import (
     ApiError,
     Container,
+    ContainerController,
     Controller,
     KubernetesAPI,
     KubernetesCluster,
     ReplicaSet,
+    ReplicaSetController,
     Resource,
     ResourceStore,
     Service,
+    ServiceController,
 )
 
 __all__ = [
     "ApiError",
     "Container",
+    "ContainerController",
     "Controller",
     "KubernetesAPI",
     "KubernetesCluster",
     "ReplicaSet",
+    "ReplicaSetController",
     "Resource",
     "ResourceStore",
     "Service",
+    "ServiceController",
 ]

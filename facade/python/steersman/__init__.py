@@ -3,18 +3,21 @@
 from .api import KubernetesAPI
 from .client import ApiError
 from .cluster import KubernetesCluster
-from .controller import Controller
+from .controller import ContainerController, Controller, ReplicaSetController, ServiceController
 from .resources import Container, ReplicaSet, Resource, Service
 from .store import ResourceStore
 
 __all__ = [
     "ApiError",
     "Container",
+    "ContainerController",
     "Controller",
     "KubernetesAPI",
     "KubernetesCluster",
     "ReplicaSet",
+    "ReplicaSetController",
     "Resource",
     "ResourceStore",
     "Service",
+    "ServiceController",
 ]

@@ -12,7 +12,7 @@ import yaml
 
 from .api import KubernetesAPI
 from .client import NOTHING, ApiError, Client
-from .controller import Controller
+from .controller import ContainerController, Controller, ReplicaSetController, ServiceController
 from .resources import KINDS, WORKER, Resource
 from .server import Server
 from .store import ResourceStore
@@ -38,7 +38,11 @@ class KubernetesCluster:
             raise ValueError("$KUBECONFIG is not set")
         self.api: Optional[KubernetesAPI] = None
         self.store = ResourceStore(self)
-        self.controllers = {kind: Controller(self.store, kind) for kind in KINDS}
+        self.controllers: Dict[str, Controller] = {
+            "Container": ContainerController(self.store),
+            "ReplicaSet": ReplicaSetController(self.store),
+            "Service": ServiceController(self.store),
+        }
         self._client: Optional[Client] = None
         self._server: Optional[Server] = None
         self._terminal: Optional[Terminal] = None

@@ -6,7 +6,7 @@ from typing import Any, Dict, List
 from .resources import Resource, read
 from .store import ResourceStore
 
-#: Seconds between two looks at the cluster.
+#: Seconds between status checks.
 POLL = 0.05
 
 
@@ -41,6 +41,27 @@ class Controller:
             if time.monotonic() >= deadline:
                 raise TimeoutError(f"{self.kind} {', '.join(pending)}: not reconciled within {timeout} s")
             time.sleep(POLL)
+
+
+class ContainerController(Controller):
+    """The controller that runs a worker for each Container."""
+
+    def __init__(self, store: ResourceStore) -> None:
+        super().__init__(store, "Container")
+
+
+class ReplicaSetController(Controller):
+    """The controller that keeps each ReplicaSet at its replica count."""
+
+    def __init__(self, store: ResourceStore) -> None:
+        super().__init__(store, "ReplicaSet")
+
+
+class ServiceController(Controller):
+    """The controller that matches each Service's selector to workers."""
+
+    def __init__(self, store: ResourceStore) -> None:
+        super().__init__(store, "Service")
 
 
 def _is_reconciled(document: Dict[str, Any]) -> bool:

@@ -13,6 +13,7 @@ import yaml
 PACKAGE = pathlib.Path(__file__).resolve().parents[1]
 sys.path[:0] = [str(PACKAGE), str(PACKAGE / "tests")]
 
+import k4s  # noqa: E402
 from k4s import ApiError, Controller, KubernetesCluster, Resource, ResourceStore  # noqa: E402
 
 #: Far above what anything here takes, in seconds.
@@ -69,6 +70,13 @@ class Views(unittest.TestCase):
             store.create(Resource("Container", "hollow"))
         with self.assertRaisesRegex(ValueError, "unknown kind"):
             store.list("Pod")
+
+    def test_each_kind_has_a_controller_class(self) -> None:
+        classes = [k4s.ContainerController, k4s.ReplicaSetController, k4s.ServiceController]
+        for kind, controller_class in zip(["Container", "ReplicaSet", "Service"], classes):
+            self.assertIsInstance(CLUSTER.controllers[kind], controller_class)
+            self.assertIsInstance(controller_class(CLUSTER.store), Controller)
+            self.assertEqual(controller_class(CLUSTER.store).kind, kind)
 
     def test_a_controller_waits_for_the_workers(self) -> None:
         sets = Controller(CLUSTER.store, "ReplicaSet")
