@@ -9,6 +9,7 @@
 //! | [`disk_health`] | when the disk of a node has failed, and when it works again |
 //! | [`gateway`] | which rule of an Ingress or a route serves a request |
 //! | [`healing`] | what happens to failing pods and lost nodes |
+//! | [`jobs`] | which objects represent a typed background job, and how the job ended |
 //! | [`limits`] | which objects are too large to be admitted |
 //! | [`network`] | which connections of pods are allowed |
 //! | [`pod`] | what a node agent does next for one of its pods |
@@ -48,6 +49,8 @@ pub mod gateway;
 pub mod healing;
 #[doc(hidden)]
 pub mod image_sharing;
+#[doc(hidden)]
+pub mod jobs;
 #[doc(hidden)]
 pub mod limits;
 mod lookup;

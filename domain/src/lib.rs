@@ -38,6 +38,8 @@ mod image_reference;
 pub mod indexes;
 #[doc(hidden)]
 pub mod inspection;
+#[doc(hidden)]
+pub mod jobs;
 mod key;
 mod kind;
 pub mod kinds;

@@ -4,6 +4,37 @@
 //! a scheduler, nodes that run containers, processes and functions as pods, and Services that route traffic to those
 //! pods.
 //!
+//! # The six ports
+//!
+//! | Port | Service | Adapters | Mock |
+//! |---|---|---|---|
+//! | [`PodRepository`](domain::ports::PodRepository) | All four [`services`] | In-memory and PostgreSQL [`repositories`] | `MockPodRepository` |
+//! | [`Scheduler`](domain::ports::Scheduler) | [`PodScheduler`](services::PodScheduler) | [`DefaultScheduler`](application::scheduling::DefaultScheduler), or yours through [`Scheduling::placed_by`] | `MockScheduler` |
+//! | [`AutoScaler`](domain::ports::AutoScaler) | [`AutoScaler`](services::AutoScaler) | [`HorizontalAutoScaler`](application::autoscaling::HorizontalAutoScaler), or yours through [`Autoscaling::scaler`] | `MockAutoScaler` |
+//! | [`SelfHealer`](domain::ports::SelfHealer) | [`SelfHealer`](services::SelfHealer) | [`DefaultHealer`](application::healing::DefaultHealer), or yours through [`Healing::healer`] | `MockSelfHealer` |
+//! | [`HealthMonitor`](domain::ports::HealthMonitor) | [`HealthMonitor`](services::HealthMonitor) | Each runtime's probes, or yours through [`ClusterBuilder::health_monitor`] | `MockHealthMonitor` |
+//! | [`Consensus`](domain::ports::Consensus) | Leader election, in [`Cluster::consensus`] | Single server, Raft or PostgreSQL, depending on the [`Storage`], or yours through [`ClusterBuilder::consensus`] | `MockConsensus` |
+//!
+//! The mocks are in [`domain::ports`], and require the `testing` feature.
+//!
+//! # Where to start
+//!
+//! | To | Use |
+//! |---|---|
+//! | Start a cluster | [`Cluster`], [`ClusterBuilder`], [`Settings`], [`Storage`] |
+//! | Run background [`jobs`] | [`JobType`](jobs::JobType), [`JobQueue`](jobs::JobQueue), [`JobHandle`](jobs::JobHandle), [`JobError`](jobs::JobError) |
+//! | Run long-lived workers | [`WorkerType`](jobs::WorkerType), [`Workers`](jobs::Workers) |
+//! | Run [`functions`] from manifests, and send them messages | [`Registry`](functions::Registry), [`Context`](functions::Context) |
+//! | Read, write and watch objects | [`Handle`] (a [`Cluster`] dereferences to it), [`Query`], [`Watch`], [`ApiError`], and the entities in [`domain::kinds`] |
+//! | Test in virtual time, with fault injection | [`Simulation`](simulation::Simulation), [`SimulatedCluster`](simulation::SimulatedCluster) |
+//! | Run programs written for `KubernetesOrchestrator` | [`compat`] |
+//! | Run several servers in one process | `Servers` (requires the `raft` feature) |
+//!
+//! See the [`guides`] for complete programs, including [custom ports](guides::ports) and
+//! [other adapters](guides::write_an_adapter).
+//!
+//! # Example
+//!
 //! Clusters are independent of each other, so you can run several in one process. A cluster runs until you stop or drop
 //! it. This example runs an async function as three pods behind a Service:
 //!
@@ -52,24 +83,6 @@
 //! }
 //! ```
 //!
-//! # Where to start
-//!
-//! | To | See |
-//! |---|---|
-//! | Start a cluster | [`Cluster`], [`ClusterBuilder`], [`Settings`], [`Storage`] |
-//! | Use objects, watches and messages | [`Handle`] (a [`Cluster`] dereferences to it), [`Query`], [`Watch`] |
-//! | Configure it | [`Scheduling`], [`Autoscaling`], [`Healing`], [`Metrics`], [`Backups`], [`Provisioner`] |
-//! | Run async functions as pods | [`functions`]: `Context`, `Registry` |
-//! | Test with virtual time and fault injection | [`simulation`]: `Simulation`, `SimulatedCluster`, `RaftSimulation` |
-//! | Run several servers in one process | `Servers` (requires the `raft` feature) |
-//! | Schedule, autoscale and heal without a cluster | [`services`], backed by [`repositories`] |
-//! | Write adapters | The [six ports](guides::ports), and [others](guides::write_an_adapter) in [`domain::ports`] |
-//! | Run programs written for `KubernetesOrchestrator` | [`compat`] |
-//!
-//! The four services are `PodScheduler`, `AutoScaler`, `HealthMonitor` and `SelfHealer`.
-//!
-//! Each of these pages includes an example. See the [`guides`] for complete programs.
-//!
 //! # Process pods
 //!
 //! If the cluster has a data directory, its nodes can run OS processes as pods. To use process pods, call [`init`] at
@@ -110,6 +123,9 @@ pub mod guides {
     #[doc = include_str!("guide_links.md")]
     #[doc = include_str!("../guides/small-library.md")]
     pub mod small_library {}
+    #[doc = include_str!("guide_links.md")]
+    #[doc = include_str!("../guides/jobs.md")]
+    pub mod jobs {}
     #[doc = include_str!("guide_links.md")]
     #[doc = include_str!("../guides/host-service.md")]
     pub mod host_service {}

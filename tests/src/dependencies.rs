@@ -169,8 +169,14 @@ const ALLOWED: &[(&str, &[&str])] = &[
 ];
 
 /// Test and build crates, which may use any crate.
-const UNRESTRICTED: &[&str] =
-    &["steersman-tests", "steersman-system-tests", "steersman-test-features", "steersman-simulator", "xtask"];
+const UNRESTRICTED: &[&str] = &[
+    "steersman-tests",
+    "steersman-system-tests",
+    "steersman-test-features",
+    "steersman-simulator",
+    "steersman-job-bench",
+    "xtask",
+];
 
 /// Crates that the domain must not use, not even indirectly: an executor would allow I/O and time.
 const FORBIDDEN_IN_DOMAIN: &[&str] = &["tokio", "async-std", "smol", "hyper", "rustix", "libc"];

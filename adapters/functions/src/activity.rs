@@ -22,6 +22,8 @@ pub(crate) struct Activity {
     busy: AtomicU64,
     /// A thread of the function is still running although its container has ended.
     pub(crate) abandoned: AtomicBool,
+    /// True if the function has seen its stop signal, so it may have returned without finishing its work.
+    pub(crate) noticed_stop: AtomicBool,
 }
 
 impl Activity {

@@ -18,6 +18,7 @@ use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context as TaskContext, Poll, Wake, Waker};
 use std::time::Duration;
 use steersman_domain::ports::{Clock, Entropy, MessageError, Recipient};
@@ -47,6 +48,7 @@ pub struct PodIdentity {
 /// The environment of a run.
 pub(crate) struct Run {
     pub(crate) identity: PodIdentity,
+    pub(crate) annotations: Map<Str>,
     pub(crate) env: Vec<(String, String)>,
     pub(crate) log: Arc<Log>,
     pub(crate) stop: watch::Sender<bool>,
@@ -99,9 +101,11 @@ impl Worker {
         self.0.volumes.file(volume, path.as_ref())
     }
 
-    /// Writes to the container's log, as shown by `kubectl logs`.
+    /// Writes to the container's log, as shown by `kubectl logs`. The line is also sent to `tracing` at the debug level.
     pub fn log(&self, text: impl fmt::Display) {
-        self.0.log.write(self.0.clock.now(), &text.to_string());
+        let text = text.to_string();
+        tracing::debug!("{text}");
+        self.0.log.write(self.0.clock.now(), &text);
     }
 
     /// Reports progress to the watchdog. Taking a message does so, too. It is only needed when work
@@ -112,7 +116,15 @@ impl Worker {
 
     /// Returns whether the function should end.
     pub fn is_stopping(&self) -> bool {
-        *self.0.stop.borrow()
+        let is_stopping = *self.0.stop.borrow();
+        if is_stopping {
+            self.notice_stop();
+        }
+        is_stopping
+    }
+
+    fn notice_stop(&self) {
+        self.0.activity.noticed_stop.store(true, Ordering::Relaxed);
     }
 
     /// Waits until the function should end. Cancel safe.
@@ -120,6 +132,7 @@ impl Worker {
         let mut stop = self.0.stop.subscribe();
         // The sender lives as long as this worker.
         let _closed = stop.wait_for(|stop| *stop).await;
+        self.notice_stop();
     }
 
     /// Waits by the host's clock. Returns `true` after the full duration, and `false` as soon as
@@ -143,7 +156,10 @@ impl Worker {
         self.0.entropy.random()
     }
 
-    /// Returns the value that the host program provides to all its functions, if it is a `T`.
+    /// Returns the runtime's connection to its cluster, if it is a `T`. To give a function your own state, capture it in the
+    /// closure that you pass to [`Registry::register_job`](crate::Registry::register_job) or
+    /// [`Registry::register_worker`](crate::Registry::register_worker).
+    #[doc(hidden)]
     pub fn host<T: Any>(&self) -> Option<&T> {
         self.0.host.downcast_ref()
     }
@@ -209,12 +225,14 @@ impl Context {
     /// empty. Cancel safe.
     pub async fn next(&mut self) -> Option<Message> {
         let _waiting = self.worker.0.activity.receive();
-        loop {
-            if let Some(message) = self.mailbox.recv().await?.unless_ping() {
+        while let Some(message) = self.mailbox.recv().await {
+            if let Some(message) = message.unless_ping() {
                 self.worker.0.activity.record_message();
                 return Some(message.mark_taken());
             }
         }
+        self.worker.notice_stop();
+        None
     }
 
     /// Returns the next message as [`Context::next`] does, for blocking functions.
@@ -223,12 +241,14 @@ impl Context {
     /// Within async code.
     pub fn next_blocking(&mut self) -> Option<Message> {
         let _waiting = self.worker.0.activity.receive();
-        loop {
-            if let Some(message) = self.mailbox.blocking_recv()?.unless_ping() {
+        while let Some(message) = self.mailbox.blocking_recv() {
+            if let Some(message) = message.unless_ping() {
                 self.worker.0.activity.record_message();
                 return Some(message.mark_taken());
             }
         }
+        self.worker.notice_stop();
+        None
     }
 
     /// Responds to each message with the result of a handler, in sequence, until the function

@@ -22,6 +22,7 @@ mod failures;
 mod log;
 pub mod mailbox;
 mod message;
+mod outcome;
 mod registry;
 mod routes;
 mod run;
@@ -32,13 +33,16 @@ mod state;
 mod switchboard;
 #[cfg(test)]
 mod tests;
+mod typed;
 mod volumes;
 
 pub use address::{Address, DEFAULT_TIMEOUT};
 pub use context::{Context, PodIdentity, Worker, block_on};
 pub use message::{Message, Reply};
-pub use registry::{BoxError, Outcome, RegisterError, Registry};
+pub use outcome::{BoxError, Outcome};
+pub use registry::{RegisterError, Registry};
 pub use routes::Balance;
 pub use runtime::{MAILBOX_PROBE, TaskConfig, TaskRuntime};
 pub use settings::{HANG_AFTER, MAILBOX};
 pub use switchboard::Switchboard;
+pub use typed::{Failure, JobContext, JobType, WorkerType};

@@ -3,16 +3,18 @@
 
 use super::context::Context;
 use super::message::short_type_name;
+use super::outcome::Outcome;
+use super::run::{RunResult, StartAsync, StartBlocking};
+use super::typed::{Failure, JobContext, JobType, WorkerType, run_job};
 use parking_lot::RwLock;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
-
-/// The error type of functions.
-pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
+use steersman_domain::Str;
+use tokio::sync::watch;
 
 /// The reason why a function was not registered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -28,47 +30,11 @@ pub enum RegisterError {
     InvalidName(String),
 }
 
-/// The return type of a function: nothing, or a `Result`. An error ends the container with exit
-/// code 1, and is its termination message.
-pub trait Outcome {
-    /// Converts the result. The error contains its causes.
-    fn outcome(self) -> Result<(), String>;
-}
-
-impl Outcome for () {
-    fn outcome(self) -> Result<(), String> {
-        Ok(())
-    }
-}
-
-impl<E: Into<BoxError>> Outcome for Result<(), E> {
-    fn outcome(self) -> Result<(), String> {
-        self.map_err(|error| {
-            let error: BoxError = error.into();
-            let mut text = error.to_string();
-            let mut cause = error.source();
-            while let Some(next) = cause {
-                let next_text = next.to_string();
-                if !text.contains(&next_text) {
-                    text = format!("{text}: {next_text}");
-                }
-                cause = next.source();
-            }
-            text
-        })
-    }
-}
-
-/// The future of a running function.
-pub(crate) type FunctionFuture = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
-/// Starts an async function.
-pub(crate) type StartAsync = Box<dyn FnOnce(Context) -> FunctionFuture + Send>;
-/// Runs a blocking function.
-pub(crate) type StartBlocking = Box<dyn FnOnce(Context) -> Result<(), String> + Send>;
-
 /// A function with parsed parameters, ready to start.
 pub(crate) enum Prepared {
     Async(StartAsync),
+    /// A job or worker with a type definition. It is async too.
+    Typed(StartAsync),
     Blocking(StartBlocking),
 }
 
@@ -76,6 +42,7 @@ impl fmt::Debug for Prepared {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Prepared::Async(_) => "Async",
+            Prepared::Typed(_) => "Typed",
             Prepared::Blocking(_) => "Blocking",
         })
     }
@@ -85,7 +52,14 @@ type Prepare = dyn Fn(Option<&str>) -> Result<Prepared, String> + Send + Sync;
 
 /// A registry of functions by name. Clones share the same registry.
 #[derive(Clone, Default)]
-pub struct Registry(Arc<RwLock<BTreeMap<String, Arc<Prepare>>>>);
+pub struct Registry(Arc<Entries>);
+
+#[derive(Default)]
+struct Entries {
+    functions: RwLock<BTreeMap<String, Arc<Prepare>>>,
+    /// The names of the job types and worker types.
+    typed: watch::Sender<BTreeSet<Str>>,
+}
 
 impl fmt::Debug for Registry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -105,7 +79,10 @@ impl Registry {
     ///
     /// The parameters `P` are parsed from the JSON document in the container's arguments. Without
     /// one, `{}` and then `null` are tried. So `()`, `Option`, and types whose fields all have
-    /// defaults need no document.
+    /// defaults need no document. As in Kubernetes, `$$` and `$(NAME)` in the arguments are expanded first.
+    ///
+    /// An `async move` closure that captures state does not implement `Fn`. Use [`Registry::register_job`] or
+    /// [`Registry::register_worker`] for those, or clone the state inside a plain closure.
     ///
     /// # Errors
     /// When the name is invalid or already registered.
@@ -124,7 +101,7 @@ impl Registry {
                 let function = Arc::clone(&function);
                 // Called within the future, so that a panic of the closure itself is caught, too.
                 Ok(Prepared::Async(Box::new(move |context| {
-                    Box::pin(async move { function(context, parameters).await.outcome() })
+                    Box::pin(async move { RunResult::of(function(context, parameters).await.outcome()) })
                 })))
             }),
         )
@@ -150,16 +127,80 @@ impl Registry {
             Arc::new(move |document| {
                 let parameters: P = parameters(document)?;
                 let function = Arc::clone(&function);
-                Ok(Prepared::Blocking(Box::new(move |context| function(context, parameters).outcome())))
+                Ok(Prepared::Blocking(Box::new(move |context| RunResult::of(function(context, parameters).outcome()))))
             }),
         )
+    }
+
+    /// Registers the function that runs the jobs of one type. Queued jobs wait until some host has registered it.
+    ///
+    /// The function is cloned for each run, so it can capture shared state such as a database pool. It runs on the host
+    /// program's executor and must not block.
+    ///
+    /// # Errors
+    /// Fails if the name is already registered.
+    pub fn register_job<P, R, E, F, Fut>(&self, job_type: JobType<P, R, E>, function: F) -> Result<(), RegisterError>
+    where
+        P: DeserializeOwned + Send + 'static,
+        R: Serialize + DeserializeOwned + Send + 'static,
+        E: Serialize + DeserializeOwned + Send + 'static,
+        F: FnOnce(JobContext, P) -> Fut + Clone + Send + Sync + 'static,
+        Fut: Future<Output = Result<R, Failure<E>>> + Send + 'static,
+    {
+        self.insert_typed(job_type.name(), move |context, parameters| run_job(context, |job| function(job, parameters)))
+    }
+
+    /// Registers the function of a long-lived worker. It should return soon after
+    /// [`Worker::stopping`](super::Worker::stopping) completes. If it returns or panics earlier, it is restarted.
+    ///
+    /// The function is cloned for each run, as in [`Registry::register_job`].
+    ///
+    /// # Errors
+    /// Fails if the name is already registered.
+    pub fn register_worker<P, F, Fut>(&self, worker_type: WorkerType<P>, function: F) -> Result<(), RegisterError>
+    where
+        P: DeserializeOwned + Send + 'static,
+        F: FnOnce(Context, P) -> Fut + Clone + Send + Sync + 'static,
+        Fut: Future + Send + 'static,
+        Fut::Output: Outcome,
+    {
+        let run =
+            move |context, parameters| async move { RunResult::of(function(context, parameters).await.outcome()) };
+        self.insert_typed(worker_type.name(), run)
+    }
+
+    fn insert_typed<P, F, Fut>(&self, name: &str, run: F) -> Result<(), RegisterError>
+    where
+        P: DeserializeOwned + Send + 'static,
+        F: FnOnce(Context, P) -> Fut + Clone + Send + Sync + 'static,
+        Fut: Future<Output = RunResult> + Send + 'static,
+    {
+        let prepare = move |document: Option<&str>| {
+            let parameters: P = parameters(document)?;
+            let run = run.clone();
+            Ok(Prepared::Typed(Box::new(move |context| Box::pin(run(context, parameters)))))
+        };
+        self.insert(name, Arc::new(prepare))?;
+        self.0.typed.send_modify(|names| _ = names.insert(name.into()));
+        Ok(())
+    }
+
+    /// Returns the names of the job types and worker types, now and after each registration.
+    #[doc(hidden)]
+    pub fn typed_names(&self) -> watch::Receiver<BTreeSet<Str>> {
+        self.0.typed.subscribe()
+    }
+
+    /// Returns whether a function is registered.
+    pub fn contains(&self, name: &str) -> bool {
+        self.0.functions.read().contains_key(name)
     }
 
     fn insert(&self, name: &str, prepare: Arc<Prepare>) -> Result<(), RegisterError> {
         if !is_name(name) {
             return Err(RegisterError::InvalidName(name.to_owned()));
         }
-        let mut functions = self.0.write();
+        let mut functions = self.0.functions.write();
         if functions.contains_key(name) {
             return Err(RegisterError::AlreadyRegistered(name.to_owned()));
         }
@@ -169,12 +210,12 @@ impl Registry {
 
     /// Returns the names of all functions, in order.
     pub fn names(&self) -> Vec<String> {
-        self.0.read().keys().cloned().collect()
+        self.0.functions.read().keys().cloned().collect()
     }
 
     /// Parses the parameters of a function. Returns `None` if there is no such function.
     pub(crate) fn prepare(&self, name: &str, document: Option<&str>) -> Option<Result<Prepared, String>> {
-        let prepare = self.0.read().get(name).cloned()?;
+        let prepare = self.0.functions.read().get(name).cloned()?;
         Some(prepare(document).map_err(|error| format!("invalid parameters for {name}: {error}")))
     }
 }

@@ -2,7 +2,6 @@
 
 use super::activity::Activity;
 use super::context::Context;
-use super::registry::{FunctionFuture, StartAsync, StartBlocking};
 use std::any::Any;
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -17,52 +16,113 @@ const PANICKED: i32 = 101;
 /// Exit code of a killed function: 128 + 9.
 pub(crate) const KILLED: i32 = 137;
 
+/// The signal that is reported if a function returned because it was asked to stop.
+pub(crate) const TERMINATED_SIGNAL: i32 = 15;
+
+/// The maximum length of an error message, in bytes. It matches Kubernetes' limit for termination messages.
+const MAX_ERROR_BYTES: usize = 4096;
+
+/// The future of a running function.
+pub(crate) type FunctionFuture = Pin<Box<dyn Future<Output = RunResult> + Send>>;
+/// Starts an async function.
+pub(crate) type StartAsync = Box<dyn FnOnce(Context) -> FunctionFuture + Send>;
+/// Runs a blocking function.
+pub(crate) type StartBlocking = Box<dyn FnOnce(Context) -> RunResult + Send>;
+
 /// The result of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RunResult {
     pub(crate) code: i32,
     pub(crate) message: String,
+    /// True if the message is the value that a job returned.
+    pub(crate) is_output: bool,
 }
 
 impl RunResult {
-    pub(crate) fn failed(message: String) -> Self {
-        RunResult { code: FAILED, message }
+    pub(crate) fn error(code: i32, mut message: String) -> Self {
+        if message.len() > MAX_ERROR_BYTES {
+            message.truncate(message.floor_char_boundary(MAX_ERROR_BYTES - '…'.len_utf8()));
+            message.push('…');
+        }
+        RunResult { code, message, is_output: false }
     }
 
-    fn new(outcome: FunctionOutcome) -> Self {
-        match outcome {
-            Ok(Ok(())) => RunResult { code: 0, message: String::new() },
-            Ok(Err(message)) => RunResult::failed(message),
-            Err(panic) => RunResult { code: PANICKED, message: format!("panicked: {}", panic_message(&*panic)) },
-        }
+    pub(crate) fn failed(message: String) -> Self {
+        RunResult::error(FAILED, message)
+    }
+
+    pub(crate) fn output(code: i32, json: String) -> Self {
+        RunResult { code, message: json, is_output: true }
+    }
+
+    pub(crate) fn of(outcome: Result<(), String>) -> Self {
+        outcome.map_or_else(RunResult::failed, |()| RunResult::error(0, String::new()))
+    }
+
+    fn panicked(panic: &(dyn Any + Send)) -> Self {
+        RunResult::error(PANICKED, format!("panicked: {}", panic_message(panic)))
     }
 }
 
 /// The return value of a function, or its panic.
-type FunctionOutcome = Result<Result<(), String>, Box<dyn Any + Send>>;
+type FunctionOutcome = Result<RunResult, Box<dyn Any + Send>>;
+
+/// Where an async function runs. Virtual time is only used in tests, so some panics fail the test instead of the pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Setting {
+    Live,
+    /// Failed assertions and violated mocks fail the test. Existing tests use other panics to simulate a crash.
+    VirtualTime,
+    /// Every panic fails the test, including an assertion with a custom message.
+    StrictVirtualTime,
+}
+
+/// Returns whether a panic message comes from an `assert!` macro or from mockall.
+fn is_test_failure(message: &str) -> bool {
+    message.starts_with("assertion ") || message.starts_with("Mock") && message.contains("::")
+}
+
+/// Handles a panic in virtual time.
+fn panicked_in_virtual_time(panic: &(dyn Any + Send), setting: Setting, pod: &str) -> RunResult {
+    let mut message = panic_message(panic).to_owned();
+    if message.contains("no reactor running") {
+        message += ". Virtual time has no tokio runtime: use `ctx.sleep` or `ctx.clock()` for timers, or test with a live \
+            cluster under `#[tokio::test(start_paused = true)]`";
+    }
+    let fails_test = setting == Setting::StrictVirtualTime || is_test_failure(&message);
+    assert!(!fails_test, "the function in pod {pod} panicked: {message}");
+    RunResult::panicked(&message)
+}
 
 fn panic_message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
     text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message")
 }
 
-/// Runs an async function to its end, and returns the result. `measured` is false in virtual time,
-/// in which polls take no time.
+/// Runs an async function to its end, and returns the result.
 pub(crate) async fn asynchronous(
     start: StartAsync,
     context: Context,
     activity: Arc<Activity>,
-    measured: bool,
+    setting: Setting,
 ) -> RunResult {
-    RunResult::new(match catch_unwind(AssertUnwindSafe(|| start(context))) {
+    let pod = context.pod().name.clone();
+    // Polls take no time in virtual time.
+    let measured = setting == Setting::Live;
+    let outcome = match catch_unwind(AssertUnwindSafe(|| start(context))) {
         Ok(future) => MeasuredFuture { future: Some(future), activity, measured }.await,
         Err(panic) => Err(panic),
-    })
+    };
+    match outcome {
+        Ok(result) => result,
+        Err(panic) if setting == Setting::Live => RunResult::panicked(&*panic),
+        Err(panic) => panicked_in_virtual_time(&*panic, setting, &pod),
+    }
 }
 
 /// Runs a blocking function on this thread, and returns the result.
 pub(crate) fn blocking(start: StartBlocking, context: Context) -> RunResult {
-    RunResult::new(catch_unwind(AssertUnwindSafe(|| start(context))))
+    catch_unwind(AssertUnwindSafe(|| start(context))).unwrap_or_else(|panic| RunResult::panicked(&*panic))
 }
 
 /// A future that catches panics and measures polls.

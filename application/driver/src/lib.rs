@@ -24,6 +24,8 @@ mod events;
 #[doc(hidden)]
 pub mod host_network;
 pub mod housekeeping;
+#[doc(hidden)]
+pub mod jobs;
 pub mod leadership;
 pub mod node_agent;
 mod overlap;

@@ -10,6 +10,7 @@ mod tests;
 
 use serde_json::{Map, Value, json};
 use std::fmt;
+use steersman_domain::jobs::escape_argument;
 
 /// On an object created from a k4s document: the original document as JSON. Also a label on every pod that runs a k4s
 /// container.
@@ -308,7 +309,9 @@ impl Document {
         let (runtime, mut container) = match self.program()? {
             // Functions without parameters receive no document instead of an empty one.
             Program::Function(name) if is_empty => ("task", json!({"image": name})),
-            Program::Function(name) => ("task", json!({"image": name, "args": [parameters.to_string()]})),
+            Program::Function(name) => {
+                ("task", json!({"image": name, "args": [escape_argument(&parameters.to_string())]}))
+            }
             Program::Command(args) => ("process", json!({"command": args})),
         };
         container["name"] = "main".into();
@@ -317,7 +320,7 @@ impl Document {
         let mut env: Vec<Value> =
             variables.iter().map(|(name, value)| json!({"name": name, "value": as_text(value)})).collect();
         if runtime == "process" {
-            env.push(json!({"name": PARAMETERS, "value": parameters.to_string()}));
+            env.push(json!({"name": PARAMETERS, "value": escape_argument(&parameters.to_string())}));
         }
         container["env"] = env.into();
         if !self.field("resources").is_null() {

@@ -4,7 +4,8 @@ use steersman_domain::ports::{ContainerRecord, ExitRecord};
 use steersman_domain::{AlwaysI32, ContainerStateTerminated, Str, Time};
 
 /// Termination reason of containers that a graceful agent shutdown has stopped. Whatever their exit
-/// code, their work is not done: they restart with the next agent, or fail their pod.
+/// code, their work is not done: they restart with the next agent, or fail their pod. See [`has_finished_work`] for the
+/// exception.
 pub(crate) const INTERRUPTED: &str = "AgentStopped";
 
 /// Termination reason of containers that were stopped to run a new image or with other resources.
@@ -12,6 +13,20 @@ pub(crate) const REPLACED: &str = "Replaced";
 
 /// Termination reason if the exit code is unknown.
 pub(crate) const STATUS_UNKNOWN: &str = "ContainerStatusUnknown";
+
+/// The runtime of functions.
+const FUNCTIONS: &str = "task";
+
+/// Returns whether a terminated container was a function.
+pub(crate) fn is_function(end: &ContainerStateTerminated) -> bool {
+    end.container_id.split_once("://").is_some_and(|(handler, _)| handler == FUNCTIONS)
+}
+
+/// Returns whether a container finished its work even though it was asked to stop. A process that exits with 0 may just be
+/// reacting to SIGTERM. The function runtime knows better, and reports a signal if the function noticed the request.
+pub(super) fn has_finished_work(handler: &str, exit: &ExitRecord) -> bool {
+    handler == FUNCTIONS && exit.exit_code == 0 && exit.signal == 0
+}
 
 /// Builds the terminated state of a container.
 pub(super) fn terminated(handler: &str, record: &ContainerRecord, exit: &ExitRecord) -> ContainerStateTerminated {
@@ -22,7 +37,7 @@ pub(super) fn terminated(handler: &str, record: &ContainerRecord, exit: &ExitRec
     };
     ContainerStateTerminated {
         exit_code: AlwaysI32(exit.exit_code),
-        signal: exit.signal,
+        signal: if exit.exit_code == 0 { 0 } else { exit.signal },
         reason: reason.into(),
         message: exit.message.clone(),
         started_at: Some(Time::from_micros(exit.started_at_micros)),

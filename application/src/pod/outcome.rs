@@ -49,3 +49,10 @@ pub(super) fn can_start_over(pod: &Pod, observed: &PodRuntimeState) -> bool {
 pub(super) fn was_interrupted(pod: &Pod, observed: &PodRuntimeState) -> bool {
     single_runs(pod, observed).any(|run| matches!(&run.phase, ContainerPhase::Exited(end) if end.reason == INTERRUPTED))
 }
+
+/// Returns whether all main containers succeeded by themselves, rather than because the agent stopped them.
+pub(super) fn has_completed(pod: &Pod, observed: &PodRuntimeState) -> bool {
+    let runs = || pod.spec.containers.iter().filter_map(|container| observed.run(&container.name));
+    final_phase(pod, observed) == Some(PodPhase::Succeeded)
+        && runs().all(|run| matches!(&run.phase, ContainerPhase::Exited(end) if end.reason != INTERRUPTED))
+}

@@ -8,7 +8,7 @@ use super::container_run::{ContainerPhase, ContainerRun};
 use super::deadlines::Deadline;
 use super::merge::{OWN_DISRUPTION, OWNED_CONDITIONS};
 use super::observation::Block;
-use super::outcome::{can_start_over, final_phase, was_interrupted};
+use super::outcome::{can_start_over, final_phase, has_completed, was_interrupted};
 use super::roles::{Role, all_containers, find_container, restarts, tcp_ports};
 use super::state::{PodRuntimeState, SandboxState};
 use super::step::{Progress, TerminationCause};
@@ -125,6 +125,7 @@ fn phase(pod: &Pod, observed: &PodRuntimeState) -> PodPhase {
         (Some(TerminationCause::AgentStop), false) if !can_start_over(pod, observed) => {
             return final_phase(pod, observed).unwrap_or(PodPhase::Failed);
         }
+        (Some(TerminationCause::AgentStop), false) if has_completed(pod, observed) => return PodPhase::Succeeded,
         (Some(TerminationCause::AgentStop), _) => return running_phase(pod, observed),
         (Some(TerminationCause::DeadlineExceeded | TerminationCause::Deleted | TerminationCause::Gone) | None, _) => {}
     }

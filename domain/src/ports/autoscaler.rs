@@ -51,7 +51,7 @@ pub struct ScaleHistory {
 pub type ScaleCondition = (&'static str, bool, &'static str, String);
 
 /// Desired number of replicas, with reasons.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct ScaleDecision {
     /// The desired replica count. `None` means it is unknown, and leaves the workload unchanged.
     pub replicas: Option<i32>,
@@ -67,6 +67,13 @@ pub struct ScaleDecision {
     pub failures: Vec<(&'static str, String)>,
 }
 
+impl ScaleDecision {
+    /// Creates a decision to run this many replicas. `reason` appears in the Event that reports the change.
+    pub fn new(replicas: i32, reason: impl Into<String>) -> Self {
+        ScaleDecision { replicas: Some(replicas), reason: reason.into(), ..ScaleDecision::default() }
+    }
+}
+
 /// Decides how many replicas a workload needs. Host programs can provide their own implementation.
 ///
 /// ```
@@ -77,14 +84,7 @@ pub struct ScaleDecision {
 ///
 /// impl AutoScaler for AlwaysMaximum {
 ///     fn decide(&self, input: &ScaleInput<'_>) -> ScaleDecision {
-///         ScaleDecision {
-///             replicas: Some(input.autoscaler.spec.max_replicas),
-///             recommendation: None,
-///             reason: "the sale has begun".into(),
-///             conditions: vec![],
-///             current: vec![],
-///             failures: vec![],
-///         }
+///         ScaleDecision::new(input.autoscaler.spec.max_replicas, "the sale has begun")
 ///     }
 /// }
 ///

@@ -1,5 +1,19 @@
 //! The ports: interfaces to external systems, and to decisions that a host program can override. Decision ports are
 //! synchronous and pure. Effect ports are async, fallible and object-safe.
+//!
+//! Most programs need only these six:
+//!
+//! | Port | Responsibility |
+//! |---|---|
+//! | [`PodRepository`] | Stores pods. [`NodeRepository`] does the same for nodes |
+//! | [`Scheduler`] | Picks a node for a pod |
+//! | [`AutoScaler`] | Decides how many replicas a workload needs |
+//! | [`SelfHealer`] | Decides what happens to failing pods and lost nodes |
+//! | [`HealthMonitor`] | Runs health checks |
+//! | [`Consensus`] | Elects a leader and replicates a log |
+//!
+//! The other ports replace lower-level parts, such as the [`Store`], a [`Runtime`] or the [`Clock`]. With the `testing`
+//! feature, each of the six has a mock with the prefix `Mock`, such as `MockScheduler`.
 
 mod autoscaler;
 mod clock;

@@ -1,9 +1,12 @@
-//! Objects and ports. The types in [`kinds`] are also available directly, as `domain::Pod`.
+//! The entities, such as [`Pod`](kinds::Pod), [`Node`](kinds::Node), [`Deployment`](kinds::Deployment) and
+//! [`Job`](kinds::Job), and the [`ports`]. Every type in [`kinds`] is also available directly, as in `domain::Pod`.
 
 pub mod kinds;
 
 #[doc(hidden)]
 pub use kinds::*;
+#[doc(inline)]
+pub use steersman_domain::ledger::Resources;
 pub use steersman_domain::{
     Condition, Extra, Key, Kind, LabelSelector, Map, MetricReport, MicroTime, Object, ObjectMeta, OwnerReference,
     Quantity, Resource, Revision, Stored, Str, Time, Uid, healing, meter, ports, repository, selector, usage,

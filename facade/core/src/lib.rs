@@ -1,6 +1,31 @@
-//! The core of Steersman: a [`Cluster`] that runs functions and simulated pods, its six [ports](domain::ports), the
-//! four [`services`], [`compat::KubernetesOrchestrator`], in-memory [`repositories`], and [`simulation`] in virtual
-//! time.
+//! The core of Steersman: a [`Cluster`] that runs background [`jobs`], functions and simulated pods inside your program.
+//!
+//! # The six ports
+//!
+//! | Port | Service | Adapters | Mock |
+//! |---|---|---|---|
+//! | [`PodRepository`](domain::ports::PodRepository) | All four [`services`] | In-memory and PostgreSQL [`repositories`] | `MockPodRepository` |
+//! | [`Scheduler`](domain::ports::Scheduler) | [`PodScheduler`](services::PodScheduler) | [`DefaultScheduler`](application::scheduling::DefaultScheduler), or yours through [`Scheduling::placed_by`] | `MockScheduler` |
+//! | [`AutoScaler`](domain::ports::AutoScaler) | [`AutoScaler`](services::AutoScaler) | [`HorizontalAutoScaler`](application::autoscaling::HorizontalAutoScaler), or yours through [`Autoscaling::scaler`] | `MockAutoScaler` |
+//! | [`SelfHealer`](domain::ports::SelfHealer) | [`SelfHealer`](services::SelfHealer) | [`DefaultHealer`](application::healing::DefaultHealer), or yours through [`Healing::healer`] | `MockSelfHealer` |
+//! | [`HealthMonitor`](domain::ports::HealthMonitor) | [`HealthMonitor`](services::HealthMonitor) | Each runtime's probes, or yours through [`ClusterBuilder::health_monitor`] | `MockHealthMonitor` |
+//! | [`Consensus`](domain::ports::Consensus) | Leader election, in [`Cluster::consensus`] | Single server, Raft or PostgreSQL, depending on the [`Storage`], or yours through [`ClusterBuilder::consensus`] | `MockConsensus` |
+//!
+//! The mocks are in [`domain::ports`], and require the `testing` feature.
+//!
+//! # Where to start
+//!
+//! | To | Use |
+//! |---|---|
+//! | Start a cluster | [`Cluster`], [`ClusterBuilder`], [`Settings`], [`Storage`] |
+//! | Run background [`jobs`] | [`JobType`](jobs::JobType), [`JobQueue`](jobs::JobQueue), [`JobHandle`](jobs::JobHandle), [`JobError`](jobs::JobError) |
+//! | Run long-lived workers | [`WorkerType`](jobs::WorkerType), [`Workers`](jobs::Workers) |
+//! | Run [`functions`] from manifests, and send them messages | [`Registry`](functions::Registry), [`Context`](functions::Context) |
+//! | Read, write and watch objects | [`Handle`] (a [`Cluster`] dereferences to it), [`Query`], [`Watch`], [`ApiError`], and the entities in [`domain::kinds`] |
+//! | Test in virtual time, with fault injection | [`Simulation`](simulation::Simulation), [`SimulatedCluster`](simulation::SimulatedCluster) |
+//! | Run programs written for `KubernetesOrchestrator` | [`compat`] |
+//!
+//! # Features
 //!
 //! The `steersman` crate builds on this one and adds the HTTP API, data directories, containers, processes and their
 //! networking. If you import this crate as `steersman`, like the examples do, you can switch to the full crate later by
@@ -41,6 +66,7 @@ mod history;
 mod host_repositories;
 #[cfg(feature = "server")]
 pub mod http;
+pub mod jobs;
 pub mod kubernetes;
 mod mocks;
 mod nodes;
@@ -70,6 +96,8 @@ pub use handle::{ApplyError, Handle, Query, Timeout, WaitError, Watch, WatchEven
 #[cfg(feature = "server")]
 pub use server_exports::*;
 pub use settings::{Settings, SettingsError};
+#[doc(inline)]
+pub use steersman_application::client::ApiError;
 pub use steersman_application::controllers::cluster::housekeeping::Retention;
 pub use steersman_application::eviction::{EvictionSettings, EvictionThreshold, InvalidThreshold};
 pub use steersman_application::healing::RecoveryRules;

@@ -9,6 +9,8 @@ mod guides {
     mod embed {}
     #[doc = include_str!("../../../docs/guides/small-library.md")]
     mod small_library {}
+    #[doc = include_str!("../../../docs/guides/jobs.md")]
+    mod jobs {}
     #[doc = include_str!("../../../docs/guides/kubernetes-orchestrator.md")]
     mod kubernetes_orchestrator {}
     #[doc = include_str!("../../../docs/guides/ports.md")]

@@ -43,6 +43,7 @@ mod scripts;
 mod seeds;
 mod sets;
 mod tenants;
+mod typed_jobs;
 mod volumes;
 
 use serde_json::{Value, json};

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 use steersman::Scheduling;
+use steersman::domain::ports::{AutoScaler, ScaleDecision, ScaleInput};
 use steersman::simulation::{Simulation, size};
 use steersman_application::scheduling::{
     Basis, Demand, Filter, NodeInfo, Nodes, Profile, ProfileError, Reason, Scheduler, SchedulingContext, Score,
@@ -106,7 +107,7 @@ fn filters_and_scores_of_the_host_decide_and_are_explained() {
 
 #[test]
 fn a_custom_scheduler_replaces_the_built_in_one() {
-    let scheduling = Scheduling::default().scheduler(Arc::new(OneNode("node-2")));
+    let scheduling = Scheduling::default().batch_scheduler(Arc::new(OneNode("node-2")));
     let (node, reason) = schedule_pod(scheduling, &POD.replace("schedulerName: mine, ", ""));
     assert_eq!((node.as_str(), reason.phase.as_str()), ("node-2", "Bound"));
 }
@@ -137,4 +138,61 @@ fn extended_resources_are_counted_like_others() {
     assert_eq!(node, "");
     assert!(reason.summary.contains("3 Insufficient example.com/gpu"), "{}", reason.summary);
     assert!(reason.summary.contains("2 example.com/gpu"), "{}", reason.summary);
+}
+
+/// Rejects every pod until a node has the annotation `open`.
+struct WaitsForAnnotation;
+
+impl steersman::domain::ports::Scheduler for WaitsForAnnotation {
+    fn place(&self, _: &Pod, nodes: &dyn steersman::domain::ports::NodeView) -> Placement {
+        match nodes.nodes().find(|(node, _)| node.metadata.annotations.contains_key("open")) {
+            Some((node, _)) => Placement::Node(node.metadata.name.clone()),
+            None => Placement::Unschedulable("every node is closed".into()),
+        }
+    }
+}
+
+#[test]
+fn a_custom_scheduler_is_asked_again_when_a_node_annotation_changes() {
+    let scheduling = Scheduling::default().placed_by(Arc::new(WaitsForAnnotation));
+    let mut simulation = Simulation::builder().scheduling(scheduling).start().expect("the cluster starts");
+    let test = simulation.run(async |cluster| {
+        cluster.apply(&POD.replace("schedulerName: mine, ", "")).await.expect("applied");
+        cluster.sleep(Duration::from_secs(60)).await;
+        let open = |node: &mut steersman::domain::Node| _ = node.metadata.annotations.insert("open", "yes".into());
+        cluster.edit("", "node-2", open).await.expect("edited");
+        let is_placed = |pod: Option<&Pod>| pod.is_some_and(|pod| pod.spec.node_name == "node-2");
+        cluster.wait_for(("default", "p"), Duration::from_secs(5), is_placed).await.expect("it is placed");
+    });
+    test.expect("the run ends");
+}
+
+/// Asks for too many replicas once, and for two after that.
+struct OvershootsOnce(std::sync::atomic::AtomicBool);
+
+impl AutoScaler for OvershootsOnce {
+    fn decide(&self, _: &ScaleInput<'_>) -> ScaleDecision {
+        let is_first = self.0.swap(false, std::sync::atomic::Ordering::Relaxed);
+        ScaleDecision::new(if is_first { 9 } else { 2 }, "custom")
+    }
+}
+
+#[test]
+fn a_custom_autoscaler_needs_no_metrics_and_recovers_from_an_invalid_decision() {
+    let autoscaling = steersman::Autoscaling::default().scaler(Arc::new(OvershootsOnce(true.into())));
+    let mut simulation = Simulation::builder().autoscaling(autoscaling).start().expect("the cluster starts");
+    let test = simulation.run(async |cluster| {
+        let mut web = crate::Web::default().deployment();
+        web["spec"]["template"]["spec"]["containers"][0]["resources"] = serde_json::json!({});
+        cluster.apply(&web.to_string()).await.expect("applied");
+        let autoscaler = "{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, metadata: {name: web}, \
+            spec: {maxReplicas: 5, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web}}}";
+        cluster.apply(autoscaler).await.expect("applied");
+        cluster.sleep(Duration::from_secs(600)).await;
+        let stored = cluster.get::<steersman::domain::HorizontalPodAutoscaler>("default", "web").await.expect("found");
+        assert!(stored.status.conditions.iter().all(|condition| condition.reason != "InvalidDecision"), "{stored:?}");
+        assert_eq!(cluster.snapshot().all::<Pod>().count(), 2);
+        assert_eq!(cluster.diagnose().await.findings, []);
+    });
+    test.expect("the run ends");
 }

@@ -24,6 +24,7 @@ pub use port::MAILBOX_PROBE;
 use std::any::Any;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use steersman_domain::AddressRange;
 use steersman_domain::ports::{
     Clock, Entropy, ExitRecord, HealthCheck, RuntimeError, RuntimeEvent, Spawner, Unhealthy,
@@ -101,14 +102,20 @@ impl TaskRuntime {
             return;
         };
         if let Some((_, log)) = container.logs.last() {
-            if !result.message.is_empty() {
+            let is_job_result = result.is_output && result.code == 0;
+            if !result.message.is_empty() && !is_job_result {
                 log.write(now, &result.message);
             }
             log.close();
         }
+        let was_cut_short = !result.is_output && container.activity.noticed_stop.load(Ordering::Relaxed);
         container.record.exit = Some(ExitRecord {
             exit_code: result.code,
-            signal: if result.code == run::KILLED { 9 } else { 0 },
+            signal: match result.code {
+                run::KILLED => 9,
+                0 if was_cut_short => run::TERMINATED_SIGNAL,
+                _ => 0,
+            },
             oom_killed: false,
             started_at_micros: container.record.started_at.micros(),
             finished_at_micros: now.micros(),
@@ -135,11 +142,11 @@ impl TaskRuntime {
             let container = state.sandboxes.get_mut(pod).and_then(|s| s.find(name));
             let container = container.filter(|c| c.record.attempt == attempt && c.record.exit.is_none());
             container.is_some_and(|c| {
-                c.activity.abandoned.store(c.blocking, std::sync::atomic::Ordering::Relaxed);
+                c.activity.abandoned.store(c.blocking, Ordering::Relaxed);
                 c.blocking
             })
         };
-        Self::end(&self.0, pod, name, attempt, RunResult { code: run::KILLED, message });
+        Self::end(&self.0, pod, name, attempt, RunResult::error(run::KILLED, message));
         if abandoned {
             let message = format!(
                 "the thread of {name} is still running after the stop signal, and threads cannot be killed: call \

@@ -146,6 +146,10 @@ impl Runtime for TaskRuntime {
     }
 
     async fn run_on(&self, pod: &Uid, within: Duration, grace: Duration) -> Result<(), RuntimeError> {
+        // Finished jobs are kept for a while, and need no timer.
+        if self.0.state.lock().sandboxes.get(pod).is_some_and(|sandbox| sandbox.released) {
+            return Ok(());
+        }
         let inner = Arc::downgrade(&self.0);
         let uid = pod.clone();
         let clock = self.0.config.clock.clone();
@@ -218,7 +222,9 @@ impl Runtime for TaskRuntime {
             sandbox.released = true;
             sandbox.slot.remove_sandbox();
             used_addresses.remove(&(u32::from(sandbox.ip) - u32::from(self.0.config.addresses.first)));
+            let lease = sandbox.lease.take();
             drop(state);
+            drop(lease);
             volumes::clear(self.0.config.scratch.as_deref(), Some(pod));
         }
         Ok(())

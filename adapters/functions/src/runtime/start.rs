@@ -4,15 +4,16 @@ use super::super::activity::Activity;
 use super::super::context::{Context, PodIdentity, Run, Worker};
 use super::super::log::Log;
 use super::super::message::Message;
-use super::super::registry::{Prepared, StartBlocking};
-use super::super::run::{self, RunResult};
+use super::super::registry::Prepared;
+use super::super::run::{self, RunResult, Setting, StartAsync, StartBlocking};
 use super::super::settings::{distance, hang_after, mailbox_capacity};
 use super::super::state::{Container, Sandbox};
 use super::{Inner, TaskRuntime, unknown_pod};
 use std::sync::{Arc, Weak};
 use steersman_domain::ports::{ContainerRecord, ContainerSpec, RuntimeError, RuntimeEvent, SpawnHandle};
-use steersman_domain::{Str, Uid};
+use steersman_domain::{JOB_NAME, Str, Uid, jobs};
 use tokio::sync::{mpsc, watch};
+use tracing::{Instrument as _, Span};
 
 /// Maximum log size per run, in bytes.
 const MAX_LOG_BYTES: usize = 1 << 20;
@@ -24,11 +25,17 @@ struct RunId {
     pod: Uid,
     name: Str,
     attempt: u32,
+    function: Str,
 }
 
 impl RunId {
     /// Records the end of the run, unless the runtime is gone.
     fn end(&self, result: RunResult) {
+        if result.code == jobs::exit::INTERRUPTED {
+            tracing::info!(error = result.message, "function was interrupted");
+        } else if result.code != 0 {
+            tracing::warn!(exit_code = result.code, error = result.message, "function failed");
+        }
         if let Some(inner) = self.inner.upgrade() {
             TaskRuntime::end(&inner, &self.pod, &self.name, self.attempt, result);
         }
@@ -38,7 +45,8 @@ impl RunId {
     fn start_thread(self, start: StartBlocking, context: Context) -> Result<(), RuntimeError> {
         let name: String = format!("fn-{}", self.name).chars().take(15).collect();
         let run = self.clone();
-        let body = move || run.end(run::blocking(start, context));
+        let span = span(&self.function, &context);
+        let body = move || span.in_scope(|| run.end(run::blocking(start, context)));
         if let Err(error) = std::thread::Builder::new().name(name).spawn(body) {
             let message = format!("cannot start a thread: {error}");
             self.end(RunResult::failed(message.clone()));
@@ -46,6 +54,21 @@ impl RunId {
         }
         Ok(())
     }
+}
+
+/// Returns the span of a run. Its attempt starts at 1, and counts a job's retries or a container's restarts.
+fn span(function: &str, worker: &Worker) -> Span {
+    let pod = worker.pod();
+    let job_attempt = worker.0.annotations.get(jobs::ATTEMPT).and_then(|attempt| attempt.parse().ok());
+    tracing::info_span!(
+        parent: None,
+        "function",
+        name = function,
+        namespace = pod.namespace.as_str(),
+        pod = pod.name.as_str(),
+        job = pod.labels.get(JOB_NAME).map(Str::as_str),
+        attempt = job_attempt.unwrap_or(pod.attempt.saturating_add(1)),
+    )
 }
 
 impl TaskRuntime {
@@ -129,7 +152,7 @@ impl TaskRuntime {
         let container = Container {
             record: record.clone(),
             function: spec.image.clone(),
-            activity: activity.clone(),
+            activity,
             stop,
             ended,
             hang_after,
@@ -155,18 +178,30 @@ impl TaskRuntime {
             pod: spec.pod.clone(),
             name: spec.name.clone(),
             attempt: spec.attempt,
+            function: spec.image.clone(),
+        };
+        let setting = match &prepared {
+            _ if config.live => Setting::Live,
+            Prepared::Typed(_) => Setting::StrictVirtualTime,
+            Prepared::Async(_) | Prepared::Blocking(_) => Setting::VirtualTime,
         };
         match prepared {
-            Prepared::Async(start) => {
-                let running = run::asynchronous(start, context, activity, config.live);
-                let task = Box::pin(async move { run.end(running.await) });
-                let handle = config.spawner.spawn("function", task);
-                self.store_handle(&spec.pod, &spec.name, spec.attempt, handle);
-            }
+            Prepared::Async(start) | Prepared::Typed(start) => self.spawn(run, start, context, setting),
             Prepared::Blocking(start) => run.start_thread(start, context)?,
         }
         self.start_watchdog();
         Ok(record)
+    }
+
+    /// Runs an async function as a task.
+    fn spawn(&self, run: RunId, start: StartAsync, context: Context, setting: Setting) {
+        let span = span(&run.function, &context);
+        let activity = context.worker().0.activity.clone();
+        let running = run::asynchronous(start, context, activity, setting);
+        let own = run.clone();
+        let task = async move { own.end(running.await) }.instrument(span);
+        let handle = self.0.config.spawner.spawn("function", Box::pin(task));
+        self.store_handle(&run.pod, &run.name, run.attempt, handle);
     }
 
     /// Creates the worker handle of a run.
@@ -190,6 +225,7 @@ impl TaskRuntime {
         };
         Worker(Arc::new(Run {
             identity,
+            annotations: sandbox.spec.annotations.clone(),
             env: spec.env.clone(),
             log: log.clone(),
             stop: stop.clone(),

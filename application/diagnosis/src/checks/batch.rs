@@ -3,7 +3,9 @@
 use super::{check_each, creation, workloads};
 use crate::finding::{Finding, argument};
 use crate::view::{GRACE, View};
+use steersman_application::jobs::{JobEnd, end};
 use steersman_domain::cron::{Cron, time_zone};
+use steersman_domain::jobs::queue;
 use steersman_domain::{Condition, CronJob, Job, Key, Resource as _, Time};
 
 pub(super) fn check_job(view: &View<'_>, job: &Job) -> Vec<Finding> {
@@ -23,11 +25,16 @@ pub(super) fn check_job(view: &View<'_>, job: &Job) -> Vec<Finding> {
     findings
 }
 
-/// Returns whether the failures of a Job no longer matter. That is so if the Job has succeeded in the end, or if a
-/// later Job of its CronJob has ended.
+/// Returns whether a Job's failures no longer matter: it succeeded in the end, a later Job of its CronJob has finished, or
+/// the host program ended it on purpose.
 pub(super) fn is_past(view: &View<'_>, job: &Job) -> bool {
-    let has_successor = !view.is_subject(&job.key()) && has_later_run(view, job);
-    has_successor || job.finished().is_some_and(|end| end.kind == "Complete")
+    let is_settled = !view.is_subject(&job.key()) && (has_later_run(view, job) || is_ended_by_host(job));
+    is_settled || job.finished().is_some_and(|end| end.kind == "Complete")
+}
+
+/// A cancellation and a permanent error, such as a declined payment, are normal outcomes of a background job.
+fn is_ended_by_host(job: &Job) -> bool {
+    queue(&job.metadata).is_some() && matches!(end(job), Some(JobEnd::Cancelled | JobEnd::Rejected(_)))
 }
 
 fn has_later_run(view: &View<'_>, job: &Job) -> bool {

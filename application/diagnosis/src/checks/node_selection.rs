@@ -2,6 +2,7 @@
 
 use crate::near::{self, Candidate};
 use crate::view::has_labels;
+use steersman_domain::jobs::OFFERED;
 use steersman_domain::selector::Requirement;
 use steersman_domain::{LabelSelectorRequirement, Node, NodeSelectorTerm, PodSpec};
 
@@ -11,6 +12,13 @@ pub(super) fn is_selected(spec: &PodSpec, node: &Node) -> bool {
     let required = spec.affinity.as_ref().and_then(|affinity| affinity.node_affinity.as_ref()?.required.as_ref());
     has_labels(labels, &spec.node_selector)
         && required.is_none_or(|required| required.matches(&node.metadata.name, labels))
+}
+
+/// Returns the job type or worker type that a pod runs, if none of the nodes offers it.
+pub(super) fn unregistered_function<'a>(spec: &'a PodSpec, nodes: &[&Node]) -> Option<&'a str> {
+    let label = spec.node_selector.keys().find(|label| label.starts_with(OFFERED))?;
+    let is_offered = nodes.iter().any(|node| node.metadata.labels.contains_key(label));
+    if is_offered { None } else { label.strip_prefix(OFFERED) }
 }
 
 /// Says why a pod selects none of the nodes.

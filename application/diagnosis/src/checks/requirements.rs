@@ -5,7 +5,7 @@
 //! remain, the cause is a rule that only the scheduler evaluates, and its message tells which.
 
 use super::capacity::{self, Room};
-use super::node_selection::{is_selected, unselected};
+use super::node_selection::{is_selected, unregistered_function, unselected};
 use super::nodes::{ROUTER_REMEDY, cordoned};
 use super::{blame, check_each};
 use crate::finding::{Finding, named};
@@ -95,6 +95,11 @@ pub(super) fn unmet_requirement(view: &View<'_>, pod: &Pod, message: &str) -> Ve
 
     let selected: Vec<&Node> = all.iter().copied().filter(|node| is_selected(&pod.spec, node)).collect();
     let Some(first_selected) = selected.first() else {
+        if let Some(function) = unregistered_function(&pod.spec, &all) {
+            let why = format!("no host program has registered the function {function}");
+            let remedy = "Start a host that calls `register_job` or `register_worker` with this name.";
+            return vec![fits_nowhere(view, pod, "NodeSelector", &why).remedy(remedy)];
+        }
         let why = unselected(&pod.spec, &all);
         let finding = fits_nowhere(view, pod, "NodeSelector", &why);
         return vec![finding.remedy("Fix the selector, or label a node.")];

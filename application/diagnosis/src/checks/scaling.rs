@@ -59,7 +59,16 @@ fn unsuitable_target(view: &View<'_>, scaler: &HorizontalPodAutoscaler, target: 
     if let Some(finding) = second_autoscaler(view, scaler, target) {
         return Some(finding);
     }
-    without_request(view, scaler, target)
+    if is_deciding(scaler) { None } else { without_request(view, scaler, target) }
+}
+
+/// Returns whether an autoscaler has made a decision without complaining about its metrics. A custom autoscaler may not
+/// read metrics at all, even though the API adds a default CPU metric to its spec.
+fn is_deciding(scaler: &HorizontalPodAutoscaler) -> bool {
+    let conditions = &scaler.status.conditions;
+    condition(conditions, "AbleToScale").is_some_and(|able| able.is_true())
+        && condition(conditions, "ScalingActive")
+            .is_none_or(|active| matches!(active.reason.as_str(), "ValidDecision" | "InvalidDecision"))
 }
 
 fn second_autoscaler(view: &View<'_>, scaler: &HorizontalPodAutoscaler, target: &Key) -> Option<Finding> {

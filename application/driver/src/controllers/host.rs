@@ -238,9 +238,16 @@ impl ControllerHost {
             let taken = self.reconcile_keys(index, pass);
             keys += taken;
             if taken < KEYS_PER_STEP || keys >= MAX_KEYS_PER_PASS || pass.writes.len() >= max_writes {
-                return keys;
+                break;
             }
         }
+        if keys > 0 {
+            let controller = &mut self.controllers[index];
+            for key in controller.reconciler.follow_ups(&pass.snapshot) {
+                controller.queue.add(key);
+            }
+        }
+        keys
     }
 
     /// Reconciles the next keys of one controller. Returns their number.

@@ -3,6 +3,7 @@
 use super::core::{Core, SourceWatches, writer};
 use super::features::Features;
 use super::fence::LeaseFence;
+use super::functions::{FunctionOffers, HostFunctions};
 use super::health::Monitors;
 use super::metrics::Metrics;
 use super::panic_monitor::{MonitoredSpawner, PanicMonitor};
@@ -93,6 +94,7 @@ impl Agent {
         let storage_ports = StoragePorts { directories: ports.directories, ..StoragePorts::default() };
         let features = Arc::new(Features {
             fence: Arc::new(LeaseFence::new(core.clock.clone())),
+            functions: Arc::new(FunctionOffers::new(&core, HostFunctions::default())),
             metrics: Arc::new(Metrics::new(&core, ports.metrics)),
             monitors: Arc::new(Monitors::new(&core, wrap)),
             pod_logs: Arc::new(PodLogs::new(&core, None)),
@@ -158,6 +160,15 @@ impl Agent {
         self
     }
 
+    /// Connects the agent to the host program's job types and worker types, and to its request for a drain.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_functions(mut self, host: HostFunctions) -> Self {
+        let features = Arc::make_mut(&mut self.features);
+        features.functions = Arc::new(FunctionOffers::new(&features.core, host));
+        self
+    }
+
     fn with_storage(mut self, storage_ports: StoragePorts) -> Self {
         let features = Arc::make_mut(&mut self.features);
         features.storage = Arc::new(Storage::new(&features.core, storage_ports.clone()));
@@ -193,25 +204,32 @@ impl Agent {
             biased;
             request = stop_requested(&mut stop) => request,
             () = self.panic_monitor.panicked() => return Ended::Panicked,
+            () = features.functions.drained() => Stop::StopPods,
             never = pods::run(features, &self.supervisor, self.start_turns.as_deref()) => match never {},
         };
         drop(evictions);
+        let mut are_pods_stopped = false;
         if request != Stop::LeavePods {
             let limit = shutdown::longest_stop(&core.registry).saturating_add(STOP_MARGIN);
             tokio::select! {
                 biased;
                 () = self.panic_monitor.panicked() => return Ended::Panicked,
-                () = self.stop_pods(request, &mut stop) => {}
+                _ = async { tokio::join!(biased; self.stop_pods(request, &mut stop), features.functions.withdraw()) } => {
+                    are_pods_stopped = core.registry.all().is_empty();
+                }
                 () = core.clock.sleep(limit) => {
                     let node = &core.config.node_name;
                     tracing::error!(%node, "a runtime did not stop its pods in time: they will be adopted on the next start");
                 }
             }
         }
-        tokio::select! {
+        let is_flushed = tokio::select! {
             biased;
-            () = core.writes.flushed() => {}
-            () = core.clock.sleep(FINAL_WRITE_TIMEOUT) => {}
+            () = core.writes.flushed() => true,
+            () = core.clock.sleep(FINAL_WRITE_TIMEOUT) => false,
+        };
+        if are_pods_stopped && is_flushed {
+            features.functions.hand_over().await;
         }
         drop((writer, node, directories, guard));
         Ended::Asked

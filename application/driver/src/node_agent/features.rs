@@ -3,6 +3,7 @@
 
 use super::core::Core;
 use super::fence::LeaseFence;
+use super::functions::FunctionOffers;
 use super::health::Monitors;
 use super::images::PodImages;
 use super::metrics::Metrics;
@@ -19,6 +20,7 @@ use steersman_domain::Map;
 pub(super) struct Features {
     pub(super) core: Arc<Core>,
     pub(super) fence: Arc<LeaseFence>,
+    pub(super) functions: Arc<FunctionOffers>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) monitors: Arc<Monitors>,
     pub(super) pod_logs: Arc<PodLogs>,

@@ -19,6 +19,7 @@ mod config;
 mod core;
 mod features;
 mod fence;
+mod functions;
 mod health;
 mod heartbeat;
 mod images;
@@ -46,6 +47,8 @@ pub use crate::node_agent::simulated::runtime::{Script, SimulatedConfig, Simulat
 use crate::spawner::Spawner;
 pub use agent::Agent;
 pub use config::AgentConfig;
+#[doc(hidden)]
+pub use functions::HostFunctions;
 pub(crate) use health::probe_action;
 pub use heartbeat::LEASE_NAMESPACE;
 pub use metrics::Unmeasured;

@@ -10,11 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_application::client::{ApiError, Selection};
+use steersman_application::client::ApiError;
 use steersman_application::pod::{Observation, PodRuntimeState, has_containers};
-use steersman_domain::ports::{Change, Runtime, RuntimeEvent, RuntimeEvents, SandboxRecord, Scope};
-use steersman_domain::selector::{FieldRequirement, FieldSelector};
-use steersman_domain::{Backoff, Kind, Pod, Revision, Uid};
+use steersman_domain::ports::{Change, Runtime, RuntimeEvent, RuntimeEvents, SandboxRecord};
+use steersman_domain::{Backoff, Pod, Revision, Uid};
 use tokio::sync::Semaphore;
 
 /// The longest turn of an agent to start its pods.
@@ -56,7 +55,7 @@ pub(super) async fn run(
         wait_for_first_statuses(core).await;
     }
     loop {
-        if let Ok(mut stream) = core.client.watch(&selection(core), revision).await {
+        if let Ok(mut stream) = core.client.watch(&core.pod_selection(), revision).await {
             while let Ok(changes) = stream.next().await {
                 changes.into_iter().for_each(|change| apply_change(features, change));
             }
@@ -157,14 +156,9 @@ async fn list_sandboxes(core: &Core, supervisor: &Supervisor) -> SandboxesByPod 
     all
 }
 
-fn selection(core: &Core) -> Selection {
-    let bound = FieldRequirement { path: "spec.nodeName".into(), value: core.config.node_name.clone(), equal: true };
-    Selection { scope: Scope::kind(Kind::Pod), fields: FieldSelector(vec![bound]), ..Selection::default() }
-}
-
 async fn list(core: &Core) -> (Vec<Arc<Pod>>, Revision) {
     loop {
-        match core.client.list(&selection(core)).await {
+        match core.client.list(&core.pod_selection()).await {
             Ok(page) => {
                 let pods = page.items.iter().filter_map(|s| s.typed::<Pod>().cloned()).collect();
                 return (pods, page.revision);

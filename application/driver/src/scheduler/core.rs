@@ -1,6 +1,7 @@
 //! The scheduler's state and passes, without waiting: changes go in, writes come out, results go
 //! back in.
 
+use super::inputs::affects_custom_scheduler;
 use super::meter::{Attempt, SchedulerMeter};
 use super::pass::{Group, Pass, bind, group_decisions};
 use super::phase::WaitReason;
@@ -34,6 +35,8 @@ pub struct SchedulerCore {
     pub(super) suspects: Suspects,
     /// True if a panic has interrupted a change of `nodes`. Nothing is decided until the next reset.
     pub(super) is_damaged: bool,
+    /// True if the host program has replaced the built-in scheduler.
+    is_custom: bool,
     /// Pods with scheduling gates.
     gated: BTreeSet<Key>,
     pub(super) records: Records,
@@ -66,6 +69,7 @@ impl SchedulerCore {
             queue: Queue::default(),
             suspects: Suspects::default(),
             is_damaged: false,
+            is_custom: false,
             gated: BTreeSet::new(),
             records,
             clock,
@@ -79,6 +83,13 @@ impl SchedulerCore {
     #[must_use]
     pub fn with_meter(self, meter: Arc<SchedulerMeter>) -> Self {
         SchedulerCore { meter, ..self }
+    }
+
+    /// With `true`, retries rejected pods after any change to the nodes or their pods, not just the changes that matter to
+    /// the built-in filters.
+    #[must_use]
+    pub fn custom(self, is_custom: bool) -> Self {
+        SchedulerCore { is_custom, ..self }
     }
 
     /// Clears the state except the records and the suspects of panics, before a new list.
@@ -96,6 +107,9 @@ impl SchedulerCore {
         match change {
             Change::Put { after, .. } => self.put(after),
             Change::Delete { last, .. } => self.remove(last),
+        }
+        if self.is_custom && affects_custom_scheduler(change) {
+            self.queue.wake();
         }
     }
 
@@ -355,8 +369,10 @@ impl SchedulerCore {
                 Ok(stored) => {
                     self.put(stored);
                     let pod = &decision.pod.metadata;
-                    let message = format!("Successfully assigned {}/{} to {node}", pod.namespace, pod.name);
-                    events.push(self.event(&decision.pod, "Normal", "Scheduled", message));
+                    if !steersman_domain::jobs::omits_normal_events(pod) {
+                        let message = format!("Successfully assigned {}/{} to {node}", pod.namespace, pod.name);
+                        events.push(self.event(&decision.pod, "Normal", "Scheduled", message));
+                    }
                 }
                 Err(ApiError::NotFound(_)) => {
                     self.queue.remove(&key);

@@ -4,6 +4,7 @@
 
 mod core;
 mod faults;
+mod inputs;
 mod meter;
 mod pass;
 mod phase;

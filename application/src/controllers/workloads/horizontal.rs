@@ -262,6 +262,15 @@ fn apply_decision(
         "SucceededGetScale",
         "the HPA controller was able to get the target's current scale".to_owned(),
     )];
+    // A custom autoscaler need not report conditions, so nothing else would clear this one.
+    if condition(&status.conditions, "ScalingActive").is_some_and(|active| active.reason == "InvalidDecision") {
+        conditions.push((
+            "ScalingActive",
+            true,
+            "ValidDecision",
+            "the autoscaler returned a valid decision".to_owned(),
+        ));
+    }
     conditions.extend(decision.conditions);
     let desired = decision.replicas.unwrap_or(target.spec_replicas);
     if desired == target.spec_replicas {

@@ -1,12 +1,17 @@
 //! The Job controller: runs pods until enough have succeeded or too many have failed. Each
 //! terminated pod counts exactly once, even if it is deleted: a finalizer keeps it until the
 //! status has recorded it. Source of the algorithm: Kubernetes `pkg/controller/job`.
+//!
+//! A Job with a queue label is a [typed background job](crate::jobs). It waits in `queues` for a free place, and `queued`
+//! has its additional rules.
 
 mod backoff;
 mod counts;
 mod failure;
 mod ownership;
 mod pods;
+mod queued;
+mod queues;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -19,9 +24,11 @@ use crate::controllers::{Moment, Note, Outcome, Reconciler};
 use crate::limits::pods_per_pass;
 use crate::snapshot::Snapshot;
 use counts::PodCounts;
+use queues::Queues;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_domain::jobs;
 use steersman_domain::ports::Change;
 use steersman_domain::{JOB_TRACKING, Job, Key, Kind, Namespace, Object, Pod, Resource, Uid};
 use verdict::Verdict;
@@ -44,6 +51,7 @@ struct JobState {
 #[derive(Clone, Debug, Default)]
 pub struct Jobs {
     states: BTreeMap<Key, JobState>,
+    queues: Queues,
 }
 
 impl Reconciler for Jobs {
@@ -76,21 +84,35 @@ impl Reconciler for Jobs {
     }
 
     fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, now: Moment) -> Outcome {
+        self.queues.touch(key);
         let Some(job) = snapshot.get::<Job>(&key.namespace, &key.name) else {
             self.states.remove(key);
+            self.queues.leave(key);
             return release_orphans(snapshot, key);
         };
         if !job.spec.managed_by.is_empty() && job.spec.managed_by != CONTROLLER_NAME {
+            self.queues.leave(key);
             return explained(&format!("managed by {}", job.spec.managed_by));
         }
-        let states = self.states.entry(key.clone()).or_default();
-        if states.uid != job.metadata.uid {
-            *states = JobState { uid: job.metadata.uid.clone(), ..JobState::default() };
+        let state = self.states.entry(key.clone()).or_default();
+        if state.uid != job.metadata.uid {
+            let previous = std::mem::replace(state, JobState { uid: job.metadata.uid.clone(), ..JobState::default() });
+            self.queues.leave(key);
+            // The Job was deleted and recreated since the last pass.
+            if snapshot.controlled::<Pod>(&previous.uid).any(|pod| is_tracked(pod)) {
+                return release_orphans(snapshot, key);
+            }
         }
         if let Some(end) = job.finished() {
-            return sync_finished(job, end.last_transition_time, snapshot, now);
+            let is_expired = self.queues.finish(job, end.kind == "Complete");
+            return sync_finished(job, is_expired, snapshot, now);
         }
-        ownership::plan(job, snapshot).unwrap_or_else(|| JobPass { job, key, snapshot, now }.sync(states))
+        let pass = JobPass { job, key, snapshot, now };
+        ownership::plan(job, snapshot).unwrap_or_else(|| pass.sync(state, &mut self.queues))
+    }
+
+    fn follow_ups(&mut self, snapshot: &Snapshot) -> Vec<Key> {
+        self.queues.advance(snapshot)
     }
 
     fn answered(&mut self, key: &Key, error: Option<&ApiError>) {
@@ -124,7 +146,7 @@ fn is_tracked(pod: &Pod) -> bool {
 /// Releases the pods of a deleted Job, which need not be counted.
 fn release_orphans(snapshot: &Snapshot, key: &Key) -> Outcome {
     let mut outcome = Outcome::default();
-    for pod in snapshot.in_namespace::<Pod>(&key.namespace) {
+    for pod in snapshot.with_finalizers(&key.namespace).filter_map(Pod::from_object) {
         let owner = pod.metadata.controller().filter(|o| o.kind == "Job" && o.name == key.name);
         if is_tracked(pod) && owner.is_some() && snapshot.manager::<Job>(&pod.metadata).is_none() {
             outcome.why.push(format!("releasing its pod {}", pod.metadata.name));
@@ -134,26 +156,46 @@ fn release_orphans(snapshot: &Snapshot, key: &Key) -> Outcome {
     outcome
 }
 
-/// Handles a finished Job: releases its pods, and deletes it after `ttlSecondsAfterFinished`.
-fn sync_finished(job: &Arc<Job>, ended: Option<steersman_domain::Time>, snapshot: &Snapshot, now: Moment) -> Outcome {
+/// Handles a finished Job: releases its pods, and deletes it after `ttlSecondsAfterFinished` or once its queue has
+/// expired it.
+fn sync_finished(job: &Arc<Job>, is_expired: bool, snapshot: &Snapshot, now: Moment) -> Outcome {
     let mut outcome = explained("finished");
     let tracked = snapshot.controlled::<Pod>(&job.metadata.uid).filter(|pod| is_tracked(pod));
     outcome.writes.extend(tracked.map(|pod| release(pod)));
-    let Some(ttl) = job.spec.ttl_seconds_after_finished.filter(|_| !job.metadata.is_deleting()) else { return outcome };
-    let due = ended.unwrap_or(now.time).after(Duration::from_secs(u64::try_from(ttl).unwrap_or(0)));
-    if due > now.time {
-        outcome.why.push(format!("will be deleted {ttl} s after it finished"));
-        outcome.requeue_after(due.since(now.time));
-    } else {
-        let options = DeleteOptions {
-            uid: Some(job.metadata.uid.clone()),
-            resource_version: Some(job.metadata.resource_version),
-            ..DeleteOptions::default()
-        };
-        outcome.why.push(format!("finished {ttl} s ago: deleting it"));
-        outcome.writes.push(Write::Delete(job.key(), options));
+    if job.metadata.is_deleting() {
+        return outcome;
     }
+    if is_expired {
+        outcome.why.push("its queue keeps only the most recent finished jobs: deleting it".into());
+    } else {
+        let Some(ttl) = job.spec.ttl_seconds_after_finished else { return outcome };
+        let ended = job.finished().and_then(|end| end.last_transition_time);
+        let due = ended.unwrap_or(now.time).after(Duration::from_secs(u64::try_from(ttl).unwrap_or(0)));
+        if due > now.time {
+            outcome.why.push(format!("will be deleted {ttl} s after it finished"));
+            outcome.requeue_after(due.since(now.time));
+            return outcome;
+        }
+        outcome.why.push(format!("finished {ttl} s ago: deleting it"));
+    }
+    let options = DeleteOptions {
+        uid: Some(job.metadata.uid.clone()),
+        resource_version: Some(job.metadata.resource_version),
+        ..DeleteOptions::default()
+    };
+    outcome.writes.push(Write::Delete(job.key(), options));
     outcome
+}
+
+/// What a pass needs from the Job's queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Demand {
+    /// The Job does not need another pod now.
+    None,
+    /// The Job is waiting for a free place.
+    Waiting,
+    /// The Job has a place, and is creating its pod.
+    Admitted,
 }
 
 /// Input of a decision about a Job.
@@ -165,20 +207,30 @@ struct JobPass<'a> {
 }
 
 impl JobPass<'_> {
-    fn sync(&self, state: &mut JobState) -> Outcome {
+    fn sync(&self, state: &mut JobState, queues: &mut Queues) -> Outcome {
         let mut outcome = Outcome::default();
         let mut counts = PodCounts::of(self.job, self.snapshot);
         outcome.writes.extend(counts.to_release.iter().map(|pod| release(pod)));
         let verdict = verdict::verdict(self.job, &counts, self.now, &mut outcome);
+        let mut demand = Demand::None;
         if !self.job.metadata.is_deleting() {
             match &verdict {
                 Verdict::Failed(_) => self.delete_active(&mut counts, false, &mut outcome),
                 Verdict::Succeeded(_) => self.delete_active(&mut counts, true, &mut outcome),
                 Verdict::Running if self.job.is_suspended() => self.delete_active(&mut counts, true, &mut outcome),
-                Verdict::Running => self.manage(state, &mut counts, &mut outcome),
+                Verdict::Running => demand = self.manage(state, queues, &mut counts, &mut outcome),
             }
         }
-        status::report(self, &counts, &verdict, &mut outcome);
+        if demand == Demand::None {
+            queues.leave(self.key);
+        }
+        // A queued Job starts with its first pod. Until then it has nothing to report, which saves a write per job.
+        if demand == Demand::None || self.job.status.start_time.is_some() {
+            status::report(self, &counts, &verdict, &mut outcome);
+        }
+        if jobs::omits_normal_events(&self.job.metadata) {
+            outcome.notes_of_writes.retain(|(_, note)| note.is_warning);
+        }
         outcome
     }
 
@@ -195,14 +247,27 @@ impl JobPass<'_> {
         if uncounted && is_tracked(pod) {
             outcome.writes.push(release(pod));
         }
-        let options = DeleteOptions { uid: Some(pod.metadata.uid.clone()), ..DeleteOptions::default() };
+        let options = DeleteOptions {
+            uid: Some(pod.metadata.uid.clone()),
+            grace_period_seconds: jobs::is_cancelled(self.job).then_some(queued::CANCEL_GRACE_SECS),
+            ..DeleteOptions::default()
+        };
         let note = self.note(false, "SuccessfulDelete", format!("Deleted pod: {}", pod.metadata.name));
         outcome.write_with_event(Write::Delete(pod.key(), options), note);
     }
 
     /// Creates or deletes pods until the desired number runs.
-    fn manage(&self, state: &mut JobState, counts: &mut PodCounts<'_>, outcome: &mut Outcome) {
-        state.names.skip_observed(self.snapshot, &self.key.namespace);
+    fn manage(
+        &self,
+        state: &mut JobState,
+        queues: &mut Queues,
+        counts: &mut PodCounts<'_>,
+        outcome: &mut Outcome,
+    ) -> Demand {
+        if state.names.skip_observed(self.snapshot, &self.key.namespace) {
+            // The new pod now holds the place that the Job was admitted to.
+            queues.leave(self.key);
+        }
         let surplus = counts.surplus(self.job);
         if !surplus.is_empty() {
             outcome.why.push(format!("deleting {} surplus pods", surplus.len()));
@@ -211,7 +276,7 @@ impl JobPass<'_> {
                 counts.active.retain(|p| p.metadata.uid != pod.metadata.uid);
                 counts.terminating += 1;
             }
-            return;
+            return Demand::None;
         }
         let missing = counts.missing(self.job);
         let running = counts.active.len();
@@ -220,18 +285,35 @@ impl JobPass<'_> {
             outcome
                 .why
                 .push(format!("{running} pods running, {} succeeded, {} failed", counts.succeeded, counts.failed));
-            return;
+            return Demand::None;
         }
         if is_owner_gone(&self.job.metadata, self.snapshot) {
             outcome.why.push("its owner no longer exists: waiting for garbage collection".into());
-            return;
+            return Demand::None;
         }
         if self.snapshot.get::<Namespace>("", &self.key.namespace).is_some_and(|n| n.is_terminating()) {
             outcome.why.push(format!("{missing} pods are missing, but the namespace is terminating"));
-            return;
+            return Demand::None;
         }
-        // After a rejection, a single pod tests whether the cause is resolved.
-        let max = if state.last_error.is_some() { 1 } else { missing.min(MAX_CHANGES_PER_PASS) };
+        let wait = backoff::of_job(self.job, counts, self.now.time);
+        if wait > Duration::ZERO {
+            outcome.why.push(format!("{} pods failed: the next one is created in {wait:?}", counts.failed));
+            outcome.requeue_after(wait);
+            return Demand::None;
+        }
+        let demand = match queued::is_queued(self.job) {
+            false => Demand::None,
+            // The node of a force-deleted pod can still report a success until the pod is released.
+            true if !counts.to_release.is_empty() => return Demand::None,
+            true if queues.request(self.job) => Demand::Admitted,
+            true => {
+                outcome.why.push("its queue is at its concurrency limit: waiting for another job to finish".into());
+                return Demand::Waiting;
+            }
+        };
+        // After a rejection, a single pod tests whether the cause is resolved. A place in a queue is for one pod.
+        let is_single = state.last_error.is_some() || demand == Demand::Admitted;
+        let max = if is_single { 1 } else { missing.min(MAX_CHANGES_PER_PASS) };
         let max = max.min(pods_per_pass(&self.job.spec.template));
         let new_pods = pods::missing(self, &mut state.names, counts, max, outcome);
         if !new_pods.is_empty() {
@@ -241,6 +323,7 @@ impl JobPass<'_> {
             let note = self.note(false, "SuccessfulCreate", format!("Created pod: {}", pod.metadata.name));
             outcome.write_with_event(Write::Create(Object::Pod(Arc::new(pod))), note);
         }
+        demand
     }
 
     fn note(&self, is_warning: bool, reason: &'static str, message: String) -> Note {

@@ -17,8 +17,9 @@ pub(crate) struct PodNames {
 }
 
 impl PodNames {
-    /// Skips the names whose pods are in the snapshot.
-    pub(crate) fn skip_observed(&mut self, snapshot: &Snapshot, namespace: &str) {
+    /// Skips the names whose pods are in the snapshot. Returns whether there were any.
+    pub(crate) fn skip_observed(&mut self, snapshot: &Snapshot, namespace: &str) -> bool {
+        let pending = self.pending.len();
         let next = &mut self.next;
         self.pending.retain(|(number, name)| {
             let exists = snapshot.get::<Pod>(namespace, name).is_some();
@@ -27,6 +28,7 @@ impl PodNames {
             }
             !exists
         });
+        self.pending.len() < pending
     }
 
     /// Returns the next names that no pod has. Returns the same names until their pods are

@@ -4,7 +4,7 @@
 use super::{PodRuntimeState, SandboxState, Termination, VolumesState};
 use crate::pod::container_run::{ContainerPhase, ContainerRun, ProbeStates, Running};
 use crate::pod::deadlines::Deadline;
-use crate::pod::exits::{INTERRUPTED, REPLACED, container_id, terminated, unknown_exit};
+use crate::pod::exits::{INTERRUPTED, REPLACED, container_id, has_finished_work, terminated, unknown_exit};
 use crate::pod::next::EVICTION_GRACE_PERIOD;
 use crate::pod::observation::{Block, Observation, StartFailure};
 use crate::pod::roles::find_container;
@@ -13,7 +13,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 use steersman_domain::compose::{STOPPED, is_stopped};
 use steersman_domain::ports::ContainerRecord;
-use steersman_domain::{AlwaysI32, ContainerStateTerminated, Pod, Str, Time};
+use steersman_domain::{AlwaysI32, ContainerStateTerminated, Pod, RestartPolicy, Str, Time};
 
 /// Delay before a failed stop or removal is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
@@ -311,7 +311,8 @@ impl PodRuntimeState {
             is_replaced =
                 r.stopping && !terminating && (run.is_resized || image.is_some_and(|image| *image != r.image));
         }
-        if stopped {
+        let is_done = has_finished_work(handler, exit) && pod.spec.restart_policy != RestartPolicy::Always;
+        if stopped && !is_done {
             end.reason = INTERRUPTED.into();
         } else if is_replaced {
             end.reason = REPLACED.into();

@@ -30,7 +30,7 @@ impl ClusterBuilder {
     #[cfg(feature = "postgres")]
     pub(super) async fn connect_repositories(&mut self) -> Result<(), steersman_application::client::ApiError> {
         use steersman_application::client::ApiError;
-        let Some(url) = self.repositories_url.take() else { return Ok(()) };
+        let Some(url) = &self.repositories_url else { return Ok(()) };
         let connected = steersman_store::PostgresRepository::connect(&url.0).await;
         let repository =
             Arc::new(connected.map_err(|error| ApiError::Unavailable(format!("`repositories`: {error}")))?);

@@ -32,6 +32,7 @@ use server::Server;
 pub use servers_builder::ServersBuilder;
 use std::future::Future;
 use std::sync::Arc;
+use std::time::Duration;
 use steersman_domain::Str;
 use steersman_domain::ports::{Consensus, Membership};
 use steersman_driver::api::Api;
@@ -45,7 +46,7 @@ use tokio::task::JoinHandle;
 /// `Cluster` dereferences to [`Handle`], so you can work with objects directly: `cluster.apply(…)`,
 /// `cluster.list::<Pod>(…)`, `cluster.until(…)`.
 ///
-/// Call [`Cluster::stop`] to shut down gracefully. Dropping the cluster behaves like a crash: everything in this
+/// Call [`Cluster::shutdown`] or [`Cluster::stop`] to exit gracefully. Dropping the cluster behaves like a crash: everything in this
 /// process stops immediately, and pod processes keep running. With the `testing` feature, both stopping and dropping
 /// panic if a mock adapter has a violated or unmet expectation.
 ///
@@ -140,15 +141,35 @@ impl Cluster {
         &self.functions.registry
     }
 
-    /// Shuts down gracefully. Pods stop first, within their grace period, followed by the nodes, the API and the
-    /// control loops.
+    /// Stops taking new jobs, waits up to `deadline` for the running ones to finish, and then stops the cluster like
+    /// [`Cluster::stop`]. Workers get the stop signal immediately, and are replaced on other hosts.
     ///
-    /// The Pod objects are kept, so the pods run again on the next start. If you drop the future, whatever is left
-    /// stops immediately.
+    /// A function that is still running at the deadline is dropped. Its job runs again, on another host or after a
+    /// restart, without using up an attempt. Queued jobs stay in the store, and you can keep submitting jobs until this
+    /// method returns. If the store is slow or unreachable, trying to record the last results can run past the deadline.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    /// let cluster = steersman::Cluster::builder().start().await?;
+    /// cluster.shutdown(std::time::Duration::from_secs(30)).await;
+    /// # Ok(()) }
+    /// ```
+    pub async fn shutdown(mut self, deadline: Duration) {
+        self.functions.drain.send_replace(Some(deadline));
+        wait_for_nodes(&mut self.nodes).await;
+        self.stop().await;
+    }
+
+    /// Stops the cluster. Pods get the stop signal and their grace period first, and then the nodes, the API and the
+    /// control loops stop. To let running jobs finish without a stop signal, use [`Cluster::shutdown`].
+    ///
+    /// A job that finishes within its grace period keeps its result. Other pods run again on the next start. If you drop
+    /// the future, whatever is left stops immediately.
     pub async fn stop(mut self) {
         self.stop_nodes.send_replace(Stop::StopPods);
         self.stop_all_nodes().await;
-        self.shutdown().await;
+        self.close().await;
     }
 
     /// Shuts down like [`Cluster::stop`], but if `force` completes first, kills the remaining pods and stops everything
@@ -161,7 +182,7 @@ impl Cluster {
             () = force => true,
         };
         if !forced {
-            return self.shutdown().await;
+            return self.close().await;
         }
         self.stop_nodes.send_replace(Stop::KillPods);
         if tokio::time::timeout(KILL_TIMEOUT, self.stop_all_nodes()).await.is_err() {
@@ -174,7 +195,7 @@ impl Cluster {
         self.stop_nodes.send_replace(Stop::LeavePods);
         self.server.leave_pods().await;
         wait_for_nodes(&mut self.nodes).await;
-        self.shutdown().await;
+        self.close().await;
     }
 
     /// Stops the provisioned nodes and waits for them. Cancel safe. A second call makes them kill
@@ -183,7 +204,7 @@ impl Cluster {
         tokio::join!(wait_for_nodes(&mut self.nodes), self.server.stop_nodes());
     }
 
-    async fn shutdown(&mut self) {
+    async fn close(&mut self) {
         if let Some(group) = &self.membership {
             // Before the shutdown, while the others still reach this server: they need its vote.
             group.resign().await;
@@ -191,6 +212,7 @@ impl Cluster {
         for task in &self.loops {
             task.abort();
         }
+        self.handle.mark_stopped();
         let leaves_pods = *self.stop_nodes.borrow() == Stop::LeavePods;
         self.server.close(leaves_pods).await;
         self.storage.release().await;
@@ -206,6 +228,7 @@ async fn wait_for_nodes(nodes: &mut [RunningNode]) {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
+        self.handle.mark_stopped();
         for node in &self.nodes {
             node.abort();
         }

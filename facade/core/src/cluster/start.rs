@@ -93,16 +93,31 @@ impl ClusterBuilder {
         core.counts_servers = self.consensus.is_none() && !self.shares_database();
         core.exempts_host = self.api_server.exempts_host;
         core.history = self.history;
+        core.loses_jobs = self.loses_jobs();
         core
     }
 
-    /// A data directory makes `container` the default runtime. Pods that name functions stay functions.
+    /// A data directory or simulated nodes change the default runtime, but a pod whose image is a function still runs that
+    /// function.
     fn with_function_images(&self, api: ApiBuilder) -> ApiBuilder {
-        if self.data_dir.is_none() || self.default_runtime.is_some() {
+        if !self.detects_functions() {
             return api;
         }
         let functions = self.functions.clone();
-        api.function_images(move |image| functions.names().iter().any(|name| name == image))
+        api.function_images(move |image| functions.contains(image))
+    }
+
+    pub(crate) fn detects_functions(&self) -> bool {
+        self.default_runtime.is_none() && self.pod_runtime() != "task"
+    }
+
+    /// Returns whether the `repositories` setting saves pods while their Jobs are kept in memory.
+    fn loses_jobs(&self) -> bool {
+        #[cfg(feature = "postgres")]
+        if self.repositories_url.is_some() {
+            return self.storage == Storage::Memory || self.storage == Storage::DataDir && self.data_dir.is_none();
+        }
+        false
     }
 
     /// Returns whether the objects are in a database, which other servers can use without joining this one.
@@ -151,13 +166,8 @@ pub(super) fn live_ports(
 /// Returns the functions of the host program.
 pub(super) fn functions(options: &ClusterBuilder, core: &Core) -> Functions {
     let spawner = Arc::new(TokioSpawner::new(tokio::runtime::Handle::current()));
-    let functions = Functions::new(
-        options.functions.clone(),
-        core.host_client(),
-        core.clock.clone(),
-        core.entropy.clone(),
-        spawner,
-    );
+    let handle = core.handle(core.host_client(), spawner.clone());
+    let functions = Functions::new(options.functions.clone(), handle, core.entropy.clone(), spawner);
     core.meters.add(Arc::new(functions.board.clone()));
     functions
 }
@@ -206,7 +216,7 @@ impl Cluster {
         server: Server,
     ) -> Self {
         Cluster {
-            handle: core.handle(name.clone(), Some(functions.board.clone())),
+            handle: core.with_diagnosis(functions.handle.clone(), name.clone()),
             api: core.api.clone(),
             consensus: core.consensus.clone(),
             membership: None,

@@ -7,7 +7,7 @@ mod explain;
 mod own_thread;
 mod servers;
 
-use crate::handle::ServerHealth;
+use crate::handle::{LocalCluster, ServerHealth};
 use crate::history::HistoryLimits;
 use crate::options::controllers::ControllerChoice;
 use crate::{Autoscaling, Handle, Healing, Scheduling};
@@ -37,9 +37,8 @@ use steersman_driver::scheduler::{self, Records, SchedulerCore, SchedulerMeter};
 use steersman_driver::spawner::Task;
 use steersman_driver::supervision::Supervisor;
 use steersman_driver::volume_jobs::VolumeJobs;
-use steersman_functions::Switchboard;
 use steersman_store::WriteThroughStore;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
 /// The users whose writes are those of the controllers and of the scheduler.
 pub(crate) const CONTROLLER_USER: &str = "system:kube-controller-manager";
@@ -108,6 +107,8 @@ pub(crate) struct Core {
     pub(crate) exempts_host: bool,
     /// True for the mirror of another cluster, which runs no controllers.
     pub(crate) is_mirror: bool,
+    /// True if the host program saves pods in a database, but keeps their Jobs in memory.
+    pub(crate) loses_jobs: bool,
     /// Metrics of this process.
     pub(crate) meters: Meters,
     pub(crate) supervisor: Supervisor,
@@ -180,6 +181,7 @@ impl Core {
             counts_servers: true,
             exempts_host: false,
             is_mirror: false,
+            loses_jobs: false,
             meters,
             supervisor,
             repositories,
@@ -207,11 +209,21 @@ impl Core {
         self.server.client(User::new("system:steersman", &[]).into())
     }
 
-    /// Returns the handle of the host program. `server` names this server in findings.
-    pub(crate) fn handle(&self, server: Str, board: Option<Switchboard>) -> Handle {
+    /// Returns a new handle that uses `client`. The host program and its functions get clones of it.
+    pub(crate) fn handle(&self, client: Arc<dyn Client>, spawner: Arc<dyn Spawner>) -> Handle {
+        Handle::over(client, self.clock.clone()).with_local(LocalCluster {
+            api: self.api.clone(),
+            entropy: self.entropy.clone(),
+            spawner,
+            is_stopped: watch::Sender::new(false),
+            loses_jobs: self.loses_jobs,
+        })
+    }
+
+    /// Lets a handle diagnose this server too. `server` is its name in findings.
+    pub(crate) fn with_diagnosis(&self, handle: Handle, server: Str) -> Handle {
         let health =
             ServerHealth { server, supervisor: self.supervisor.clone(), repositories: self.repositories.clone() };
-        let handle = Handle::new(self.host_client(), self.clock.clone(), board);
         handle.with_reader(Arc::new(ServerReader::new(self.server.clone()))).with_health(health)
     }
 
@@ -326,11 +338,11 @@ impl Core {
     }
 
     pub(crate) fn run_scheduler(&self, client: Arc<dyn Client>, entropy: Arc<dyn Entropy>) -> Task {
-        let Scheduling { scheduler, profiles, .. } = self.scheduling.clone();
+        let Scheduling { scheduler, profiles, is_custom } = self.scheduling.clone();
         let context = SchedulingContext::new(profiles, &self.config.default_runtime);
         let core = SchedulerCore::new(scheduler, context, self.records.clone(), self.clock.clone(), entropy);
         let core = core.with_meter(self.scheduler_meter.clone());
-        let core = core.rebalancing(self.settings.rebalancing);
+        let core = core.rebalancing(self.settings.rebalancing).custom(is_custom);
         Box::pin(scheduler::run(core, client, self.clock.clone()))
     }
 

@@ -1,5 +1,5 @@
 //! Runs functions as pods. You register a function by name, run it in pods that use the `task` runtime, and send it
-//! messages by pod or Service name.
+//! messages by pod or Service name. For background jobs and workers, start with [`jobs`](crate::jobs) instead.
 //!
 //! ```
 //! use steersman::functions::Context;
@@ -25,22 +25,25 @@ mod joined;
 pub mod workers;
 
 use crate::Handle;
-use std::any::Any;
+use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Selection};
+use steersman_application::jobs::function_container;
 use steersman_domain::AddressRange;
-use steersman_domain::ports::{Change, Clock, Entropy, Scope};
-use steersman_domain::{EndpointSlice, Kind, Object, Service, Str};
+use steersman_domain::ports::{Change, Clock, Entropy, Runtime, Scope};
+use steersman_domain::{Container, EndpointSlice, Kind, Object, Service, Str};
+use steersman_driver::node_agent::HostFunctions;
 use steersman_driver::spawner::{Spawner, Task};
 pub use steersman_functions::{
     Address, Balance, BoxError, HANG_AFTER, MAILBOX, Message, Outcome, PodIdentity, RegisterError, Reply, Switchboard,
     Worker, block_on,
 };
 use steersman_functions::{TaskConfig, TaskRuntime};
+use tokio::sync::watch;
 
 /// The context of a running function.
 ///
@@ -87,6 +90,24 @@ pub(crate) const ADDRESSES: AddressRange = AddressRange { first: Ipv4Addr::new(1
 /// Delay before the objects are listed again after an API error.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
+/// Returns a container that runs a function with these parameters, for use in a pod or workload that you build yourself.
+///
+/// Kubernetes expands `$$` and `$(NAME)` in a container's `args`. This function escapes them, so the parameters arrive
+/// unchanged.
+///
+/// ```
+/// let container = steersman::functions::container("greet", &"$(HOME)")?;
+/// assert_eq!(container.image, "greet");
+/// assert_eq!(container.args, [r#""$$(HOME)""#]);
+/// # Ok::<(), serde_json::Error>(())
+/// ```
+///
+/// # Errors
+/// Fails if the parameters cannot be converted to JSON.
+pub fn container(function: &str, parameters: &impl Serialize) -> Result<Container, serde_json::Error> {
+    Ok(function_container(function, &serde_json::to_string(parameters)?))
+}
+
 /// Access to the cluster from within a function, through its [`Context`].
 pub trait InCluster {
     /// Returns an API client for the cluster that is running the function.
@@ -120,10 +141,14 @@ struct Host(Handle);
 pub(crate) struct Functions {
     pub(crate) registry: Registry,
     pub(crate) board: Switchboard,
-    host: Arc<dyn Any + Send + Sync>,
-    client: Arc<dyn Client>,
-    clock: Arc<dyn Clock>,
+    /// The handle that functions get. It can send messages to other functions.
+    pub(crate) handle: Handle,
+    /// Drains all nodes in this process.
+    pub(crate) drain: DrainSender,
 }
+
+/// Set to a deadline to make agents finish their running jobs and then stop.
+pub(crate) type DrainSender = watch::Sender<Option<Duration>>;
 
 /// The environment of a function runtime on one node.
 pub(crate) struct FunctionEnvironment {
@@ -139,14 +164,18 @@ pub(crate) struct FunctionEnvironment {
 impl Functions {
     pub(crate) fn new(
         registry: Registry,
-        client: Arc<dyn Client>,
-        clock: Arc<dyn Clock>,
+        handle: Handle,
         entropy: Arc<dyn Entropy>,
         spawner: Arc<dyn Spawner>,
     ) -> Self {
-        let board = Switchboard::new(clock.clone(), entropy, spawner);
-        let host = Arc::new(Host(Handle::new(client.clone(), clock.clone(), Some(board.clone()))));
-        Functions { registry, board, host, client, clock }
+        let board = Switchboard::new(handle.clock(), entropy, spawner);
+        Functions { registry, handle: handle.with_board(board.clone()), board, drain: watch::Sender::new(None) }
+    }
+
+    /// Returns the link from an agent with these runtimes to the job types and worker types, and to `drain`.
+    pub(crate) fn for_agent(&self, runtimes: &[Arc<dyn Runtime>], drain: &DrainSender) -> HostFunctions {
+        let runs_functions = runtimes.iter().any(|runtime| runtime.handler() == "task");
+        HostFunctions { names: runs_functions.then(|| self.registry.typed_names()), drain: Some(drain.subscribe()) }
     }
 
     /// Creates the function runtime of a node.
@@ -157,7 +186,7 @@ impl Functions {
             clock: env.clock,
             entropy: env.entropy,
             spawner: env.spawner,
-            host: self.host.clone(),
+            host: Arc::new(Host(self.handle.clone())),
             addresses: env.addresses,
             scratch: env.scratch,
             live: env.live,
@@ -172,7 +201,7 @@ impl Functions {
             loop {
                 if let Err(error) = this.list_and_watch().await {
                     tracing::debug!(%error, "watch of function Services failed, listing again");
-                    this.clock.sleep(RETRY_INTERVAL).await;
+                    this.handle.clock().sleep(RETRY_INTERVAL).await;
                 }
             }
         })
@@ -181,13 +210,14 @@ impl Functions {
     async fn list_and_watch(&self) -> Result<(), ApiError> {
         let mut routes = Routes::default();
         let mut watches = Vec::new();
+        let client = self.handle.client();
         for kind in [Kind::Service, Kind::EndpointSlice] {
             let selection = Selection { scope: Scope::kind(kind), ..Selection::default() };
-            let page = self.client.list(&selection).await?;
+            let page = client.list(&selection).await?;
             for stored in &page.items {
                 routes.put(&stored.object);
             }
-            watches.push(self.client.watch(&selection, page.revision).await?);
+            watches.push(client.watch(&selection, page.revision).await?);
         }
         let [services, slices] = &mut watches[..] else { return Ok(()) };
         routes.publish(&self.board);

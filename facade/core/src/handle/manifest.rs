@@ -61,6 +61,12 @@ pub(crate) fn with_defaults(object: &Object) -> Result<Object, ApiError> {
     Object::from_value(kind, value).map_err(|error| invalid(error.to_string()))
 }
 
+/// Like [`with_defaults`], for a typed object.
+pub(crate) fn typed_with_defaults<T: steersman_domain::Resource>(object: T) -> Result<T, ApiError> {
+    let object = with_defaults(&T::into_object(Arc::new(object)))?;
+    Ok(T::clone(T::from_object(&object).expect("filling in defaults keeps the kind")))
+}
+
 fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }

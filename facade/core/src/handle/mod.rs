@@ -3,8 +3,10 @@
 
 mod diagnosis;
 mod healing;
+mod job_templates;
 #[cfg(feature = "kube")]
 mod kube;
+mod local;
 mod manifest;
 mod query;
 mod timeout;
@@ -12,8 +14,9 @@ mod waits;
 mod watch;
 
 pub(crate) use diagnosis::ServerHealth;
+pub(crate) use local::LocalCluster;
 pub use manifest::ApplyError;
-pub(crate) use manifest::with_defaults;
+pub(crate) use manifest::{typed_with_defaults, with_defaults};
 pub use query::Query;
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client, DeleteOptions, Part, Write, WriteOptions};
@@ -21,6 +24,7 @@ use steersman_domain::ports::{Clock, MessageError, Recipient};
 use steersman_domain::{Key, MetricReport, Resource, Stored};
 use steersman_functions::{Address, Switchboard};
 pub use timeout::{Timeout, WaitError};
+use watch::Follower;
 pub use watch::{Watch, WatchEvent};
 
 /// Field manager of writes, as it appears in the metadata of objects and in conflicts.
@@ -30,11 +34,12 @@ pub(crate) const FIELD_MANAGER: &str = "steersman";
 /// another writer made progress.
 const MAX_ATTEMPTS: usize = 20;
 
-/// A handle to a cluster. Use it to read, write and watch objects, wait for conditions, and send messages to functions.
+/// A handle to a cluster. Use it to submit jobs, to read, write and watch objects, to wait for conditions, and to send
+/// messages to functions.
 ///
 /// [`Cluster`](crate::Cluster) and [`SimulatedCluster`](crate::simulation::SimulatedCluster) both dereference to
 /// `Handle`. Clones are cheap and refer to the same cluster. A handle can outlive its cluster: it can still read and
-/// write objects, but no controller will act on them.
+/// write objects, but no controller will act on them, so waits fail instead of blocking.
 ///
 /// Naming follows the Kubernetes API. An empty namespace means `default`, and cluster-scoped objects such as nodes have
 /// no namespace. The object types come from [`domain`](crate::domain), and they preserve any fields they don't model.
@@ -61,6 +66,7 @@ pub struct Handle {
     reader: Option<Arc<dyn steersman_diagnosis::Reader + Send>>,
     /// `None` for a cluster in another process.
     health: Option<ServerHealth>,
+    shared: Arc<local::Shared>,
 }
 
 impl std::fmt::Debug for Handle {
@@ -88,14 +94,14 @@ pub(crate) fn options() -> WriteOptions {
 }
 
 impl Handle {
-    pub(crate) fn new(client: Arc<dyn Client>, clock: Arc<dyn Clock>, board: Option<Switchboard>) -> Self {
-        Handle { client, clock, board, reader: None, health: None }
+    pub(crate) fn with_board(self, board: Switchboard) -> Self {
+        Handle { board: Some(board), ..self }
     }
 
     /// Creates a handle to a cluster in another process, using any API client. The handle cannot send messages to
     /// functions.
     pub fn over(client: Arc<dyn Client>, clock: Arc<dyn Clock>) -> Self {
-        Handle::new(client, clock, None)
+        Handle { client, clock, board: None, reader: None, health: None, shared: Arc::default() }
     }
 
     /// Returns the untyped API client.
@@ -345,7 +351,7 @@ impl Handle {
     /// # Errors
     /// Returns [`ApiError::BadRequest`] if a selector is invalid.
     pub fn watch<T: Resource>(&self, query: &Query) -> Result<Watch<T>, ApiError> {
-        Ok(Watch::new(self.client.clone(), query.selection::<T>()?))
+        Ok(Watch::new(Follower::new(self.clone(), query.selection::<T>()?)))
     }
 
     /// Returns the address of a pod (`NAME` or `pod/NAME`) or a Service (`service/NAME`) whose pods

@@ -1,6 +1,6 @@
 //! Waiting for an object, or the whole cluster, to reach a given state.
 
-use super::{Handle, Query, WaitError, Watch, key};
+use super::{Follower, Handle, Query, WaitError, key};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Selection};
@@ -28,7 +28,7 @@ impl Handle {
     ///
     /// # Errors
     /// Returns [`WaitError::Timeout`] if time runs out, with the condition and the cluster's last state. Returns
-    /// [`WaitError::Api`] if the API is unavailable.
+    /// [`WaitError::Api`] if the API is unavailable or the cluster has stopped.
     pub async fn wait_for<T: Resource>(
         &self,
         (namespace, name): (&str, &str),
@@ -36,9 +36,10 @@ impl Handle {
         condition: impl Fn(Option<&T>) -> bool,
     ) -> Result<Option<Arc<T>>, WaitError> {
         let key = key::<T>(namespace, name);
-        let deadline = self.clock.monotonic() + timeout;
+        let deadline = self.clock.monotonic().saturating_add(timeout);
         let query = Query::namespace(&key.namespace);
-        let mut watch: Watch<T> = self.watch(&query.field(&format!("metadata.name={name}")))?;
+        let selection = query.field(&format!("metadata.name={name}")).selection::<T>()?;
+        let mut watch = Follower::<T>::new(self.clone(), selection);
         loop {
             let remaining = deadline.saturating_sub(self.clock.monotonic());
             watch.ensure_listed().await?;
@@ -112,7 +113,7 @@ impl Handle {
         timeout: Duration,
         condition: impl Fn(&Snapshot) -> bool,
     ) -> Result<Snapshot, WaitError> {
-        let deadline = self.clock.monotonic() + timeout;
+        let deadline = self.clock.monotonic().saturating_add(timeout);
         loop {
             let mut snapshot = self.snapshot().await?;
             let mut changes = self.client.watch(&Selection::default(), snapshot.revision()).await?;
@@ -124,6 +125,7 @@ impl Handle {
                 let changed = tokio::select! {
                     biased;
                     changed = changes.next() => changed,
+                    error = self.shared.stopped() => return Err(error.into()),
                     () = self.clock.sleep(remaining) => return Err(self.timeout(description, timeout, &snapshot).into()),
                 };
                 match changed {

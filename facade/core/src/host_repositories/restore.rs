@@ -8,7 +8,9 @@ use steersman_application::client::ApiError;
 use steersman_application::controllers::LOST_OWNER;
 use steersman_domain::ports::{Entropy, ListQuery, Op, Store, Txn};
 use steersman_domain::validate::validate_update;
-use steersman_domain::{Key, Kind, Namespace, NodeLedger, Object, Resource, Revision, Str, Time, Uid, ledger, quota};
+use steersman_domain::{
+    JOB_TRACKING, Key, Kind, Namespace, NodeLedger, Object, Resource, Revision, Str, Time, Uid, ledger, quota,
+};
 
 type Objects = BTreeMap<Key, Object>;
 
@@ -98,6 +100,10 @@ fn drop_lost_owners(old: &Objects, new: &mut Objects) {
             metadata.annotations.insert(LOST_OWNER, lost);
         }
         metadata.owner_references.retain(|owner| is_kept(&owner.uid));
+        // Only a pod's Job removes this finalizer. This also repairs pods that lost their Job in an earlier restart.
+        if metadata.controller().is_none() {
+            metadata.finalizers.retain(|finalizer| finalizer != JOB_TRACKING);
+        }
     }
 }
 

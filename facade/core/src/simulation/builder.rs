@@ -78,6 +78,8 @@ pub struct SimulationBuilder {
     provisioned: bool,
     functions: Option<Registry>,
     default_runtime: Str,
+    /// True if a pod whose images are all functions gets the `task` runtime instead of the default.
+    pub(super) detects_functions: bool,
     pub(super) exempts_host: bool,
     pub(super) history: HistoryLimits,
     pub(super) controllers: ControllerChoice,
@@ -122,6 +124,7 @@ impl SimulationBuilder {
             provisioned: false,
             functions: None,
             default_runtime: "simulated".into(),
+            detects_functions: true,
             exempts_host: false,
             history: HistoryLimits::default(),
             controllers: ControllerChoice::default(),
@@ -303,10 +306,12 @@ impl SimulationBuilder {
         self
     }
 
-    /// Sets the runtime for pods that don't specify a `runtimeClassName`. Defaults to `simulated`.
+    /// Sets the runtime for pods that don't specify a `runtimeClassName`. By default, a pod uses `task` if all of
+    /// its images are registered functions, and `simulated` otherwise.
     #[must_use]
     pub fn default_runtime(mut self, handler: &str) -> Self {
         self.default_runtime = handler.into();
+        self.detects_functions = false;
         self
     }
 

@@ -250,7 +250,7 @@ impl SimulatedCluster {
         timeout: Duration,
         condition: impl Fn(&Snapshot) -> bool,
     ) -> Result<Snapshot, Timeout> {
-        let deadline = self.now() + timeout;
+        let deadline = self.now().saturating_add(timeout);
         loop {
             // Subscribed before the check, so that no commit in between is missed.
             let committed = self.0.recorder.committed.notified();
@@ -281,7 +281,7 @@ impl SimulatedCluster {
     /// # Errors
     /// Returns [`Timeout`] if the cluster keeps writing.
     pub async fn wait_until_idle(&self, quiet: Duration, timeout: Duration) -> Result<(), Timeout> {
-        let deadline = self.now() + timeout;
+        let deadline = self.now().saturating_add(timeout);
         loop {
             let before = self.0.recorder.len();
             self.sleep(quiet).await;
@@ -374,6 +374,12 @@ impl SimulatedCluster {
     /// Kills a machine's agent. Its pods keep running unsupervised.
     pub fn kill_agent(&self, node: &str) -> Result<(), FaultError> {
         self.0.nodes.kill_agent(node)
+    }
+
+    /// Shuts down a machine gracefully, as [`Cluster::shutdown`](crate::Cluster::shutdown) does for a host. Use
+    /// [`return_node`](Self::return_node) to start it again.
+    pub async fn shutdown_node(&self, node: &str, deadline: Duration) -> Result<(), FaultError> {
+        self.0.nodes.shutdown(node, deadline).await
     }
 
     /// Stops all agents, after their pods have ended within their grace periods.

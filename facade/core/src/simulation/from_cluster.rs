@@ -45,6 +45,7 @@ impl ClusterBuilder {
     pub fn simulated_time(self, seed: u64) -> SimulationBuilder {
         let needs_machine = self.needs_machine();
         let mut builder = Simulation::builder().seed(seed).default_runtime(&self.pod_runtime());
+        builder.detects_functions = self.detects_functions();
         builder.exempts_host = self.api_server.exempts_host;
         builder.history = self.history;
         builder.controllers = self.controllers.clone();

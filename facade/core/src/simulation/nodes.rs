@@ -4,6 +4,7 @@
 use super::Resources;
 use super::link::NetworkLink;
 use super::linked_agent::LinkedAgent;
+use crate::functions::{DrainSender, Functions};
 use crate::nodes::adapters::NodeAdapters;
 use crate::nodes::declared::SimulatedNode;
 use std::collections::BTreeMap;
@@ -19,8 +20,8 @@ use steersman_domain::ports::{
 use steersman_domain::{NodeAddress, Str};
 use steersman_driver::api::logs::{LogRegistry, LogSource};
 use steersman_driver::node_agent::{
-    Agent, AgentConfig, AgentPorts, NoTraffic, SimulatedConfig, SimulatedDirectories, SimulatedLife, SimulatedRuntime,
-    Stop,
+    Agent, AgentConfig, AgentPorts, HostFunctions, NoTraffic, SimulatedConfig, SimulatedDirectories, SimulatedLife,
+    SimulatedRuntime, Stop,
 };
 use steersman_driver::spawner::{SpawnHandle, Spawner};
 use steersman_driver::virtual_time::{SeededRng, TaskSpawner, VirtualClock};
@@ -94,6 +95,7 @@ pub(super) struct SharedNodeConfig {
     /// Handlers of other runtimes whose pods are simulated, too.
     pub(super) stands_in_for: Vec<&'static str>,
     pub(super) adapters: NodeAdapters,
+    pub(super) functions: Option<Functions>,
 }
 
 struct Machine {
@@ -104,13 +106,20 @@ struct Machine {
     runtimes: Vec<Arc<dyn Runtime>>,
     /// The disk, which survives a power loss.
     directories: Arc<SimulatedDirectories>,
-    /// Dropping the sender, or aborting the task, leaves the pods running.
-    agent: Option<(watch::Sender<Stop>, SpawnHandle)>,
+    agent: Option<RunningAgent>,
     first_address: Ipv4Addr,
     /// The provisioner's state of the machine. `None`: the machine is not provisioned.
     provisioned: Option<ProvisionerState>,
     /// Number of starts by the provisioner that are still to fail.
     failing_starts: u32,
+}
+
+/// A machine's agent. Dropping it leaves the pods running.
+struct RunningAgent {
+    /// Closed once the agent has exited.
+    stop: watch::Sender<Stop>,
+    drain: DrainSender,
+    _task: SpawnHandle,
 }
 
 /// A provisioned machine.
@@ -259,8 +268,14 @@ impl Nodes {
             directories: Some(machine.directories.clone()),
         };
         let name = machine.config.node_name.clone();
+        let drain = DrainSender::new(None);
+        let functions = match &self.shared.functions {
+            Some(functions) => functions.for_agent(&ports.runtimes, &drain),
+            None => HostFunctions { names: None, drain: Some(drain.subscribe()) },
+        };
         let agent =
             Agent::with_monitors(machine.config.clone(), ports, &|monitor| self.shared.adapters.monitor(monitor))
+                .with_functions(functions)
                 .with_key_generator(Arc::new(SimulatedCryptography));
         let alive = Arc::new(());
         let linked =
@@ -273,7 +288,7 @@ impl Nodes {
             agent.run(stopped).await;
             drop(alive);
         });
-        machine.agent = Some((stop, self.shared.spawner.spawn("agent", task)));
+        machine.agent = Some(RunningAgent { stop, drain, _task: self.shared.spawner.spawn("agent", task) });
     }
 
     fn with<T>(&self, node: &str, act: impl FnOnce(&mut Machine) -> T) -> Result<T, FaultError> {
@@ -366,9 +381,26 @@ impl Nodes {
         self.with(node, |machine| self.mark_ended(machine, "was killed"))
     }
 
+    /// Drains a machine's agent, and waits for it to exit.
+    pub(super) async fn shutdown(&self, node: &str, deadline: Duration) -> Result<(), FaultError> {
+        let stop = self.with(node, |machine| {
+            let agent = machine.agent.as_ref()?;
+            agent.drain.send_replace(Some(deadline));
+            Some(agent.stop.clone())
+        })?;
+        let Some(stop) = stop else { return Ok(()) };
+        stop.closed().await;
+        self.with(node, |machine| {
+            // The test may have replaced the agent in the meantime.
+            if machine.agent.as_ref().is_some_and(|agent| agent.stop.same_channel(&stop)) {
+                self.mark_ended(machine, "was shut down");
+            }
+        })
+    }
+
     pub(super) async fn stop_agents(&self) {
         let agents: Vec<_> =
-            self.lock().values().filter_map(|machine| machine.agent.as_ref()).map(|(stop, _)| stop.clone()).collect();
+            self.lock().values().filter_map(|machine| machine.agent.as_ref()).map(|agent| agent.stop.clone()).collect();
         for agent in &agents {
             agent.send_replace(Stop::StopPods);
         }

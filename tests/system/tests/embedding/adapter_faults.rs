@@ -112,7 +112,7 @@ async fn a_pod_that_makes_the_scheduler_panic_holds_up_no_other() {
     let is_broken = Arc::new(AtomicBool::new(true));
     let switch = is_broken.clone();
     let scheduler = Faulty(move |name: &str| assert!(name != "bad" || !switch.load(Ordering::Relaxed), "a bad pod"));
-    let builder = builder().scheduling(Scheduling::default().scheduler(Arc::new(scheduler)));
+    let builder = builder().scheduling(Scheduling::default().batch_scheduler(Arc::new(scheduler)));
     let cluster = builder.start().await.expect("starts");
     // The node has room for one of them, so the failed placement must not count.
     cluster.apply(&format!("{}\n---\n{}", pod("bad", 20), pod("good", 20))).await.expect("applied");
@@ -161,7 +161,7 @@ async fn decisions_that_block_stop_neither_the_api_nor_other_controllers_nor_the
             }
         }))
     };
-    let builder = builder().scheduling(Scheduling::default().scheduler(blocking(&["stuck"])));
+    let builder = builder().scheduling(Scheduling::default().batch_scheduler(blocking(&["stuck"])));
     let builder = builder.autoscaling(Autoscaling::default().scaler(blocking(&["web"])));
     let cluster = builder.healing(Healing::default().healer(blocking(&["crashing"]))).start().await.expect("starts");
     cluster.apply(&[WEB, AUTOSCALER, CRASHING].join("---")).await.expect("applied");
@@ -331,7 +331,7 @@ fn a_pod_that_the_scheduler_leaves_out_is_reported_and_tried_again() {
             if forgets { Vec::new() } else { scheduling::schedule(nodes, pods, context) }
         }
     }
-    let scheduling = Scheduling::default().scheduler(Arc::new(Forgetful(AtomicBool::new(true))));
+    let scheduling = Scheduling::default().batch_scheduler(Arc::new(Forgetful(AtomicBool::new(true))));
     simulate(builder().scheduling(scheduling), async |cluster| {
         cluster.apply(&pod("p", 1)).await.expect("applied");
         has_warning(cluster, "p", "FailedScheduling", "no decision").await;

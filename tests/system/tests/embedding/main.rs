@@ -6,6 +6,7 @@ mod clusters;
 mod existing;
 mod handle;
 mod host_network;
+mod jobs;
 mod mocks;
 mod mount;
 mod operator;

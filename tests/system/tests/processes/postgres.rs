@@ -3,6 +3,7 @@
 
 mod failover;
 mod hosts;
+mod jobs;
 mod notifications;
 mod outage;
 mod redis;

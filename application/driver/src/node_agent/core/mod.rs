@@ -26,9 +26,11 @@ pub(crate) use shared_status::SharedStatus;
 pub(crate) use source_watches::SourceWatches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use steersman_application::client::Client;
-use steersman_domain::Pod;
-use steersman_domain::ports::{Clock, Entropy, Headroom, Runtime};
+use steersman_application::client::{Client, Selection};
+use steersman_domain::jobs::omits_normal_events;
+use steersman_domain::ports::{Clock, Entropy, Headroom, Runtime, Scope};
+use steersman_domain::selector::{FieldRequirement, FieldSelector};
+use steersman_domain::{Kind, Pod};
 pub(crate) use write_queue::{PendingStatus, WriteQueue};
 
 pub(crate) struct Core {
@@ -46,8 +48,18 @@ pub(crate) struct Core {
 }
 
 impl Core {
+    /// Selects the pods that are bound to this node.
+    pub(crate) fn pod_selection(&self) -> Selection {
+        let bound =
+            FieldRequirement { path: "spec.nodeName".into(), value: self.config.node_name.clone(), equal: true };
+        Selection { scope: Scope::kind(Kind::Pod), fields: FieldSelector(vec![bound]), ..Selection::default() }
+    }
+
     /// Records an event about a pod.
     pub(crate) fn record_event(&self, pod: &Pod, event: EventRecord) {
+        if !event.warning && omits_normal_events(&pod.metadata) {
+            return;
+        }
         self.writes.push_event(&self.config.node_name, pod, event, self.clock.now(), self.entropy.random());
     }
 

@@ -20,6 +20,11 @@ pub(crate) struct PodView {
 }
 
 impl PodView {
+    /// Returns 1 if the pod has not completed, and 0 otherwise.
+    fn active_count(&self) -> usize {
+        usize::from(!self.status.phase.is_terminal())
+    }
+
     pub(crate) fn has_running_container(&self) -> bool {
         let mut containers = self.status.init_container_statuses.iter().chain(&self.status.container_statuses);
         containers.any(|container| container.state.running.is_some())
@@ -58,6 +63,8 @@ struct Pods {
     /// Pods that have terminated here while their objects still exist, for example because of
     /// finalizers.
     terminated: BTreeSet<Uid>,
+    /// The number of entries that have not completed. A node can keep thousands of completed job pods.
+    active: usize,
 }
 
 /// The pods of the node and their workers.
@@ -94,7 +101,7 @@ impl Registry {
 
     /// Returns the number of pods that have not completed.
     pub(crate) fn active_count(&self) -> usize {
-        self.lock().entries.values().filter(|e| !e.view.status.phase.is_terminal()).count()
+        self.lock().active
     }
 
     /// Adds a pod and starts its worker, unless it has one. The worker cannot end before it is
@@ -102,15 +109,22 @@ impl Registry {
     pub(crate) fn insert(&self, inbox: Arc<Inbox>, view: PodView, start: impl FnOnce() -> SpawnHandle) {
         let mut pods = self.lock();
         let uid = inbox.uid().clone();
-        let entry = || Entry { inbox, view, worker: start(), is_gone: false, reserved_claims: BTreeSet::new() };
-        pods.entries.entry(uid).or_insert_with(entry);
+        if !pods.entries.contains_key(&uid) {
+            pods.active += view.active_count();
+            let entry = Entry { inbox, view, worker: start(), is_gone: false, reserved_claims: BTreeSet::new() };
+            pods.entries.insert(uid, entry);
+        }
     }
 
     /// Updates the state for log readers.
     pub(crate) fn set_view(&self, uid: &Uid, view: PodView) {
-        if let Some(entry) = self.lock().entries.get_mut(uid) {
+        let mut pods = self.lock();
+        let Pods { entries, active, .. } = &mut *pods;
+        if let Some(entry) = entries.get_mut(uid) {
+            *active = *active + view.active_count() - entry.view.active_count();
             entry.view = view;
         }
+        drop(pods);
         self.changed.notify_waiters();
     }
 
@@ -159,6 +173,7 @@ impl Registry {
     pub(crate) fn remove(&self, uid: &Uid, object_gone: bool) {
         let mut pods = self.lock();
         let entry = pods.entries.remove(uid);
+        pods.active -= entry.as_ref().map_or(0, |entry| entry.view.active_count());
         // The delete event may have arrived too late for the worker.
         let delete_queued = entry.as_ref().is_some_and(|e| e.inbox.take().observations.contains(&Observation::Gone));
         if !object_gone && !delete_queued {

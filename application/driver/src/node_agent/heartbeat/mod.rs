@@ -7,6 +7,7 @@ mod parts;
 
 use super::features::Features;
 use super::fence::Renewal;
+use super::functions::{self, FunctionNames};
 use super::metrics::Sampler;
 use crate::supervision::{Supervisor, within};
 use objects::{desired_node, differs, renewed_lease};
@@ -22,6 +23,9 @@ use steersman_domain::{Condition, Key, Kind, Lease, Map, Node, Object, Resource,
 
 /// Delay before a failed registration or renewal is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Delay before a retry if the node's function labels conflicted with another write. Jobs are waiting for the labels.
+const LABEL_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Maximum wait for the status of a runtime. A heartbeat that waited longer could lose the node, and with it the
 /// pods of the other runtimes.
@@ -47,6 +51,8 @@ struct NodeTaskState {
     status_at: Option<Duration>,
     /// The input of the last check that found nothing to write.
     unchanged: Option<StatusInput>,
+    /// The job types and worker types that the current heartbeat advertises.
+    functions: FunctionNames,
     sampler: Sampler,
 }
 
@@ -65,6 +71,11 @@ pub(super) async fn run(features: Arc<Features>, supervisor: Supervisor) {
     let mut pressure = features.pressure.shortages.subscribe();
     let mut disk_failure = features.pressure.disks.subscribe();
     loop {
+        let wanted = features.functions.wanted();
+        if wanted != state.functions {
+            state.functions = wanted;
+            state.unchanged = None;
+        }
         let limit = lease_duration(state.lease.as_deref()) / RENEWALS_PER_LEASE;
         let result = {
             let mut work = pin!(heartbeat(&features, &supervisor, &mut state));
@@ -97,7 +108,11 @@ pub(super) async fn run(features: Arc<Features>, supervisor: Supervisor) {
                 }
                 // The cached lease may be outdated and cause the error.
                 state.lease = None;
-                RETRY_INTERVAL.min(core.config.lease_interval)
+                if matches!(error, ApiError::Conflict { .. }) && features.functions.is_outdated() {
+                    LABEL_RETRY_INTERVAL
+                } else {
+                    RETRY_INTERVAL.min(core.config.lease_interval)
+                }
             }
         };
         // The taint must be in place before the replacement of an evicted pod is scheduled.
@@ -105,6 +120,7 @@ pub(super) async fn run(features: Arc<Features>, supervisor: Supervisor) {
             biased;
             _ = pressure.changed() => {}
             _ = disk_failure.changed() => {}
+            () = features.functions.changed_from(&state.functions) => {}
             () = core.clock.sleep(wait) => {}
         }
     }
@@ -113,6 +129,7 @@ pub(super) async fn run(features: Arc<Features>, supervisor: Supervisor) {
 async fn heartbeat(features: &Features, supervisor: &Supervisor, state: &mut NodeTaskState) -> Result<(), ApiError> {
     let core = &features.core;
     let node = sync_node(features, supervisor, state).await?;
+    features.functions.confirm(state.functions.clone());
     features.storage.confirm_authorities(&node);
     // The node must not be lost for want of metrics.
     let limit = lease_duration(state.lease.as_deref()) / RENEWALS_PER_LEASE / 2;
@@ -183,6 +200,7 @@ async fn sync_node(
     let directories = features.storage.root();
     let mut node = desired_node(&core.config, &handlers, &conditions, directories, existing.as_deref(), now);
     devices::publish(&mut node, &offered);
+    functions::set_labels(&mut node, &state.functions);
     node.status.conditions.retain(|condition| has_kept_aside || condition.kind != KEPT_ASIDE);
     let stored = match &existing {
         None => core.client.create(Object::Node(Arc::new(node.clone())), &options()).await?.object.clone(),

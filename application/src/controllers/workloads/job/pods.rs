@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::{
     EnvVar, EnvVarSource, JOB_COMPLETION_INDEX, JOB_INDEX_FAILURES, JOB_TRACKING, Job, ObjectFieldSelector, Pod,
-    PodTemplateSpec, Str, names,
+    PodTemplateSpec, Str, jobs, names,
 };
 
 /// The environment variable with the completion index.
 const INDEX_VARIABLE: &str = "JOB_COMPLETION_INDEX";
 
-/// Returns the missing pods that no back-off delays.
+/// Returns the missing pods, except those of indexes that are in back-off.
 pub(super) fn missing(
     pass: &JobPass<'_>,
     names: &mut PodNames,
@@ -24,15 +24,16 @@ pub(super) fn missing(
     max: usize,
     outcome: &mut Outcome,
 ) -> Vec<Pod> {
-    let wait = backoff::of_job(pass.job, counts, pass.now.time);
-    if wait > Duration::ZERO {
-        outcome.why.push(format!("{} pods failed: the next one is created in {wait:?}", counts.failed));
-        outcome.requeue_after(wait);
-        return Vec::new();
-    }
     if !pass.job.is_indexed() {
         let names = names.next_names(&pass.job.metadata, pass.snapshot, max);
-        return names.into_iter().map(|name| plain(pass.job, &pass.job.spec.template, name)).collect();
+        let mut pods: Vec<Pod> = names.into_iter().map(|name| plain(pass.job, &pass.job.spec.template, name)).collect();
+        if let Some(queue) = jobs::queue(&pass.job.metadata) {
+            for pod in &mut pods {
+                pod.metadata.labels.insert(jobs::QUEUE, queue.clone());
+                pod.metadata.annotations.insert(jobs::ATTEMPT, counts.failed.saturating_add(1).to_string().into());
+            }
+        }
+        return pods;
     }
     let template = with_index_variable(&pass.job.spec.template);
     indexes(pass, counts, max, outcome).into_iter().map(|index| indexed(pass, &template, counts, index)).collect()

@@ -121,8 +121,8 @@ impl ClusterBuilder {
 
     /// Sets the runtime for pods that don't specify a `runtimeClassName`.
     ///
-    /// Defaults to `container`, as Kubernetes manifests expect, or to `task` if every image in the pod refers to a
-    /// registered function. Without a data directory, it defaults to `simulated` if there are simulated nodes, and to
+    /// By default, a pod uses `task` if all of its images are registered functions. Other pods use `container`, as
+    /// Kubernetes manifests expect. Without a data directory, they use `simulated` if there are simulated nodes, and
     /// `task` otherwise.
     #[must_use]
     pub fn default_runtime(mut self, handler: &str) -> Self {

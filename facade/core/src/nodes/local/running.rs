@@ -69,6 +69,8 @@ impl NodePorts {
         let start_turns = self.start_turns.clone();
         let keys = self.keys.clone();
         let process_metrics = self.process_metrics.clone();
+        let functions =
+            self.functions.as_ref().map(|all| all.for_agent(&ports.runtimes, &all.drain)).unwrap_or_default();
         let new_agent = move || {
             let agent = Agent::supervised(
                 config.clone(),
@@ -76,6 +78,7 @@ impl NodePorts {
                 &|built_in| adapters.monitor(built_in),
                 supervisor.clone(),
             )
+            .with_functions(functions.clone())
             .with_eviction(eviction.clone())
             .with_start_turns(start_turns.clone())
             .with_unsafe_sysctls(sysctls.clone())

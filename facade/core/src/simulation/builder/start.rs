@@ -13,7 +13,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
-use steersman_domain::ports::{Spawner, Store};
+use steersman_domain::ports::Store;
 use steersman_domain::{Node, Str};
 use steersman_driver::api::{ApiConfig, EvictionTimeouts, ServiceCidr};
 use steersman_driver::supervision::Supervisor;
@@ -144,7 +144,15 @@ impl SimulationBuilder {
         let timeouts = EvictionTimeouts { nodes: grace, ..self.healing.eviction_timeouts() };
         let config = ApiConfig { default_runtime: self.default_runtime.clone(), service_cidr, patience: timeouts };
         let toleration = self.healing.not_ready_toleration();
-        let mut core = Core::new(ports, config, self.scheduling, |api| api.not_ready_toleration(toleration));
+        let mut core = Core::new(ports, config, self.scheduling, |api| {
+            let api = api.not_ready_toleration(toleration);
+            match self.functions.clone() {
+                Some(functions) if self.detects_functions => {
+                    api.function_images(move |image| functions.contains(image))
+                }
+                _ => api,
+            }
+        });
         core.counts_servers = !is_gated;
         core.exempts_host = self.exempts_host;
         core.history = self.history;
@@ -157,10 +165,10 @@ impl SimulationBuilder {
         core.settings.rebalancing = self.rebalancing;
         // The trace has the full history. The store keeps only what watches need.
         core.retention.time = Duration::from_secs(300);
+        let handle = core.handle(core.host_client(), Arc::new(spawner.clone()));
         let functions = self.functions.take().map(|registry| {
             let entropy = Arc::new(SeededRng::of(self.seed, RNG_STREAM_FUNCTIONS));
-            let spawner: Arc<dyn Spawner> = Arc::new(spawner.clone());
-            Functions::new(registry, core.host_client(), core.clock.clone(), entropy, spawner)
+            Functions::new(registry, handle.clone(), entropy, Arc::new(spawner.clone()))
         });
         if let Some(functions) = functions.clone() {
             self.factories.push(Arc::new(move |env: &RuntimeSeat| functions.runtime(function_environment(env))));
@@ -180,8 +188,10 @@ impl SimulationBuilder {
             metrics: self.metrics.source(),
             stands_in_for: self.stands_in_for,
             adapters: self.adapters,
+            functions: functions.clone(),
         };
-        let handle = core.handle(self.member, functions.as_ref().map(|functions| functions.board.clone()));
+        let handle = functions.as_ref().map_or(handle, |functions| functions.handle.clone());
+        let handle = core.with_diagnosis(handle, self.member);
         SimulatedCluster::new(handle, core, recorder, functions, Nodes::new(shared), is_gated)
     }
 }

@@ -8,7 +8,7 @@ use super::network::Link;
 use super::server::{Server, member_id, peer};
 use crate::Handle;
 use crate::core::{Authorities, CONTROLLER_USER, Core, CorePorts, SCHEDULER_USER};
-use crate::functions::{self, FunctionEnvironment, Functions};
+use crate::functions::{self, DrainSender, FunctionEnvironment, Functions};
 use crate::nodes::declared::simulated_size;
 use parking_lot::Mutex;
 use std::net::Ipv4Addr;
@@ -18,6 +18,7 @@ use steersman_application::client::ApiError;
 use steersman_application::pod_certificates::SimulatedCryptography;
 use steersman_domain::ports::{Clock, Runtime, Spawner};
 use steersman_driver::api::ServiceCidr;
+use steersman_driver::api::logs::LogRegistry;
 use steersman_driver::leadership::Leading;
 use steersman_driver::node_agent::{
     Agent, AgentConfig, AgentPorts, NoTraffic, SimulatedConfig, SimulatedRuntime, Stop,
@@ -39,14 +40,31 @@ pub(super) struct Machine {
     pub(super) disk: Option<Arc<SimulatedDisk>>,
     pub(super) disk_delay: Arc<Mutex<Duration>>,
     /// `None` while the server does not run.
-    pub(super) handle: Option<Handle>,
+    pub(super) host: Option<RunningHost>,
     starts: u64,
+}
+
+/// The host program on a running server. Dropping it ends the waits of its handle.
+pub(super) struct RunningHost {
+    pub(super) handle: Handle,
+    pub(super) drain: DrainSender,
+    /// Closed once all agents have exited.
+    pub(super) agents: watch::Sender<Stop>,
+    logs: Arc<LogRegistry>,
+}
+
+impl Drop for RunningHost {
+    fn drop(&mut self) {
+        self.handle.mark_stopped();
+        // The API refers to the agents, which refer to it in turn.
+        self.logs.clear();
+    }
 }
 
 impl Machine {
     fn new(clock: VirtualClock) -> Self {
         let clock = Arc::new(SkewedClock::new(clock));
-        Machine { clock, disk: None, disk_delay: Arc::new(Mutex::new(DISK_DELAY)), handle: None, starts: 0 }
+        Machine { clock, disk: None, disk_delay: Arc::new(Mutex::new(DISK_DELAY)), host: None, starts: 0 }
     }
 }
 
@@ -67,7 +85,7 @@ impl SimulatedServers {
         let tasks = TaskGroup::new(self.spawner.clone());
         let (clock, disk, rng) = {
             let machine = &mut self.machines.lock()[number];
-            if machine.handle.is_some() {
+            if machine.host.is_some() {
                 return Ok(());
             }
             machine.starts += 1;
@@ -97,8 +115,8 @@ impl SimulatedServers {
             ApiError::Unavailable(format!("server {number} failed to start: {error}"))
         })?;
         let core = self.start_core(number, &member, &tasks, clock, rng);
-        let handle = self.start_nodes(number, &core, Arc::new(tasks.clone()));
-        self.machines.lock()[number].handle = Some(handle);
+        let host = self.start_nodes(number, &core, Arc::new(tasks.clone()));
+        self.machines.lock()[number].host = Some(host);
         self.network.attach(Server { number, member, tasks, api: core.api.clone(), client: core.host_client() });
         Ok(())
     }
@@ -165,30 +183,41 @@ impl SimulatedServers {
         })
     }
 
-    /// Starts the nodes of a server, and returns the handle that reaches their functions.
-    fn start_nodes(&self, number: usize, core: &Core, spawner: Arc<dyn Spawner>) -> Handle {
+    /// Starts the nodes of a server.
+    fn start_nodes(&self, number: usize, core: &Core, spawner: Arc<dyn Spawner>) -> RunningHost {
         let client = Arc::new(RecordingClient(core.host_client(), self.acknowledged.clone()));
+        let mut host = RunningHost {
+            handle: core.handle(client, spawner.clone()),
+            drain: DrainSender::new(None),
+            agents: watch::Sender::new(Stop::Run),
+            logs: core.logs.clone(),
+        };
         let options = &self.options;
         let nodes = usize::from(if options.simulated_nodes > 0 { options.simulated_nodes } else { options.nodes });
         if nodes == 0 {
-            return Handle::new(client, core.clock.clone(), None);
+            return host;
         }
         let registry = options.functions.clone();
-        let functions =
-            Functions::new(registry, client.clone(), core.clock.clone(), core.entropy.clone(), spawner.clone());
+        let functions = Functions::new(registry, host.handle.clone(), core.entropy.clone(), spawner.clone());
         spawner.spawn("routes", functions.route()).detach();
         for node in 0..nodes {
-            self.start_node(&format!("server-{number}-{node}"), number * nodes + node, core, &functions, &spawner);
+            let name = format!("server-{number}-{node}");
+            let agent = self.agent(&name, number * nodes + node, core, &functions, &spawner);
+            core.logs.register(&name, Arc::new(agent.logs()));
+            let stop = host.agents.subscribe();
+            spawner.spawn("agent", Box::pin(async move { _ = agent.run(stop).await })).detach();
         }
-        Handle::new(client, core.clock.clone(), Some(functions.board.clone()))
+        host.handle = functions.handle;
+        host.drain = functions.drain;
+        host
     }
 
-    /// Starts a node for simulated pods and functions. `index` selects its addresses.
-    fn start_node(&self, name: &str, index: usize, core: &Core, functions: &Functions, spawner: &Arc<dyn Spawner>) {
+    /// Returns the agent of a node for simulated pods and functions. `index` selects its addresses.
+    fn agent(&self, name: &str, index: usize, core: &Core, functions: &Functions, spawner: &Arc<dyn Spawner>) -> Agent {
         let first_address = Ipv4Addr::from(0x0a00_0001 + ((index as u32) << 12));
         let config = SimulatedConfig { first_address, ..SimulatedConfig::default() };
         let simulated: Arc<dyn Runtime> = Arc::new(SimulatedRuntime::new(config, core.clock.clone(), spawner.clone()));
-        let functions = functions.runtime(FunctionEnvironment {
+        let tasks = functions.runtime(FunctionEnvironment {
             clock: core.clock.clone(),
             entropy: core.entropy.clone(),
             spawner: spawner.clone(),
@@ -202,7 +231,7 @@ impl SimulatedServers {
         config.usage_interval = self.options.autoscaling.window;
         let ports = AgentPorts {
             client: core.client(),
-            runtimes: self.options.adapters.runtimes_of(name, vec![simulated, functions]),
+            runtimes: self.options.adapters.runtimes_of(name, vec![simulated, tasks]),
             metrics: self.options.metrics.source(),
             clock: core.clock.clone(),
             entropy: core.entropy.clone(),
@@ -210,12 +239,9 @@ impl SimulatedServers {
             traffic: Arc::new(NoTraffic),
             directories: None,
         };
-        let agent = Agent::with_monitors(config, ports, &|monitor| self.options.adapters.monitor(monitor))
-            .with_key_generator(Arc::new(SimulatedCryptography));
-        let run = async move {
-            let stop = watch::Sender::new(Stop::Run);
-            agent.run(stop.subscribe()).await;
-        };
-        spawner.spawn("agent", Box::pin(run)).detach();
+        let functions = functions.for_agent(&ports.runtimes, &functions.drain);
+        Agent::with_monitors(config, ports, &|monitor| self.options.adapters.monitor(monitor))
+            .with_functions(functions)
+            .with_key_generator(Arc::new(SimulatedCryptography))
     }
 }

@@ -153,7 +153,7 @@ impl SimulatedServers {
     /// # Panics
     /// Panics if the server has crashed or been removed.
     pub fn server(&self, number: usize) -> Handle {
-        self.machines.lock()[number].handle.clone().unwrap_or_else(|| not_running(number))
+        self.machines.lock()[number].host.as_ref().map_or_else(|| not_running(number), |host| host.handle.clone())
     }
 
     /// Returns a running server's Raft member, including its term and log. If the server crashes, call this again to
@@ -245,10 +245,27 @@ impl SimulatedServers {
 
     /// Cuts the power to a server and its nodes. Its disk may lose any data that was not synced.
     pub fn crash(&self, number: usize) {
-        let _handle = self.machines.lock()[number].handle.take();
+        let _host = self.machines.lock()[number].host.take();
         if let Some(server) = self.network.detach(number) {
             self.hooks.trace(format_args!("server {number} loses power"));
             server.tasks.kill();
+        }
+    }
+
+    /// Shuts down a server gracefully, like [`Cluster::shutdown`](crate::Cluster::shutdown). Does nothing if the server is
+    /// not running. Use [`Self::start`] to start it again.
+    pub async fn shutdown(&self, number: usize, deadline: Duration) {
+        let agents = self.machines.lock()[number].host.as_ref().map(|host| {
+            host.drain.send_replace(Some(deadline));
+            host.agents.clone()
+        });
+        let Some(agents) = agents else { return };
+        self.hooks.trace(format_args!("server {number} shuts down"));
+        agents.closed().await;
+        // The test may have restarted the server in the meantime.
+        let is_same = self.machines.lock()[number].host.as_ref().is_some_and(|host| host.agents.same_channel(&agents));
+        if is_same {
+            self.crash(number);
         }
     }
 

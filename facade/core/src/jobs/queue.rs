@@ -1,0 +1,141 @@
+//! Submits and schedules the jobs of one type.
+
+use super::{Cron, JobHandle, JobType, SubmitError, create_or_update, delete_ours, encode};
+use crate::Handle;
+use crate::handle::options;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::fmt;
+use steersman_application::client::ApiError;
+use steersman_application::jobs::{cron_job, job, keyed_name, set_parameters};
+use steersman_domain::jobs::queue;
+use steersman_domain::{CronJob, Key, Kind, ObjectMeta, Str};
+
+/// The jobs of one type in one namespace. Get it from [`Handle::jobs`]. It is cheap to clone, so you can keep it in your
+/// service's state.
+///
+/// Jobs start roughly in the order they were submitted. A job waits until some host has registered its function, so one
+/// host can submit jobs that only other hosts run.
+pub struct JobQueue<P, R = (), E = String> {
+    cluster: Handle,
+    job_type: JobType<P, R, E>,
+    namespace: Str,
+}
+
+impl<P, R, E> Clone for JobQueue<P, R, E> {
+    fn clone(&self) -> Self {
+        JobQueue::new(self.cluster.clone(), self.job_type, self.namespace.clone())
+    }
+}
+
+impl<P, R, E> fmt::Debug for JobQueue<P, R, E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("JobQueue").field("job_type", &self.job_type).field("namespace", &self.namespace).finish()
+    }
+}
+
+impl<P, R, E> JobQueue<P, R, E> {
+    pub(super) fn new(cluster: Handle, job_type: JobType<P, R, E>, namespace: Str) -> Self {
+        JobQueue { cluster, job_type, namespace }
+    }
+
+    /// Returns the queue for the same job type in another namespace, which must exist. Each namespace has its own
+    /// concurrency limit and idempotency keys.
+    #[must_use]
+    pub fn in_namespace(self, namespace: &str) -> Self {
+        JobQueue { namespace: super::namespace_or_default(namespace), ..self }
+    }
+
+    fn is_ours(&self, metadata: &ObjectMeta) -> bool {
+        queue(metadata).is_some_and(|name| name == self.job_type.name())
+    }
+
+    /// Finds a job by its [ID](JobHandle::id), for example after a restart. Returns `None` if there is no such job of this
+    /// type, or if it has been cleaned up.
+    ///
+    /// # Errors
+    /// Fails if the API is unavailable.
+    pub async fn get(&self, id: &str) -> Result<Option<JobHandle<R, E>>, ApiError> {
+        match self.cluster.job_client()?.follow(&Key::new(Kind::Job, &self.namespace, id)).await {
+            Ok((stored, subscription)) if self.is_ours(stored.object.meta()) => {
+                Ok(Some(JobHandle::new(self.cluster.clone(), self.namespace.clone(), subscription, false)))
+            }
+            Ok(_) | Err(ApiError::NotFound(_)) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn schedule_name(&self, name: &str) -> String {
+        format!("{}-{name}", self.job_type.name())
+    }
+
+    /// Removes a schedule, together with the jobs it created, including one that is still running. Returns whether the
+    /// schedule existed.
+    ///
+    /// # Errors
+    /// Fails if the API is unavailable.
+    pub async fn unschedule(&self, name: &str) -> Result<bool, ApiError> {
+        let is_ours = |cron: &CronJob| self.is_ours(&cron.metadata);
+        delete_ours(&self.cluster, &self.namespace, &self.schedule_name(name), is_ours).await
+    }
+}
+
+impl<P: Serialize + DeserializeOwned, R, E> JobQueue<P, R, E> {
+    /// Submits a job, and returns once it is stored. If the API is unavailable, for example during a failover, this
+    /// retries for 15 seconds without creating duplicates.
+    ///
+    /// # Errors
+    /// Fails if the parameters are too large, or if the API rejects the job or stays unavailable.
+    pub async fn submit(&self, parameters: P) -> Result<JobHandle<R, E>, SubmitError> {
+        self.submit_json(None, encode(parameters)?).await
+    }
+
+    /// Submits a job, unless this queue already has one with the same idempotency key. In that case, it returns the
+    /// existing job, even if that job has failed or has different parameters.
+    ///
+    /// A key can be any string. It stays in use until its job has finished and [`JobType::keep_for`] has passed.
+    ///
+    /// # Errors
+    /// Same as [`submit`](Self::submit). It is always safe to retry.
+    pub async fn submit_once(&self, key: &str, parameters: P) -> Result<JobHandle<R, E>, SubmitError> {
+        self.submit_json(Some(key), encode(parameters)?).await
+    }
+
+    async fn submit_json(&self, key: Option<&str>, parameters: String) -> Result<JobHandle<R, E>, SubmitError> {
+        if self.cluster.loses_jobs() {
+            return Err(SubmitError::NotDurable);
+        }
+        let client = self.cluster.job_client()?;
+        let type_name = self.job_type.name();
+        let mut job = self.cluster.job_templates().get(type_name, self.job_type.options(), key.is_some())?;
+        set_parameters(&mut job, &parameters);
+        job.metadata.namespace = self.namespace.clone();
+        job.metadata.name = key.map_or_else(|| client.new_name(type_name), |key| keyed_name(type_name, key));
+        let accepted = client.submit(job, &options()).await?;
+        Ok(JobHandle::new(self.cluster.clone(), self.namespace.clone(), accepted.subscription, accepted.is_duplicate))
+    }
+
+    /// Submits a job on a schedule, or updates the schedule with this name. It is safe to call on every start of every
+    /// host: each scheduled time creates one job in the whole cluster.
+    ///
+    /// Runs of one schedule never overlap. If scheduled times pass while a job is still running or while no host is up,
+    /// one job runs afterwards to catch up. The schedule is a CronJob named `TYPE-NAME`, which can have at most 52
+    /// lowercase letters, digits and `-`.
+    ///
+    /// # Errors
+    /// Fails if the name, the schedule or the time zone is invalid, or if an unrelated CronJob has the same name.
+    pub async fn schedule(&self, name: &str, when: impl Into<Cron>, parameters: P) -> Result<(), SubmitError> {
+        let when = when.into();
+        let job = job(self.job_type.name(), self.job_type.options(), &encode(parameters)?, false);
+        let mut cron = cron_job(&when.expression, &when.time_zone, job);
+        cron.metadata.name = self.schedule_name(name).into();
+        cron.metadata.namespace = self.namespace.clone();
+        // Other fields stay as they are, so a restart does not resume a schedule that an operator has suspended.
+        let update = |existing: &mut CronJob, new: &CronJob| {
+            existing.spec.schedule = new.spec.schedule.clone();
+            existing.spec.time_zone = new.spec.time_zone.clone();
+            existing.spec.job_template = new.spec.job_template.clone();
+        };
+        Ok(create_or_update(&self.cluster, cron, |cron| self.is_ours(&cron.metadata), update).await?)
+    }
+}
