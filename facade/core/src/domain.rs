@@ -1,5 +1,5 @@
-//! The entities, such as [`Pod`](kinds::Pod), [`Node`](kinds::Node), [`Deployment`](kinds::Deployment) and
-//! [`Job`](kinds::Job), and the [`ports`]. Every type in [`kinds`] is also available directly, as in `domain::Pod`.
+//! The entities, such as [`Pod`], [`Node`], [`Deployment`] and [`Job`], and the [`ports`].
+//! Every type in [`kinds`] is also available directly, as in `domain::Pod`.
 
 pub mod kinds;
 
