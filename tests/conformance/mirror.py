@@ -109,7 +109,7 @@ def check_recording(plane: ControlPlane, user: User) -> None:
 
     # The restart ends all watches, and their revisions expire.
     plane.server.kill()
-    user.sees("get pods -n shop --at 0s", "Warning: this is the state of")
+    user.sees("get pods -n shop --at 0s", "Warning: showing the state as of")
     user.sees("why", "fits on no node")
     plane.server = plane.start_server()
     plane.request("DELETE", f"{WEB}/web")

@@ -71,7 +71,7 @@ impl Coverage {
         if let Some(reason) = &self.lost
             && at.is_none_or(|at| at > self.seen)
         {
-            return Some(format!("this is the state of {}: {reason}", self.seen));
+            return Some(format!("showing the state as of {}: {reason}", self.seen));
         }
         let at = at?;
         let (from, to, what) = self.gaps.iter().find(|(from, to, _)| *from < at && at < *to)?;

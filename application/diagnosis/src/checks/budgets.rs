@@ -40,7 +40,7 @@ fn allows_no_eviction(view: &View<'_>, budget: &PodDisruptionBudget, pods: &[&Po
     let drained = nodes.find(|node| node.spec.unschedulable);
     let effect = match drained {
         Some(node) => format!("the drain of node {} cannot finish", node.metadata.name),
-        None => "no node that runs one of them can be drained".to_owned(),
+        None => "no node that runs one of these pods can be drained".to_owned(),
     };
     Finding::error(
         &key,

@@ -70,7 +70,7 @@ fn replaced_claim(view: &View<'_>, callee: &Pod) -> Option<String> {
     let old = claims
         .find(|claim| claim.metadata.creation_timestamp <= Some(first_apply) && is_unused(&claim.metadata.name))?;
     Some(format!(
-        "the program calls {}, which uses the new {}, so its data may still be in the older, unused {}",
+        "the program calls {}, which now uses the new {}, so its data may still be in the older, unused {}",
         named(&workload),
         named(&new.key()),
         named(&old.key())

@@ -129,7 +129,11 @@ pub(super) fn lost_configuration(view: &View<'_>, pod: &Pod) -> Vec<Finding> {
     let mut references = required_references(pod);
     references.retain(|reference| reference.name != ROOT_CERTIFICATE);
     let unmet = all_unmet(view, pod, &references).into_iter();
-    unmet.map(|finding| finding.into_warning().evidence("its pods are running, but could not start again")).collect()
+    unmet
+        .map(|finding| {
+            finding.into_warning().evidence("the pods are running, but would fail to start if they were restarted")
+        })
+        .collect()
 }
 
 /// Reports a container whose variables, or whose files mounted by `subPath`, come from an object that has changed since

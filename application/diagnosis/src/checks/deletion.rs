@@ -99,8 +99,8 @@ fn still_in_use(view: &View<'_>, object: &Object) -> Option<Finding> {
         Object::PersistentVolume(volume) if meta.has_finalizer(VOLUME_PROTECTION) && volume.status.phase == "Bound" => {
             let claim = volume.spec.claim_ref.as_ref()?;
             let why = format!("the claim {}/{} is bound to it", claim.namespace, claim.name);
-            let remedy = "It keeps working until that claim is deleted. If the claim's owner still needs the data, \
-                 leave it in place.";
+            let remedy = "The volume keeps working until that claim is deleted. If the claim's owner still needs the \
+                          data, leave the claim in place.";
             Some(stuck(view, object, "InUse", &why).remedy(remedy))
         }
         Object::PersistentVolume(volume) if meta.has_finalizer(COPIES) => {
@@ -142,9 +142,9 @@ fn not_finalized(view: &View<'_>, object: &Object) -> Finding {
         stuck(view, object, "Finalizer", &why).remedy(remedy_for_finalizers(object))
     } else if let Object::Namespace(namespace) = object {
         stuck(view, object, "ContentRemains", &remains(namespace))
-            .remedy("Remove what remains, or restore the API that is unavailable.")
+            .remedy("Delete the remaining objects, or restore the unavailable API.")
     } else {
-        stuck(view, object, "NotTerminated", "its node has not reported that it stopped")
+        stuck(view, object, "NotTerminated", "its node has not confirmed that the pod stopped")
             .remedy("Check the log of the node's agent or kubelet.")
     }
 }

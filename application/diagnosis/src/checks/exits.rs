@@ -273,7 +273,10 @@ pub(super) fn earlier_lack_of_memory(view: &View<'_>, container: Observed<'_>) -
         return None;
     }
     let finding = out_of_memory(view, container).into_warning().since(end.finished_at);
-    Some(finding.evidence(format!("that was {} ago, and it has been running since", view.age(end.finished_at))))
+    Some(
+        finding
+            .evidence(format!("that was {} ago, and the container has been running since", view.age(end.finished_at))),
+    )
 }
 
 fn out_of_memory(view: &View<'_>, container: Observed<'_>) -> Finding {
@@ -299,7 +302,7 @@ fn single_user(view: &View<'_>, pod: &Pod, log: &[&str]) -> Option<Finding> {
     let users = condition(&node.status.conditions, "ContainerUsers").filter(|users| !users.is_true())?;
     // The message has the form "cause: remedy".
     let message = users.message.as_str();
-    let (cause, remedy) = message.split_once(": ").unwrap_or((message, "see its condition ContainerUsers"));
+    let (cause, remedy) = message.split_once(": ").unwrap_or((message, "see its ContainerUsers condition"));
     Some(Finding::error(&node.key(), "ContainerUsers", cause).remedy(format!("On its host, {remedy}.")))
 }
 

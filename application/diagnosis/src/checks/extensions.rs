@@ -89,12 +89,12 @@ fn meant_webhooks<'a>(view: &View<'a>, workload: &Key, name: &str, message: &str
 
 fn remedy_for_call(message: &str) -> &'static str {
     if mentions(message, &["x509", "certificate", "unknownissuer"]) {
-        "Add the CA that signed its server certificate to its caBundle, or renew that certificate."
+        "Add the CA that signed the webhook's server certificate to caBundle, or renew that certificate."
     } else if mentions(message, &["timeout", "timed out", "deadline"]) {
-        "Check that its program responds, and that no NetworkPolicy or firewall blocks the API servers from reaching \
-         it."
+        "Check that the webhook server responds, and that no NetworkPolicy or firewall blocks the API servers from \
+         reaching it."
     } else {
-        "Check its address, its port and its caBundle."
+        "Check the webhook's address, port and caBundle."
     }
 }
 
@@ -112,7 +112,7 @@ pub(super) fn failed_webhook(view: &View<'_>, workload: &Key, message: &str) -> 
             findings.push(Finding::error(key, "WebhookFailed", cause).remedy(remedy_for_call(message)).suspect(key));
         }
         _ => {
-            let cause = format!("its pods are rejected, because a webhook {name} cannot be called");
+            let cause = format!("its pods are rejected, because the webhook {name} cannot be called");
             let names = Vec::from_iter(keys.iter().map(named)).join(" or ");
             let finding = Finding::error(workload, "WebhookFailed", cause)
                 .remedy(format!("The webhook may belong to {names}. {}", remedy_for_call(message)));

@@ -207,7 +207,7 @@ fn absent_key(view: &View<'_>, container: Observed<'_>, mounted: Mounted<'_>, pa
     }
     let remedy = match near::name(wanted, files.iter().copied()) {
         Some(similar) => format!("Did you mean {similar}? Correct the key, or the path."),
-        None => "Add the key. If the volume hides a file of the image, mount its keys by subPath.".to_owned(),
+        None => "Add the key. If the volume hides a file in the image, mount its keys by subPath.".to_owned(),
     };
     let why = format!("the volume {} at {} has only {}", mounted.volume.name, mounted.path(), files.join(", "));
     Some(Explanation { why, remedy })
@@ -226,7 +226,7 @@ fn mounted_elsewhere(view: &View<'_>, container: Observed<'_>, path: &str) -> Op
         };
         return Some(Explanation {
             why: format!("the volume {} is mounted at {}", mounted.volume.name, mounted.path()),
-            remedy: format!("Correct the path that the program reads, or set the mountPath {meant}."),
+            remedy: format!("Correct the path that the program reads, or set the mountPath to {meant}."),
         });
     }
     None

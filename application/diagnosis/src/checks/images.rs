@@ -16,8 +16,8 @@ const UNREACHABLE: &str = "RegistryUnreachable";
 const NOT_FOUND: &str = "ImageNotFound";
 
 /// The remedy for a denied pull of a Compose service, whose file cannot name a pull secret.
-const PASS_ON_ACCOUNT: &str = "Check the image's name. For a private one, run `docker login`, and apply the Compose file \
-                               again with --with-registry-auth.";
+const PASS_ON_ACCOUNT: &str = "Check the image's name. If the image is private, run `docker login`, and apply the \
+                               Compose file again with --with-registry-auth.";
 
 /// The failures of a pull, in the words of registries and container runtimes. The first one that matches counts.
 const PULL_FAILURES: &[KnownFailure] = &[
@@ -36,9 +36,9 @@ const PULL_FAILURES: &[KnownFailure] = &[
     KnownFailure {
         phrases: &["closed to this pod"],
         reason: "RegistryOnHost",
-        cause: "the registry is on the node itself, which is closed to this pod",
-        remedy: "Use a registry on another host. If all pods on the node may use this one, add it to \
-             --insecure-registry.",
+        cause: "the registry is on the node itself, which this pod is not allowed to reach",
+        remedy: "Use a registry on another host. If all pods on the node may use the local registry, add it to \
+                 --insecure-registry.",
     },
     KnownFailure {
         phrases: &["toomanyrequests", "too many requests", "rate limit"],
@@ -50,7 +50,8 @@ const PULL_FAILURES: &[KnownFailure] = &[
         phrases: &["unauthorized", "denied", "forbidden", "authentication", "authorization", "credentials"],
         reason: ACCESS_DENIED,
         cause: "the registry denies access, or the repository does not exist",
-        remedy: "Check the image's name. For a private one, list a Secret with its credentials in imagePullSecrets.",
+        remedy: "Check the image's name. If the image is private, list a Secret with the registry credentials in \
+                 imagePullSecrets.",
     },
     KnownFailure {
         phrases: &["platform", "no matching manifest"],
@@ -177,7 +178,7 @@ fn advice_on_lost_images(view: &View<'_>) -> Option<String> {
         [node] => format!("node {}, which is not ready", node.metadata.name),
         several => format!("one of the {} nodes that are not ready", several.len()),
     };
-    Some(format!("If the image was loaded on {place}, start that node, or load the image on another one."))
+    Some(format!("If the image was loaded on {place}, start that node, or load the image on another node."))
 }
 
 /// Returns the error of the last pull, without the words that the node has put before it.

@@ -76,8 +76,8 @@ pub(super) fn lingering_container(view: &View<'_>, pod: &Pod) -> Option<Finding>
         );
         return None;
     }
-    let remedy = "If this container only supports the other one, make it a sidecar by moving it to initContainers, \
-         with restartPolicy: Always.";
+    let remedy = "If this container is only a helper for the main container, make it a sidecar by moving it to \
+                  initContainers, with restartPolicy: Always.";
     let finding = observed::of_container(view, left, "JobNotEnding", &cause);
     Some(finding.remedy(remedy).since(end.finished_at).warning_if(!are_helpers))
 }

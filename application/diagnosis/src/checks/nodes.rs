@@ -206,7 +206,7 @@ fn not_replaced(view: &View<'_>, pod: &Pod) -> Vec<Finding> {
     if !of_claims.is_empty() {
         return of_claims;
     }
-    let cause = format!("a pod is not replaced, because it may still be running on node {name}");
+    let cause = format!("a pod cannot be replaced, because it may still be running on node {name}");
     let remedy = format!(
         "If that machine is powered off, run `kubectl taint node {name} \
          node.kubernetes.io/out-of-service=off:NoExecute`, or delete the node."

@@ -37,9 +37,8 @@ fn shared_port(container: Observed<'_>) -> Option<Explanation> {
     let others = Vec::from_iter(others.iter().map(Observed::title)).join(" and ");
     (!others.is_empty()).then(|| Explanation {
         why: format!("the container shares its ports with {others} in the same pod"),
-        remedy:
-            "Give each container its own port, and leave the one that the Service uses to the program that serves it."
-                .to_owned(),
+        remedy: "Give each container its own port, and keep the Service's target port for the program that serves it."
+            .to_owned(),
     })
 }
 
@@ -104,7 +103,8 @@ pub(super) fn no_local_pod(view: &View<'_>, client: &Pod, service: &Service) -> 
          and the Service has no pod there"
     );
     let finding = Finding::warning(&key, "NoLocalEndpoint", cause).remedy(
-        "If its pods may serve other nodes, set internalTrafficPolicy: Cluster. Otherwise, run one on each node.",
+        "If the pods may serve clients on other nodes, set internalTrafficPolicy: Cluster. Otherwise, run a pod on \
+         every node.",
     );
     Some(finding.suspect(&key))
 }

@@ -132,7 +132,7 @@ fn remedy_for_eviction(message: &str) -> &'static str {
     } else if mentions(message, &["storage limit", "total limit of containers"]) {
         "Raise resources.limits.ephemeral-storage, or write less. Logs and emptyDir volumes count too."
     } else {
-        "Request as much of that resource as the pod uses, or make it use less."
+        "Raise the request for that resource to match what the pod uses, or make the pod use less."
     }
 }
 

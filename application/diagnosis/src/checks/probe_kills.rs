@@ -111,7 +111,8 @@ fn verdict(
     }
     let finding = observed::of_container(view, container, "ProbeOrExit", &cause).since(end.finished_at);
     Some(Verdict::Possible(finding.remedy(
-        "No Event covers that run. To find out whether the probe is the cause, check the Events of a new pod.",
+        "No Event was recorded for that run. To find out whether the probe is the cause, check the Events of a new \
+         pod.",
     )))
 }
 

@@ -45,7 +45,7 @@ const SCHEDULER_RULES: &[KnownFailure] = &[
         phrases: &["volume node affinity", "persistent volumes to bind"],
         reason: "VolumePlacement",
         cause: "no suitable node can reach its volumes",
-        remedy: "Add a node where the volumes are, or volumes where the nodes are.",
+        remedy: "Add a node that can reach the volumes, or create volumes that the existing nodes can reach.",
     },
     KnownFailure {
         phrases: &["networkpolicy"],

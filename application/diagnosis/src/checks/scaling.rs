@@ -129,7 +129,7 @@ fn inactive(view: &View<'_>, scaler: &HorizontalPodAutoscaler) -> Option<Finding
     let cause = format!("the autoscaler cannot scale: {}", failure.message);
     let finding = Finding::error(&key, &failure.reason, cause).since(since);
     if failure.reason == "InvalidDecision" {
-        return Some(finding.remedy("Correct the AutoScaler of the program that runs the cluster."));
+        return Some(finding.remedy("Fix the AutoScaler implementation in the host program."));
     }
     // It takes a while until new pods have metrics.
     if !view.is_older(since, GRACE * 4) {

@@ -134,7 +134,8 @@ fn without_endpoints(view: &View<'_>, service: &Service) -> Option<Finding> {
             return None;
         }
     }
-    let cause = "the Service has no endpoints, because it has no selector and no EndpointSlice lists any";
+    let cause =
+        "the Service has no endpoints, because it has no selector and no EndpointSlice provides addresses for it";
     let finding = Finding::warning(&key, "NoEndpoints", cause);
     Some(finding.remedy("Add a selector, or an EndpointSlice.").suspect(&key))
 }

@@ -54,7 +54,7 @@ fn lost_volume(
         return None;
     }
     let (state, first_remedy, since) = match view.get::<Node>("", name) {
-        None => ("was deleted".to_owned(), "Let that node join again", None),
+        None => ("was deleted".to_owned(), "Rejoin that node to the cluster", None),
         Some(node) if !node.is_ready() => {
             if let Some(finding) = nodes::cut_off(view, node) {
                 return Some(finding);
@@ -62,7 +62,7 @@ fn lost_volume(
             let since = condition(&node.status.conditions, "Ready").and_then(|ready| ready.last_transition_time);
             (format!("has not been ready for {}", view.age(since)), "Start that node", since)
         }
-        Some(_) if copies.is_missing() => ("has lost its directory".to_owned(), "Bring the directory back", None),
+        Some(_) if copies.is_missing() => ("has lost its directory".to_owned(), "Restore the volume's directory", None),
         Some(_) => return None,
     };
     let loss = since.unwrap_or(view.scene.now).since(taken_at).as_secs();
@@ -152,7 +152,7 @@ pub(super) fn standby_behind(view: &View<'_>, claim: &PersistentVolumeClaim) -> 
             Finding::warning(&key, BEHIND, format!("{state}, and the last sync failed: {failure}")).remedy(remedy)
         }
         None if view.is_older(standby.taken_at, copies.interval()?.saturating_mul(2) + LONG_GRACE) => {
-            Finding::warning(&key, BEHIND, format!("{state}, which is far more than its interval"))
+            Finding::warning(&key, BEHIND, format!("{state}, which is far longer than the sync interval"))
                 .remedy("Check that all servers run this release, and check disk and network speed.")
         }
         None => return None,
@@ -177,8 +177,8 @@ pub(super) fn misplaced_standby(view: &View<'_>, claim: &PersistentVolumeClaim) 
         node.metadata.name, pod.metadata.name
     );
     let remedy = format!(
-        "If its data may be stored there, annotate the claim with {ANY_NODE_ANNOTATION}=true. If not, set its \
-         steersman.io/standby annotation to off, then back on."
+        "If the data may be stored on that node, annotate the claim with {ANY_NODE_ANNOTATION}=true. If not, set the \
+         claim's steersman.io/standby annotation to off, then back on."
     );
     Some(Finding::warning(&key, MISPLACED, cause).remedy(remedy))
 }

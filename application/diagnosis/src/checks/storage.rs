@@ -19,7 +19,8 @@ fn volume_mismatch(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> 
     let mut remedy = "Make the claim and the volume match.";
     let obstacle = match &volume.spec.claim_ref {
         Some(other) if !volume.is_for(claim) => {
-            remedy = "Specify another volume, or none. Remove the claimRef only if this claim should get that data.";
+            remedy = "Change or remove the claim's volumeName. Remove the volume's claimRef only if this claim should \
+                      get that data.";
             format!("is reserved for the claim {}/{}", other.namespace, other.name)
         }
         _ => volume.lacks(claim)?,
@@ -192,7 +193,7 @@ fn no_free_volume(view: &View<'_>, claim: &PersistentVolumeClaim) -> Option<Find
         && !free.iter().any(|volume| volume.is_for(claim))
     {
         let cause = format!("the claim requests the data of {source}, but has no provisioner to copy that data");
-        let remedy = "Use a class with a provisioner, or reserve a volume with that data by its claimRef.";
+        let remedy = "Use a StorageClass with a provisioner, or set claimRef on a volume that already holds that data.";
         return Some(Finding::error(&key, "DataSource", cause).remedy(remedy));
     }
     free.retain(|volume| volume.spec.claim_ref.is_none() || volume.is_for(claim));

@@ -179,9 +179,10 @@ fn wrong_pods(view: &View<'_>, service: &Service, pod: &Pod) -> Option<Finding> 
 /// Explains a port on which the Service and its pods agree, but not their program.
 fn not_listening(view: &View<'_>, service: &Service, port: &ServicePort, pod: &Pod, number: u16) -> Finding {
     let workload = named(&view.workload(pod));
-    let cause = format!("the program of {workload} does not listen on port {number}, which it declares");
+    let cause = format!("the program in {workload} does not listen on its declared port {number}");
     let finding = Finding::error(&service.key(), "TargetPort", cause).part(port.port).remedy(format!(
-        "Make the program listen on 0.0.0.0:{number}, or put the port that it uses into containerPort and targetPort."
+        "Make the program listen on 0.0.0.0:{number}, or set containerPort and targetPort to the port that it \
+         actually uses."
     ));
     blame::template(view, finding, pod)
 }

@@ -72,7 +72,8 @@ fn injected(
         (is_meant && environment.get(&name).is_none()).then(|| Explanation {
             why: format!("{} gives every pod of the namespace the variable {name}={value}", named(&service.key())),
             remedy: format!(
-                "Set {name} in the container. Or set enableServiceLinks: false, if the pod reads no variable of a Service."
+                "Set {name} in the container. Or set enableServiceLinks: false, if the pod does not use any of the \
+                 Service variables."
             ),
         })
     })
@@ -133,7 +134,10 @@ fn unexpanded(environment: &Environment<'_>, variable: &Variable<'_>, line: &str
             continue;
         }
         let remedy = if variable.source.is_some() {
-            format!("Values of ConfigMaps are not expanded: set {} in env, with $({name}).", variable.name)
+            format!(
+                "Variables in ConfigMap values are not expanded: set {} in env instead, and refer to $({name}) there.",
+                variable.name
+            )
         } else if opening != "(" {
             format!("Only the form $({name}) is expanded, and only for a variable that comes earlier in env.")
         } else if environment.get(name).is_some() {
@@ -211,7 +215,7 @@ fn unset(view: &View<'_>, container: Observed<'_>, environment: &Environment<'_>
         Some(similar) => Explanation {
             why: format!("the container has no variable {name}, but has {similar}"),
             remedy: format!(
-                "Add {name}, or fix the name where it is read. If nothing reads {similar}, rename that variable."
+                "Add {name}, or fix the name that the program reads. If nothing reads {similar}, rename that variable."
             ),
         },
         None => Explanation {

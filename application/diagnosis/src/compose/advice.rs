@@ -75,7 +75,8 @@ fn for_reason(finding: &Finding) -> Option<&'static str> {
             "See its log. Check `healthcheck`, and that the program listens on the container's side of `ports`."
         }
         "NotFound" if lacks_certificate(finding) => {
-            "Its host has no certificate. Start the server with `--acme-directory`, which orders one, or create that Secret."
+            "The site has no certificate. Start the server with `--acme-directory`, which orders one, or create that \
+             Secret."
         }
         "NotFound" if finding.object.kind == "PersistentVolumeClaim" => {
             "If it held data, restore its backup or fix its name. Otherwise, apply the file again without \
@@ -87,7 +88,7 @@ fn for_reason(finding: &Finding) -> Option<&'static str> {
         }
         "MemoryLimitTooLow" => "Give the limit a unit, as in `mem_limit: 512m`.",
         "HostPortInUse" | "PortInUse" => "Publish another port in `ports`.",
-        "NoLoadBalancer" => "Run one replica, whose host then serves its `ports`.",
+        "NoLoadBalancer" => "Run a single replica, so that its `ports` are published on the host that runs it.",
         "NodeSelector" => {
             "Bring back the node on which the file was applied, because the service's ports or paths tie it to that \
              host. On another host, the service would start without its data."

@@ -123,7 +123,7 @@ impl<'a> View<'a> {
                 "If it held data, restore its backup or bind its retained volume. Otherwise, create {object} or fix \
                  the name."
             ),
-            Kind::Node => "Join that node again, or correct the name.".to_owned(),
+            Kind::Node => "Rejoin that node to the cluster, or correct the name.".to_owned(),
             _ => format!("Create {object}, or correct the name."),
         }
     }

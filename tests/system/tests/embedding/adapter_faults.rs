@@ -352,7 +352,7 @@ fn an_invalid_number_of_replicas_is_reported_and_blamed_on_the_autoscaler() {
         cluster.sleep(10 * TIMEOUT).await;
         web_has(cluster, 3).await;
         let findings = cluster.why::<HorizontalPodAutoscaler>("default", "web").await.expect("examined").findings;
-        assert!(findings[0].remedy.contains("Correct the AutoScaler"), "{findings:?}");
+        assert!(findings[0].remedy.contains("Fix the AutoScaler"), "{findings:?}");
     });
 }
 

@@ -86,7 +86,7 @@ fn a_recording_outlasts_its_source_and_its_mirror() {
 
     let data = Some(up.data());
     up.stop(Signal::TERM);
-    has(&user.sees("why", "Warning: this is the state of"), "fits on no node");
+    has(&user.sees("why", "Warning: showing the state as of"), "fits on no node");
     for line in ["why -n default", "why -n default pod/large"] {
         has(&user.sees(line, "the last mirrored state"), "Error pod/large: a pod fits on no node");
     }
