@@ -61,8 +61,8 @@ impl DefaultPort {
                  firewall between them, choose a port with --tunnel-port and open it"
             ),
             DefaultPort::FreeAsBefore => tracing::info!(
-                "other nodes connect to this node at {address}, a dynamically chosen port, as they did before the \
-                 update: set --tunnel-port {DEFAULT_PORT} to use the same fixed port as new nodes"
+                "other nodes still connect to this node at {address}, on the dynamic port chosen before the update: \
+                 set --tunnel-port {DEFAULT_PORT} to use the same fixed port as new nodes"
             ),
             DefaultPort::Fixed { .. } | DefaultPort::FreeOnLoopback => {}
         }

@@ -63,7 +63,7 @@ pub(crate) fn excess(service: &Service, slices: &[&Arc<EndpointSlice>]) -> Optio
     if slices.iter().map(|slice| slice.endpoints.len()).sum::<usize>() <= limit {
         return None;
     }
-    Some(format!("with {ports} ports, only {limit} endpoints get traffic: split the Service"))
+    Some(format!("the Service has {ports} ports, so only {limit} endpoints get traffic: split the Service"))
 }
 
 pub(crate) fn is_reported_as_too_large(service: &Service) -> bool {

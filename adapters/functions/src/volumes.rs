@@ -56,7 +56,9 @@ impl Volumes {
                 return refused("functions share the memory of the host program: remove the medium of the emptyDir");
             }
             VolumeContent::Empty { .. } => match scratch {
-                Some(_) if !is_directory_name(name) => return refused("not a valid directory name"),
+                Some(_) if !is_directory_name(name) => {
+                    return refused("the volume's name is not a valid directory name");
+                }
                 Some(scratch) => Volume::Directory(ensure_dir(scratch.join(name), true)?),
                 None => {
                     return refused(

@@ -36,7 +36,7 @@ pub(crate) async fn read(stream: &mut TcpStream) -> io::Result<Option<Proxied>> 
     } else if v2::PROTOCOL_PREFIX.starts_with(&bytes) {
         read_binary(stream, bytes).await
     } else {
-        Err(invalid("the connection started with other data"))
+        Err(invalid("the connection did not start with one"))
     }
 }
 

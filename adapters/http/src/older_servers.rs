@@ -62,8 +62,8 @@ impl CommonVersion {
             let existing = remove_absent_fields(gvk, &mut stored(), common);
             added.retain(|problem| !existing.contains(problem));
         }
-        let detail = "a server of this cluster runs an earlier release of steer, which would lose this field: \
-                      update or remove that server first";
+        let detail = "a server in this cluster runs an earlier release of steer and would drop this field: update or \
+                      remove that server first";
         added.into_iter().map(|problem| FieldError::new(FieldErrorKind::Forbidden, problem.path, detail)).collect()
     }
 }

@@ -80,7 +80,7 @@ impl Log {
         while let Some(text) = lines.line()? {
             let entry: LogEntry = serde_json::from_str(&text).map_err(|e| lines.damaged(e))?;
             if !log.entries.is_empty() && entry.index != log.last + 1 {
-                return Err(lines.damaged(format!("entry {} instead of {}", entry.index, log.last + 1)));
+                return Err(lines.damaged(format!("found entry {}, expected {}", entry.index, log.last + 1)));
             }
             log.push(entry, text + "\n");
         }
@@ -279,7 +279,7 @@ mod tests {
         assert_eq!(SingleMemberGroup::open(&path, "a", clock()).expect("cut").state().await.commit_index, 2);
         std::fs::write(&path, whole.replace("\"index\":2", "\"index\":7")).expect("writable");
         let error = SingleMemberGroup::open(&path, "a", clock()).expect_err("damaged").to_string();
-        assert!(error.contains("damaged at line 3: entry 7 instead of 2"), "{error}");
+        assert!(error.contains("damaged at line 3: found entry 7, expected 2"), "{error}");
     }
 
     #[tokio::test]

@@ -256,7 +256,11 @@ impl StateFile {
         let objects: Vec<SavedObject> =
             (2..).zip(body.lines().skip(1)).map(|(line, text)| parse_object(line, text)).collect::<Result<_, _>>()?;
         if objects.len() != header.objects {
-            return Err(foreign(&format!("it has {} objects instead of {}", objects.len(), header.objects)));
+            return Err(foreign(&format!(
+                "it contains {} objects, but its header says {}",
+                objects.len(),
+                header.objects
+            )));
         }
         Ok(StateFile { revision: Revision(header.revision), time: header.time, objects })
     }

@@ -149,8 +149,8 @@ impl TaskRuntime {
         Self::end(&self.0, pod, name, attempt, RunResult::error(run::KILLED, message));
         if abandoned {
             let message = format!(
-                "the thread of {name} is still running after the stop signal, and threads cannot be killed: call \
-                    is_stopping() more often in this function"
+                "the thread of container {name} is still running after the stop signal, and threads cannot be killed: \
+                 call is_stopping() more often in this function"
             );
             let warned =
                 RuntimeEvent::Warned { pod: pod.clone(), container: name.into(), reason: "ThreadAbandoned", message };

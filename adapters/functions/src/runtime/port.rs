@@ -101,7 +101,7 @@ impl Runtime for TaskRuntime {
         let known = self.0.state.lock().sandboxes.get(pod).map(|s| (s.volumes.clone(), s.spec.fs_group));
         let (volumes, group) = known.ok_or_else(|| unknown_pod(pod))?;
         if group.is_some() {
-            let reason = format!("volume {name}: functions run as the user of the host program: remove fsGroup");
+            let reason = format!("volume {name}: functions always run as the host program's user: remove fsGroup");
             return Err(RuntimeError::Refused(reason));
         }
         let scratch = self.0.config.scratch.as_ref().map(|scratch| scratch.join(pod.0.as_str()));

@@ -79,12 +79,12 @@ impl TaskRuntime {
         };
         let identity = &spec.identity;
         if identity.user.is_some() || identity.group.is_some() || !identity.supplemental_groups.is_empty() {
-            return refused("functions run as the user of the host program: remove runAsUser and runAsGroup");
+            return refused("functions always run as the host program's user: remove runAsUser and runAsGroup");
         }
         if !spec.mounts.is_empty() || spec.working_dir.is_some() {
             return refused(
-                "functions share the files of the host program: remove volumeMounts and workingDir, and get the pod's \
-                    volumes by name from the context",
+                "functions share the host program's file system: remove volumeMounts and workingDir, and look up the \
+                 pod's volumes by name in the function's context",
             );
         }
         let document = match &spec.command[..] {
@@ -166,9 +166,10 @@ impl TaskRuntime {
                 pod: spec.pod.clone(),
                 container: spec.name.clone(),
                 reason: "LimitsNotEnforced",
-                message: "functions share the memory and threads of the host program: limits are not enforced, \
-                    requests are respected"
-                    .into(),
+                message:
+                    "resource limits are not enforced, because functions share the host program's memory and threads; \
+                     requests still apply"
+                        .into(),
             });
         }
         drop(state);

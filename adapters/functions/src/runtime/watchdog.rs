@@ -103,8 +103,8 @@ impl TaskRuntime {
         seen.retain(|key, _| running.contains(key));
         for ((pod, container, _), blocked) in warned {
             let message = format!(
-                "{container} has blocked a thread of the executor for at least {} ms: use register_blocking for \
-                    blocking work",
+                "container {container} has blocked an executor thread for at least {} ms: use register_blocking for \
+                 blocking work",
                 blocked.as_millis()
             );
             let warned = RuntimeEvent::Warned { pod, container, reason: "BlocksRuntime", message };

@@ -29,7 +29,7 @@ pub(super) enum Error {
     NoAddress { problem: String, name: Str },
     #[error("{problem}; the TXT record must reach all name servers within --acme-dns-wait")]
     DnsValidation { problem: String },
-    #[error("the certificate authority offers no {kind} for {name}")]
+    #[error("the certificate authority does not offer the {kind} challenge for {name}")]
     NoChallenge { kind: &'static str, name: Str },
     #[error(
         "the certificate authority did not ask for proof of control over {0}, so an administrator must allow the name \

@@ -127,8 +127,8 @@ pub async fn claim_for_server(api: &Api, node: &str) -> Result<(), ApiError> {
     };
     match api.get(&Key::new(Kind::Lease, LEASE_NAMESPACE, node)).await {
         Ok(lease) if lease.typed::<Lease>().and_then(|lease| expiry(lease)) > Some(api.now()) => {
-            let message = "a running machine already joined with this name: use a different --node-name, or stop that \
-                machine and wait a minute";
+            let message = "another running machine has already joined with this name: use a different --node-name, or \
+                           stop that machine and wait a minute";
             Err(ApiError::Conflict { key: Key::cluster(Kind::Node, node), message: message.into() })
         }
         Ok(_) | Err(ApiError::NotFound(_)) => replacement.store(api, true).await,

@@ -48,7 +48,8 @@ impl Call<'_> {
         let snapshot: MetricsSnapshot = serde_json::from_slice(&body.read().await?)
             .map_err(|error| Failure::bad_request(format!("invalid metrics record: {error}")))?;
         if snapshot.len() > MAX_SERIES || !snapshot.is_well_named() {
-            let message = format!("a node may push at most {MAX_SERIES} series, with valid Prometheus names");
+            let message =
+                format!("a node may push at most {MAX_SERIES} series, and each must have a valid Prometheus name");
             return Err(Failure::bad_request(message));
         }
         self.service.node_metrics().put(node, snapshot, self.api().clock().monotonic());

@@ -179,8 +179,9 @@ impl Call<'_> {
             }
             ("confirm", Some(shown)) => Replacement::read(self.api(), node).await?.confirm(self.api(), shown).await?,
             (other, _) => {
-                let problem =
-                    format!("{other:?} must be keep; new and confirm are allowed only with a node certificate");
+                let problem = format!(
+                    "{other:?} is not allowed: use keep, or authenticate with a node certificate to use new or confirm"
+                );
                 return Err(Failure::invalid_parameter("registration", problem));
             }
         }

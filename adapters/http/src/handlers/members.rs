@@ -18,8 +18,7 @@ impl ApiService {
     pub(crate) fn membership(&self) -> Result<&Arc<dyn Membership>, Failure> {
         self.config().membership.as_ref().ok_or_else(|| {
             Failure::not_supported(
-                "this server cannot accept other servers: its store is not replicated (--store raft), or it has no \
-                 listener",
+                "other servers cannot join this server: it needs a replicated store (--store raft) and an API listener",
             )
         })
     }

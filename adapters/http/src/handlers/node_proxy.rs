@@ -100,7 +100,7 @@ impl Call<'_> {
         let stored = self.api().get(&Key::cluster(Kind::Node, target.name)).await?;
         let own_port = stored.typed::<Node>().map(|node| node.status.daemon_endpoints.kubelet_endpoint.port);
         if !matches!(target.port, "" | KUBELET_PORT) && target.port.parse().ok() != own_port {
-            let message = format!("nodes/proxy reaches only the agent of a node: remove the port from {id:?}");
+            let message = format!("nodes/proxy can only connect to the node's agent: remove the port from {id:?}");
             return Err(Failure::bad_request(message));
         }
         let (page, _) = find_page(self.method, path_below_proxy(self.uri).unwrap_or_default())?;

@@ -70,8 +70,8 @@ impl Call<'_> {
                     Some(_) => self.user.forbidden(&attrs, &reason),
                     // The user has named only a URL, and must not learn the name or the namespace of its object.
                     None => Failure::forbidden(format!(
-                        "this URL is served by an Ingress or a route that User \"{}\" may not read: ask for access \
-                         to its namespace. If a route of your own has that host, `steer why` shows the conflict",
+                        "this URL is served by an Ingress or a route that User \"{}\" may not read: ask for access to \
+                         its namespace. If one of your own routes uses the same host, `steer why` shows the conflict",
                         self.user.name
                     )),
                 });

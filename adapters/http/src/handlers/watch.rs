@@ -101,7 +101,10 @@ impl Call<'_> {
             return Err(Failure::not_acceptable());
         }
         if self.masks()?.is_some() {
-            return Err(Failure::invalid_parameter("hideSecrets", "Forbidden: a watch cannot hide values: use a list"));
+            return Err(Failure::invalid_parameter(
+                "hideSecrets",
+                "Forbidden: a watch cannot hide values: use a list request instead",
+            ));
         }
         let (selection, converted) = self.selections(address)?;
         let bookmarks = self.query.flag("allowWatchBookmarks")?;

@@ -34,7 +34,7 @@ impl Call<'_> {
     pub(crate) fn files_of_node(&self, node: &str, command: &str) -> Result<Response<Body>, Failure> {
         self.check_streams_allowed()?;
         if !matches!(serde_json::from_str(command), Ok(FilesCommand::Measure(_) | FilesCommand::Save(_))) {
-            return Err(Failure::bad_request("this server does not know that command for files"));
+            return Err(Failure::bad_request("this server does not support the requested volume file command"));
         }
         let words = Some(vec![FilesCommand::VERB.to_owned(), command.to_owned()]);
         let stdio = StdioOptions { stdout: true, stderr: true, ..StdioOptions::default() };

@@ -30,10 +30,10 @@ const UNKNOWN_POD_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InboundError {
     /// No pod on this node listens there for a Service.
-    #[error("no pod {pod} listens on {address} on this node", pod = .0.pod, address = .0.address)]
+    #[error("pod {pod} is not listening on {address} on this node", pod = .0.pod, address = .0.address)]
     Unknown(Target),
     /// The pod is terminating, or its process has just died.
-    #[error("pod {pod} accepts no new connections", pod = .0.pod)]
+    #[error("pod {pod} is not accepting new connections", pod = .0.pod)]
     NotServing(Target),
     /// The connect to the pod failed.
     #[error("pod {pod} did not accept a connection on {address}: {reason}", pod = .target.pod, address = .target.address)]

@@ -244,7 +244,7 @@ impl Segments {
     pub(super) fn write(&mut self, records: &[Record]) -> io::Result<()> {
         if let Some(reason) = &self.failure {
             return Err(io::Error::other(format!(
-                "writing the log failed ({reason}): it accepts nothing more until a restart"
+                "writing the Raft log failed ({reason}): no more changes until a restart"
             )));
         }
         let mut written = self.try_write(records);

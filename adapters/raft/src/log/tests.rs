@@ -217,7 +217,7 @@ fn writes_stop_after_a_disk_failure() {
     assert!(error.contains("could not write"), "{error}");
     let before = disk.operations();
     let error = append(&log, 2).expect_err("refused").to_string();
-    assert!(error.contains("nothing more until a restart"), "{error}");
+    assert!(error.contains("no more changes until a restart"), "{error}");
     assert_eq!(disk.operations(), before);
     let left = open(&disk).expect("whole").index_range().end;
     assert!((1..=2).contains(&left), "the first entry survives, the second may");

@@ -40,7 +40,9 @@ pub(crate) enum RpcError {
     #[error("invalid response from member {member}: {error}")]
     InvalidResponse { member: MemberId, error: DecodeError },
     /// This member is the leader, and could not commit a change of the membership in time.
-    #[error("no quorum, or the new member is still far behind")]
+    #[error(
+        "the membership change was not committed in time: there is no quorum, or the new member is still far behind"
+    )]
     NotCommitted,
 }
 

@@ -5,7 +5,9 @@ use std::io::Write;
 
 fn main() -> std::process::ExitCode {
     steersman_runtime::init();
-    let _closed =
-        writeln!(std::io::stderr(), "this program is started by the process runtime, as `steersman-shim __shim …`");
+    let _closed = writeln!(
+        std::io::stderr(),
+        "do not run this program directly: the process runtime starts it as `steersman-shim __shim …`"
+    );
     std::process::ExitCode::FAILURE
 }

@@ -80,7 +80,9 @@ impl Extensions {
         for record in entry.pax_extensions()?.into_iter().flatten() {
             let record = record?;
             let key = record.key().map_err(io::Error::other)?;
-            found.add(key, record.value_bytes()).ok_or_else(|| io::Error::other(format!("invalid record {key}")))?;
+            found
+                .add(key, record.value_bytes())
+                .ok_or_else(|| io::Error::other(format!("the archive has an invalid PAX record {key}")))?;
         }
         Ok(found)
     }

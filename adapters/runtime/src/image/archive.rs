@@ -143,7 +143,9 @@ fn read_records(
         (Some(name), [only]) => only.names = vec![name.to_string()],
         (_, []) => return Err(ImageError::Invalid("the archive does not contain an image".into())),
         (Some(_), _) => {
-            return Err(ImageError::Invalid("one name was given, but the archive contains several images".into()));
+            return Err(ImageError::Invalid(
+                "the archive contains several images, so a single name cannot be applied".into(),
+            ));
         }
         (None, _) => {}
     }

@@ -57,7 +57,7 @@ async fn call_helper(program: &str, registry: &str) -> std::io::Result<Option<Re
         return if is_unknown { Ok(None) } else { Err(std::io::Error::other(printable(&message))) };
     }
     let response: Response = serde_json::from_slice(&output.stdout)
-        .map_err(|_| std::io::Error::other("its output does not contain valid credentials"))?;
+        .map_err(|_| std::io::Error::other("the credential helper did not return valid credentials"))?;
     Ok(Some(RegistryCredential { username: response.username, password: response.secret }))
 }
 

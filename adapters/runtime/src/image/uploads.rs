@@ -76,8 +76,8 @@ impl<'a> Waiting<'a> {
         }
         if others.len() + wanted.len() > MAX_WAITING_BLOBS {
             return Err(UploadError::Refused(format!(
-                "the namespace would have more than {MAX_WAITING_BLOBS} unfinished layers: wait for its other uploads \
-                 to finish"
+                "this upload would leave the namespace with more than {MAX_WAITING_BLOBS} unfinished layers: wait for \
+                 its other uploads to finish"
             )));
         }
         Ok(())

@@ -155,7 +155,8 @@ fn capability_mask(requested: &Identity, privileges: &Privileges) -> Result<u64,
         let bit = capability(name)?;
         if available & bit == 0 {
             return refuse(format!(
-                "cannot add capability {name}: steer itself does not have it; run steer with it, or remove it"
+                "cannot add capability {name}: steer itself does not have it; grant it to steer, or remove it from \
+                 capabilities.add"
             ));
         }
         mask |= bit;
@@ -199,7 +200,8 @@ pub(super) fn container_capabilities(requested: &Identity, available: u64) -> Re
         requested.add_capabilities.iter().find(|name| capability(name).is_ok_and(|bit| available & bit == 0))
     {
         return refuse(format!(
-            "cannot add capability {name}: steer itself does not have it; run steer with it, or remove it"
+            "cannot add capability {name}: steer itself does not have it; grant it to steer, or remove it from \
+             capabilities.add"
         ));
     }
     let base = match (requested.add_capabilities.iter().find(is_all), requested.drop_capabilities.iter().find(is_all)) {

@@ -178,7 +178,7 @@ async fn the_memory_that_a_container_leaves_counts_for_its_pod() {
 
     let idle = ContainerSpec { limits: limited(0, 8), ..pod.spec("sleep 60") };
     let error = runtime.start_container_with(&idle, &with_pod_limits(limited(0, 8))).await.unwrap_err();
-    assert!(error.to_string().contains("below current usage of the pod"), "{error}");
+    assert!(error.to_string().contains("below the pod's current usage"), "{error}");
     let done = ContainerSpec { limits: limited(0, 20), ..pod.spec("true") };
     runtime.start_container_with(&done, &with_pod_limits(limited(0, 20))).await.unwrap();
     runtime.stop_container(&pod.uid, "app", std::time::Duration::ZERO).await.unwrap();

@@ -124,7 +124,7 @@ fn volumes_are_links_below_the_working_directory() {
         assert_eq!(pod.output(&spec(good)).await, "valuex\n");
         let refused = |mounts| ContainerSpec { attempt: 1, ..spec(mounts) };
         let message = pod.refused(&refused(vec![mount("conf", Path::new("/etc/conf"), false)])).await;
-        assert!(message.contains("below the container's workingDir"), "{message}");
+        assert!(message.contains("inside the container's workingDir"), "{message}");
         let message = pod.refused(&refused(vec![mount("scratch", &work.join("s2"), true)])).await;
         assert!(message.contains("readOnly needs"), "{message}");
         fixture.runtime().remove_sandbox(&pod.uid).await.unwrap();

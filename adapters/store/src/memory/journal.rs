@@ -191,7 +191,7 @@ fn replay(lines: &Reader<'_>, keys: &KeyRing, state: &mut State, line: Line) -> 
     }
     if line.revision != state.current.revision.0 + 1 {
         let expected = state.current.revision.0 + 1;
-        return Err(lines.damaged(format!("revision {} instead of {expected}", line.revision)));
+        return Err(lines.damaged(format!("found revision {}, expected {expected}", line.revision)));
     }
     let mut ops = Vec::with_capacity(line.ops.len());
     let by = line.ops.first().map(|entry| entry.by.clone()).unwrap_or_default();

@@ -115,7 +115,7 @@ impl LoadedState {
         let revision = entry.revision;
         let expected = self.revision().0 + 1;
         if revision.0 != expected {
-            return Err(format!("revision {revision} instead of {expected}"));
+            return Err(format!("found revision {revision}, expected {expected}"));
         }
         self.state.apply(entry.into_txn()).map(drop).map_err(|error| format!("revision {revision}: {error}"))
     }

@@ -66,7 +66,7 @@ fn limits_change_in_place_or_by_a_restart() {
     }
     shell(&k, "same", "head -c 40000000 /dev/zero > /memory/file");
     resize(&k, "same", &limited("500m", "32Mi"));
-    let status = wait_for_status(&k, "same", |status| status.to_string().contains("below current usage"));
+    let status = wait_for_status(&k, "same", |status| status.to_string().contains("'s current usage"));
     has(&status["containerStatuses"][0]["resources"].to_string(), "128Mi");
     shell(&k, "same", "rm /memory/file");
     assert_eq!(enacted(&k, "same", &limited("500m", "32Mi"))["restartCount"], 0);

@@ -65,7 +65,10 @@ fn each_node_serves_its_pages_to_authorized_users() {
     k.fails(&["get", "--raw", "/api/v1/nodes/far/proxy/logs"], &["a node serves only /metrics"]);
     k.fails(&["get", "--raw", "/api/v1/nodes/far:22/proxy/metrics"], &["remove the port"]);
     let as_node = ["--as", "system:node:other", "--as-group", "system:nodes"];
-    k.fails(&[&as_node[..], &["get", "--raw", "/api/v1/nodes/far/proxy/metrics"]].concat(), &["may not monitor"]);
+    k.fails(
+        &[&as_node[..], &["get", "--raw", "/api/v1/nodes/far/proxy/metrics"]].concat(),
+        &["may not access the proxy"],
+    );
 
     let (_, far) = nodes.iter().find(|(node, _)| node == "far").expect("it has joined");
     k.ok(&["delete", "clusterrolebinding", "stats"]);

@@ -43,7 +43,7 @@ fn server_problem(own: &ServerReport, other: &ServerReport) -> Option<&'static s
         Stage::Issuing => other.stage == Stage::Single && other.trusted.first() == own.trusted.first(),
     };
     if !is_level && !is_ahead {
-        Some("missed the last step: run that command again")
+        Some("missed the last rotation step: run the last `steer authority` command again")
     } else if !other.is_confirmed {
         Some("has not reissued all of its certificates: check its log, then run the last command again")
     } else {

@@ -47,7 +47,7 @@ pub(super) enum Frame {
 /// A violation of the protocol, which ends the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum DecodeError {
-    #[error("a control frame is not of version 3")]
+    #[error("a control frame does not use SPDY version 3")]
     Version,
     #[error("a control frame exceeds {MAX_CONTROL_BYTES} bytes")]
     FrameTooLarge,

@@ -211,7 +211,7 @@ impl<'a> Receiver<'a> {
                 Kind::Directory | Kind::Link(_) | Kind::Fifo => !self.sizes.contains_key(id),
             };
             if !fits || known.is_some_and(|known| known.kind != attributes.kind) {
-                return Err(at(path, &invalid("the file does not match its records")));
+                return Err(at(path, &invalid("the file's type or size is inconsistent in the sync data")));
             }
             let is_new_path = !self.base.shares(next, path);
             if is_new_path {

@@ -119,13 +119,14 @@ pub(super) fn prepare(
     if rewrite_binds && !credentials.no_new_privs && !inner.privileges.can_mount() {
         return refuse(format!(
             "container {}: allowPrivilegeEscalation needs steer to run as root (binds cannot be rewritten otherwise): \
-                run steer as root, or remove it",
+             run steer as root, or remove allowPrivilegeEscalation",
             spec.name
         ));
     }
     if spec.identity.read_only_root && !inner.privileges.can_mount() {
         return refuse(format!(
-            "container {}: readOnlyRootFilesystem needs steer to run as root: run steer as root, or remove it",
+            "container {}: readOnlyRootFilesystem needs steer to run as root: run steer as root, or remove \
+             readOnlyRootFilesystem",
             spec.name
         ));
     }
@@ -262,14 +263,14 @@ fn link(pod: &Pod, spec: &ContainerSpec, mount: &Mount, source: &Path, kind: &Vo
     let below = spec.working_dir.as_ref().is_some_and(|dir| mount.path.starts_with(dir) && mount.path != *dir);
     if !below || mount.path.components().any(|c| c == Component::ParentDir) {
         return refuse(format!(
-            "mountPath {shown}: without root, a volume must be below the container's workingDir (as a symbolic link): \
-                run steer as root, set workingDir to a parent directory, or change mountPath"
+            "mountPath {shown}: without root, volumes are symbolic links and must be inside the container's \
+             workingDir: run steer as root, set workingDir to a parent directory, or change mountPath"
         ));
     }
     // Only the runtime writes to volumes of files. All others need enforcement.
     if mount.read_only && !matches!(kind, VolumeFile::Managed { files: true, .. }) {
         return refuse(format!(
-            "mountPath {shown}: readOnly needs steer to run as root: run steer as root, or remove it"
+            "mountPath {shown}: readOnly needs steer to run as root: run steer as root, or remove readOnly"
         ));
     }
     let source = source.join(&mount.sub_path);

@@ -235,8 +235,8 @@ impl Pod {
         pod_limits: Option<Limits>,
     ) -> Result<(), RuntimeError> {
         if self.container(name).is_some_and(|container| !container.is_resizable) {
-            let message = "the container was started by an earlier version of steer: set a resizePolicy that restarts the \
-                 container, or recreate the pod";
+            let message = "the container cannot be resized in place because an earlier version of steer started it: \
+                           set a resizePolicy that restarts the container, or recreate the pod";
             return Err(RuntimeError::Refused(message.to_owned()));
         }
         match self.request(inner, Request::Resize { name: name.into(), limits, pod_limits }).await? {

@@ -181,14 +181,14 @@ fn create_data_dir(data: &Path, kind: &Kind) -> Result<()> {
 
 fn ensure_host_path(path: &Path, create: bool) -> Result<()> {
     if !path.is_absolute() {
-        return Err(RuntimeError::Refused(format!("hostPath {}: must be absolute", path.display())));
+        return Err(RuntimeError::Refused(format!("hostPath {} must be absolute", path.display())));
     }
     if path.exists() {
         return Ok(());
     }
     if !create {
         return Err(RuntimeError::Unavailable(format!(
-            "hostPath {}: does not exist: create it, or set type DirectoryOrCreate",
+            "hostPath {} does not exist: create it, or set type DirectoryOrCreate",
             path.display()
         )));
     }

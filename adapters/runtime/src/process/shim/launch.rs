@@ -352,8 +352,8 @@ fn run(program: &Program<'_>, command: &Command) -> Failure {
         let error = exec::execve(candidate, &command.args, &command.env);
         match error.raw_os_error() {
             Some(libc::ENOENT) if Path::new(OsStr::from_bytes(candidate.as_bytes())).exists() => {
-                let message = "no such file or directory: its interpreter (in the first line, or its loader) does not \
-                    exist";
+                let message = "no such file or directory: the program exists, but its `#!` interpreter or dynamic \
+                               loader does not";
                 return cannot(message, 127);
             }
             Some(libc::ENOENT | libc::ENOTDIR) => {}

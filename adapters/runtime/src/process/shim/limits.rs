@@ -33,7 +33,7 @@ fn check_usage(owner: &str, limit: i64, used: Option<u64>) -> Result<(), Failure
 }
 
 fn below_usage(owner: &str, limit: i64) -> Failure {
-    Failure::Unavailable(format!("the memory limit of {limit} bytes is below current usage of the {owner}"))
+    Failure::Unavailable(format!("the memory limit of {limit} bytes is below the {owner}'s current usage"))
 }
 
 fn failed(error: io::Error) -> Failure {

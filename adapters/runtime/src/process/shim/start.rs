@@ -48,7 +48,10 @@ pub(super) fn run(dir: &Path, mut report: fs::File) -> ! {
 
 fn become_shim(dir: &Path) -> io::Result<state::Shim> {
     let sandbox: record::SandboxFile = record::read_json(&dir.join(layout::SANDBOX))?.ok_or_else(|| {
-        io::Error::new(io::ErrorKind::NotFound, format!("{} has no {}", dir.display(), layout::SANDBOX))
+        io::Error::new(
+            io::ErrorKind::NotFound,
+            format!("the pod directory {} does not contain {}", dir.display(), layout::SANDBOX),
+        )
     })?;
     rustix::process::setsid()?;
     oom::protect_from_oom_killer();

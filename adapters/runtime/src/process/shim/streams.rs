@@ -117,7 +117,7 @@ impl Shim {
                     ended.push((*id, Reply::StreamEnded { exit_code: 0 }));
                 }
                 SessionKind::Attachment(copy) if copy.deadline.is_some_and(|deadline| deadline <= now) => {
-                    let message = "detached: the client did not read the output of the container".to_owned();
+                    let message = "detached because the client was not reading the container's output".to_owned();
                     ended.push((*id, Reply::Failed(Failure::Unavailable(message))));
                 }
                 SessionKind::Command { .. } | SessionKind::Attachment(_) => {}

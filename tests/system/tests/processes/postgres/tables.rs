@@ -95,7 +95,7 @@ async fn tables_that_are_damaged_or_of_a_later_version_are_refused_and_left_as_t
     let postgres = Postgres::start();
     let refusals = [
         ("UPDATE steersman_head SET format = 99", "has format 99, but this version supports at most"),
-        ("DELETE FROM steersman_log WHERE revision = 2", "is damaged: revision 3 instead of 2"),
+        ("DELETE FROM steersman_log WHERE revision = 2", "is damaged: found revision 3, expected 2"),
         (
             "DELETE FROM steersman_log WHERE revision = 3",
             "is damaged: the log ends with revision 2, but 3 was acknowledged",

@@ -152,9 +152,8 @@ impl Entry<'_> {
                 let has_own_pids = !matches!(self.pids, Pids::Host);
                 root::enter(&root::RootPlan { launch, image, directory, shared_memory, has_own_pids })
             }
-            (Root::Empty(point), ..) => {
-                enter_empty_root(point).map_err(|error| Failure::Unavailable(format!("cannot mount: {error}")))
-            }
+            (Root::Empty(point), ..) => enter_empty_root(point)
+                .map_err(|error| Failure::Unavailable(format!("cannot mount the container's root directory: {error}"))),
             (Root::Existing(_), ..) => Ok(()),
             (Root::Image(_), ..) => Err(Failure::Refused("the container has no image".into())),
         }
