@@ -49,7 +49,7 @@ fn parse(text: &str) -> anyhow::Result<(Vec<Job>, Vec<String>)> {
     if let Some(late) = jobs.last().filter(|job| job.at > MAX_SIMULATED_TIME) {
         let name = &late.object["metadata"]["name"];
         let years = MAX_SIMULATED_TIME.as_secs() / (365 * 24 * 3600);
-        bail!("{name} arrives more than {years} years after the first job: creation_time is in seconds");
+        bail!("job {name} arrives more than {years} years after the first job: creation_time must be in seconds");
     }
     Ok((jobs, notes))
 }
@@ -63,7 +63,7 @@ fn job(row: &Row<'_>) -> anyhow::Result<Job> {
     let run_for = match (seconds("duration")?, ended) {
         (Some(duration), _) => Some(duration),
         (None, Some(ended)) => {
-            ensure!(ended >= started, "{name} is deleted at {ended} before it starts at {started}");
+            ensure!(ended >= started, "job {name} is deleted at {ended}, before it starts at {started}");
             Some(ended - started)
         }
         (None, None) => None,
@@ -104,7 +104,8 @@ fn job(row: &Row<'_>) -> anyhow::Result<Job> {
         // Jobs restart without a limit when a node fails, and completed ones are deleted.
         "spec": {"backoffLimit": i32::MAX, "ttlSecondsAfterFinished": 0, "template": template},
     });
-    let at = Duration::try_from_secs_f64(at).with_context(|| format!("{name} arrives too late: at {at} s"))?;
+    let at = Duration::try_from_secs_f64(at)
+        .with_context(|| format!("the arrival time of job {name} is out of range: {at} s"))?;
     Ok(Job { at, object })
 }
 
@@ -117,7 +118,11 @@ fn gpus(row: &Row<'_>) -> anyhow::Result<Option<(&'static str, u64)>> {
         _ if count == 0.0 => None,
         None => Some((GPU, csv::round_up(count))),
         Some(milli) => {
-            ensure!(count <= 1.0, "requests {milli}/{whole} of each of {count} GPUs: a fraction needs num_gpu 1");
+            ensure!(
+                count <= 1.0,
+                "the job requests {milli}/{whole} of each of {count} GPUs, but a fraction of a GPU requires num_gpu \
+                 to be 1"
+            );
             Some((GPU_MILLI, milli))
         }
     })
@@ -153,7 +158,7 @@ mod tests {
             ("id\na\n", "line 2: every row needs a value in the `name` column"),
             ("name,cpu_milli\na,1\nb,much\n", "line 3: cpu_milli is \"much\": expected a non-negative number"),
             ("name,cpu_milli\na,-1\n", "expected a non-negative number"),
-            ("name,creation_time,deletion_time\na,5,3\n", "deleted at 3 before it starts at 5"),
+            ("name,creation_time,deletion_time\na,5,3\n", "deleted at 3, before it starts at 5"),
             ("name,creation_time\na,0\nb,999999999999\n", "\"b\" arrives more than 10 years after the first job"),
             ("name\na\na\n", "duplicate job name \"a\""),
             ("name,num_gpu,gpu_milli\na,2,500\n", "line 2: requests 500/1000 of each of 2 GPUs"),

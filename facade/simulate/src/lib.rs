@@ -160,6 +160,6 @@ pub fn run(simulate: Simulate) -> anyhow::Result<()> {
         out::print(&simulate.output.render(&all, || compare::table(&all, out::coloured()))?)?;
         all.iter().all(|it| it.report.fits)
     };
-    ensure!(fits || !simulate.exit_code, "not everything fits");
+    ensure!(fits || !simulate.exit_code, "the simulation ended with pending, missing or undrained pods");
     Ok(())
 }

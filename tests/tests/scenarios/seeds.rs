@@ -181,5 +181,5 @@ fn waiting_for_an_unmet_condition_times_out() {
     let missing =
         simulation.run_until("a pod is there", Duration::from_secs(60), |snapshot| snapshot.all::<Pod>().count() > 0);
     let message = missing.expect_err("there is none").to_string();
-    assert!(message.starts_with("not within 60s: a pod is there\nnode n000 ready"), "{message}");
+    assert!(message.starts_with("timed out after 60s waiting for: a pod is there\nnode n000 ready"), "{message}");
 }

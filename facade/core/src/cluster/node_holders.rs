@@ -198,8 +198,11 @@ fn replace_last_start(data_dir: &Path, start: &str) -> Option<String> {
     let path = data_dir.join(HOLDER_FILE);
     let previous = std::fs::read_to_string(&path).ok();
     if let Err(error) = steersman_store::write_whole(&path, |file| file.write_all(start.as_bytes())) {
-        tracing::warn!(path = %path.display(), %error, "failed to write the file; restarting after a crash will be \
-            slower");
+        tracing::warn!(
+            path = %path.display(),
+            %error,
+            "failed to record this server's start; restarting after a crash will be slower"
+        );
     }
     previous
 }

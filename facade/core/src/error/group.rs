@@ -23,8 +23,8 @@ pub enum GroupError {
     NoToken,
     /// The directory belongs to another cluster.
     #[error(
-        "{path} already holds the state of a cluster, and joining needs an empty directory: set another one with \
-            --data-dir, or remove --join"
+        "{path} already holds the state of a cluster, and joining needs an empty directory: choose another directory \
+         with --data-dir, or remove --join"
     )]
     Occupied {
         /// The data directory.
@@ -45,8 +45,8 @@ pub enum GroupError {
     },
     /// The identity file is damaged.
     #[error(
-        "{path} does not identify this server: join the cluster again with an empty directory and a token (`steer \
-            cluster add`)"
+        "the server identity file {path} is damaged: join the cluster again with an empty directory and a token \
+         (`steer cluster add`)"
     )]
     Unreadable {
         /// The file.

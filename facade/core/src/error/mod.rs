@@ -46,8 +46,8 @@ pub enum StartError {
     Keeper(#[from] ClusterAdminError),
     /// The objects were moved to another store.
     #[error(
-        "the objects of this cluster were moved to {0}: set --store to that. The old copy is kept; `steer state save` \
-            with --data-dir or --store reads it"
+        "the objects of this cluster were moved to {0}: set --store to that location. The old copy is kept; to read \
+         it, run `steer state save` with --data-dir or --store"
     )]
     Moved(String),
     /// The store cannot be moved because other servers are using it.
@@ -55,8 +55,8 @@ pub enum StartError {
     Others(String),
     /// The objects were copied, but the old store could not be marked as moved.
     #[error(
-        "all objects were copied to the new store, but the old one cannot be marked as moved ({0}): move the old one \
-            away"
+        "all objects were copied to the new store, but the old store cannot be marked as moved ({0}): move the old \
+         store away"
     )]
     Note(io::Error),
     /// The state would not be persisted, or it belongs to a store that the host program provides.
@@ -72,8 +72,8 @@ pub enum StartError {
     /// The objects are stored in SQLite, but this program was built without SQLite support.
     #[cfg(not(feature = "sqlite"))]
     #[error(
-        "the objects are in {0}, which this program cannot read: build it with the `sqlite` feature of the `steersman` \
-            crate"
+        "the objects are in the SQLite database {0}, which this program cannot read: build the program with the \
+         `sqlite` feature of the `steersman` crate"
     )]
     NeedsSqlite(std::path::PathBuf),
     /// This server cannot take part in its Raft cluster.
@@ -105,8 +105,8 @@ pub enum StartError {
     Provisioning(String),
     /// Other servers that share this store use a different certificate authority.
     #[error(
-        "the other servers use a different certificate authority than {}: copy ca.crt and ca.key there from the data \
-            directory of one of them, and restart", .0.display()
+        "the other servers use a different certificate authority than {}: copy ca.crt and ca.key there from another \
+         server's data directory, and restart", .0.display()
     )]
     OtherAuthority(std::path::PathBuf),
     /// The settings conflict, one of the host program's adapters failed, or the API rejected the initial objects.

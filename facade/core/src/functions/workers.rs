@@ -84,7 +84,7 @@ async fn process(mut ctx: Context, parameters: Process) {
         if let Some(to) = &parameters.forward_to
             && let Err(error) = forward(&ctx, to, &changed).await
         {
-            ctx.log(format!("{changed:?} is lost: {error}"));
+            ctx.log(format!("failed to forward {changed:?}: {error}"));
         }
     }
     ctx.log("processor worker stopped");
@@ -170,14 +170,14 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Sends messages of the form `message-N-RANDOM` to a Service or pod.
 async fn generate(ctx: Context, parameters: Generate) -> Result<(), String> {
     let interval = Duration::try_from_secs_f64(parameters.interval);
-    let interval = interval.map_err(|error| format!("interval is {}: {error}", parameters.interval))?;
+    let interval = interval.map_err(|error| format!("invalid interval {}: {error}", parameters.interval))?;
     let target = &parameters.target;
     ctx.log(format!("generator worker started: {} messages to {target}", parameters.count));
     for number in 0..parameters.count {
         let text = format!("message-{number}-{}", 1000 + ctx.random() % 9000);
         match send_when_ready(&ctx, target, &text).await {
             Ok(()) => ctx.log(format!("sent {text} to {target}")),
-            Err(error) => ctx.log(format!("{text} is lost: {error}")),
+            Err(error) => ctx.log(format!("failed to send {text}: {error}")),
         }
         if !ctx.sleep(interval).await {
             break;

@@ -87,7 +87,10 @@ fn merged(address: &Address, document: &Value, stored: Option<&Stored>) -> Resul
         None => Ok(document.clone()),
         // A client reads the stored version, and only the server calls conversion webhooks.
         Some(current) if address.wire.converted_kind().is_some() && Gvk::of(&current) != address.gvk() => {
-            return Err(format!("it is stored as {}: apply it in that version", Gvk::of(&current).api_version()));
+            return Err(format!(
+                "the object is stored as {}: apply it with that apiVersion",
+                Gvk::of(&current).api_version()
+            ));
         }
         Some(current) if address.wire.custom().is_some() => merge_patch(&current, document),
         Some(current) => strategic_merge(address.gvk(), &current, document),

@@ -10,7 +10,7 @@ use steersman_domain::{Node, Pod};
 const MAX_PODS_SHOWN: usize = 40;
 /// An error returned when a condition is not met in time.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not within {within:?}: {what}\n{state}{last}")]
+#[error("timed out after {within:?} waiting for: {what}\n{state}{last}")]
 pub struct Timeout {
     /// A description of the condition.
     pub what: String,

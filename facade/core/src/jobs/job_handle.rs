@@ -79,7 +79,7 @@ impl<R, E> JobHandle<R, E> {
         Err(match end {
             JobEnd::Succeeded(Some(json)) => return decode(&json),
             JobEnd::Succeeded(None) => JobError::Unreadable(
-                "the leader did not record it: upgrade every server before using typed jobs".into(),
+                "the leader did not record the result: upgrade every server before using typed jobs".into(),
             ),
             JobEnd::Rejected(json) => JobError::Permanent(decode(&json)?),
             JobEnd::TimedOut { attempts } => JobError::TimedOut { attempts },

@@ -53,8 +53,8 @@ impl HostAddress {
         let chosen = match given {
             Some(given) if is_foreign(given) && may_be_down(given, last.as_deref(), data_dir) => {
                 tracing::warn!(
-                    "this host may have had the address {given} at its last start: bring that network interface up. If \
-                     the address is behind NAT, run `truncate -s 0 {}`",
+                    "the address {given} is missing, but this host may have had it at its last start: bring that \
+                     network interface up. If the address is behind NAT, run `truncate -s 0 {}`",
                     file.display()
                 );
                 return Self::direct(given);

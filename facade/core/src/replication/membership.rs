@@ -179,8 +179,8 @@ fn promotion_objection(status: &GroupStatus, id: MemberId) -> Option<String> {
     (is_new && voters.len() % 2 == 1 && !has_second_learner).then(|| {
         format!(
             "{} voters are no more fault-tolerant than {}, and need one more server for a quorum: add another server \
-             (`steer cluster add`), and both will become voters. To move a single server, remove it, and it will hand \
-             over to the new one",
+             (`steer cluster add`), and both new servers will become voters. To replace a single server, remove the \
+             old server, and it will hand over to the new one",
             voters.len() + 1,
             voters.len()
         )

@@ -13,9 +13,9 @@ use anyhow::ensure;
 pub(super) fn read(json: &Json) -> anyhow::Result<State> {
     let root = Row::new("the state", json)?;
     if let Some(version) = root.find("version").or_else(|| root.find("apiVersion")) {
-        return Err(
-            root.error(format!("the state has version {version}, but kclone states have none: save it with kclone"))
-        );
+        return Err(root.error(format!(
+            "the state has version {version}, but kclone state files do not have a version: save the state with kclone"
+        )));
     }
     let each = |name: &str| root.rows(name);
     let state = State {

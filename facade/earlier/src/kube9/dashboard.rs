@@ -17,7 +17,7 @@ impl std::fmt::Debug for Nodes {
 impl steersman_dashboard::Machines for Nodes {
     async fn add(&self, cores: u32) -> Result<(), String> {
         if !(1..=MAX_CORES).contains(&u64::from(cores)) {
-            return Err(format!("a node has 1 to {MAX_CORES} cores"));
+            return Err(format!("a node must have 1 to {MAX_CORES} cores"));
         }
         let existing = nodes(&self.0.cluster).await.map_err(|error| error.to_string())?;
         let mut names = (1..=existing.len() + 1).map(|number| format!("worker-{number}"));

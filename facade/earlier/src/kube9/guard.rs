@@ -38,7 +38,7 @@ impl Guard {
         if let Some(origin) = text(header::ORIGIN)
             && origin.split_once("://").is_none_or(|(_, from)| !from.eq_ignore_ascii_case(host))
         {
-            return forbidden(format!("pages from {origin:?} must not use this service"));
+            return forbidden(format!("cross-origin requests from {origin:?} are not allowed"));
         }
         let Some(token) = &self.token else { return Ok(()) };
         let given = text(header::AUTHORIZATION).and_then(|given| given.split_once(' '));

@@ -110,7 +110,7 @@ impl<S: Send + Sync + 'static> Endpoint<S> {
                 }
                 false => {
                     let allow = methods.join(", ");
-                    let error = format!("{path} takes {allow}, not {method}");
+                    let error = format!("{path} accepts {allow}, not {method}");
                     (ErrorResponse::new(StatusCode::METHOD_NOT_ALLOWED, error), Some(allow))
                 }
             });
@@ -146,7 +146,9 @@ async fn read_body(
             return Err(ErrorResponse::new(StatusCode::PAYLOAD_TOO_LARGE, error));
         }
         Ok(Err(error)) => {
-            return Err(ErrorResponse::bad_request(format!("the connection closed during the body: {error}")));
+            return Err(ErrorResponse::bad_request(format!(
+                "the connection closed while the body was being read: {error}"
+            )));
         }
         Err(_) => return Err(ErrorResponse::new(StatusCode::REQUEST_TIMEOUT, "timed out while reading the body")),
     };

@@ -96,7 +96,7 @@ struct Dumped(Dump);
 impl Transport for Dumped {
     async fn send(&self, request: Request<Bytes>) -> Result<Response<Body>, String> {
         let log = self.0.log_at(request.uri().path(), request.uri().query().unwrap_or_default());
-        response(200, Body::whole(log.ok_or("the dump does not include that")?.to_owned()))
+        response(200, Body::whole(log.ok_or("the dump does not include the requested log")?.to_owned()))
     }
 }
 

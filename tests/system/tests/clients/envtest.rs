@@ -178,7 +178,7 @@ fn self_signed_rsa_certificates_work_as_in_kube_api_test() {
         --audit-log-path audit.log --allow-privileged";
     let server = assets.start(args, "");
     assert_ne!(server.kubectl_as("stranger", "get ns default").status, Some(0));
-    has(&server.kubectl_as("admin", "config view").stderr, "this needs kubectl on PATH");
+    has(&server.kubectl_as("admin", "config view").stderr, "this command needs kubectl on PATH");
     // With a real kubectl behind the link.
     let mut real = server.command_as("admin", "get --raw /readyz");
     let dirs = [assets.0.path().join("bin"), binaries()[0].parent().expect("a directory").to_owned()];

@@ -111,7 +111,7 @@ async fn a_timed_out_wait_reports_the_cause() {
     let error = cluster.until("pods serve", brief, |_| false).await.expect_err("in vain");
     let text = error.to_string();
     assert!(matches!(error, WaitError::Timeout(_)));
-    assert!(text.starts_with("not within 1ms: pods serve\n") && text.contains("process"), "{text}");
+    assert!(text.starts_with("timed out after 1ms waiting for: pods serve\n") && text.contains("process"), "{text}");
     let error = cluster.wait_for::<Pod>(("", "none"), brief, |pod| pod.is_some()).await.expect_err("in vain");
     assert!(error.to_string().contains("the condition on pod none"), "{error}");
 }

@@ -125,8 +125,8 @@ impl OwnNodes<'_> {
 
     async fn report_stopped(&self, name: &str) -> Result<(), ApiError> {
         let Some(node) = self.node(name).await?.filter(|node| node.is_ready()) else { return Ok(()) };
-        let message =
-            "its server was started without it: restart that server with a higher --nodes, or delete the node";
+        let message = "the node's server was started without this node: restart that server with a higher --nodes, or \
+                       delete the node";
         let stopped = Condition::new("Ready", false, "NotStarted", message, self.core.clock.now().truncated());
         let mut node = Node::clone(&node);
         set_condition(&mut node.status.conditions, stopped);

@@ -122,7 +122,7 @@ impl BackupRequests for Requests {
         let response = Arc::new(Response(lines));
         let result = match serde_json::from_slice::<RepositoryRequest>(request) {
             Ok(request) => self.0.perform(request, response.clone()).await.map_err(|error| error.to_string()),
-            Err(error) => Err(format!("the server does not know this request: {error}")),
+            Err(error) => Err(format!("the server does not support this request: {error}")),
         };
         match result {
             Ok(backups) => {

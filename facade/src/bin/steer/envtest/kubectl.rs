@@ -31,7 +31,7 @@ pub(super) fn run(args: &[OsString], steer: fn(Vec<OsString>) -> anyhow::Result<
         bail!("the flag {flag} needs kubectl on PATH");
     }
     if !words.first().is_some_and(|command| COMMANDS.contains(&command.as_str())) {
-        bail!("this needs kubectl on PATH: without it, only these commands work: {}", COMMANDS.join(", "));
+        bail!("this command needs kubectl on PATH: without it, only these commands work: {}", COMMANDS.join(", "));
     }
     words.extend(global);
     let mut kubeconfig = None;

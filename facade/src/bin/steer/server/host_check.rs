@@ -148,7 +148,7 @@ impl Check {
             let address = (Ipv4Addr::UNSPECIFIED, number + offset).into();
             all.push((
                 "port",
-                port(address, Verdict::Warning, "to serve Ingresses there, stop the program that is using it"),
+                port(address, Verdict::Warning, "to serve Ingresses on this port, stop the program that is using it"),
             ));
         }
         all.push(("clock", clock(Time::from_secs(out::now()), steersman_runtime::is_clock_synchronized())));

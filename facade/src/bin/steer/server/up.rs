@@ -310,7 +310,7 @@ async fn end_leftover_pods(data_dir: &std::path::Path) {
     const GRACE: std::time::Duration = std::time::Duration::from_secs(30);
     let ended = async { Leftovers::find(data_dir, None).await?.end(GRACE).await };
     if let Err(error) = ended.await {
-        out::eprintln(format!("its pods may still be running ({error}): run `steer down` to stop them"));
+        out::eprintln(format!("the cluster's pods may still be running ({error}): run `steer down` to stop them"));
     }
 }
 
