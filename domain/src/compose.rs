@@ -103,8 +103,8 @@ pub const VOLUMES_KEPT: &str = "steersman.io/VolumesKept";
 pub const UNLISTED_VOLUME: &str = "UnlistedVolume";
 
 /// The advice that follows that condition's message.
-pub const UNLISTED_VOLUME_REMEDY: &str =
-    "Add a named volume for each path to `volumes` of the service. That is an update too, so first save the data.";
+pub const UNLISTED_VOLUME_REMEDY: &str = "Add a named volume for each path to the service's `volumes`. That change is \
+                                          also an update, so save the data first.";
 
 /// On a pod: overrides the image's user with `USER` or `USER:GROUP`, given as numbers or as names from the image.
 /// `runAsUser` and `runAsGroup` take precedence.

@@ -105,10 +105,12 @@ pub enum ReportError {
     #[error("a report needs {0}")]
     Incomplete(&'static str),
     /// Names and labels are too long.
-    #[error("the names and labels of a series total {0} bytes, the maximum is {MAX_SERIES_BYTES}: use shorter ones")]
+    #[error(
+        "the names and labels of a series total {0} bytes, but the maximum is {MAX_SERIES_BYTES}: use shorter ones"
+    )]
     TooLong(usize),
     /// The maximum number of series is reached.
-    #[error("too many metric series, the maximum is {MAX_SERIES}: report fewer label combinations")]
+    #[error("too many metric series (the maximum is {MAX_SERIES}): report fewer label combinations")]
     TooMany,
 }
 
@@ -130,7 +132,7 @@ impl ReportedMetrics {
             return Err(ReportError::Incomplete(field));
         }
         if series.about.as_ref().is_some_and(|(kind, name)| kind.is_empty() || name.is_empty()) {
-            return Err(ReportError::Incomplete("kind and name of the object it is about"));
+            return Err(ReportError::Incomplete("the kind and name of the object that it describes"));
         }
         let length = series.length();
         if length > MAX_SERIES_BYTES {

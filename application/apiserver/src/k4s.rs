@@ -200,7 +200,7 @@ impl Applier<'_> {
         let meta = set.object.meta();
         let now = meta.creation_timestamp;
         let message = format!(
-            "container {:?} not found: the replicas are created once it is applied",
+            "container {:?} not found: the replicas will be created once that container is applied",
             document.template().unwrap_or_default()
         );
         let event = json!({

@@ -54,7 +54,8 @@ impl SourceError {
             SourceError::Missing(_) => "Create the source, or create the claim again with the right name.",
             SourceError::Unbound(_) => "Check the source. A new claim may be bound only once a pod uses it.",
             SourceError::UnfitNode(_) => {
-                "Check that the node exists and the class allows it. The claim must have no selector, and no volumeMode Block."
+                "Check that the node exists and that the StorageClass allows it. The claim must not have a selector \
+                 or volumeMode Block."
             }
         }
     }

@@ -54,7 +54,7 @@ impl<R: Reconciler> Reconciler for Bounded<R> {
 
     fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, now: Moment) -> Outcome {
         match snapshot.object(key).and_then(cause) {
-            Some(cause) => Outcome { why: vec![format!("set aside: {cause}")], ..Outcome::default() },
+            Some(cause) => Outcome { why: vec![format!("ignored by controllers: {cause}")], ..Outcome::default() },
             None => self.0.reconcile(snapshot, key, now),
         }
     }

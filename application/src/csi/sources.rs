@@ -40,7 +40,7 @@ pub fn check_volume_mode(pod: &Pod, volume: &Str, is_block: bool) -> Result<(), 
         }
         if !is_block && VolumeDevice::of(container).iter().any(|device| device.name == *volume) {
             return Err(ConfigError(format!(
-                "container {name} lists it in volumeDevices, which requires a CSI volume with volumeMode Block"
+                "container {name} lists this volume in volumeDevices, which requires a CSI volume with volumeMode Block"
             )));
         }
     }

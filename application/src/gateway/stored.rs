@@ -104,15 +104,15 @@ impl Entry {
     /// When it has none, one with features of a later release, or one that would take too much memory. Earlier
     /// releases have stored such entries, and the controller replaces them.
     pub fn decode(secret: &Secret) -> Result<Self, String> {
-        let encoded = secret.data.get(DATA_KEY).ok_or("the Secret has no entry")?;
+        let encoded = secret.data.get(DATA_KEY).ok_or("the Secret does not contain a route")?;
         let json = STANDARD.decode(encoded.as_bytes()).map_err(|error| error.to_string())?;
         let json = String::from_utf8(json).map_err(|error| error.to_string())?;
         if has_too_many_patterns(&json) {
-            return Err("the entry has too many regular expressions".into());
+            return Err("the stored route has too many regular expressions".into());
         }
         let entry: Entry = serde_json::from_str(&json).map_err(|error| error.to_string())?;
         if !entry.fits_into_table() {
-            return Err("the entry has too many combinations of listeners, host names and matches".into());
+            return Err("the stored route has too many combinations of listeners, host names and matches".into());
         }
         Ok(entry)
     }

@@ -126,7 +126,7 @@ impl TryFrom<BTreeMap<String, String>> for Policy {
         for (name, value) in fields.iter().filter(|(_, value)| !value.is_empty()) {
             if !policy.set(name, value).map_err(|rule| format!("defaults.{name}: {value:?} {rule}"))? {
                 return Err(format!(
-                    "defaults.{name} is unknown: use enforce, audit and warn, each also with -version"
+                    "defaults.{name} is unknown: use enforce, audit or warn, optionally with the suffix -version"
                 ));
             }
         }

@@ -57,7 +57,7 @@ pub enum InvalidSysctl {
     #[error("expected a sysctl name, or a prefix followed by `*`, such as net.ipv4.ip_forward or net.core.*")]
     Syntax,
     /// It would let pods change their host.
-    #[error("it applies to the whole host: only {NAMESPACED} can be set per pod")]
+    #[error("this sysctl applies to the whole host: only {NAMESPACED} can be set per pod")]
     NotNamespaced,
 }
 

@@ -42,7 +42,7 @@ pub enum InvalidClusterCidr {
     #[error("expected one IPv4 network, such as 10.42.0.0/16")]
     Syntax,
     /// It has no room for one node.
-    #[error("the range is too small, since each node takes a /24: a /16 fits 256 nodes")]
+    #[error("the range is too small: each node needs a /24, so a /16 has room for 256 nodes")]
     TooSmall,
     /// It is larger than any private network.
     #[error("the range is too large: use a prefix of 8 to 24 bits")]

@@ -95,7 +95,9 @@ pub enum ConsensusError {
         oldest: u64,
     },
     /// The entry is too large. The log is meant for decisions, not bulk data.
-    #[error("the entry has {bytes} bytes, the maximum is {most}: store a reference instead")]
+    #[error(
+        "the entry is {bytes} bytes, but the maximum is {most}: store the data elsewhere and append a reference to it"
+    )]
     TooLarge {
         /// The entry's size as JSON.
         bytes: usize,

@@ -336,7 +336,7 @@ pub trait Runtime: HealthMonitor + MetricsSource {
     async fn resize_container(&self, _pod: &Uid, _name: &str, _limits: &Limits) -> Result<(), RuntimeError> {
         let handler = self.handler();
         Err(RuntimeError::Refused(format!(
-            "the runtime {handler} cannot resize in place: set a resizePolicy that restarts"
+            "the runtime {handler} cannot resize containers in place: set the resizePolicy to RestartContainer"
         )))
     }
 

@@ -79,5 +79,5 @@ pub(super) fn warning(object: &Object) -> Option<String> {
         (_, "ClusterRole" | "Role") => return rbac::warning(Dynamic::of(object)?.content()),
         _ => return None,
     };
-    Some(format!("{} {:?} is only stored: {consequence}", kind.kind, object.meta().name.as_str()))
+    Some(format!("{} {:?} is stored but has no effect: {consequence}", kind.kind, object.meta().name.as_str()))
 }

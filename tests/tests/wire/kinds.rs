@@ -84,7 +84,8 @@ async fn invalid_changes_are_refused_at_their_fields() {
         let path = format!("/apis/{group}.k8s.io/v1/{resource}");
         let created = env.post(&path, &json!({"metadata": {"name": "a"}, "spec": spec})).await;
         created.expect(201);
-        let is_only_stored: Vec<bool> = created.warnings().iter().map(|text| text.contains("is only stored")).collect();
+        let is_only_stored: Vec<bool> =
+            created.warnings().iter().map(|text| text.contains("is stored but has no effect")).collect();
         let expected: &[bool] = if group == "resource" { &[true] } else { &[] };
         assert_eq!(is_only_stored, expected, "{:?}", created.warnings());
         let refused = env.patch(&format!("{path}/a"), "merge", &json!({"spec": change})).await.expect(422);

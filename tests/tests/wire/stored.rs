@@ -208,7 +208,7 @@ async fn an_object_that_breaks_a_newer_rule_can_still_be_changed_and_deleted() {
     let path = format!("{DEPLOYMENTS}/web");
     let response = env.patch(&path, "merge", &json!({"metadata": {"labels": {"a": "b"}}})).await;
     assert!(
-        response.warnings().iter().any(|w| w.contains("kept because it was stored before")),
+        response.warnings().iter().any(|w| w.contains("allowed because the object already exists")),
         "{:?}",
         response.warnings()
     );

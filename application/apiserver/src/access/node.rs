@@ -143,7 +143,9 @@ fn is_of_kind(attrs: &Attributes<'_>, kind: &DynamicKind) -> bool {
 fn authorize_node(node: &str, attrs: &Attributes<'_>, is_read: bool) -> Verdict {
     let is_self = attrs.name == node;
     match attrs.verb {
-        _ if matches!(attrs.subresource, "proxy" | "metrics" | "stats") => denied("a node may not monitor nodes"),
+        _ if matches!(attrs.subresource, "proxy" | "metrics" | "stats") => {
+            denied("a node may not access the proxy, metrics or stats subresources of nodes")
+        }
         _ if is_read => Verdict::Allowed,
         "create" if attrs.name.is_empty() || is_self => Verdict::Allowed,
         "update" | "patch" if is_self => Verdict::Allowed,
@@ -276,7 +278,7 @@ pub fn check_write(node: &str, new: &Object, old: Option<&Object>) -> Result<(),
         (Object::PersistentVolumeClaim(new), Some(Object::PersistentVolumeClaim(old)))
             if !only_expansion_changed(new, old) =>
         {
-            Err(format!("node {node} may report only the expansion of a claim"))
+            Err(format!("node {node} may update a claim only to report a volume expansion"))
         }
         (Object::Node(new_node), _) => {
             let forbidden: Vec<String> =
@@ -299,9 +301,7 @@ pub fn check_write(node: &str, new: &Object, old: Option<&Object>) -> Result<(),
         (Object::PersistentVolume(new), Some(Object::PersistentVolume(old)))
             if !only_finalizer_changed(node, new, old) =>
         {
-            Err(format!(
-                "node {node} may change only the finalizer {DIRECTORY} of a volume, and only of its own volumes"
-            ))
+            Err(format!("node {node} may change only the finalizer {DIRECTORY}, and only on its own volumes"))
         }
         (Object::Pod(_), Some(old)) if new.meta().labels != old.meta().labels => {
             Err(format!("node {node} may not change the labels of a pod through its status"))
@@ -353,7 +353,7 @@ fn check_node_update(node: &str, new: &Node, old: &Node) -> Result<(), String> {
     }
     let recovery = |node: &Node| [RECOVERY, INSTANCE].map(|name| node.metadata.annotations.get(name).cloned());
     if recovery(new) != recovery(old) {
-        return Err(format!("node {node} may not change whether it is restarted: its provisioner sets that"));
+        return Err(format!("node {node} may not change its recovery annotations: only its provisioner sets them"));
     }
     if new.metadata.owner_references != old.metadata.owner_references {
         return Err(format!("node {node} may not change its owner references"));

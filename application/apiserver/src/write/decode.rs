@@ -37,7 +37,7 @@ fn check_parts(address: &Address, value: &Value, stored: Option<&Value>) -> Resu
         return Ok(());
     }
     Err(Failure::bad_request(format!(
-        "the {} has {parts} JSON objects in it, and Steersman's limit is {MAX_PARTS}. Split it",
+        "the {} contains {parts} JSON objects, but Steersman's limit is {MAX_PARTS}. Split it",
         address.gvk().kind
     )))
 }
@@ -53,7 +53,8 @@ fn check_values(address: &Address, value: &Value, stored: Option<&Value>, is_put
         || address.wire.custom().is_some()
         || address.wire.is(&CUSTOM_RESOURCE_DEFINITION);
     if needs_revision && is_put && is_unconditional {
-        let detail = "must be specified for an update: send the object as it was read, with the change";
+        let detail =
+            "must be specified for an update: read the object, change it, and send it back with its resourceVersion";
         errors.push(FieldError::new(FieldErrorKind::Invalid, "metadata.resourceVersion", detail).value(0));
     }
     if errors.is_empty() {

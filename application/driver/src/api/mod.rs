@@ -314,7 +314,8 @@ impl Client for Api {
     async fn write(&self, writes: Vec<Write>, options: &WriteOptions) -> Vec<Result<Arc<Stored>, ApiError>> {
         if let (Some(request), false) = (options.request, options.atomic) {
             let [write] = &writes[..] else {
-                let message = "an idempotency key applies to one write: use one for each, or make the writes atomic";
+                let message = "an idempotency key applies to a single write: use a separate key for each write, or \
+                               make the writes atomic";
                 return writes.iter().map(|_| Err(ApiError::BadRequest(message.into()))).collect();
             };
             if request.told.is_some() {

@@ -157,7 +157,7 @@ impl Api {
                 if node != pod.spec.node_name {
                     let found = std::mem::take(&mut explanation.summary);
                     explanation.summary =
-                        format!("placed on {}; a new scheduling run gives: {found}", pod.spec.node_name);
+                        format!("placed on {}; if it were scheduled again now: {found}", pod.spec.node_name);
                 }
             }
             return Ok(explanation);

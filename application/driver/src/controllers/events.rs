@@ -177,7 +177,7 @@ pub(super) fn outdated_template_note(
         _ => None,
     });
     let error = pods.flat_map(tolerated).next()?;
-    let message = format!("Created a pod from a template that was accepted before this rule: {error}");
+    let message = format!("Created a pod from an existing template that would now be rejected: {error}");
     let about = owner.key();
     let uid = owner.meta().uid.clone();
     Some(Note { about, uid, is_warning: true, reason: "OutdatedTemplate", message })

@@ -199,7 +199,7 @@ fn placement_summary(node: &str, decision: &Decision) -> String {
     let label = if verdicts.len() < decision.nodes { "scored" } else { "feasible" };
     match decision.nodes {
         1 => format!("placed on {node}: the only node, score {total}"),
-        nodes => format!("placed on {node}: the best of {feasible} {label} among {nodes} nodes, score {total}"),
+        nodes => format!("placed on {node}: the best of {feasible} {label} nodes out of {nodes}, score {total}"),
     }
 }
 

@@ -65,7 +65,8 @@ pub enum Stalled {
     },
     /// The run exceeds its time limit.
     #[error(
-        "not finished at {at:?} of virtual time; the limit is {limit:?}: does it wait for an event that never happens?"
+        "the simulation had not finished at {at:?} of virtual time (the limit is {limit:?}): it may be waiting for an \
+         event that never happens"
     )]
     Late {
         /// Virtual time.

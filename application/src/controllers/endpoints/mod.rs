@@ -135,7 +135,7 @@ fn no_endpoints_event(service: &Service) -> Note {
         uid: service.metadata.uid.clone(),
         is_warning: true,
         reason: "NoEndpoints",
-        message: "no pod has a matching name, so messages to this Service are rejected".into(),
+        message: "no pod matches this Service's selector by name, so messages to the Service are rejected".into(),
     }
 }
 

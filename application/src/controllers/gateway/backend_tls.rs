@@ -48,7 +48,7 @@ impl View<'_> {
         };
         match self.resolve_policy(policy).tls {
             Some(tls) => Ok(Some(Arc::new(tls))),
-            None => Err(Problem::new("BackendNotFound", format!("{} of the backend is not accepted", policy.source))),
+            None => Err(Problem::new("BackendNotFound", format!("the backend's {} was not accepted", policy.source))),
         }
     }
 
@@ -83,7 +83,7 @@ pub(super) fn reconcile(view: &mut View<'_>) {
     let rival = older_rival(view, &policy);
     let resolved = view.resolve_policy(&policy);
     let rejection = if let Some(rival) = rival {
-        Some(Problem::new("Conflicted", format!("the older {rival} has the same target")))
+        Some(Problem::new("Conflicted", format!("{rival} is older and has the same target")))
     } else if resolved.tls.is_none() {
         Some(Problem::new("NoValidCACertificate", "no CA certificate is valid, so requests fail"))
     } else {

@@ -282,7 +282,7 @@ impl Storage {
 /// Returns why the available volumes do not suit a claim.
 fn mismatch_reasons(snapshot: &Snapshot, claim: &Claim) -> String {
     if let Some(source) = claim.spec.source() {
-        return format!(" (only a volume that is reserved for the claim can have the data of {source})");
+        return format!(" (to get the data of {source}, the claim needs a volume that is reserved for it)");
     }
     let free = snapshot.volumes_of("", "");
     let lacking = free.filter_map(|v| Some(format!("{} {}", v.metadata.name, v.lacks(claim)?)));

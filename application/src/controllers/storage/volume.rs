@@ -148,7 +148,9 @@ fn finalize(snapshot: &Snapshot, volume: &Volume, is_bound: bool, now: Moment, o
         }
     } else if volume.status.phase == "Bound" {
         // An external provisioner deletes the storage, and removes its own finalizer, only in this phase.
-        outcome.why.push("terminating, and released for the owners of its other finalizers".into());
+        outcome
+            .why
+            .push("terminating: marked as Released so that other controllers can remove their finalizers".into());
         set_phase(volume, "Released", "", "", now, outcome);
     }
 }

@@ -6,9 +6,12 @@ use steersman_domain::volume_copies::Failure;
 /// A reason. The fields `volume` hold titles such as `claim data`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Obstacle {
-    #[error("no other node can host it: the target must be ready, uncordoned, and allowed by the StorageClass")]
+    #[error("no other node can host the volume: the target must be ready, uncordoned, and allowed by the StorageClass")]
     NoNode,
-    #[error("its pods' selectors exclude the other nodes: set steersman.io/standby-on-any-node=true to allow them")]
+    #[error(
+        "the volume's pods have selectors that exclude the other nodes: set steersman.io/standby-on-any-node=true to \
+         use those nodes anyway"
+    )]
     Excluded,
     #[error("there is no node {0}")]
     UnknownNode(Str),

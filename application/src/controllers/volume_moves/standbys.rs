@@ -235,8 +235,10 @@ impl Plan<'_> {
                 && member.volume.spec.reclaim_policy == "Retain"
                 && let Some(standby) = member.copies.standby.take()
             {
-                let message =
-                    format!("The standby stays on node {}, since the volume is lost and retained", standby.node);
+                let message = format!(
+                    "The standby is kept on node {}, because the volume is lost and its reclaim policy is Retain",
+                    standby.node
+                );
                 self.outcome.notes.push(member.note(true, "StandbyRetained", message));
             }
             member.drop_standbys();

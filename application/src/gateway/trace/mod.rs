@@ -187,12 +187,16 @@ impl<'a> Tracer<'a> {
             Ok(Some(choice)) => choice,
             Ok(None) => {
                 let id = &listener.id;
-                let message = format!("no rule of listener {id} matches host {host} and path {raw_path}: 404");
+                let message = format!(
+                    "no rule of listener {id} matches host {host} and path {raw_path}, so the request gets 404"
+                );
                 self.step(false, "NoRule", message);
                 return;
             }
             Err(error) => {
-                let message = format!("{error}: 500. Give {host} fewer or simpler regular expressions and conditions");
+                let message = format!(
+                    "{error}, so the request gets 500. Give {host} fewer or simpler regular expressions and conditions"
+                );
                 self.step(false, "RulesTooCostly", message);
                 return;
             }

@@ -87,7 +87,11 @@ impl Tracer<'_> {
 
     fn explain_backends(&mut self, rule: &Rule) {
         if rule.backends.iter().all(|backend| backend.weight == 0) {
-            self.step(false, "NoBackend", "the rule has no backend with a non-zero weight: 500".into());
+            self.step(
+                false,
+                "NoBackend",
+                "the rule has no backend with a non-zero weight, so the request gets 500".into(),
+            );
         }
         for backend in rule.backends.iter().filter(|backend| backend.weight > 0) {
             self.explain_backend(backend);

@@ -177,7 +177,7 @@ fn usable<'a>(
     if all.is_empty() {
         let selector: Vec<String> = service.spec.selector.iter().map(|(key, value)| format!("{key}={value}")).collect();
         let why = match selector.is_empty() {
-            true => "it has no selector, and no EndpointSlice lists any".to_owned(),
+            true => "it has no selector, and no EndpointSlice provides addresses for it".to_owned(),
             false => format!("no pod with an address matches {}", selector.join(",")),
         };
         return Err(Finding::stop("NoEndpoints", format!("{name} has no endpoints: {why}")));

@@ -194,9 +194,9 @@ impl Paths<'_> {
         let from = &self.source;
         let mut text = String::new();
         if !is_egress && self.is_anonymous_to(to) {
-            text.push_str("; the client's node has no router, so only a rule for all addresses allows it");
+            text.push_str("; the client's node has no router, so only a rule for all addresses can allow this client");
         } else if from.is_on_host() && from.pod.is_some() {
-            text.push_str(&format!("; {} appears as its node, {}", from.name, from.source_address));
+            text.push_str(&format!("; {} connects from its node's address, {}", from.name, from.source_address));
         }
         for (name, too_large) in self.policies.too_large(pod) {
             text.push_str(&format!("; {name} is too large: {}", too_large.consequence()));

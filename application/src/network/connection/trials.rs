@@ -62,7 +62,7 @@ pub(super) fn plan(
         } else if has_front && !has_route_like_a_service(paths, peer) {
             reachability
                 .untried
-                .push(format!("the path from the Service to {}: the client has no route of its own", peer.name));
+                .push(format!("the path from the Service to {}: the client cannot reach that pod directly", peer.name));
         } else {
             let trial = trial(source, SocketAddrV4::new(peer.own_address, *port));
             reachability.plan(node, &source.name, Attempt::to_endpoint(trial, peer, *port, paths.shares_host(peer)));

@@ -13,7 +13,7 @@ impl Score for LeastAllocated {
     }
 
     fn explain(&self) -> &'static str {
-        "free cpu and memory in percent, mean of both"
+        "average of free cpu and free memory, in percent"
     }
 
     fn basis(&self) -> Basis {

@@ -13,7 +13,7 @@ impl Score for MostAllocated {
     }
 
     fn explain(&self) -> &'static str {
-        "requested cpu and memory in percent, mean of both"
+        "average of requested cpu and requested memory, in percent"
     }
 
     fn basis(&self) -> Basis {

@@ -14,7 +14,7 @@ impl Score for NodeAffinity {
     }
 
     fn explain(&self) -> &'static str {
-        "weight of the matching node affinity preferences, in percent of all"
+        "weight of the matching node affinity preferences, as a percentage of the total weight"
     }
 
     fn basis(&self) -> Basis {

@@ -13,7 +13,9 @@ impl Score for Method {
 
     fn explain(&self) -> &'static str {
         match self {
-            Method::Gradient => "above 50 if the pod lowers the GPU capacity that typical pods cannot use",
+            Method::Gradient => {
+                "above 50 if placing the pod reduces the amount of GPU capacity that is unusable for typical pods"
+            }
             Method::LookAhead => {
                 "100 if typical pods lose no usable capacity, 50 if they lose as much as the pod takes"
             }

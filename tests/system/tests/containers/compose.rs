@@ -80,7 +80,10 @@ pub(crate) fn check_application(up: &SteerUp) {
         if up.data().path().metadata().unwrap().uid() == 0 {
             has(&k.ok(&["get", "persistentvolumeclaims", "--output", "name"]), "my-web-image-state");
         } else {
-            has(&String::from_utf8_lossy(&applied.stderr), "the files that my-web writes to its image's VOLUME /state");
+            has(
+                &String::from_utf8_lossy(&applied.stderr),
+                "files that container my-web writes to its image's VOLUME /state",
+            );
         }
     }
 

@@ -164,7 +164,7 @@ fn a_chosen_range_must_be_free_and_serves_pods_without_a_router() {
     hosts.on(0, || {
         let data = tempfile::tempdir().unwrap();
         let up = "up --dashboard off --cluster-cidr";
-        fails_with(data.path(), &format!("{up} 10.42.0.0/25"), "each node takes a /24");
+        fails_with(data.path(), &format!("{up} 10.42.0.0/25"), "each node needs a /24");
         fails_with(data.path(), &format!("{up} 10.214.0.0/16"), "overlaps the route 10.214.7.0/24 dev cable");
 
         // The refusal has not fixed a range.

@@ -72,6 +72,6 @@ fn a_setting_closes_the_loopback_and_a_node_without_a_router_does_not_start_such
     k.wait_for_output(
         super::TIMEOUT,
         &["get", "pod", "p", "--output=json"],
-        &["has no router to block this pod from its loopback"],
+        &["has no router, so it cannot keep this pod from reaching"],
     );
 }

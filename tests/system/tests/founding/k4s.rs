@@ -178,11 +178,12 @@ fn mistakes_name_their_cause() {
     ns.fails(&["send", "nobody", "x"], "", "nobody");
     eventually(TIMEOUT, "an event reports that it selects nothing", || {
         let events = ns.ok(&["events"], "");
-        if events.contains("no pod has a matching name") { Ok(()) } else { Err(events) }
+        if events.contains("no pod matches this Service's selector") { Ok(()) } else { Err(events) }
     });
     ns.ok(&["apply", "-f", "-"], "kind: ReplicaSet\nmetadata: {name: early}\nspec: {container: late}");
     assert!(
-        ns.ok(&["events"], "").contains("container \"late\" not found: the replicas are created once it is applied")
+        ns.ok(&["events"], "")
+            .contains("container \"late\" not found: the replicas will be created once that container is applied")
     );
     ns.ok(
         &["apply", "-f", "-"],

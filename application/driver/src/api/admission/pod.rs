@@ -144,7 +144,7 @@ impl WriteBatch<'_> {
         if let (Some(given), Some(policy)) = (&pod.spec.preemption_policy, &policy)
             && given != policy
         {
-            let detail = format!("must match the PriorityClass, {policy}: omit it");
+            let detail = format!("must match the PriorityClass's policy, {policy}: omit this field");
             errors.push(FieldError::new(FieldErrorKind::Forbidden, "spec.preemptionPolicy", detail));
         }
         let spec = &mut Arc::make_mut(pod).spec;
@@ -195,7 +195,7 @@ impl WriteBatch<'_> {
             Some(fixed) if *given == fixed => {}
             None if given.is_empty() => {}
             Some(_) | None => {
-                let detail = "must match the pod's RuntimeClass: omit it, the server sets it";
+                let detail = "must match the pod's RuntimeClass: omit this field, and the server will set it";
                 errors.push(FieldError::new(FieldErrorKind::Forbidden, "spec.overhead", detail));
             }
         }

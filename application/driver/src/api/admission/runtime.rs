@@ -40,12 +40,11 @@ impl Api {
         warnings.retain(|warning| !old_warnings.contains(warning));
         if old.is_some() {
             let tolerated_errors = tolerated_in(self.kubernetes_version(), new).into_iter();
-            warnings.extend(tolerated_errors.map(|error| {
-                format!(
-                    "{error} (kept because it was stored before; new objects are \
-                rejected)"
-                )
-            }));
+            warnings.extend(
+                tolerated_errors.map(|error| {
+                    format!("{error} (allowed because the object already exists; new objects are rejected)")
+                }),
+            );
         }
         warnings
     }

@@ -119,7 +119,9 @@ impl<'a> ImageInventory<'a> {
             }
             SentCommand::Finish { image: image.clone() }.run::<()>(self.api, target).await
         };
-        copying.await.map_err(|error| UploadError::Unavailable(format!("cannot copy it to node {target}: {error}")))
+        copying
+            .await
+            .map_err(|error| UploadError::Unavailable(format!("cannot copy the image to node {target}: {error}")))
     }
 
     async fn copy_blob(&self, source: &str, target: &str, image: &HeldImage, blob: ImageBlob) -> Reply<()> {

@@ -77,7 +77,8 @@ impl Api {
             }
         }
         Err(ApiError::BadRequest(format!(
-            "this request was already used for an object other than {key}: use a new idempotency key for each write"
+            "this idempotency key was already used for an object other than {key}: use a new idempotency key for each \
+             write"
         )))
     }
 }

@@ -54,7 +54,7 @@ pub(crate) async fn wait_for_ports(
                 () = clock.sleep(until.saturating_sub(clock.monotonic())), if runtime.handler() != SIMULATED => {
                     let problem = closed_port_message(port);
                     if reported {
-                        let message = format!("{problem}: container {name} is considered ready without it");
+                        let message = format!("{problem}: container {name} is considered ready anyway");
                         context.record_event(EventRecord::warning("Unhealthy", name, message));
                         return context.inbox.push(Observation::PortsOpen { container: name.clone(), attempt });
                     }

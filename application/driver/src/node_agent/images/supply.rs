@@ -14,11 +14,11 @@ pub(crate) async fn open(store: &dyn ImageStore, command: ImageCommand) -> Resul
             let held = describe(store, &image, &secrets).await?;
             // The store also has the blobs of images that the pod may not use.
             if !held.blobs.iter().any(|blob| blob.digest == digest) {
-                return Err(refused(format!("its image {image} has no layer {digest}")));
+                return Err(refused(format!("the node's image {image} has no layer {digest}")));
             }
             Ok(replies::from_output(store.read_blob(&digest).await.map_err(refused)?))
         }
-        _ => Err(refused("a node only supports describing and sending its images")),
+        _ => Err(refused("the node supports only requests to describe or send an image")),
     }
 }
 
@@ -27,7 +27,7 @@ async fn describe(store: &dyn ImageStore, image: &str, secrets: &[Str]) -> Resul
     let reference = image.parse::<ImageReference>().map_err(refused)?;
     match store.describe(&reference).await.map_err(refused)? {
         Some(held) if held.is_for(secrets) => Ok(held),
-        _ => Err(refused(format!("it has no image {image} for this pod"))),
+        _ => Err(refused(format!("the node has no image {image} that this pod may use"))),
     }
 }
 

@@ -34,7 +34,8 @@ impl UnkeptVolumes {
         let name = &container.name;
         let directories = directories.join(", ");
         let cause = format!(
-            "an update or `steer down` discards the files that {name} writes to its image's VOLUME {directories}"
+            "files that container {name} writes to its image's VOLUME {directories} are lost on an update or `steer \
+             down`"
         );
         context.record_event(EventRecord::warning(UNLISTED_VOLUME, name, format!("{cause}. {UNLISTED_VOLUME_REMEDY}")));
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(cause);

@@ -28,14 +28,16 @@ pub(super) async fn pod_range(context: &Context, cluster: ClusterCidr) -> Result
             (Some(node), _) => match assigned_range(&node).filter(|range| cluster.contains(*range)) {
                 Some(range) => return Ok(range),
                 None => {
-                    break format!("a spec.podCIDR that is not a /24 of {cluster} (delete the node to get another)");
+                    break format!(
+                        "a spec.podCIDR that is not a /24 within {cluster} (delete the node to get a new range)"
+                    );
                 }
             },
             (None, Some(delay)) => core.clock.sleep(Duration::from_millis(delay)).await,
             (None, None) if cluster != ClusterCidr::default() => {
                 break format!("no spec.podCIDR (see its Events: all ranges of {cluster} may be in use)");
             }
-            (None, None) => break "no spec.podCIDR (servers of earlier releases assign none)".to_owned(),
+            (None, None) => break "no spec.podCIDR (servers that run earlier releases do not assign one)".to_owned(),
         }
     };
     // Only the default range is known to be so large that an unreserved part of it is probably free.
@@ -44,7 +46,9 @@ pub(super) async fn pod_range(context: &Context, cluster: ClusterCidr) -> Result
         return Err(context.block("ContainerCreating", message, DEPENDENCY_RETRY_INTERVAL));
     }
     let range = provisional_range(name);
-    let message = format!("node {name} has {problem}: the pod gets an address of {range}/24, which is not reserved");
+    let message = format!(
+        "node {name} has {problem}: the pod gets an address from {range}/24, which is not reserved for this node"
+    );
     context.record_event(EventRecord::warning("CIDRNotAvailable", "", message));
     Ok(range)
 }

@@ -58,7 +58,8 @@ pub(crate) async fn set_options(
     if !options.is_routed && context.pod.metadata.annotations.contains_key(NO_HOST_LOOPBACK) {
         let node = &context.core.config.node_name;
         let message = format!(
-            "node {node} has no router to block this pod from its loopback interface: see its PodNetwork condition"
+            "node {node} has no router, so it cannot keep this pod from reaching the host's loopback interface: see \
+             the node's PodNetwork condition"
         );
         return Err(context.block("ContainerCreating", message, REJECTED_RETRY_INTERVAL));
     }

@@ -15,7 +15,7 @@ pub(crate) async fn open(
 ) -> Result<PodStream, ApiError> {
     let refused = |reason: &str| ApiError::BadRequest(reason.into());
     let Some(TrialRequest { pod, trials, .. }) = TrialRequest::of(&request.target) else {
-        return Err(refused("the node does not know these connection tests: update steer on it"));
+        return Err(refused("the node does not support these connection tests: update steer on that node"));
     };
     if trials.len() > MAX_TRIALS {
         return Err(refused(&format!("a node runs at most {MAX_TRIALS} connection tests at a time")));
@@ -25,7 +25,7 @@ pub(crate) async fn open(
         let view = view.ok_or_else(|| refused("the pod is not running on its node"))?;
         if !trials.iter().all(|trial| could_open(&view, trial)) {
             return Err(refused(
-                "connection tests can run only in containers and processes, and only from their own network",
+                "connection tests can run only from container and process pods, and only from the pod's own network",
             ));
         }
     }

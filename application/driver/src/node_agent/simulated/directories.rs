@@ -150,7 +150,7 @@ impl VolumeDirectories for SimulatedDirectories {
                 Ok(())
             }
             Some(StandbyState::Promoted { .. }) if files.volumes.contains_key(volume) => Ok(()),
-            _ => Err(RuntimeError::Refused(format!("standby {standby} shows no moment"))),
+            _ => Err(RuntimeError::Refused(format!("standby {standby} has no complete copy of the volume yet"))),
         }
     }
 

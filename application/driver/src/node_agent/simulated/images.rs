@@ -126,7 +126,7 @@ impl ImageStore for SimulatedImages {
     async fn add_name(&self, name: &ImageReference, id: &str, further: &ImageReference) -> Result<(), ImageError> {
         let mut state = self.lock();
         let held = state.present.get(&name.to_string()).filter(|held| held.image.id == id).cloned();
-        let mut held = held.ok_or_else(|| ImageError::NotFound(format!("{name} is no longer the image {id}")))?;
+        let mut held = held.ok_or_else(|| ImageError::NotFound(format!("{name} no longer refers to image {id}")))?;
         held.image.name = further.to_string().into();
         state.present.insert(further.to_string(), held);
         Ok(())
@@ -168,7 +168,7 @@ impl ImageStore for SimulatedImages {
             }
             let mut blob = source.open(digest).await?;
             if blob.next().await != Ok(StreamOutput::Data(digest.to_string().into())) {
-                return Err(ImageError::Invalid(format!("it sent content with another digest for {digest}")));
+                return Err(ImageError::Invalid(format!("the received content does not match the digest {digest}")));
             }
             self.lock().blobs.insert(digest.clone());
         }

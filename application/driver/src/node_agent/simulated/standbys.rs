@@ -80,7 +80,7 @@ impl Input {
         if moment.generation < generation {
             let old = moment.generation;
             return Err(RuntimeError::Refused(format!(
-                "the round is of generation {old}, and the standby of {generation}"
+                "the sync round has generation {old}, but the standby is already at generation {generation}"
             )));
         }
         *state = StandbyState::Shows(moment);

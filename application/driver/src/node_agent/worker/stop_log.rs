@@ -29,7 +29,7 @@ impl Worker {
         let Some(termination) = &self.state.termination else {
             return match self.failed_probe(container) {
                 Some(kind) => Reason::Imposed(format!("it failed its {} probe", kind.name().to_ascii_lowercase())),
-                None => Reason::Routine("its pod has completed, or needs it restarted"),
+                None => Reason::Routine("its pod has completed, or requires the container to restart"),
             };
         };
         let disruption = condition(&self.pod.status.conditions, "DisruptionTarget").filter(|target| target.is_true());

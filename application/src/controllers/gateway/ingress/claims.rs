@@ -166,6 +166,6 @@ fn force_redirect_to_tls(entry: &mut Entry) {
 
 fn host_conflict(host: &str, owner: &Source) -> Problem {
     let Source { namespace, name, .. } = owner;
-    let remedy = format!("use another host, or add this namespace to its annotation {SHARED_WITH}");
+    let remedy = format!("use another host, or add this namespace to that Ingress's annotation {SHARED_WITH}");
     Problem::new("HostConflict", format!("host {host} belongs to Ingress {namespace}/{name}: {remedy}"))
 }

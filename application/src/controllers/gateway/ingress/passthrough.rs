@@ -14,8 +14,8 @@ const MAX_HOSTS: usize = 32;
 #[derive(Debug, thiserror::Error)]
 enum Obstacle {
     #[error(
-        "passthrough connections would bypass its allowlist, authentication or rate limits: remove either those \
-         or ssl-passthrough"
+        "passthrough connections would bypass the Ingress's allowlist, authentication or rate limits: remove either \
+         those settings or ssl-passthrough"
     )]
     Restricted,
     #[error("each host must have a rule for the path /, must not be a wildcard, and must belong to this namespace")]

@@ -245,7 +245,8 @@ impl NodeLifecycle {
             outcome.why.push(format!("its pods are evicted according to their tolerations: {reason}"));
         } else if is_allowed {
             outcome.why.push(format!(
-                "the node's pods are not evicted for another {} s, because other nodes go first: {reason}",
+                "the node's pods are not evicted for another {} s, because pods on other nodes are evicted first: \
+                 {reason}",
                 wait.as_secs() + 1
             ));
             outcome.requeue_after(wait);

@@ -48,7 +48,7 @@ fn check_limits_of_trials(k: &Kubectl, hosts: &Hosts) {
     k.ok(&["create", "rolebinding", "ann", "--clusterrole=view", "--user=ann"]);
     k.fails_with(&[&request[..], &["--as=ann"]].concat(), "[]", &["pods/exec"]);
     for trial in [json!({"FromHost": to}), json!({"ToListener": [to]})] {
-        has(&k.ok_with(&request, &json!([trial]).to_string()), "only from their own network");
+        has(&k.ok_with(&request, &json!([trial]).to_string()), "only from the pod's own network");
     }
     let rule = json!({"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CONNECT"], "resources": ["pods/exec"]});
     let validation = json!({"expression": "request.name != 'near'", "message": "no commands in this pod"});

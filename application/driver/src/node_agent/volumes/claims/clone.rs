@@ -27,9 +27,9 @@ const MAX_RUNNING: usize = 4;
 enum CloneError {
     #[error("the claim was deleted")]
     GivenUp,
-    #[error("that volume is no longer on this node: create the claim again")]
+    #[error("the source volume is no longer on this node: create the claim again")]
     OriginalGone,
-    #[error("that volume is being restored from a backup")]
+    #[error("the source volume is being restored from a backup")]
     OriginalRestoring,
     #[error(transparent)]
     Round(#[from] RoundError),

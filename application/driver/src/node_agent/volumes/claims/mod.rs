@@ -115,7 +115,7 @@ impl ClaimDirectories {
             if let Some(restored) = restored_path(&volume).filter(|it| it.starts_with(path) || path.starts_with(it)) {
                 let progress = volume.metadata.annotations.get(RESTORING).map_or("", Str::as_str);
                 return Err(RuntimeError::Unavailable(format!(
-                    "{} is being restored from a backup ({progress}); deleting volume {} cancels that",
+                    "{} is being restored from a backup ({progress}); to cancel the restore, delete volume {}",
                     restored.display(),
                     volume.metadata.name
                 )));
@@ -136,8 +136,8 @@ impl ClaimDirectories {
         for _ in 0..MAX_ATTEMPTS {
             if let Some(progress) = volume.metadata.annotations.get(RESTORING) {
                 return Err(RuntimeError::Unavailable(format!(
-                    "volume {name} is being restored from a backup ({progress}); removing its annotation {RESTORING} \
-                     cancels that"
+                    "volume {name} is being restored from a backup ({progress}); to cancel the restore, remove the \
+                     volume's {RESTORING} annotation"
                 )));
             }
             if Copies::stage_of(&volume).is_sealed() {
@@ -146,7 +146,7 @@ impl ClaimDirectories {
             if volume.metadata.has_finalizer(DIRECTORY) {
                 let lost = || {
                     let path = self.directories.root().join(name.as_str());
-                    let hint = "restore it, or delete the claim to start with an empty one";
+                    let hint = "restore it, or delete the claim to start with an empty volume";
                     RuntimeError::Unavailable(format!("volume {name}: directory {} is missing: {hint}", path.display()))
                 };
                 return if self.directories.exists(name).await? { Ok(()) } else { Err(lost()) };

@@ -47,7 +47,7 @@ pub(crate) struct Outcome {
 pub(crate) enum RoundError {
     #[error(
         "reading the changed files takes longer than the allowed pause of {0:?}: raise the annotation \
-         steersman.io/max-pause on the claim or the service, or copy it while it is less busy"
+         steersman.io/max-pause on the claim or the service, or copy the volume while it is less busy"
     )]
     PauseTooLong(Duration),
     #[error("files keep changing, and their pods cannot be paused ({0}): stop these pods for the copy")]
@@ -57,7 +57,7 @@ pub(crate) enum RoundError {
          writes to them"
     )]
     UnknownWriter,
-    #[error("its files need {needed} MiB, but the disk has only {available} MiB free")]
+    #[error("the volume's files need {needed} MiB, but the disk has only {available} MiB free")]
     NoRoom { needed: u64, available: u64 },
     /// A volume cannot be read, or its standby cannot be reached or written.
     #[error(transparent)]

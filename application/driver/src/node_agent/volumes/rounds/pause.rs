@@ -64,7 +64,9 @@ impl<'a> Pause<'a> {
             tokio::select! {
                 biased;
                 paused = pause.pause_pods(volumes) => paused,
-                () = core.clock.sleep(limit) => Err(RuntimeError::Unavailable(format!("they were still running after {limit:?}"))),
+                () = core.clock.sleep(limit) => {
+                    Err(RuntimeError::Unavailable(format!("pausing timed out after {limit:?}")))
+                }
             }
         };
         pause.failure = match paused {

@@ -287,7 +287,7 @@ async fn tidy(storage: &Storage, name: &Str, cleanup: Cleanup) -> Result<(), Com
         if leftover.covers_directory(directories.generation(name).await?) {
             directories.demote(name, name, leftover.generation, taken_at).await?;
         } else {
-            tracing::warn!(volume = %name, "the directory is newer than the cluster's state, so it is kept");
+            tracing::warn!(volume = %name, "keeping the directory because it is newer than the cluster state");
         }
     }
     drop(renaming);
