@@ -98,6 +98,9 @@ export function use(path, age = 5000, {accept, read} = {}) {
   return entry;
 }
 
+// The next user who signs in may have fewer permissions.
+addEventListener('signed-out', () => cache.clear());
+
 /** Invalidates the cache after a write. */
 export const forget = () =>
   cache.forEach(entry => {
