@@ -45,6 +45,7 @@ export function patch(old, fresh) {
   before.slice(after.length).forEach(node => node.remove());
 }
 
+export const bytesOf = base64 => Uint8Array.from(atob(base64), sign => sign.charCodeAt());
 export const sum = (list, key) => list.reduce((total, item) => total + item[key], 0);
 export const round = n => +n.toFixed(n < 10 ? (n < 1 ? 2 : 1) : 0);
 const english = new Intl.NumberFormat('en');

@@ -1,6 +1,6 @@
 // Helm releases, from the Secrets in which Helm keeps one revision each. Their values and manifests are never shown.
 import {use} from './api.js';
-import {h, plural, span} from './dom.js';
+import {bytesOf, h, plural, span} from './dom.js';
 import {METADATA, pathIn, useLists} from './kinds.js';
 import {address, exact, filterBox, head, mark, page, rows} from './parts.js';
 
@@ -12,7 +12,7 @@ const MOST_BYTES = 32 << 20; // size of an unpacked release
 
 /** Returns what the pages show of a Secret. Helm stores JSON with gzip and base64, and the API adds base64 again. */
 async function summary({data}) {
-  const bytes = Uint8Array.from(atob(atob(data.release)), sign => sign.charCodeAt());
+  const bytes = bytesOf(atob(data.release));
   let size = 0;
   const limit = new TransformStream({
     transform(chunk, output) {
