@@ -32,7 +32,11 @@ const EMBEDDED: &[(&str, &[u8])] = embedded![
     "js/pages.js",
     "js/palette.js",
     "js/parts.js",
+    "js/project.js",
+    "js/projects.js",
+    "js/records.js",
     "js/relations.js",
+    "js/release-page.js",
     "js/releases.js",
     "js/resources.js",
     "js/screen.js",
@@ -42,6 +46,7 @@ const EMBEDDED: &[(&str, &[u8])] = embedded![
     "js/time.js",
     "js/trends.js",
     "js/usage.js",
+    "js/volumes.js",
     "js/why.js",
 ];
 

@@ -8,6 +8,8 @@ import {happened, history as kept, look} from './history.js';
 import * as watched from './pages.js';
 import {pageOf} from './parts.js';
 import {palette} from './palette.js';
+import {project} from './project.js';
+import {projects} from './projects.js';
 import {releases} from './releases.js';
 import * as resources from './resources.js';
 import {shell} from './shell.js';
@@ -20,7 +22,7 @@ import './map.js';
 
 const $ = id => document.getElementById(id);
 const root = document.documentElement;
-const pages = {...watched, ...resources, graph, helm, release, releases, shell};
+const pages = {...watched, ...resources, graph, helm, project, release, releases, shell};
 const PAGES = {
   o: '#/',
   m: '#/map',
@@ -43,6 +45,7 @@ const TABS = {
   kind: 'resources',
   object: 'resources',
   release: 'helm',
+  project: 'releases',
 };
 const SETTLE = 150; // debounce of the time slider, in ms
 
@@ -202,6 +205,7 @@ function find() {
       ['Toggle dark mode', 'view', 'theme', 'T'],
       [`Single-key shortcuts: ${keys ? 'on' : 'off'}`, 'view', 'keys'],
       [`Sign out ${user?.user ?? ''}`, 'view', 'leave'],
+      ...projects(world()).map(({name, ns, href}) => [name, `Project in ${ns}`, href]),
       ...workloads.filter(({kind}) => kind !== 'Pod').map(({kind, name, ns, href}) => [name, `${kind} in ${ns}`, href]),
       ...nodes.map(({name}) => [name, 'Node', pageOf({kind: 'Node', name})]),
       ...services.map(({name, ns}) => [name, `Service in ${ns}`, pageOf({kind: 'Service', namespace: ns, name})]),

@@ -53,6 +53,17 @@ export const pathIn = ({root, resource, namespaced}, ns, name) =>
 /** Returns the collections that hold all objects of a kind that the user can see. */
 export const collections = kind => ((kind.namespaced && user?.namespaces) || ['']).map(ns => pathIn(kind, ns));
 
+/** Returns the objects of a kind in one namespace for a screen: {items, error, loading}. A kind that is not defined has none. */
+export function useList(kind, ns, query = '') {
+  const {data, error} = use(`${pathIn(kind, ns)}?${query}`);
+  // An error without a code means that the server is unreachable. The last response then stays on the screen.
+  if (error && (error.code || !data)) return {items: [], error: error.code === 404 ? undefined : error};
+  return {items: data?.items ?? [], loading: !data};
+}
+
+/** Returns whether the dashboard watches the workloads and pods in a namespace. */
+export const isWatched = ns => !user?.namespaces || user.namespaces.some(name => !name || name === ns);
+
 /** Returns the lists of a kind for a screen: {lists, error, loading}. One readable namespace is enough. */
 export function useLists(kind, query, accept, age = 5000) {
   const parts = collections(kind).map(path => use(`${path}?${query}`, age, {accept}));

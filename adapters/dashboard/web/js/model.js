@@ -28,6 +28,17 @@ const BAD = /BackOff|^Err|Error$|Invalid|Failed|NeverPull/;
 const time = text => Date.parse(text) || 0;
 const condition = ({status}, type) => status?.conditions?.find(condition => condition.type === type);
 
+/** Returns the project in the name of a Release, which is PROJECT-NUMBER. */
+export const projectOfRelease = name => /^(.+)-\d+$/.exec(name)?.[1];
+
+/** Returns the project of an object: the one whose release last wrote it, or else its Compose project. */
+export function projectOf({labels, annotations}) {
+  const released = projectOfRelease(annotations?.['steersman.io/release']?.split('/')[0] ?? '');
+  // Releases spell a Compose project's name as a DNS label, so `my_shop` becomes `my-shop`.
+  const composed = labels?.['steersman.io/project']?.toLowerCase().replace(/[^a-z\d]/g, '-');
+  return released || composed || undefined;
+}
+
 function requests(containers, read) {
   return (containers ?? []).reduce((total, {resources}) => total + read(resources?.requests ?? resources?.limits), 0);
 }
@@ -124,6 +135,7 @@ const READ = {
       uid: metadata.uid,
       ns: metadata.namespace,
       name: metadata.name,
+      project: projectOf(metadata),
       selector: spec.selector,
       type: spec.type ?? 'ClusterIP',
       ports,
@@ -217,6 +229,7 @@ function workload(source, {metadata, spec, status = {}}) {
     kind,
     ns: metadata.namespace,
     name: metadata.name,
+    project: projectOf(metadata),
     generation: metadata.generation ?? 0,
     owner: metadata.ownerReferences?.find(({controller}) => controller),
     created: time(metadata.creationTimestamp),
@@ -225,6 +238,8 @@ function workload(source, {metadata, spec, status = {}}) {
     runtime: template.runtimeClassName ?? '',
     podLabels: podMetadata?.labels ?? {},
     uses: uses(template),
+    claimTemplates: (spec.volumeClaimTemplates ?? []).map(({metadata}) => metadata?.name),
+    hostPaths: (template.volumes ?? []).flatMap(({hostPath}) => hostPath?.path ?? []),
     paused: !!spec.paused,
     onDelete: spec.updateStrategy?.type === 'OnDelete',
     revision: +metadata.annotations?.['deployment.kubernetes.io/revision'] || 0,

@@ -22,6 +22,7 @@ import {
   objectPage,
   page,
   pips,
+  projectPage,
   quantity,
   ready,
   rows,
@@ -30,6 +31,7 @@ import {
   table,
   workloadRows,
 } from './parts.js';
+import {projectList} from './projects.js';
 import {object} from './resources.js';
 import {user} from './sign-in.js';
 import {trends} from './trends.js';
@@ -38,8 +40,9 @@ import {why} from './why.js';
 
 const WORDS = ['No', 'One', 'Two', 'Three', 'Four', 'Five', 'Six', 'Seven', 'Eight', 'Nine'];
 
-/** Links to the YAML of an object, and to its place in the graph. */
-const views = (kind, {ns, name, apiVersion}) => [
+/** Links to an object's project, its YAML, and its place in the graph. */
+const views = (kind, {ns, name, apiVersion, workload, project = workload?.project}) => [
+  project && ['Project', projectPage(ns, project)],
   ['YAML', objectPage({kind, apiVersion, namespace: ns, name})],
   ns && ['Graph', address('graph', ns, kind, name)],
 ];
@@ -93,6 +96,7 @@ export function overview(world) {
       findingList(found.slice(0, 20), time),
       found.length > 20 &&
         h('p.empty', `${plural(found.length - 20, 'more finding')}. Open a workload to see its findings.`),
+      projectList(world),
       applications(world),
       world.workloads.length > 0 && section('Workloads', workloadRows(world.workloads, time)),
     ),

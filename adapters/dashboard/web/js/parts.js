@@ -29,6 +29,9 @@ export const columns = (left, right) => h('div.columns', h('div', left), h('div'
 /** Query parameters that read the API at the time that is shown. */
 export const exact = ({revision}) => (revision ? `&resourceVersion=${revision}&resourceVersionMatch=Exact` : '');
 export const filterBox = (value, label) => h('input.filter', {type: 'search', value, 'aria-label': label, placeholder: label});
+export const note = (...text) => h('p.empty', text);
+/** A list of [term, description] pairs. Pairs without a description are left out. */
+export const facts = pairs => h('dl.facts', pairs.filter(([, text]) => text).map(([term, text]) => [h('dt', term), h('dd', text)]));
 export const section = (title, ...children) => h('section', h('h2', title), children);
 export const head = (title, text, actions = []) =>
   h('div.head', h('h1', title), h('p', text), h('div.actions', actions.filter(Boolean).map(action)));
@@ -38,6 +41,8 @@ export const action = ([text, what]) =>
 
 export const address = (...parts) => `#/${parts.map(encodeURIComponent).join('/')}`;
 export const podLink = ({ns, name}) => h('a', {href: address('pod', ns, name)}, name);
+/** Returns the URL of a project's page, or with release numbers the URL of a release's page. */
+export const projectPage = (ns, name, ...numbers) => address('project', ns, name, ...numbers);
 export const nodeLink = name => h('a', {href: address('node', name)}, name);
 
 /** Returns the URL of an object's YAML. The reference may have a `group` or an `apiVersion`. */

@@ -1,0 +1,168 @@
+// The page of one project: its URLs, services, health, releases, previews and volumes.
+import {MOST_ROUTES, routeLink, urls} from './applications.js';
+import {link as connection} from './cluster.js';
+import {count, h, plural, sentence, span} from './dom.js';
+import {diagnosis, findingList, findings} from './findings.js';
+import {isWatched, useList, useLists} from './kinds.js';
+import {address, columns, exact, facts, head, mark, note, page, projectPage, ready, rows, section, workloadRows} from './parts.js';
+import {membersOf, podsOf} from './projects.js';
+import {useRecord} from './records.js';
+import {releaseView} from './release-page.js';
+import {currentOf, detailsOf, releasePage, releaseRows, runningOf, statusOf, useReleases} from './releases.js';
+import {user} from './sign-in.js';
+import {useClaims, volumes} from './volumes.js';
+
+const PREVIEWS = {root: '/apis/steersman.io/v1', resource: 'previews', namespaced: true};
+const MOST_FINDINGS = 10;
+const MOST_SERVICES = 100;
+
+/** Returns the note for a list that has no rows to show. */
+const placeholder = ({error, loading}, what, empty) =>
+  note(error ? `The ${what} could not be listed: ${error.message}` : loading ? 'Loading…' : empty);
+
+function releasesOf(world, ns, name) {
+  const list = useReleases(world, ns);
+  const items = list.items.filter(({spec}) => spec.project === name);
+  return {...list, items, hasOthers: items.length < list.items.length};
+}
+
+/** Returns the findings about any of a project's objects. */
+function problemsOf(world, ns, {workloads, services, routes}, claims, releases) {
+  const ids = new Set([
+    ...workloads.flatMap(({kind, name, pods}) => [`${kind}/${name}`, ...pods.map(pod => `Pod/${pod.name}`)]),
+    ...services.map(({name}) => `Service/${name}`),
+    ...routes.items.map(({kind, object}) => `${kind.kind}/${object.metadata.name}`),
+    ...claims.map(({metadata}) => `PersistentVolumeClaim/${metadata.name}`),
+    ...releases.map(({metadata}) => `Release/${metadata.name}`),
+  ]);
+  const isMember = ({kind, namespace, name}) => namespace === ns && ids.has(`${kind}/${name}`);
+  const found = findings(world).filter(({objects}) => objects.some(isMember));
+  // A finding's notes quote the old and new values of a change, which the diffs of this page hide.
+  return found.map(finding => ({...finding, notes: []}));
+}
+
+function health(world, place, workloads, problems) {
+  const {pods, wanted} = podsOf(workloads);
+  const {data, error} = diagnosis(world);
+  const isShort = ready(pods) < wanted;
+  const hasFailed = problems.some(({state}) => state === 'fails') || pods.some(({state}) => state === 'fails');
+  return [
+    mark(hasFailed ? 'fails' : isShort || problems.length ? 'waits' : wanted ? 'ready' : 'done'),
+    place,
+    wanted ? `${count(ready(pods))} of ${plural(wanted, 'pod')} ${wanted === 1 ? 'is' : 'are'} ready. ` : 'No services are running. ',
+    problems.length > 0 && `${plural(problems.length, 'problem')} found. `,
+    !problems.length && !isShort && wanted > 0 && data && !error && 'No problems found. ',
+    error && wanted > 0 && 'The diagnosis is unavailable. ',
+  ];
+}
+
+/** Returns "Preview NAME of …" if the namespace is a preview, or else the namespace. */
+function placeOf(world, ns, name) {
+  const all = ns.includes('-preview-') ? useLists(PREVIEWS, exact(world)).lists.flatMap(({items}) => items ?? []) : [];
+  const {metadata} = all.find(({status}) => status?.namespace === ns) ?? {};
+  if (!metadata) return `Project in ${ns}. `;
+  return [`Preview ${metadata.name} of `, h('a.inward', {href: projectPage(metadata.namespace, name)}, name), '. '];
+}
+
+function urlRows(world, routes) {
+  if (world.revision) return note('URLs are shown only for the present.');
+  if (!routes.items.length) return placeholder(routes, 'Ingresses', 'No Ingress or route leads to this project.');
+  return [
+    rows(['URL', 'Ingress or route'], routes.items.slice(0, MOST_ROUTES).map(route => [urls(route), routeLink(route)])),
+    routes.items.length > MOST_ROUTES && note('See Resources for the full list of Ingresses and routes.'),
+  ];
+}
+
+function ports(services) {
+  const shown = services.filter(({ports}) => ports.length).slice(0, MOST_SERVICES);
+  const line = ({ns, name, ports}) => [h('a', {href: address('service', ns, name)}, name), ports.join(', ')];
+  return shown.length > 0 && section('Ports', rows(['Service', 'Ports'], shown.map(line)));
+}
+
+function currentRelease(releases, time) {
+  const {items} = releases;
+  if (!items.length) return placeholder(releases, 'releases', ['No releases yet. Run ', h('code', 'steer deploy'), ' to create one.']);
+  const current = currentOf(items);
+  const [latest] = items;
+  const link = release => h('a.inward', {href: releasePage(release)}, `Release ${release.spec.number}`);
+  return [
+    current
+      ? facts([['Release', link(current)], ['Result', sentence(current.status.message)], ...detailsOf(current, time)])
+      : note('No release has succeeded yet.'),
+    latest !== current &&
+      h('p.quote', mark(runningOf([latest]) ? 'starts' : 'fails'), link(latest), runningOf([latest]) ? ' is in progress.' : ' failed.'),
+  ];
+}
+
+function previewRow(world, name, {preview: {metadata, spec, status}, releases}) {
+  const ns = status?.namespace;
+  const [latest] = releases.items;
+  const routes = latest && !world.revision ? membersOf(world, ns, name).routes.items : [];
+  return [
+    [
+      latest && isWatched(ns) ? h('a.inward', {href: projectPage(ns, name)}, metadata.name) : h('b', metadata.name),
+      routes.slice(0, MOST_ROUTES).map(urls),
+      h('small.message', status?.refusal ?? `Expires in ${span(Date.parse(spec.expiresAt) - world.time)}`),
+    ],
+    latest ? h('span.status', statusOf(latest, [])) : releases.error ? 'Unknown' : 'None yet',
+  ];
+}
+
+/** A Preview belongs to a namespace, so only the releases inside it tell which of the namespace's projects it is for. */
+function previews(world, ns, name) {
+  const list = useList(PREVIEWS, ns, exact(world));
+  const all = list.items.map(preview => ({
+    preview,
+    releases: preview.status?.namespace ? releasesOf(world, preview.status.namespace, name) : {items: []},
+  }));
+  const own = all.filter(({releases}) => !releases.loading && (releases.items.length || !releases.hasOthers));
+  const loading = list.loading || all.some(({releases}) => releases.loading);
+  return section(
+    'Previews',
+    own.length
+      ? rows(['Preview', 'Last release'], own.map(entry => previewRow(world, name, entry)))
+      : placeholder({...list, loading}, 'previews', ['No previews. Run ', h('code', 'steer deploy --preview NAME'), ' to create one.']),
+  );
+}
+
+/** Shows #/project/NAMESPACE/NAME, or one of the project's releases if a number follows. */
+export function project(world, path) {
+  const [ns, name, number] = path;
+  const notice = text => page(head(name || 'No project', text, [['Overview', '#/']]));
+  if (!ns || !name) return notice('Choose a project on the overview.');
+  if (!isWatched(ns)) return notice(`This dashboard does not show the namespace ${ns}. If you were just given access, reload the page.`);
+  const releases = releasesOf(world, ns, name);
+  const current = currentOf(releases.items);
+  // Read-only users cannot read Secrets, so there is no point in asking.
+  const members = membersOf(world, ns, name, current && user?.canWrite ? useRecord(current).data : undefined);
+  const {workloads, services, routes} = members;
+  if (!connection.ready || releases.loading) return notice('Loading…');
+  if (number && releases.error) return notice(`The releases could not be listed: ${releases.error.message}`);
+  if (number) return releaseView(world, path, releases.items, workloads);
+  const claims = useClaims(world, ns, members);
+  if (![releases.items, workloads, services, claims.items].some(list => list.length)) {
+    return notice(claims.loading ? 'Loading…' : `There is no project with this name in ${ns}.`);
+  }
+  const problems = problemsOf(world, ns, members, claims.items, releases.items);
+  return h(
+    'div.page.project',
+    h(
+      'div',
+      head(name, health(world, placeOf(world, ns, name), workloads, problems), [['Graph', address('graph', ns)]]),
+      findingList(problems.slice(0, MOST_FINDINGS), world.time),
+      problems.length > MOST_FINDINGS &&
+        note(`${plural(problems.length - MOST_FINDINGS, 'more finding')}. Open a service to see its findings.`),
+    ),
+    columns(
+      [
+        section('URLs', urlRows(world, routes)),
+        section('Services', workloadRows(workloads, world.time) || note('This project has no services.')),
+        ports(services),
+      ],
+      [section('Current release', currentRelease(releases, world.time)), previews(world, ns, name), volumes(world, claims, workloads)],
+    ),
+    releases.items.length > 0 &&
+      section('Release history', releaseRows(releases.items, world.time), note('Open a release to see its diff and logs.')),
+    workloads.length > 0 && section('Logs', h('steer-logs', {of: workloads.map(({uid}) => uid).join(' ')})),
+  );
+}
