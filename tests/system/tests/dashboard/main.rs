@@ -14,6 +14,7 @@ mod large_cluster;
 mod members;
 mod mirror;
 mod outages;
+mod project;
 mod shell;
 
 use std::time::Duration;
