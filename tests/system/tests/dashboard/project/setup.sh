@@ -14,7 +14,9 @@ done
 
 as_editor() { "$STEER" "$@" --kubeconfig editor.kubeconfig; }
 deploy() { as_editor deploy --observe 0s --no-site-checks "$@"; }
-mkdir shop blog wiki
+mkdir shop blog wiki production preview
+# Without root, a process pod's volume is a symbolic link in its working directory.
+workdir=$PWD/production
 
 # A Compose project whose label, `my_shop`, differs from the name in its releases, `my-shop`.
 write_shop() {
@@ -33,7 +35,8 @@ services:
     image: shop/db:1
     command: [sh, -c, "echo db started; exec sleep 3600"]
     stop_grace_period: 0s
-    volumes: ["data:/data"]
+    working_dir: $workdir
+    volumes: ["data:$workdir/data"]
 volumes: {data: {}}
 EOF
 }
@@ -48,7 +51,11 @@ until as_editor logs deployment/web | grep -q started; do
 done
 write_shop 2 'exec sleep 3600' true
 deploy -f shop
-deploy -f shop --preview pr-7
+(
+  workdir=$PWD/preview
+  write_shop 2 'exec sleep 3600' true
+  deploy -f shop --preview pr-7
+)
 write_shop 3 'exit 1' false
 if deploy -f shop; then
   echo "release 3 should have failed" >&2
