@@ -7,7 +7,7 @@ mod run;
 mod stop_order;
 
 use crate::{Kind, ObjectMeta, Pod, Str, Volume};
-pub use image_pin::{ImagePin, pinned_name, pinning_namespace};
+pub use image_pin::{ImagePin, pinned_name, pinning_namespace, repinned_name};
 pub use lines::{LINES, Lines};
 pub use run::{RunRequest, is_stopped};
 use serde::Deserialize;

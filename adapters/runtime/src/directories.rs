@@ -6,6 +6,7 @@ mod attributes;
 pub(crate) mod budget;
 mod change_times;
 mod generation;
+mod gzip;
 mod host_paths;
 mod inventory;
 mod pack;

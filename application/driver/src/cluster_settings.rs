@@ -48,6 +48,11 @@ pub trait LocalSetting: Send + Sync {
 
     /// Tests whether this server could act on the value that is in effect.
     async fn check(&self) -> Result<(), Lack>;
+
+    /// Returns the problem that this server keeps running into while it acts on the setting.
+    fn failure(&self) -> Option<Lack> {
+        None
+    }
 }
 
 /// The state of one setting.
@@ -61,6 +66,10 @@ struct Entry {
 impl Entry {
     fn lack(&self) -> MutexGuard<'_, Option<Lack>> {
         self.lack.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn problem(&self) -> Option<Lack> {
+        self.lack().clone().or_else(|| self.local.failure())
     }
 
     fn set_checked(&self, value: Option<String>) {
@@ -77,7 +86,7 @@ impl Entry {
             let latest = declarations.latest();
             let failure = self.local.adopt(latest.map(|latest| latest.value.as_str())).err();
             self.set_checked(latest.map(|latest| latest.value.clone()));
-            let lack = failure.or_else(|| self.lack().clone());
+            let lack = failure.or_else(|| self.problem());
             return latest.map(|latest| Usage { from: latest.server.clone(), summary: latest.summary.clone(), lack });
         };
         // The credentials of a server that has always been alone stay out of the store.
@@ -91,7 +100,7 @@ impl Entry {
         } else {
             self.set_checked(None);
         }
-        Some(Usage { from: server.clone(), summary, lack: self.lack().clone() })
+        Some(Usage { from: server.clone(), summary, lack: self.problem() })
     }
 }
 

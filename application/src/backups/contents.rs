@@ -9,7 +9,7 @@ use steersman_domain::backups::{Bind, Place, RepositoryBackup, VolumeCopy};
 use steersman_domain::compose::{IMAGE_ID, ImagePin, PROJECT_LABEL, items};
 use steersman_domain::ports::is_directory_name;
 use steersman_domain::{
-    DIRECTORY, Key, Kind, Object, PersistentVolume, PersistentVolumeClaim, Pod, Resource as _, Str,
+    DIRECTORY, ImageReference, Key, Kind, Object, PersistentVolume, PersistentVolumeClaim, Pod, Resource as _, Str,
 };
 
 /// On a claim or pod: excludes files that are not worth backing up, such as a cache. On a claim, set it to `true`. On a
@@ -78,6 +78,14 @@ impl Item {
         }
     }
 
+    /// Returns the namespace of its claim or bind mount. It is empty for a volume without a claim.
+    pub fn namespace(&self) -> &str {
+        match &self.origin {
+            Origin::Volume(_, claim) => claim.as_deref().and_then(|claim| claim.split('/').next()).unwrap_or_default(),
+            Origin::Bind(bind) => &bind.namespace,
+        }
+    }
+
     /// Returns its volume.
     pub fn volume(&self) -> Option<&Arc<PersistentVolume>> {
         match &self.origin {
@@ -130,6 +138,8 @@ pub struct Contents {
     pub unrequested_binds: Vec<String>,
     /// The namespaces and paths of the workloads without a pod on a node.
     stopped: BTreeSet<(Str, String)>,
+    /// The images among the left-out data.
+    images: BTreeMap<LeftOut, ImageReference>,
 }
 
 impl Contents {
@@ -174,6 +184,27 @@ impl Contents {
             }
         }
         self
+    }
+
+    /// Takes the images that a backup contains off the left-out data.
+    #[must_use]
+    pub fn with_images(mut self, backup: &RepositoryBackup) -> Self {
+        let saved: BTreeSet<(&str, &str)> = backup.images.iter().map(|it| (&*it.namespace, &*it.name)).collect();
+        for (left, name) in &self.images {
+            if saved.contains(&(left.namespace.as_str(), name.to_string().as_str())) {
+                self.left_out.remove(left);
+            }
+        }
+        self
+    }
+
+    /// Returns the name of each item's group, for the items that are captured together with others.
+    pub fn group_names(&self) -> BTreeMap<Str, Str> {
+        let mut names = BTreeMap::new();
+        for group in self.groups.iter().filter(|group| group.len() > 1) {
+            names.extend(group.iter().map(|item| (item.name.clone(), group[0].name.clone())));
+        }
+        names
     }
 
     /// Returns all items.
@@ -265,8 +296,11 @@ impl Contents {
         for container in pod.spec.init_containers.iter().chain(&pod.spec.containers) {
             let is_in_registry = ImagePin::of(pod, container).is_some_and(|pin| pin.in_registry.is_some());
             if has_id && !is_in_registry || container.never_pulls() {
-                let what = format!("image {}", container.image);
-                self.leave_out(&pod.metadata.namespace, &what, "build it again, or keep it with `steer image save`");
+                let text = format!("image {}: build it again, or keep it with `steer image save`", container.image);
+                let left = LeftOut { namespace: pod.metadata.namespace.clone(), text };
+                let name = ImagePin::of(pod, container).map(|pin| pin.name).or_else(|| container.image.parse().ok());
+                self.images.extend(name.map(|name| (left.clone(), name)));
+                self.left_out.insert(left);
             }
         }
     }
@@ -324,11 +358,7 @@ fn in_turns(groups: Vec<Vec<Item>>) -> Vec<Vec<Item>> {
     let mut counts = BTreeMap::<String, usize>::new();
     let mut ranked = Vec::new();
     for group in groups {
-        let namespace = match group.first().map(|item| &item.origin) {
-            Some(Origin::Volume(_, Some(claim))) => claim.split('/').next().unwrap_or_default(),
-            Some(Origin::Bind(bind)) => &bind.namespace,
-            _ => "",
-        };
+        let namespace = group.first().map_or("", Item::namespace);
         let count = counts.entry(namespace.to_owned()).or_default();
         *count += 1;
         ranked.push((*count, group));

@@ -22,6 +22,10 @@ pub const PARTIAL: &str = "BackupIncomplete";
 pub const OVERDUE: &str = "BackupOverdue";
 /// A check has found the repository damaged.
 pub const DAMAGED: &str = "BackupDamaged";
+/// A volume or bind mount that used to contain files was empty in the last backup.
+pub const EMPTIED: &str = "VolumeEmptied";
+/// The reason of a node's Event about a pod that a restore of the cluster has removed, and of the finding for it.
+pub const NEWER_THAN_BACKUP: &str = "NewerThanBackup";
 /// Scheduled backups do not have the bind mounts of Compose projects, and no setting says that they should not.
 pub const BINDS_UNSAVED: &str = "BindMountsNotSaved";
 /// The reason of the Event of a claim whose restore was given up, and of those that end such a state.
@@ -61,6 +65,12 @@ pub struct RepositoryHealth {
     pub gaps: Vec<String>,
     /// The first of the bind mounts that scheduled backups leave out for want of a request.
     pub unsaved_binds: Vec<String>,
+    /// The first of the volumes that used to contain files and were empty in the last backup, each as a sentence.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub emptied: Vec<String>,
+    /// The snapshots that the last full check could not read.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub damaged_snapshots: Vec<String>,
     /// The result of a check that has failed. It stays until a check of the same data passes.
     pub damage: Option<Damage>,
     /// The number of scheduled checks that have passed, from which the part to read next follows.

@@ -3,12 +3,15 @@
 //! - [`contents`], [`binds`]: the files that a backup has, and those that it names as left out.
 //! - [`selection`]: the backup that a name means, and those that have expired.
 //! - [`restore`]: the plan of a restore.
-//! - [`timetable`]: when a scheduled backup is due.
+//! - [`timetable`], [`changes`]: when a backup is due, by the schedule or after a release.
+//! - [`emptied`]: the volumes that have lost all their files.
 //! - [`health`]: the record from which `steer why` knows that protection has stopped.
 //! - [`protocol`]: the requests of `steer backup repository`.
 
 pub mod binds;
+pub mod changes;
 pub mod contents;
+pub mod emptied;
 pub mod health;
 pub mod protocol;
 pub mod restore;

@@ -18,6 +18,10 @@ pub enum RepositoryRequest {
     Restore(RestoreRequest),
     /// Reads all data of the repository.
     Check,
+    /// Like `Save`, but treats the volumes that have lost all their files as empty on purpose.
+    SaveAcceptingEmpty(String),
+    /// Removes the snapshots that cannot be read, and the damaged data.
+    Repair,
 }
 
 /// A restore into the running cluster. A server refuses fields that it does not know, since they may limit the restore.

@@ -1,19 +1,29 @@
 //! The decisions about backups. The simulator plays them in sequences.
 
+use super::binds::name_of;
 use super::contents::{Contents, Extent, Item, SKIP};
+use super::protocol::RestoreRequest;
+use super::restore::Present;
 use super::restore::cluster::{ClusterPlan, Files};
 use super::restore::locate::{self, Answer, Location};
 use super::restore::objects;
+use super::restore::plan::Plan;
+use super::restore::request::Selected;
 use super::selection::expired;
 use super::timetable::Timetable;
+use crate::releases::{PREVIEW_OF, Phase, RELEASE, WRITTEN_BY};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_domain::backups::{BackupRetention, FillStage, PlaceState, RepositoryBackup, StandbyMoment};
-use steersman_domain::compose::{DEPENDS_ON, IMAGE_ID, IMAGE_SOURCE, PROJECT_LABEL};
+use steersman_domain::backups::{
+    BackupRetention, Bind, FillStage, ImageCopy, PlaceState, RepositoryBackup, StandbyMoment, VolumeCopy,
+};
+use steersman_domain::compose::{DEPENDS_ON, IMAGE_ID, IMAGE_SOURCE, PROJECT_LABEL, pinned_name};
 use steersman_domain::cron::Cron;
 use steersman_domain::volume_copies::{Copies, StandbyRecord};
-use steersman_domain::{DIRECTORY, JOB_CONTROLLER_UID, Kind, Node, Object, PersistentVolume, Time, VOLUMES_DIRECTORY};
+use steersman_domain::{
+    DIRECTORY, JOB_CONTROLLER_UID, Key, Kind, Node, Object, PersistentVolume, Time, Uid, VOLUMES_DIRECTORY,
+};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -259,4 +269,74 @@ fn setting_the_clock_back_neither_delays_backups_nor_removes_the_new_one() {
     }
     let backups = [year_before, hours(0), hours(1)].map(|time| RepositoryBackup::new("scheduled", time, ""));
     assert!(!expired(&backups, &BackupRetention::last(2), year_before).contains(&backups[0]));
+}
+
+/// Plans the restore of the namespace `name`, into a cluster whose only node is `b`.
+fn plan_of(
+    name: &str,
+    labels: &Value,
+    backup: &RepositoryBackup,
+    mut all: Vec<Object>,
+    copy: Option<&str>,
+) -> Result<Plan, String> {
+    all.push(
+        Object::from_value(Kind::Namespace, json!({"metadata": {"name": name, "labels": labels}})).expect("valid"),
+    );
+    let request =
+        RestoreRequest { namespace: name.into(), new_name: copy.map(Into::into), ..RestoreRequest::default() };
+    let node = json!({"metadata": {"name": "b", "annotations": {VOLUMES_DIRECTORY: "/volumes"}},
+        "status": {"conditions": [{"type": "Ready", "status": "True"}]}});
+    let nodes = [("b".into(), Arc::new(serde_json::from_value(node).expect("a node")))].into();
+    let selected = Selected::of(backup, all, &request).map_err(|refusal| refusal.to_string())?;
+    Plan::new(&selected, &Present { nodes, ..Present::default() }, &Uid::default).map_err(|refusal| refusal.to_string())
+}
+
+#[test]
+fn releases_and_their_migrations_are_restored_as_finished() {
+    let release = |name: &str, phase: &str| {
+        let metadata = json!({"name": name, "namespace": "shop"});
+        RELEASE
+            .object(json!({"apiVersion": "steersman.io/v1", "metadata": metadata, "status": {"phase": phase}}))
+            .expect("valid")
+    };
+    let migration = json!({"metadata": {"annotations": {WRITTEN_BY: "shop-1/uid"}},
+        "status": {"conditions": [{"type": "Complete", "status": "True"}]}});
+    let all = [release("shop-1", "Succeeded"), release("shop-2", "RollingOut"), saved(Kind::Job, "migrate", migration)];
+    let phase_of = |new: &objects::NewObject| match new.end.as_ref().expect("held") {
+        objects::FinalStatus::Job(_) => None,
+        objects::FinalStatus::Release(status) => Some(status.phase),
+    };
+    let phases: Vec<_> = objects::plan(&all, "shop").objects.iter().map(phase_of).collect();
+    assert_eq!(phases, [None, Some(Phase::Succeeded), Some(Phase::Failed)]);
+}
+
+#[test]
+fn a_deleted_preview_is_restored_only_as_a_copy_which_gets_its_own_images() {
+    let name = "shop-preview-pr";
+    let labels = json!({PREVIEW_OF: "shop"});
+    let mut backup = RepositoryBackup::new("scheduled", hours(0), "cluster");
+    let pinned =
+        pinned_name(&"web".parse().expect("a name"), name, &format!("sha256:{}", "a".repeat(64))).expect("pinned");
+    backup.images.push(ImageCopy { namespace: name.into(), name: pinned.to_string().into(), ..ImageCopy::default() });
+    assert!(plan_of(name, &labels, &backup, Vec::new(), None).expect_err("refused").contains("add --as NAME"));
+
+    let copy = plan_of(name, &labels, &backup, Vec::new(), Some("trial")).expect("planned");
+    assert!(copy.namespace.meta().labels.is_empty());
+    assert!(copy.images.iter().all(|image| image.namespace == "trial"));
+    assert!(copy.images[0].name.contains(":latest_trial_aaaa"), "{:?}", copy.images);
+}
+
+#[test]
+fn a_service_follows_its_bind_mount_from_a_lost_node() {
+    let labels = json!({"labels": {PROJECT_LABEL: "shop"}});
+    let template = json!({"spec": {"nodeSelector": {"kubernetes.io/hostname": "a"}}});
+    let mut set = saved(Kind::StatefulSet, "web", json!({"metadata": labels, "spec": {"template": template}}));
+    let mut backup = RepositoryBackup::new("scheduled", hours(0), "cluster");
+    let mut copy = VolumeCopy::new(&name_of("a", "/srv/uploads"), &backup.name);
+    copy.bind = Some(Bind { node: "a".into(), path: "/srv/uploads".into(), namespace: "shop".into() });
+    backup.copies.push(copy);
+    let pod = saved(Kind::Pod, "web-0", json!({"metadata": labels, "spec": writer()}));
+    let plan = plan_of("shop", &json!({}), &backup, vec![set.clone(), pod], None).expect("planned");
+    objects::repin(&mut set, &plan.moved[&Key::new(Kind::StatefulSet, "shop", "web")]);
+    assert_eq!(objects::pinned_node(&set).map(|node| node.as_str()), Some("b"));
 }

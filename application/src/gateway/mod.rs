@@ -17,6 +17,7 @@ mod allowance;
 mod entry;
 pub mod hosts;
 pub(crate) mod limits;
+pub mod maintenance;
 mod options;
 pub mod path;
 mod pattern;

@@ -24,6 +24,10 @@ pub struct Options {
     pub names_protocol: bool,
     /// The settings of all gateways, beside the entry of [their ConfigMap](super::Source::of_settings).
     pub cluster: Option<Arc<ClusterSettings>>,
+    /// The HTML that answers every request while the route is in maintenance mode. Site checks ignore it, so a release
+    /// can still test its pods.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub maintenance_page: Option<Str>,
 }
 
 impl Options {

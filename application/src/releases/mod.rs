@@ -44,6 +44,18 @@ pub const DROP_HOSTS: &str = "steersman.io/drop-hosts";
 /// `--no-site-checks`.
 pub const NO_SITE_CHECKS: &str = "steersman.io/no-site-checks";
 
+/// On a rollback's Release: the client sends the objects, because they keep some current values. Set by
+/// `steer rollback --keep-secrets` and `--keep-variable`.
+pub const KEEPS_VALUES: &str = "steersman.io/keeps-values";
+/// On a Release: later deploys of the project must contain the current release's git commit. `steer deploy` sets it on
+/// the releases of new projects.
+pub const CHECKS_COMMITS: &str = "steersman.io/checks-commits";
+/// On a Job's pod template: the UID of the completed Job that it replaces because a dependency got a new volume.
+pub const REPLACES_JOB: &str = "steersman.io/replaces-job";
+
+/// The namespace of the service accounts that `steer access` creates.
+pub const ACCESS_NAMESPACE: &str = "steersman-access";
+
 /// The seconds that each step of a release may take, unless it names another limit.
 pub const DEFAULT_TIMEOUT_SECONDS: u64 = 300;
 
@@ -238,6 +250,11 @@ impl Release {
     /// Returns whether its sites and their traffic decide its result.
     pub(crate) fn checks_sites(&self) -> bool {
         self.metadata.annotations.get(NO_SITE_CHECKS).is_none_or(|value| value != "true")
+    }
+
+    /// Returns whether it is a rollback whose objects come from the client.
+    pub(crate) fn keeps_values(&self) -> bool {
+        self.metadata.annotations.contains_key(KEEPS_VALUES)
     }
 
     /// Returns whether it may stop serving a hostname that has visitors.

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use steersman_domain::compose::{PROJECT_LABEL, SERVICE_LABEL};
 use steersman_domain::dynamic::builtin;
 use steersman_domain::object::{DecodeError, from_value};
+use steersman_domain::views::ingress::MAINTENANCE;
 use steersman_domain::{Key, Kind, Object, ObjectMeta, Secret, Str};
 
 /// The Secret type that stores a release's objects.
@@ -127,7 +128,8 @@ impl Entry {
     }
 }
 
-/// Returns an object without its status, and without the metadata that the server or a release writes.
+/// Returns an object without its status, and without the metadata that the server or a release writes. Maintenance
+/// mode is left out too, because no release or rollback should turn it on or off.
 pub fn content(mut object: Value) -> Value {
     const KEPT: [&str; 3] = ["name", "labels", "annotations"];
     let Some(fields) = object.as_object_mut() else { return object };
@@ -137,6 +139,7 @@ pub fn content(mut object: Value) -> Value {
         if let Some(Value::Object(annotations)) = metadata.get_mut("annotations") {
             annotations.remove(WRITTEN_BY);
             annotations.remove(REVISION);
+            annotations.remove(MAINTENANCE);
         }
         metadata.retain(|_, value| value.as_object().is_none_or(|map| !map.is_empty()));
     }
@@ -207,6 +210,16 @@ impl Record {
             }
             _ => true,
         })
+    }
+
+    /// Returns the record of a rollback from the `running` state to this one. It removes the objects added since.
+    #[must_use]
+    pub fn for_rollback(&self, running: &Record) -> Record {
+        let objects: Vec<Entry> = self.state().map(|entry| Entry { stage: 0, ..entry.clone() }).collect();
+        let kept: BTreeSet<&Reference> = objects.iter().map(|entry| &entry.reference).collect();
+        let added = running.state().map(|entry| &entry.reference).filter(|reference| !kept.contains(reference));
+        let removed = added.cloned().collect();
+        Record { objects, removed, routes: self.routes.clone(), changes: Vec::new() }
     }
 
     /// Returns the Secrets that hold this record for a release.

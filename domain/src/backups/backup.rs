@@ -27,6 +27,55 @@ pub struct RepositoryBackup {
     /// Whether it was meant to include the bind mounts of Compose projects.
     #[serde(default)]
     pub has_binds: bool,
+    /// The images that exist in no registry, newest first. Only repositories store images.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub images: Vec<ImageCopy>,
+    /// Whether the last full check could not read some of its data. Only a server's listing sets this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_damaged: bool,
+}
+
+/// One name of a container image in a backup. Names of the same image share a snapshot.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageCopy {
+    /// The namespace that uses the image.
+    pub namespace: Str,
+    /// The name by which its pods or releases refer to the image.
+    pub name: Str,
+    /// The ID of the image.
+    pub id: Str,
+    /// The ID of the snapshot.
+    pub snapshot: String,
+}
+
+/// Whether a copy contains files.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum CopyContent {
+    /// The node or the server was too old to say.
+    #[default]
+    Unknown,
+    /// It contains files.
+    Files,
+    /// It is empty, and that is expected.
+    Empty,
+    /// It is empty, although it used to contain files. This snapshot is the last one that has them.
+    Emptied(String),
+}
+
+impl CopyContent {
+    /// Classifies a new copy, given the `previous` copy of the same files.
+    pub fn of(has_files: Option<bool>, previous: Option<&VolumeCopy>) -> Self {
+        match (has_files, previous) {
+            (None, _) => CopyContent::Unknown,
+            (Some(true), _) => CopyContent::Files,
+            (Some(false), Some(VolumeCopy { content: CopyContent::Files, snapshot, .. }))
+            | (Some(false), Some(VolumeCopy { content: CopyContent::Emptied(snapshot), .. })) => {
+                CopyContent::Emptied(snapshot.clone())
+            }
+            (Some(false), _) => CopyContent::Empty,
+        }
+    }
 }
 
 /// The copy of a volume or of a bind mount.
@@ -47,6 +96,9 @@ pub struct VolumeCopy {
     /// The files' [fingerprint](super::Inventory::fingerprint), taken before the copy.
     #[serde(default)]
     pub fingerprint: Option<String>,
+    /// Whether it contains files.
+    #[serde(default)]
+    pub content: CopyContent,
 }
 
 /// A host path that a Compose project's pods write to.
@@ -73,12 +125,20 @@ impl RepositoryBackup {
             missing: Vec::new(),
             left_out: Vec::new(),
             has_binds: false,
+            images: Vec::new(),
+            is_damaged: false,
         }
     }
 
     /// Returns the copy of a volume.
     pub fn copy_of(&self, volume: &str) -> Option<&VolumeCopy> {
         self.copies.iter().find(|copy| copy.volume == volume)
+    }
+
+    /// Returns the IDs of all snapshots that the backup consists of.
+    pub fn snapshots(&self) -> impl Iterator<Item = &str> {
+        let copies = self.copies.iter().map(|copy| &copy.snapshot);
+        copies.chain(self.images.iter().map(|image| &image.snapshot)).chain([&self.snapshot]).map(String::as_str)
     }
 
     /// Returns the number of volumes for which this backup has no up-to-date copy.
@@ -91,6 +151,11 @@ impl VolumeCopy {
     /// Returns a copy that a backup is about to write.
     pub fn new(volume: &str, backup: &str) -> Self {
         VolumeCopy { volume: volume.to_owned(), backup: backup.to_owned(), ..VolumeCopy::default() }
+    }
+
+    /// Returns the namespace of its claim or bind mount. It is empty for a volume without a claim.
+    pub fn namespace(&self) -> &str {
+        self.bind.as_ref().map_or_else(|| self.claim.split('/').next().unwrap_or_default(), |bind| &bind.namespace)
     }
 
     /// Returns the point in time that the files reflect.

@@ -44,6 +44,9 @@ pub struct Inventory {
     /// A string that a later walk only reproduces if nothing has changed in between. `None` if a change could go
     /// unnoticed.
     pub fingerprint: Option<String>,
+    /// Whether there is anything besides directories and placeholders such as `.gitkeep`. Nodes before 0.1.5 do not say.
+    #[serde(default)]
+    pub has_files: Option<bool>,
 }
 
 /// The result of moving unpacked files into place.

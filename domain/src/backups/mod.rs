@@ -9,7 +9,7 @@ mod queue;
 mod retention;
 mod store;
 
-pub use backup::{Bind, RepositoryBackup, VolumeCopy, join_name, sanitize, split_name};
+pub use backup::{Bind, CopyContent, ImageCopy, RepositoryBackup, VolumeCopy, join_name, sanitize, split_name};
 pub use files::{Inventory, Place, PlaceState, StandbyMoment, Swap};
 pub use queue::{Fill, FillStage, RestoreQueue};
 pub use retention::{BackupRetention, InvalidBackupRetention};

@@ -46,6 +46,10 @@ pub struct Fill {
     pub time: Time,
     /// The place of a bind mount.
     pub bind: Option<Bind>,
+    /// Identifies the fills that were captured at the same point in time. None of them replaces any files until all are
+    /// unpacked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub group: Option<Str>,
 }
 
 /// Stores [`Fill`]s and their stages. Each change is on disk by the time its call returns.

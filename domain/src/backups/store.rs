@@ -100,6 +100,33 @@ pub trait BackupStore: Send + Sync {
     /// Checks that the store has all data that its backups need, and reads a part of that data. Fails with
     /// [`StoreFailure::Damaged`] if any is missing or altered.
     async fn check(&self, read: Option<DataPart>) -> Result<(), StoreFailure>;
+
+    /// Begins the archive of a container image for a backup that is not committed yet. It is stored as written.
+    async fn write_image(&self, _backup: &RepositoryBackup) -> Result<Box<dyn ArchiveWriter>, StoreFailure> {
+        Err(StoreFailure::Archive(format!("{} cannot store images", self.location())))
+    }
+
+    /// Begins to read the archive of a container image.
+    async fn read_image(&self, _snapshot: &str) -> Result<Box<dyn ArchiveReader>, StoreFailure> {
+        Err(StoreFailure::Archive(format!("{} cannot store images", self.location())))
+    }
+
+    /// Reads every snapshot to its end, and returns those whose data is missing or altered. Any other failure is an
+    /// error, so that an outage is never mistaken for damage.
+    async fn damaged_snapshots(&self) -> Result<Vec<String>, StoreFailure> {
+        Ok(Vec::new())
+    }
+
+    /// Rebuilds the store's index from the data that is actually present.
+    async fn reindex(&self) -> Result<(), StoreFailure> {
+        Ok(())
+    }
+
+    /// Removes snapshots, and then all data that nothing needs, damaged or not. A backup that loses a volume's snapshot
+    /// keeps its other volumes.
+    async fn discard(&self, _snapshots: &[String]) -> Result<(), StoreFailure> {
+        Err(StoreFailure::Unusable(format!("{} cannot be repaired", self.location())))
+    }
 }
 
 /// An archive while it is written.

@@ -59,6 +59,13 @@ pub fn pinned_name(image: &ImageReference, namespace: &str, id: &str) -> Option<
     format!("{}:{tag:.TAG_CHARS$}_{namespace}_{digits}", image.location()).parse().ok()
 }
 
+/// Returns the [`pinned_name`] for the namespace `to`, if `image` is the one for the namespace `from`.
+pub fn repinned_name(image: &ImageReference, from: &str, to: &str) -> Option<ImageReference> {
+    pinning_namespace(image).filter(|namespace| *namespace == from)?;
+    let (rest, digits) = image.version().rsplit_once('_')?;
+    format!("{}:{}{to}_{digits}", image.location(), rest.strip_suffix(from)?).parse().ok()
+}
+
 /// Returns the namespace for which an image is kept, if its name is a [`pinned_name`].
 pub fn pinning_namespace(image: &ImageReference) -> Option<&str> {
     let mut parts = image.version().rsplitn(3, '_');

@@ -9,6 +9,10 @@ use serde_json::Value;
 /// status. Without it, a release requests the path of each rule, and compares the response with the old version's.
 pub const CHECK_PATH: &str = "steersman.io/check-path";
 
+/// On an Ingress: makes the gateway answer its requests with status 503 and a maintenance page. The value is the page's
+/// HTML, up to 64 KiB, or `true` for a default page. Set by `steer maintenance on`.
+pub const MAINTENANCE: &str = "steersman.io/maintenance";
+
 /// Returns whether a value of [`CHECK_PATH`] can be sent in a request.
 pub fn is_check_path(path: &str) -> bool {
     const MAX_BYTES: usize = 1024;

@@ -159,7 +159,7 @@ impl VolumeDirectories for Disk {
     async fn inventory(&self, place: &Place) -> Result<Option<Inventory>, RuntimeError> {
         let name = volume_of(place)?;
         let content = self.read(name).ok_or_else(|| missing(name))?;
-        Ok(Some(Inventory { bytes: content.len() as u64, entries: 1, fingerprint: Some(content) }))
+        Ok(Some(Inventory { bytes: content.len() as u64, entries: 1, has_files: None, fingerprint: Some(content) }))
     }
 
     async fn unpack_beside(&self, place: &Place) -> Result<Option<PodStream>, RuntimeError> {

@@ -5,11 +5,12 @@
 //! before. Retention then only has to keep what the remaining backups name.
 
 use super::restic::Snapshot;
+use super::{cluster_archive, image_stream, volume_stream};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use steersman_domain::Time;
-use steersman_domain::backups::{Bind, RepositoryBackup, VolumeCopy, split_name};
+use steersman_domain::backups::{Bind, CopyContent, ImageCopy, RepositoryBackup, VolumeCopy, split_name};
 
 /// Tags of all snapshots: the name of the backup that wrote it, and the UID of the cluster's namespace `kube-system`.
 const BACKUP: &str = "backup=";
@@ -28,6 +29,14 @@ const COPY: &str = "copy=";
 const AS_OF: &str = "as-of=";
 const LEFT_OUT: &str = "left-out=";
 const WITH_BINDS: &str = "with-binds";
+/// `VOLUME:files`, `VOLUME:empty`, or `VOLUME:SNAPSHOT` for an empty volume whose files are in that snapshot.
+const CONTENT: &str = "content=";
+const HAS_FILES: &str = "files";
+const IS_EMPTY: &str = "empty";
+/// `NAMESPACE:SNAPSHOT:ID@NAME` for each name of an image.
+const IMAGE: &str = "image=";
+/// The mark on the snapshot of an image.
+const IMAGE_DATA: &str = "image-data";
 
 /// restic splits tags at commas, and trims them.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b',').add(b'%').add(b' ').add(b'"');
@@ -54,11 +63,36 @@ pub(super) fn tags_of_copy(backup: &RepositoryBackup, copy: &VolumeCopy) -> Vec<
     tags
 }
 
+pub(super) fn tags_of_image(backup: &RepositoryBackup) -> Vec<String> {
+    [common_tags(backup), vec![IMAGE_DATA.to_owned()]].concat()
+}
+
+/// Returns the name of the only file in a snapshot.
+pub(super) fn file_of(snapshot: &Snapshot) -> &'static str {
+    match (snapshot.tags.iter().any(|tag| tag == OBJECTS), snapshot.tags.iter().any(|tag| tag == IMAGE_DATA)) {
+        (true, _) => cluster_archive::FILE,
+        (_, true) => image_stream::FILE,
+        _ => volume_stream::FILE,
+    }
+}
+
 pub(super) fn tags_of_objects(backup: &RepositoryBackup) -> Vec<String> {
     let mut tags = common_tags(backup);
     tags.push(OBJECTS.to_owned());
     for VolumeCopy { volume, snapshot, backup, .. } in &backup.copies {
         tags.extend([format!("{COPY}{volume}:{snapshot}"), format!("{AS_OF}{volume}:{backup}")]);
+    }
+    for VolumeCopy { volume, content, .. } in &backup.copies {
+        let value = match content {
+            CopyContent::Files => HAS_FILES,
+            CopyContent::Empty => IS_EMPTY,
+            CopyContent::Emptied(snapshot) => snapshot,
+            _ => continue,
+        };
+        tags.push(format!("{CONTENT}{volume}:{value}"));
+    }
+    for ImageCopy { namespace, name, id, snapshot } in &backup.images {
+        tags.push(format!("{IMAGE}{namespace}:{snapshot}:{id}@{name}"));
     }
     tags.extend(backup.missing.iter().map(|volume| format!("{COPY}{volume}:")));
     let more = backup.left_out.len().checked_sub(MAX_LEFT_OUT + 1).map(|more| format!("{} more", more + 1));
@@ -104,8 +138,7 @@ impl Catalog {
         for backup in &self.backups {
             let is_expired = expired.iter().any(|other| other.snapshot == backup.snapshot);
             let ids = if is_expired { &mut released } else { &mut needed };
-            ids.insert(backup.snapshot.as_str());
-            ids.extend(backup.copies.iter().map(|copy| copy.snapshot.as_str()));
+            ids.extend(backup.snapshots());
         }
         let mut unneeded = Vec::new();
         for snapshot in self.snapshots.iter().filter(|snapshot| tag(snapshot, CLUSTER) == Some(cluster)) {
@@ -137,7 +170,31 @@ fn read_backup(snapshot: &Snapshot, all: &[Snapshot]) -> Option<RepositoryBackup
             None => backup.missing.push(volume.to_owned()),
         }
     }
+    let contents: BTreeMap<&str, &str> = tags(snapshot, CONTENT).filter_map(|tag| tag.split_once(':')).collect();
+    for copy in &mut backup.copies {
+        copy.content = match contents.get(copy.volume.as_str()).copied() {
+            None => CopyContent::Unknown,
+            Some(HAS_FILES) => CopyContent::Files,
+            Some(IS_EMPTY) => CopyContent::Empty,
+            Some(snapshot) => CopyContent::Emptied(snapshot.to_owned()),
+        };
+    }
+    backup.images = tags(snapshot, IMAGE).filter_map(|tag| find_image(tag, all)).collect();
     Some(backup)
+}
+
+/// Returns the snapshots whose IDs begin with `id`.
+fn with_prefix<'a>(id: &'a str, all: &'a [Snapshot]) -> impl Iterator<Item = &'a Snapshot> {
+    let first = all.partition_point(|snapshot| snapshot.id.as_str() < id);
+    all[first..].iter().take_while(move |snapshot| snapshot.id.starts_with(id))
+}
+
+fn find_image(tag: &str, all: &[Snapshot]) -> Option<ImageCopy> {
+    let (namespace, rest) = tag.split_once(':')?;
+    let (snapshot, rest) = rest.split_once(':')?;
+    let (id, name) = rest.split_once('@')?;
+    let snapshot = with_prefix(snapshot, all).find(|snapshot| file_of(snapshot) == image_stream::FILE)?.id.clone();
+    Some(ImageCopy { namespace: namespace.into(), name: name.into(), id: id.into(), snapshot })
 }
 
 /// Finds the snapshot of a volume by the beginning of its ID.
@@ -145,9 +202,7 @@ fn find_copy(volume: &str, id: &str, as_of: Option<&str>, all: &[Snapshot]) -> O
     if id.is_empty() {
         return None;
     }
-    let first = all.partition_point(|snapshot| snapshot.id.as_str() < id);
-    let mut candidates = all[first..].iter().take_while(|snapshot| snapshot.id.starts_with(id));
-    let snapshot = candidates.find(|snapshot| tag(snapshot, VOLUME) == Some(volume))?;
+    let snapshot = with_prefix(id, all).find(|snapshot| tag(snapshot, VOLUME) == Some(volume))?;
     let mut copy = VolumeCopy::new(volume, as_of.or(tag(snapshot, BACKUP))?);
     copy.claim = tag(snapshot, CLAIM).unwrap_or_default().to_owned();
     copy.snapshot.clone_from(&snapshot.id);

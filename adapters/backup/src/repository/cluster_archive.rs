@@ -87,6 +87,29 @@ impl ClusterArchive {
         data_dir.join(CERTIFICATE).exists()
     }
 
+    /// Returns whether a data directory has a different authority from the backup's.
+    #[doc(hidden)]
+    pub fn differs_from_authority_in(&self, data_dir: &Path) -> bool {
+        let own = self.authority.get(CERTIFICATE);
+        own.is_some()
+            && Self::has_authority(data_dir)
+            && fs::read_to_string(data_dir.join(CERTIFICATE)).ok().as_ref() != own
+    }
+
+    /// Moves a data directory's authority into the directory `aside`, so that [`Self::install_authority`] replaces it.
+    ///
+    /// # Errors
+    /// When a file cannot be moved.
+    #[doc(hidden)]
+    pub fn set_authority_aside(data_dir: &Path, aside: &Path) -> Result<(), BackupRepositoryError> {
+        fs::create_dir_all(aside).map_err(|error| BackupRepositoryError::file(aside, error))?;
+        for path in AUTHORITY.map(|name| data_dir.join(name)).iter().filter(|path| path.exists()) {
+            let to = aside.join(path.file_name().unwrap_or_default());
+            fs::rename(path, to).map_err(|error| BackupRepositoryError::file(path, error))?;
+        }
+        Ok(())
+    }
+
     /// Gives its authority to a data directory without one. Returns whether the directory now has that authority.
     ///
     /// Another authority stays, since it may have replaced that of the backup for a reason.

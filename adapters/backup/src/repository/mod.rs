@@ -10,6 +10,7 @@
 mod catalog;
 mod cluster_archive;
 mod error;
+mod image_stream;
 mod process;
 mod restic;
 mod shared;

@@ -23,6 +23,20 @@ const LOCKED: &str = "repository is already locked";
 /// The ends of a check that has found damage.
 const DAMAGED: [&str; 2] = ["repository contains errors", "LoadIndex returned errors"];
 
+/// The messages of restic 0.14 and later for data that is altered or that the index lacks.
+const UNREADABLE: [&str; 5] = [
+    "ciphertext verification failed",
+    "not found in repository",
+    "not found in index",
+    "wrong data returned",
+    "invalid data returned",
+];
+
+/// Returns whether reading a snapshot failed because of its data, rather than the connection or the credentials.
+pub(super) fn is_unreadable(error: &BackupRepositoryError) -> bool {
+    matches!(error, BackupRepositoryError::Restic { message, .. } if UNREADABLE.iter().any(|text| message.contains(text)))
+}
+
 /// Returns whether restic has failed since another process has a lock.
 pub(super) fn is_locked(error: &BackupRepositoryError) -> bool {
     matches!(error, BackupRepositoryError::Restic { message, .. } if message.contains(LOCKED))

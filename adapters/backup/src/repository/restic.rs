@@ -157,6 +157,19 @@ impl Session {
         self.maintain("forget", &[&["--prune"], snapshots].concat()).await
     }
 
+    /// Rebuilds the index from the pack files that exist.
+    pub(super) async fn rebuild_index(&self) -> Result<(), BackupRepositoryError> {
+        self.maintain("rebuild-index", &[]).await
+    }
+
+    /// Like [`Self::remove`], but rewrites every pack file that has unused data, because the damage may be in that data.
+    pub(super) async fn remove_completely(&self, snapshots: &[&str]) -> Result<(), BackupRepositoryError> {
+        if !snapshots.is_empty() {
+            self.maintain("forget", snapshots).await?;
+        }
+        self.maintain("prune", &["--max-unused=0"]).await
+    }
+
     /// Checks the repository, and reads a part of its data.
     ///
     /// A lock would keep other clusters from writing. But their work can look like damage, so a check with the lock

@@ -4,7 +4,8 @@ use super::BackupRepository;
 use super::catalog::{self, Catalog};
 use super::cluster_archive::{self, ClusterArchive};
 use super::error::BackupRepositoryError;
-use super::process::damage;
+use super::image_stream;
+use super::process::{damage, is_unreadable};
 use super::restic::Session;
 use super::upload::Upload;
 use super::volume_stream::{self, SnapshotReader, SnapshotWriter};
@@ -12,7 +13,7 @@ use crate::{blocking, objects_of};
 use async_trait::async_trait;
 use std::path::PathBuf;
 use std::sync::Arc;
-use steersman_application::backups::{Refusal, selection};
+use steersman_application::backups::{Refusal, emptied, selection};
 use steersman_domain::backups::{
     ArchiveReader, ArchiveWriter, BackupStore, DataPart, Report, RepositoryBackup, StoreFailure, VolumeCopy,
 };
@@ -70,7 +71,10 @@ impl ResticStore {
                 Refusal::NotFound(what) => BackupRepositoryError::NotFound(what),
                 Refusal::Impossible(reason) => BackupRepositoryError::Refused(reason),
             })?;
-        Ok((backup.clone(), ClusterArchive::download(&self.session, &backup.snapshot).await?))
+        let backup =
+            if name == selection::LATEST { emptied::with_last_files(backup, &backups) } else { backup.clone() };
+        let archive = ClusterArchive::download(&self.session, &backup.snapshot).await?;
+        Ok((backup, archive))
     }
 }
 
@@ -138,5 +142,38 @@ impl BackupStore for ResticStore {
             Some(found) => StoreFailure::Damaged(format!("the repository {} is damaged: {found}", self.location())),
             None => error.into(),
         })
+    }
+
+    async fn write_image(&self, backup: &RepositoryBackup) -> Result<Box<dyn ArchiveWriter>, StoreFailure> {
+        Ok(Box::new(Upload::begin(&self.session, image_stream::FILE, catalog::tags_of_image(backup))?))
+    }
+
+    async fn read_image(&self, snapshot: &str) -> Result<Box<dyn ArchiveReader>, StoreFailure> {
+        Ok(Box::new(self.session.download(snapshot, image_stream::FILE)?))
+    }
+
+    async fn damaged_snapshots(&self) -> Result<Vec<String>, StoreFailure> {
+        let mut damaged = Vec::new();
+        for snapshot in self.session.snapshots().await? {
+            let mut download = self.session.download(&snapshot.id, catalog::file_of(&snapshot))?;
+            loop {
+                match download.next().await {
+                    Ok(Some(_)) => continue,
+                    Ok(None) => {}
+                    Err(error) if is_unreadable(&error) => damaged.push(snapshot.id),
+                    Err(error) => return Err(error.into()),
+                }
+                break;
+            }
+        }
+        Ok(damaged)
+    }
+
+    async fn reindex(&self) -> Result<(), StoreFailure> {
+        Ok(self.session.rebuild_index().await?)
+    }
+
+    async fn discard(&self, snapshots: &[String]) -> Result<(), StoreFailure> {
+        Ok(self.session.remove_completely(&Vec::from_iter(snapshots.iter().map(String::as_str))).await?)
     }
 }

@@ -50,9 +50,7 @@ impl ArchiveWriter for SnapshotWriter {
     async fn finish(self: Box<Self>) -> Result<Written, StoreFailure> {
         let SnapshotWriter { mut upload, decoder } = *self;
         upload.write(&decoder.finish().map_err(|error| damaged(&error))?).await?;
-        let summary = upload.finish().await?;
-        let new_bytes = Some(summary.data_added);
-        Ok(Written { snapshot: summary.snapshot_id, bytes: summary.total_bytes_processed, new_bytes })
+        ArchiveWriter::finish(Box::new(upload)).await
     }
 
     /// Leaves no snapshot, since `restic dump latest` would take it.

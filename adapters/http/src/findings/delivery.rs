@@ -17,6 +17,8 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_sec
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest pause that a chat can ask for, so that one wrong response does not end the messages.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
+/// The number of failures in a row that count as a problem. With [`BACKOFF`], they span about 15 seconds.
+const LASTING_FAILURES: u32 = 4;
 /// Discord refuses requests without this header.
 const USER_AGENT: &str = concat!("Steersman/", env!("CARGO_PKG_VERSION"));
 
@@ -40,6 +42,7 @@ pub(super) struct Delivery<'a> {
     /// The failures since the last success.
     failures: u32,
     all_failures: &'a Counter,
+    last_error: String,
 }
 
 impl<'a> Delivery<'a> {
@@ -48,7 +51,18 @@ impl<'a> Delivery<'a> {
         let client =
             Client::builder(|| tls::config(Some(&[]), None).map(Arc::new).map_err(outbound::Error::Configuration));
         let client = client.proxies(Proxies::from_environment()).build();
-        Delivery { webhook, client, failures: 0, all_failures }
+        Delivery { webhook, client, failures: 0, all_failures, last_error: String::new() }
+    }
+
+    /// Returns the last error, if so many requests in a row have failed that the webhook needs attention.
+    pub(super) fn lasting_failure(&self) -> Option<String> {
+        let receiver = self.webhook.receiver();
+        (self.failures >= LASTING_FAILURES).then(|| format!("alerts are not reaching {receiver}: {}", self.last_error))
+    }
+
+    /// Forgets the failures, because another server now sends the alerts.
+    pub(super) fn reset(&mut self) {
+        self.failures = 0;
     }
 
     /// Posts a body with the headers of a request.
@@ -61,6 +75,7 @@ impl<'a> Delivery<'a> {
             tracing::warn!(receiver = self.webhook.receiver(), %error, "cannot send findings to a webhook: retrying");
         }
         self.failures = self.failures.saturating_add(1);
+        self.last_error = error.to_string();
         self.all_failures.inc();
         let backoff = BACKOFF.delay(self.failures);
         match error {

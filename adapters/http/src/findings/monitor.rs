@@ -2,6 +2,7 @@
 
 use super::settings::FindingsSettings;
 use crate::fair_queues::FairQueues;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use steersman_diagnosis::{Finding, Tracker};
@@ -40,6 +41,8 @@ impl MonitorState {
 pub(crate) struct Monitor {
     pub(super) settings: watch::Sender<FindingsSettings>,
     pub(super) failed_deliveries: Counter,
+    /// The last error of each webhook that keeps failing, by its position in the settings.
+    failing_webhooks: Mutex<BTreeMap<usize, String>>,
     /// The turns of the diagnoses that users ask for.
     pub(super) workers: FairQueues,
     known: Mutex<MonitorState>,
@@ -54,10 +57,15 @@ impl Monitor {
         Monitor {
             settings: watch::Sender::new(settings),
             failed_deliveries: Counter::default(),
+            failing_webhooks: Mutex::default(),
             workers: FairQueues::with_single_seats(WORKERS),
             known,
             due: Arc::default(),
         }
+    }
+
+    pub(super) fn failing_webhooks(&self) -> MutexGuard<'_, BTreeMap<usize, String>> {
+        self.failing_webhooks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Replaces the settings, unless they are the same.

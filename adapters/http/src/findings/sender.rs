@@ -27,7 +27,10 @@ impl ApiService {
             let mut changes = service.findings().settings.subscribe();
             loop {
                 let FindingsSettings { webhooks, labels, .. } = changes.borrow_and_update().clone();
-                let senders = join_all(webhooks.iter().map(|webhook| send(&service, webhook, &labels, &*consensus)));
+                let senders =
+                    webhooks.iter().enumerate().map(|(index, it)| send(&service, index, it, &labels, &*consensus));
+                let senders = join_all(senders);
+                service.findings().failing_webhooks().clear();
                 tokio::select! {
                     _ = changes.changed() => {}
                     _ = senders, if !webhooks.is_empty() => {}
@@ -40,6 +43,12 @@ impl ApiService {
     #[doc(hidden)]
     pub fn set_findings(&self, settings: FindingsSettings) {
         self.findings().set(settings);
+    }
+
+    /// Returns a sentence for each webhook that keeps rejecting alerts or cannot be reached.
+    #[doc(hidden)]
+    pub fn failing_webhooks(&self) -> Vec<String> {
+        self.findings().failing_webhooks().values().cloned().collect()
     }
 
     /// Returns the settings for findings that are in effect.
@@ -64,7 +73,13 @@ impl<'a> Receiver<'a> {
     }
 }
 
-async fn send(service: &ApiService, webhook: &FindingsWebhook, labels: &[AlertLabel], consensus: &dyn Consensus) {
+async fn send(
+    service: &ApiService,
+    index: usize,
+    webhook: &FindingsWebhook,
+    labels: &[AlertLabel],
+    consensus: &dyn Consensus,
+) {
     let clock = service.api().clock();
     let monitor = service.findings();
     let mut delivery = Delivery::new(webhook, &monitor.failed_deliveries);
@@ -87,10 +102,15 @@ async fn send(service: &ApiService, webhook: &FindingsWebhook, labels: &[AlertLa
         } else if leadership.leader.is_some() {
             receiver = Receiver::new(service, webhook);
             taken = Some(clock.monotonic());
+            delivery.reset();
         }
         let sent = match &mut receiver {
             Receiver::Alertmanager(outbox) => send_alerts(service, outbox, labels, &mut delivery).await,
             Receiver::Chat(conversation) => conversation.send(labels, &mut delivery).await,
+        };
+        match delivery.lasting_failure() {
+            Some(failure) => monitor.failing_webhooks().insert(index, failure),
+            None => monitor.failing_webhooks().remove(&index),
         };
         clock.sleep(sent.err().map_or(TICK, |Pause(pause)| pause)).await;
     }

@@ -5,6 +5,7 @@
 //! guess only costs a connection.
 
 use crate::member::Member;
+use crate::rpc::errors::NOT_A_MEMBER;
 use crate::rpc::messages::{RaftRequest, RaftResponse};
 use crate::rpc::payloads::{Change, GroupStatus};
 use crate::types::{MemberId, Peer};
@@ -41,6 +42,18 @@ impl Member {
             self.only_voters(silent)
         };
         Box::pin(self.0.settings.host.run(work)).await
+    }
+
+    /// Returns those of the `silent` members at whose address a server answers that is not in this group. That happens
+    /// when the member has gone on alone in a new group.
+    #[doc(hidden)]
+    pub async fn strangers_among(&self, silent: &BTreeMap<MemberId, Peer>) -> Vec<Peer> {
+        let work = join_all(silent.iter().map(async |(id, peer)| {
+            let asked =
+                self.0.network.connect(*id, peer).call(&RaftRequest::Status, self.0.settings.timing.election).await;
+            asked.is_err_and(|error| error.to_string().contains(NOT_A_MEMBER)).then(|| peer.clone())
+        }));
+        Box::pin(self.0.settings.host.run(work)).await.into_iter().flatten().collect()
     }
 
     fn only_voters(&self, mut members: BTreeMap<MemberId, Peer>) -> BTreeMap<MemberId, Peer> {

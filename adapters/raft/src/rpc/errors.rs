@@ -68,6 +68,9 @@ pub(crate) enum ReceiveError {
     Disk(#[from] io::Error),
 }
 
+/// Part of the text of [`Unreachable`] if a server answers at the member's address, but cannot prove that it is the member.
+pub(crate) const NOT_A_MEMBER: &str = "the server at this address is not that member";
+
 /// An RPC to a member failed. The member may still have received it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]

@@ -5,7 +5,7 @@
 mod pool;
 
 use crate::member::Member;
-use crate::rpc::errors::Unreachable;
+use crate::rpc::errors::{NOT_A_MEMBER, Unreachable};
 use crate::rpc::network::Peers;
 use crate::types::{MemberId, Peer};
 use parking_lot::Mutex;
@@ -13,7 +13,7 @@ use pool::Pool;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::WebPkiClientVerifier;
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io;
@@ -193,7 +193,25 @@ async fn connect(connector: TlsConnector, to: MemberId, address: String) -> io::
     let stream = TcpStream::connect(address.trim_start_matches("https://")).await?;
     stream.set_nodelay(true)?;
     let name = ServerName::try_from(PeerKeys::name(to)).map_err(invalid)?;
-    connector.connect(name, stream).await
+    connector.connect(name, stream).await.map_err(|error| {
+        match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+            Some(rustls::Error::InvalidCertificate(cause)) if !is_about_dates(cause) => {
+                io::Error::other(format!("{NOT_A_MEMBER} ({error})"))
+            }
+            _ => error,
+        }
+    })
+}
+
+/// A wrong clock makes a member's certificate invalid too.
+fn is_about_dates(error: &CertificateError) -> bool {
+    matches!(
+        error,
+        CertificateError::Expired
+            | CertificateError::ExpiredContext { .. }
+            | CertificateError::NotValidYet
+            | CertificateError::NotValidYetContext { .. }
+    )
 }
 
 #[async_trait::async_trait]

@@ -2,6 +2,7 @@
 
 use super::budget::Budget;
 use super::change_times::{MIN_AGE, is_old, write_back};
+use super::host_paths::PLACEHOLDERS;
 use super::places::path_of;
 use super::walk::{Source, Visited, walk};
 use std::fs::File;
@@ -17,12 +18,16 @@ const BLOCK_BYTES: u64 = 512;
 
 /// Walks all files. There is a fingerprint only if each `ctime` is proof, as `change_times` describes.
 pub(super) fn inventory(source: &Source, budget: &Budget<'_>) -> io::Result<Inventory> {
-    let mut found = Inventory::default();
+    let mut found = Inventory { has_files: Some(false), ..Inventory::default() };
     let mut hasher = Some(Xxh3Default::new());
     let mut has_waited = false;
     let mut now = SystemTime::now();
     walk(source, budget, &mut |entry| {
         found.entries += 1;
+        let is_placeholder = entry.path.file_name().is_some_and(|name| PLACEHOLDERS.iter().any(|known| name == *known));
+        if !entry.metadata.is_dir() && !is_placeholder {
+            found.has_files = Some(true);
+        }
         found.bytes = found.bytes.saturating_add(entry.metadata.blocks().saturating_mul(BLOCK_BYTES));
         let Some(digest) = hasher.as_mut() else { return Ok(()) };
         if entry.is_foreign {

@@ -3,13 +3,12 @@
 use super::attributes::{Attributes, Kind};
 use super::budget::Budget;
 use super::change_times::{MIN_AGE, write_back};
+use super::gzip::GzipWriter;
 use super::pax::{self, Record};
 use super::places::{open_top, path_of};
 use super::sparse::DataMap;
 use super::walk::{NAME_BYTES, Source, Visited, walk};
 use crate::portable::{FileSystem, file_system};
-use flate2::Compression;
-use flate2::write::GzEncoder;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::ffi::OsStr;
@@ -28,7 +27,7 @@ pub(super) const BUFFER_BYTES: usize = 64 * 1024;
 pub(crate) fn pack(source: &Source, to: impl Write, budget: &Budget<'_>) -> io::Result<bool> {
     let before = fingerprint(source, budget)?;
     std::thread::sleep(MIN_AGE);
-    let encoder = BufWriter::with_capacity(BUFFER_BYTES, GzEncoder::new(to, Compression::fast()));
+    let encoder = BufWriter::with_capacity(BUFFER_BYTES, GzipWriter::new(to)?);
     let mut packer = Packer { archive: tar::Builder::new(encoder), linked: HashMap::new(), budget };
     walk(source, budget, &mut |entry| packer.add(entry))?;
     packer.archive.into_inner()?.into_inner()?.finish()?.flush()?;

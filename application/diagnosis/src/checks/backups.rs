@@ -2,12 +2,13 @@
 
 use crate::finding::Finding;
 use crate::view::{LONG_GRACE, View, last_seen};
+use std::collections::BTreeMap;
 use steersman_application::backups::health::{
-    self, BINDS_UNSAVED, DAMAGED, FAILED, Health, KEPT_ASIDE, OVERDUE, PARTIAL, RESTORE_FAILED, RESTORE_SKIPPED,
-    RESTORED, RepositoryHealth,
+    self, BINDS_UNSAVED, DAMAGED, EMPTIED, FAILED, Health, KEPT_ASIDE, NEWER_THAN_BACKUP, OVERDUE, PARTIAL,
+    RESTORE_FAILED, RESTORE_SKIPPED, RESTORED, RepositoryHealth,
 };
 use steersman_domain::meta::condition;
-use steersman_domain::{ConfigMap, Key, Node, PersistentVolumeClaim, Resource as _};
+use steersman_domain::{ConfigMap, Event, Key, Kind, Node, PersistentVolumeClaim, Resource as _};
 
 const ASIDE_REMEDY: &str = "Copy out anything you need, then delete it.";
 
@@ -26,6 +27,24 @@ pub(super) fn check_backups(view: &View<'_>, namespace: &str) -> Vec<Finding> {
         return Vec::new();
     }
     view.get::<ConfigMap>(&key.namespace, &key.name).map(|map| check_backup_record(view, map)).unwrap_or_default()
+}
+
+/// Returns a finding for each namespace in which nodes ran pods that are missing from a restored backup.
+pub(super) fn check_lost_versions(view: &View<'_>, namespace: &str) -> Vec<Finding> {
+    let mut by_namespace: BTreeMap<&str, Vec<&Event>> = BTreeMap::new();
+    for event in view.all::<Event>(namespace).into_iter().filter(|event| event.reason == NEWER_THAN_BACKUP) {
+        by_namespace.entry(&event.metadata.namespace).or_default().push(event);
+    }
+    let remedy = "If a release finished after the backup, its migrations have already changed the data, but the cluster \
+                  no longer knows that. Check that they are safe to repeat, then deploy that version again.";
+    let mut findings = Vec::new();
+    for (name, events) in by_namespace {
+        let pods = health::first_of(events.iter().map(|event| event.message.to_string()).collect()).join("; ");
+        let cause = format!("the cluster was restored from a backup that is older than what was running: {pods}");
+        let finding = Finding::warning(&Key::cluster(Kind::Namespace, name), NEWER_THAN_BACKUP, cause);
+        findings.push(finding.remedy(remedy).since(events.into_iter().map(last_seen).min()));
+    }
+    findings
 }
 
 pub(super) fn check_backup_record(view: &View<'_>, map: &ConfigMap) -> Vec<Finding> {
@@ -54,9 +73,8 @@ fn check_repository(view: &View<'_>, key: &Key, health: &RepositoryHealth) -> Ve
     let save = "Fix that problem, then run `steer backup repository save`.";
     let mut findings = Vec::new();
     if let Some(damage) = &health.damage {
-        let remedy = "Backups may fail to restore. Move the packs that `restic check --read-data` reports as altered \
-             out of the repository, and keep them. Then run `restic rebuild-index` and `steer backup repository \
-             save`.";
+        let remedy = "Run `steer backup repository check` to see which backups are affected. Then run `steer backup \
+                      repository repair`, which removes the damaged data and saves a new backup.";
         findings.push(Finding::error(key, DAMAGED, &damage.message).remedy(remedy));
     }
     if let Some(failure) = &health.failure {
@@ -72,6 +90,12 @@ fn check_repository(view: &View<'_>, key: &Key, health: &RepositoryHealth) -> Ve
              cluster no longer has a repository, delete this ConfigMap.";
         let cause = format!("{last}, and two scheduled backups have been missed");
         findings.push(Finding::error(key, OVERDUE, cause).remedy(remedy).since(health.overdue_at));
+    }
+    if !health.emptied.is_empty() {
+        let remedy = "If its disk is not mounted, mount it. If the files are lost, run `steer backup restore -n NAMESPACE` \
+                      (for a claim, add `--claim NAME --replace`). If it is empty on purpose, run `steer backup \
+                      repository save --accept-empty`.";
+        findings.push(Finding::warning(key, EMPTIED, health.emptied.join("; ")).remedy(remedy));
     }
     if !health.unsaved_binds.is_empty() {
         let cause = format!("scheduled backups leave out {}", health.unsaved_binds.join("; "));

@@ -20,7 +20,7 @@ fn missing_directory(pod: &Pod) -> Option<(&str, &str)> {
 /// Returns the command that gives a claim its files from a backup in the repository.
 fn restore_command(claim: &PersistentVolumeClaim, backup: &str) -> String {
     let meta = &claim.metadata;
-    format!("steer backup repository restore {backup} -n {} --claim {} --replace", meta.namespace, meta.name)
+    format!("steer backup restore {backup} -n {} --claim {} --replace", meta.namespace, meta.name)
 }
 
 /// Explains a pod that waits for a lost directory.

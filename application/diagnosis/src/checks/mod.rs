@@ -138,6 +138,7 @@ pub(crate) fn check_all(view: &View<'_>, namespace: &str) -> Vec<Finding> {
         }
     }
     findings.extend(backups::check_backups(view, namespace));
+    findings.extend(backups::check_lost_versions(view, namespace));
     findings.extend(settings::check_settings(view, namespace));
     findings
 }

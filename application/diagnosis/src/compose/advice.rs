@@ -91,7 +91,8 @@ fn for_reason(finding: &Finding) -> Option<&'static str> {
         "NoLoadBalancer" => "Run a single replica, so that its `ports` are published on the host that runs it.",
         "NodeSelector" => {
             "Bring back the node on which the file was applied, because the service's ports or paths tie it to that \
-             host. On another host, the service would start without its data."
+             host. On another host, the service would start without its data. If the node is lost, \
+             restore the files with `steer backup restore -n NAMESPACE --replace --node OTHER`, which also moves the service."
         }
         "Tainted" => "If all containers may run on that node again, remove its taint.",
         "DNSPolicy" => "Remove `network_mode` and `dns`, or reach the other services by their published ports.",

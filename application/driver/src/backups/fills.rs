@@ -47,12 +47,20 @@ impl Fills {
         Fills { queue, added: Notify::new(), progress: watch::Sender::default() }
     }
 
-    /// Adds files, in place of any earlier restore of them.
-    pub(super) async fn add(&self, planned: &PlannedFill) -> Result<(), StoreFailure> {
-        self.set(&planned.fill.volume, Progress::Adding);
-        let added = self.queue.add(&planned.fill, planned.stage).await;
-        let progress = added.as_ref().map_or_else(|error| Progress::Failed(error.to_string()), |()| Progress::Queued);
-        self.set(&planned.fill.volume, progress);
+    /// Adds files, in place of any earlier restore of them. None begins before all are in the queue, because some may
+    /// have to wait for each other.
+    pub(super) async fn add(&self, planned: &[PlannedFill]) -> Result<(), StoreFailure> {
+        planned.iter().for_each(|planned| self.set(&planned.fill.volume, Progress::Adding));
+        let mut added = Ok(());
+        let mut results = Vec::new();
+        for PlannedFill { fill, stage, .. } in planned {
+            if added.is_ok() {
+                added = self.queue.add(fill, *stage).await;
+            }
+            results
+                .push(added.as_ref().map_or_else(|error| Progress::Failed(error.to_string()), |()| Progress::Queued));
+        }
+        planned.iter().zip(results).for_each(|(planned, progress)| self.set(&planned.fill.volume, progress));
         self.added.notify_one();
         added
     }

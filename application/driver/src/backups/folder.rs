@@ -3,17 +3,21 @@
 //! Every server writes its own, not just the leader. All have the same objects, a copy on each disk survives the loss of
 //! the others, and no backup depends on an election.
 
+use super::changes;
 use super::error::BackupError;
 use super::save::{Save, prune};
 use super::schedule::{self, Scheduled};
 use super::server::{Log, Server};
 use async_trait::async_trait;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
+use steersman_application::backups::changes::SERIES as AFTER_CHANGE;
 use steersman_application::backups::contents::Contents;
 use steersman_application::backups::health::{FAILED, ServerTrouble};
 use steersman_application::backups::timetable::Timetable;
+use steersman_domain::Str;
 use steersman_domain::Time;
 use steersman_domain::backups::{BackupRetention, BackupStore, RepositoryBackup, StoreFailure, sanitize};
 use steersman_domain::cron::Cron;
@@ -60,26 +64,41 @@ impl FolderSchedule {
 
     /// Returns the task that writes a backup whenever one is due.
     pub fn run(self: Arc<Self>, cron: Cron) -> Task {
-        Box::pin(async move { schedule::run(&*self, cron, &*self.server.clock).await })
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                () = schedule::run(&*self, cron, &*self.server.clock) => {}
+                never = changes::run(&*self, &self.server) => match never {},
+            }
+        })
     }
 
-    async fn own_backups(&self) -> Result<Vec<RepositoryBackup>, StoreFailure> {
+    async fn own_backups(&self, series: &str) -> Result<Vec<RepositoryBackup>, StoreFailure> {
         let mut backups = self.store.list().await?;
-        backups.retain(|backup| backup.series == self.series());
+        backups.retain(|backup| backup.series == series);
         Ok(backups)
     }
 
-    async fn save(&self) -> Result<(), BackupError> {
+    async fn save(&self, series: &str) -> Result<(), BackupError> {
         let server = &self.server;
         let state = self.admin.save(SavedSecrets::Encrypted).await?;
-        let backup = RepositoryBackup::new(&self.series(), server.clock.now(), "");
+        let backup = RepositoryBackup::new(series, server.clock.now(), "");
         let store = &*self.store;
-        let save =
-            Save { source: server, store, clock: &*server.clock, report: &Log, earlier: &[], trusts_earlier: true };
+        let save = Save::new(server, store, &*server.clock, &Log);
         let saved = save.run(backup, &Contents::default(), state).await?;
-        self.set_last(saved.backup.time, saved.state_bytes);
-        prune(store, "", &self.own_backups().await?, &self.retention, server.clock.now(), true).await?;
+        if series == self.series() {
+            self.set_last(saved.backup.time, saved.state_bytes);
+        }
+        prune(store, "", &self.own_backups(series).await?, &self.retention, server.clock.now(), true).await?;
         Ok(())
+    }
+
+    /// Logs a failure, records it as an Event, and returns its message.
+    async fn report_failure(&self, error: &BackupError) -> String {
+        self.failures.fetch_add(1, Ordering::Relaxed);
+        let message = format!("the backup to {} on {} failed: {error}", self.store.location(), self.server.name);
+        self.server.alarm(FAILED, &message).await;
+        message
     }
 }
 
@@ -90,24 +109,28 @@ impl Scheduled for FolderSchedule {
     }
 
     async fn last_backup(&self) -> Option<Time> {
-        match self.own_backups().await.ok()?.last() {
+        match self.own_backups(&self.series()).await.ok()?.last() {
             Some(last) => Some(last.time),
             None => self.server.cluster().await.ok().map(|(_, created)| created),
         }
     }
 
     async fn back_up(&self, timetable: &Timetable) -> bool {
-        let Err(error) = self.save().await else {
+        let Err(error) = self.save(&self.series()).await else {
             self.server.record_trouble(FAILED, None).await;
             return true;
         };
-        self.failures.fetch_add(1, Ordering::Relaxed);
-        let message = format!("the backup to {} on {} failed: {error}", self.store.location(), self.server.name);
-        self.server.alarm(FAILED, &message).await;
+        let message = self.report_failure(&error).await;
         let now = self.server.clock.now();
         let until = timetable.overdue_at(now).unwrap_or(now).after(FAILURE_VALIDITY);
         self.server.record_trouble(FAILED, Some(ServerTrouble { reason: FAILED.into(), message, until })).await;
         false
+    }
+
+    async fn back_up_changes(&self, _: &BTreeSet<Str>) {
+        if let Err(error) = self.save(&sanitize(&format!("{AFTER_CHANGE}-{}", self.server.name))).await {
+            self.report_failure(&error).await;
+        }
     }
 }
 

@@ -5,14 +5,17 @@
 //!   schedule of its folder. Both write the record from which `steer why` knows that protection has stopped.
 //! - [`Filler`] brings the files of a backup to their nodes, for the restore of a claim as for that of a whole cluster.
 
+mod changes;
 mod error;
 mod filler;
 mod fills;
 mod folder;
+mod images;
 mod nodes;
 mod objects;
 mod receive;
 mod record;
+mod repair;
 mod restore;
 mod save;
 mod schedule;

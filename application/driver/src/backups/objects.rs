@@ -1,16 +1,20 @@
 //! Creates the objects of a restore's plan. An object that exists stays as it is.
 
-use super::server::{change, options};
+use super::server::{Server, change, options};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use steersman_application::backups::restore::objects::NewObject;
+use steersman_application::backups::restore::objects::{FinalStatus, NewObject, is_release};
 use steersman_application::client::{ApiError, Client, Part};
+use steersman_application::releases;
 use steersman_domain::backups::Report;
+use steersman_domain::dynamic::Dynamic;
+use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;
 use steersman_domain::volume_copies::RESTORING;
-use steersman_domain::{JobStatus, Key, Object, OwnerReference, Uid};
+use steersman_domain::{Key, Object, OwnerReference, Uid};
 
 /// Creates the objects that are missing. Returns the number of those that were refused.
-pub(super) async fn create(client: &dyn Client, planned: &[NewObject], report: &dyn Report) -> usize {
+pub(super) async fn create(server: &Server, planned: &[NewObject], report: &dyn Report) -> usize {
+    let client = &*server.client;
     let Some(namespace) = planned.first().map(|new| &new.object.meta().namespace) else { return 0 };
     let mut uids = BTreeMap::new();
     let mut created = Vec::new();
@@ -19,8 +23,15 @@ pub(super) async fn create(client: &dyn Client, planned: &[NewObject], report: &
         report.warn(format!("{}/{} {problem}", key.qualified_plural(), key.object_name()));
         failures += 1;
     };
+    if let Some(release) = planned.iter().find(|new| is_release(&new.object))
+        && let Err(error) = define_releases(client).await
+    {
+        fail(&release.object.key(), format!("cannot be read, because defining its kind failed: {error}"));
+    }
     for new in planned {
-        match create_one(client, new).await {
+        // Admission would make the server the author of a Release.
+        let writer: &dyn Client = if is_release(&new.object) { &*server.api } else { client };
+        match create_one(writer, new).await {
             Ok((uid, is_new)) => {
                 uids.insert(new.former_uid.clone(), uid);
                 created.extend(is_new.then_some(new));
@@ -59,25 +70,44 @@ async fn create_one(client: &dyn Client, new: &NewObject) -> Result<(Uid, bool),
     if let Some(status) = &new.end
         && stored.object.meta().annotations.contains_key(RESTORING)
     {
-        finish_job(client, &key, status).await?;
+        finish(client, &key, status).await?;
     }
     Ok((stored.object.meta().uid.clone(), is_new))
 }
 
-/// Gives a suspended Job the status with which it had finished, and then ends the suspension.
-async fn finish_job(client: &dyn Client, key: &Key, status: &JobStatus) -> Result<(), ApiError> {
-    let set_status = |object: &mut Object| {
-        if let Object::Job(job) = object {
-            Arc::make_mut(job).status = status.clone();
+/// Defines the kinds Release and Preview, which a cluster lacks until its first release.
+async fn define_releases(client: &dyn Client) -> Result<(), ApiError> {
+    for definition in releases::definitions() {
+        let definition =
+            CUSTOM_RESOURCE_DEFINITION.object(definition).map_err(|it| ApiError::BadRequest(it.to_string()))?;
+        match client.create(definition, &options("restore")).await {
+            Ok(_) | Err(ApiError::AlreadyExists(_)) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+/// Gives a held Job or Release the status with which it had finished, and then hands it to its controller.
+async fn finish(client: &dyn Client, key: &Key, status: &FinalStatus) -> Result<(), ApiError> {
+    let set_status = |object: &mut Object| match status {
+        FinalStatus::Job(status) => {
+            if let Object::Job(job) = object {
+                Arc::make_mut(job).status.clone_from(status);
+            }
+        }
+        FinalStatus::Release(status) => {
+            if let Some(release) = Dynamic::of(object) {
+                *object = release.with_status(&serde_json::json!(status));
+            }
         }
     };
     change(client, key, Part::Status, &options("restore"), &set_status).await?;
     let resume = |object: &mut Object| {
         if let Object::Job(job) = object {
-            let job = Arc::make_mut(job);
-            job.spec.suspend = Some(false);
-            job.metadata.annotations.remove(RESTORING);
+            Arc::make_mut(job).spec.suspend = Some(false);
         }
+        object.meta_mut().annotations.remove(RESTORING);
     };
     change(client, key, Part::Main, &options("restore"), &resume).await.map(drop)
 }

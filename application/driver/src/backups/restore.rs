@@ -2,15 +2,19 @@
 
 use super::error::BackupError;
 use super::fills::{Fills, Progress};
+use super::images::Images;
 use super::objects;
-use super::server::{Server, options};
+use super::server::{Server, change, options};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use steersman_application::backups::emptied::with_last_files;
 use steersman_application::backups::protocol::RestoreRequest;
+use steersman_application::backups::restore::objects::repin;
 use steersman_application::backups::restore::plan::Plan;
 use steersman_application::backups::restore::request::{Selected, choose, target_namespace};
 use steersman_application::backups::restore::{PlannedFill, Present};
-use steersman_application::client::{ApiError, Client as _, only};
+use steersman_application::backups::selection::LATEST;
+use steersman_application::client::{ApiError, Client as _, Part, only};
 use steersman_domain::backups::{BackupStore, Place, PlaceState, Report};
 use steersman_domain::volume_copies::Copies;
 use steersman_domain::{Resource, Str};
@@ -55,6 +59,7 @@ impl Restore<'_> {
         target_namespace(request)?;
         let backups = self.store.list().await?;
         let backup = choose(&backups, &self.server.cluster().await?.0, request)?;
+        let backup = &if request.backup == LATEST { with_last_files(backup, &backups) } else { backup.clone() };
         let selected = Selected::of(backup, self.store.read_objects(backup).await?, request)?;
         let plan = Plan::new(&selected, &self.present(&selected).await?, &|| self.server.entropy.uid())?;
         self.report.note(format!("restoring from {}", backup.name));
@@ -69,6 +74,9 @@ impl Restore<'_> {
             nodes: by_name(server.all(None).await?),
             ..Present::default()
         };
+        if let Some(preview) = selected.preview() {
+            present.has_preview = server.api.get(&preview).await.is_ok();
+        }
         for key in selected.object_keys() {
             if server.api.get(&key).await.is_ok() {
                 present.objects.insert(key);
@@ -104,10 +112,13 @@ impl Restore<'_> {
             only(client.write(vec![write.clone()], &options).await)?;
         }
         let progress = self.fills.watch();
-        for planned in &plan.fills {
-            self.fills.add(planned).await?;
+        self.fills.add(&plan.fills).await?;
+        let mut failures =
+            Images { server: self.server, store: self.store, report: self.report }.restore(&plan.images).await;
+        failures += objects::create(self.server, &plan.objects, self.report).await;
+        for (workload, node) in &plan.moved {
+            change(client, workload, Part::Main, &options, &|object| repin(object, node)).await?;
         }
-        let failures = objects::create(client, &plan.objects, self.report).await;
         Ok(failures + self.follow(&plan.fills, progress).await)
     }
 

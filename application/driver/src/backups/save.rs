@@ -5,16 +5,16 @@ use super::nodes::{Source, reply};
 use super::receive::{CopyError, Received, Receiver};
 use crate::api::saves::{FilesCommand, Measured};
 use crate::overlap::Running;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 use steersman_application::backups::contents::{Contents, Item};
 use steersman_application::backups::selection;
 use steersman_application::claims::last_backup::{BackupPlace, LastBackup};
-use steersman_domain::Time;
 use steersman_domain::backups::{
-    BackupRetention, BackupStore, Inventory, Report, RepositoryBackup, StoreFailure, VolumeCopy,
+    BackupRetention, BackupStore, CopyContent, Inventory, Report, RepositoryBackup, StoreFailure, VolumeCopy,
 };
 use steersman_domain::ports::{Clock, SavedState};
+use steersman_domain::{Str, Time};
 
 /// The time for which a group is copied alone. The next one then begins beside it.
 const HEAD_START: Duration = Duration::from_secs(60);
@@ -48,6 +48,10 @@ pub struct Save<'a> {
     pub earlier: &'a [RepositoryBackup],
     /// False if the store is known to be damaged, so that even unchanged files are written again.
     pub trusts_earlier: bool,
+    /// If set, only the files of these namespaces are read. The backup refers to the last copies of the others.
+    pub only: Option<&'a BTreeSet<Str>>,
+    /// True if volumes that have lost all their files are empty on purpose.
+    pub accepts_empty: bool,
 }
 
 /// A backup that was written.
@@ -59,6 +63,8 @@ pub struct Saved {
     pub state_bytes: u64,
     /// The volumes and bind mounts whose present files it lacks, each with the cause.
     pub gaps: Vec<String>,
+    /// The images that it should have and lacks, each with the cause.
+    pub missing_images: Vec<String>,
 }
 
 impl Saved {
@@ -72,7 +78,17 @@ impl Saved {
     pub fn incomplete(&self) -> Option<BackupError> {
         let total = self.backup.copies.len() + self.backup.missing.len();
         let gaps = self.gaps.len();
-        (gaps > 0).then(|| BackupError::Incomplete(format!("the backup is missing {gaps} of {total} volumes")))
+        let missing = match (gaps, self.missing_images.len()) {
+            (0, 0) => return None,
+            (0, images) => format!("{images} images"),
+            _ => format!("{gaps} of {total} volumes"),
+        };
+        Some(BackupError::Incomplete(format!("the backup is missing {missing}")))
+    }
+
+    /// Returns a sentence for each volume and image that the backup lacks.
+    pub fn shortfalls(&self) -> Vec<String> {
+        [&self.gaps[..], &self.missing_images].concat()
     }
 }
 
@@ -106,6 +122,16 @@ fn mebibytes(bytes: u64) -> f64 {
 }
 
 impl<'a> Save<'a> {
+    /// Prepares a backup that reads everything, and knows of no earlier ones.
+    pub fn new(
+        source: &'a dyn Source,
+        store: &'a dyn BackupStore,
+        clock: &'a dyn Clock,
+        report: &'a dyn Report,
+    ) -> Self {
+        Save { source, store, clock, report, earlier: &[], trusts_earlier: false, only: None, accepts_empty: false }
+    }
+
     /// Writes a backup that has nothing yet. A volume that cannot be read is a gap, and the rest is saved.
     ///
     /// # Errors
@@ -157,7 +183,7 @@ impl<'a> Save<'a> {
         for text in &backup.left_out {
             self.report.warn(format!("not included: {text}"));
         }
-        Ok(Saved { backup, state_bytes, gaps })
+        Ok(Saved { backup, state_bytes, gaps, missing_images: Vec::new() })
     }
 
     async fn note_backup(&self, item: &Item, copy: &VolumeCopy, time: Time) {
@@ -178,6 +204,22 @@ impl<'a> Save<'a> {
             return None;
         }
         self.earlier.iter().rev().find_map(|backup| backup.copy_of(&item.name))
+    }
+
+    /// Returns the last copies of a group that this backup does not read.
+    fn skipped_copies(&self, group: &[Item]) -> Option<Vec<VolumeCopy>> {
+        let only = self.only?;
+        if group.iter().any(|item| only.contains(item.namespace())) {
+            return None;
+        }
+        group.iter().map(|item| self.earlier_copy(item).cloned()).collect()
+    }
+
+    /// Classifies a new copy. A claim that was deleted and created again has another volume, so its name counts too.
+    fn content_of(&self, new: &VolumeCopy, inventory: Option<&Inventory>) -> CopyContent {
+        let mut earlier = self.earlier.iter().rev().flat_map(|backup| &backup.copies);
+        let previous = earlier.find(|it| it.volume == new.volume || (!new.claim.is_empty() && it.claim == new.claim));
+        CopyContent::of(inventory.and_then(|it| it.has_files), if self.accepts_empty { None } else { previous })
     }
 
     /// Copies all groups, so that a slow one does not hold up the others. Those that showed no single moment are repeated
@@ -213,6 +255,10 @@ impl<'a> Save<'a> {
     }
 
     async fn attempt<'c>(&self, backup: &RepositoryBackup, group: &'c [Item]) -> Result<Attempt<'c>, StoreFailure> {
+        if let Some(copies) = self.skipped_copies(group) {
+            let outcomes = copies.into_iter().map(Outcome::Copied).collect();
+            return Ok(Attempt { group, outcomes, is_worth_repeating: false });
+        }
         let mut outcomes: Vec<Option<Outcome>> = group.iter().map(|_| None).collect();
         let result = self.copy_group(backup, group, &mut outcomes).await;
         if let Err(CopyError::Store(error @ StoreFailure::Unusable(_))) = result {
@@ -284,6 +330,7 @@ impl<'a> Save<'a> {
             };
             let mut copy = item.copy(&backup.name);
             copy.fingerprint = inventory.as_ref().and_then(|inventory| inventory.fingerprint.clone());
+            copy.content = self.content_of(&copy, inventory.as_ref());
             items.push((item, copy));
             inventories.push(inventory);
         }

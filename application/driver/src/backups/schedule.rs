@@ -1,12 +1,13 @@
 //! The loop of scheduled backups.
 
 use async_trait::async_trait;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use steersman_application::backups::timetable::Timetable;
 use steersman_application::wall_clock::CHECK_INTERVAL;
-use steersman_domain::Time;
 use steersman_domain::cron::Cron;
 use steersman_domain::ports::Clock;
+use steersman_domain::{Str, Time};
 
 /// The backups of one store.
 #[async_trait]
@@ -19,6 +20,9 @@ pub(super) trait Scheduled: Send + Sync {
 
     /// Writes one. Returns false if it has failed as a whole.
     async fn back_up(&self, timetable: &Timetable) -> bool;
+
+    /// Writes one because a grant was revoked, or because releases finished in these namespaces.
+    async fn back_up_changes(&self, namespaces: &BTreeSet<Str>);
 }
 
 /// Writes a backup whenever one is due. After a start or an election, one makes up for all that were missed.

@@ -3,27 +3,49 @@
 //! A backup counts as good only after a check of the repository. restic takes data for stored if its index lists it, so
 //! it would go on writing backups around a file that the bucket has lost.
 
+use super::changes;
 use super::error::BackupError;
 use super::fills::Fills;
+use super::images::Images;
+use super::repair::{self, Repair};
 use super::restore::Restore;
 use super::save::{Save, Saved, prune};
 use super::schedule::{self, Scheduled};
 use super::server::{Log, SavedStates, Server};
 use async_trait::async_trait;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::time::Duration;
+use steersman_application::backups::changes::{RETAINED, SERIES as AFTER_CHANGE};
 use steersman_application::backups::contents::{Contents, Extent};
-use steersman_application::backups::health::{DAMAGED, Damage, FAILED, Health, PARTIAL, first_of};
+use steersman_application::backups::emptied;
+use steersman_application::backups::health::{FAILED, Health, PARTIAL, first_of};
 use steersman_application::backups::protocol::RepositoryRequest;
 use steersman_application::backups::timetable::Timetable;
-use steersman_domain::Time;
-use steersman_domain::backups::{BackupRetention, BackupStore, DataPart, Report, RepositoryBackup, StoreFailure};
+use steersman_domain::backups::{BackupRetention, BackupStore, Report, RepositoryBackup, StoreFailure};
 use steersman_domain::cron::Cron;
 use steersman_domain::ports::{Consensus, Family, Meter, Page, Task, Value};
+use steersman_domain::{Backoff, Str, Time};
 use tokio::sync::{Mutex, MutexGuard};
 
 /// The series of the backups that are written on schedule.
 const SCHEDULED: &str = "scheduled";
+
+/// The pauses before each attempt to restore lost images.
+const IMAGE_RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(600));
+const AFTER_CHANGE_SUBJECT: &str = "the backup after a release or a revoked grant";
+
+/// Why a backup is written.
+#[derive(Clone, Copy)]
+enum Occasion<'a> {
+    Request {
+        accepts_empty: bool,
+    },
+    Schedule(&'a Timetable),
+    /// A grant was revoked, or releases finished in these namespaces.
+    Change(&'a BTreeSet<Str>),
+}
 
 /// Returns the repository for one operation, whose report then gets the messages of the repository too.
 pub type Stores = Box<dyn Fn(Arc<dyn Report>) -> Arc<dyn BackupStore> + Send + Sync>;
@@ -96,11 +118,31 @@ impl RepositoryService {
     pub fn run(self: Arc<Self>) -> Task {
         Box::pin(async move {
             match self.settings.schedule {
-                Some(cron) => schedule::run(&*self, cron, &*self.server.clock).await,
-                None => self.server.record(&|health| health.repository.end_schedule()).await,
+                Some(cron) => {
+                    let schedule = schedule::run(&*self, cron, &*self.server.clock);
+                    tokio::join!(biased; schedule, changes::run(&*self, &self.server), self.restore_lost_images());
+                }
+                None => {
+                    self.server.record(&|health| health.repository.end_schedule()).await;
+                    self.restore_lost_images().await;
+                }
             }
             std::future::pending().await
         })
+    }
+
+    /// Uploads the images that the cluster's objects refer to and that only the repository has, as after a restore on a
+    /// new machine. Nodes may take a while to connect, so it tries until it succeeds.
+    async fn restore_lost_images(&self) {
+        let operation = self.operation(Arc::new(Log));
+        for attempt in 0.. {
+            self.server.clock.sleep(IMAGE_RETRY.delay(attempt)).await;
+            let Ok(backups) = operation.own_backups().await else { continue };
+            let Ok(wanted) = operation.images().in_use(&backups).await else { continue };
+            if Box::pin(operation.images().restore(&wanted)).await == 0 {
+                return;
+            }
+        }
     }
 
     fn operation(&self, report: Arc<dyn Report>) -> Operation<'_> {
@@ -135,20 +177,32 @@ impl Operation<'_> {
     async fn perform(&self, request: RepositoryRequest) -> Result<Vec<RepositoryBackup>, BackupError> {
         let service = self.service;
         match request {
-            RepositoryRequest::List => return Ok(self.store.list().await?),
-            RepositoryRequest::Save(series) => {
-                let _only_writer = self.lock().await;
-                let saved = self.save(&series, None).await?;
-                saved.incomplete().map_or(Ok(()), Err)?;
+            RepositoryRequest::List => {
+                let damaged = service.server.health().await?.repository.damaged_snapshots;
+                let mut backups = self.store.list().await?;
+                for backup in &mut backups {
+                    backup.is_damaged = repair::is_affected(backup, &damaged);
+                }
+                return Ok(backups);
             }
+            RepositoryRequest::Save(series) => self.save_on_request(&series, false).await?,
+            RepositoryRequest::SaveAcceptingEmpty(series) => self.save_on_request(&series, true).await?,
             RepositoryRequest::Prune => {
                 let _only_writer = self.lock().await;
-                self.prune(&self.own_backups().await?, true).await?;
+                self.prune(None, &service.settings.retention).await?;
             }
             RepositoryRequest::Check => {
                 let _only_writer = self.lock().await;
-                self.check(Some(DataPart::ALL)).await?;
-                self.report.note("read all repository data: nothing is missing or corrupted".into());
+                self.repair().check_all().await?;
+            }
+            RepositoryRequest::Repair => {
+                let _only_writer = self.lock().await;
+                Box::pin(self.repair().run()).await?;
+                // The removed snapshots may have been the only copies of files that still exist.
+                self.save("on-demand", Occasion::Request { accepts_empty: false })
+                    .await?
+                    .incomplete()
+                    .map_or(Ok(()), Err)?;
             }
             RepositoryRequest::Restore(request) => {
                 let RepositoryService { server, fills, .. } = service;
@@ -175,38 +229,40 @@ impl Operation<'_> {
         Ok(backups)
     }
 
-    /// Writes a backup, checks the repository, and records the result. A scheduled backup comes with its timetable.
-    async fn save(&self, series: &str, timetable: Option<&Timetable>) -> Result<Saved, BackupError> {
+    fn images(&self) -> Images<'_> {
+        Images { server: &self.service.server, store: &*self.store, report: &*self.report }
+    }
+
+    fn repair(&self) -> Repair<'_> {
+        Repair { server: &self.service.server, store: &*self.store, report: &*self.report }
+    }
+
+    async fn save_on_request(&self, series: &str, accepts_empty: bool) -> Result<(), BackupError> {
+        let _only_writer = self.lock().await;
+        self.save(series, Occasion::Request { accepts_empty }).await?.incomplete().map_or(Ok(()), Err)
+    }
+
+    /// Writes a backup, checks the repository, and records the result.
+    async fn save(&self, series: &str, occasion: Occasion<'_>) -> Result<Saved, BackupError> {
         let RepositoryService { server, settings, .. } = self.service;
         // An unreachable repository fails here, before any pod is paused.
         let earlier = self.own_backups().await?;
         let known = server.health().await?.repository;
-        let mut backup = RepositoryBackup::new(series, server.clock.now(), &server.cluster().await?.0);
-        let last_scheduled = earlier.iter().rfind(|backup| backup.series == SCHEDULED);
-        let is_customary = timetable.is_none() || last_scheduled.is_none_or(|last| last.has_binds);
-        backup.has_binds = settings.binds.unwrap_or(is_customary);
-        let extent = if backup.has_binds { Extent::VolumesAndBinds } else { Extent::Volumes };
-        let state = self.service.states.save().await?;
-        let mut contents = Contents::of(&state.objects, extent, &self.store.location());
-        if let Some(last) = earlier.iter().rfind(|last| last.has_binds && backup.has_binds) {
-            contents = contents.with_stopped_binds(last);
-        }
-        drop(state.objects);
+        let (saved, contents) = Box::pin(self.write(series, occasion, &earlier, known.damage.is_none())).await?;
 
-        let save = Save {
-            source: server,
-            store: &*self.store,
-            clock: &*server.clock,
-            report: &*self.report,
-            earlier: &earlier,
-            trusts_earlier: known.damage.is_none(),
-        };
-        let saved = save.run(backup, &contents, state.text).await?;
+        let timetable = if let Occasion::Schedule(timetable) = occasion { Some(timetable) } else { None };
+        let is_whole_cluster = !matches!(occasion, Occasion::Change(_));
         let time = saved.backup.time;
-        let gaps = first_of(saved.gaps.clone());
-        let unsaved = if settings.binds.is_none() { first_of(contents.unrequested_binds.clone()) } else { Vec::new() };
+        let gaps = first_of(saved.shortfalls());
+        let emptied = emptied::describe(&saved.backup, &earlier);
+        emptied.iter().for_each(|text| self.report.warn(format!("warning: {text}")));
+        let emptied = first_of(emptied);
+        let unsaved = if settings.binds.is_none() { first_of(contents.unrequested_binds) } else { Vec::new() };
         let record = |health: &mut Health| {
-            health.repository.gaps.clone_from(&gaps);
+            health.repository.emptied.clone_from(&emptied);
+            if is_whole_cluster || !gaps.is_empty() {
+                health.repository.gaps.clone_from(&gaps);
+            }
             if timetable.is_some() || settings.binds.is_some() {
                 health.repository.unsaved_binds.clone_from(&unsaved);
             }
@@ -215,38 +271,66 @@ impl Operation<'_> {
 
         // Damage ends only with a check of the data in which it was found.
         let scheduled_part = timetable.map(|timetable| timetable.part_to_read(known.checks, time));
-        self.check(known.damage.and_then(|damage| damage.part).or(scheduled_part)).await?;
-        let overdue_at = self.service.overdue_at(time);
-        server.record(&|health| health.repository.add_backup(time, overdue_at, timetable.is_some())).await;
+        self.repair().check(known.damage.and_then(|damage| damage.part).or(scheduled_part)).await?;
+        if is_whole_cluster {
+            let overdue_at = self.service.overdue_at(time);
+            server.record(&|health| health.repository.add_backup(time, overdue_at, timetable.is_some())).await;
+        }
         self.report.note(format!("the objects and {} as {}", saved.count(), saved.backup.name));
         Ok(saved)
     }
 
-    /// Checks the repository, and records the result.
-    async fn check(&self, part: Option<DataPart>) -> Result<(), StoreFailure> {
-        let server = &self.service.server;
-        let result = self.store.check(part).await;
-        let damage = match &result {
-            Ok(()) => None,
-            Err(StoreFailure::Damaged(message)) => {
-                server.alarm(DAMAGED, message).await;
-                Some(Damage { message: message.clone(), part })
-            }
-            Err(_) => return result,
+    /// Writes the images, the volumes and the objects. Unless the store `is_intact`, no earlier copy is reused.
+    async fn write(
+        &self,
+        series: &str,
+        occasion: Occasion<'_>,
+        earlier: &[RepositoryBackup],
+        is_intact: bool,
+    ) -> Result<(Saved, Contents), BackupError> {
+        let RepositoryService { server, settings, .. } = self.service;
+        let mut backup = RepositoryBackup::new(series, server.clock.now(), &server.cluster().await?.0);
+        let last_scheduled = earlier.iter().rfind(|backup| backup.series == SCHEDULED);
+        let is_customary =
+            matches!(occasion, Occasion::Request { .. }) || last_scheduled.is_none_or(|last| last.has_binds);
+        backup.has_binds = settings.binds.unwrap_or(is_customary);
+        let reusable = earlier.last().filter(|_| is_intact).map_or(&[][..], |last| &last.images);
+        let missing_images = self.images().save(&mut backup, reusable).await?;
+        missing_images.iter().for_each(|text| self.report.warn(text.clone()));
+
+        let extent = if backup.has_binds { Extent::VolumesAndBinds } else { Extent::Volumes };
+        let state = self.service.states.save().await?;
+        let mut contents = Contents::of(&state.objects, extent, &self.store.location()).with_images(&backup);
+        if let Some(last) = earlier.iter().rfind(|last| last.has_binds && backup.has_binds) {
+            contents = contents.with_stopped_binds(last);
+        }
+        drop(state.objects);
+        let save = Save {
+            earlier,
+            trusts_earlier: is_intact,
+            only: if let Occasion::Change(namespaces) = occasion { Some(namespaces) } else { None },
+            accepts_empty: matches!(occasion, Occasion::Request { accepts_empty: true }),
+            ..Save::new(server, &*self.store, &*server.clock, &*self.report)
         };
-        server.record(&|health| health.repository.damage.clone_from(&damage)).await;
-        result
+        let saved = save.run(backup, &contents, state.text).await?;
+        Ok((Saved { missing_images, ..saved }, contents))
     }
 
-    async fn prune(&self, backups: &[RepositoryBackup], is_thorough: bool) -> Result<(), BackupError> {
-        let RepositoryService { server, settings, fills, .. } = self.service;
+    /// Removes the expired backups of one series. Without a series, it also frees what interrupted backups have left.
+    async fn prune(&self, series: Option<&str>, retention: &BackupRetention) -> Result<(), BackupError> {
+        let RepositoryService { server, fills, .. } = self.service;
+        let all = self.own_backups().await?;
+        let protected = emptied::protected(&all);
         // A backup stays while a restore has yet to read it, however long a node is away.
         let needed = fills.snapshots().await;
-        let mut backups = backups.to_vec();
-        backups.retain(|backup| !backup.copies.iter().any(|copy| needed.contains(&copy.snapshot)));
+        let mut backups = all.clone();
+        backups.retain(|backup| {
+            series.is_none_or(|series| backup.series == series)
+                && !protected.contains(&backup.name.as_str())
+                && !backup.copies.iter().any(|copy| needed.contains(&copy.snapshot))
+        });
         let (cluster, _) = server.cluster().await?;
-        let removed =
-            prune(&*self.store, &cluster, &backups, &settings.retention, server.clock.now(), is_thorough).await?;
+        let removed = prune(&*self.store, &cluster, &backups, retention, server.clock.now(), series.is_none()).await?;
         for backup in &removed {
             self.report.note(format!("{} removed", backup.name));
         }
@@ -291,7 +375,7 @@ impl Scheduled for RepositoryService {
     async fn back_up(&self, timetable: &Timetable) -> bool {
         let operation = self.operation(Arc::new(Log));
         let _only_writer = self.writing.lock().await;
-        let saved = match Box::pin(operation.save(SCHEDULED, Some(timetable))).await {
+        let saved = match Box::pin(operation.save(SCHEDULED, Occasion::Schedule(timetable))).await {
             Ok(saved) => saved,
             Err(error) => {
                 self.record_failure("the last scheduled backup", &error).await;
@@ -301,20 +385,31 @@ impl Scheduled for RepositoryService {
         };
         if let Some(error) = saved.incomplete() {
             self.failures.fetch_add(1, Ordering::Relaxed);
-            self.server.alarm(PARTIAL, &format!("{error}: {}", first_of(saved.gaps).join("; "))).await;
+            self.server.alarm(PARTIAL, &format!("{error}: {}", first_of(saved.shortfalls()).join("; "))).await;
         } else {
             self.last.store(saved.backup.time.secs(), Ordering::Relaxed);
         }
         // A backup that lacks a volume exists all the same, so an unreachable node does not let the repository grow.
-        let pruned = async {
-            let mut backups = operation.own_backups().await?;
-            backups.retain(|backup| backup.series == SCHEDULED);
-            operation.prune(&backups, false).await
-        };
-        if let Err(error) = pruned.await {
+        if let Err(error) = operation.prune(Some(SCHEDULED), &self.settings.retention).await {
             self.record_failure("the removal of old backups", &error).await;
         }
         true
+    }
+
+    async fn back_up_changes(&self, namespaces: &BTreeSet<Str>) {
+        let operation = self.operation(Arc::new(Log));
+        let _only_writer = self.writing.lock().await;
+        let work = async {
+            Box::pin(operation.save(AFTER_CHANGE, Occasion::Change(namespaces))).await?;
+            operation.prune(Some(AFTER_CHANGE), &BackupRetention::last(RETAINED)).await
+        };
+        if let Err(error) = work.await {
+            return self.record_failure(AFTER_CHANGE_SUBJECT, &error).await;
+        }
+        let clear = |health: &mut Health| {
+            health.repository.failure.take_if(|failure| failure.starts_with(AFTER_CHANGE_SUBJECT));
+        };
+        self.server.record(&clear).await;
     }
 }
 

@@ -10,10 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_application::backups::health::NEWER_THAN_BACKUP;
 use steersman_application::client::ApiError;
 use steersman_application::pod::{Observation, PodRuntimeState, has_containers};
 use steersman_domain::ports::{Change, Runtime, RuntimeEvent, RuntimeEvents, SandboxRecord};
-use steersman_domain::{Backoff, Pod, Revision, Uid};
+use steersman_domain::{Backoff, Pod, REVISION_HASH, Revision, Str, Uid};
 use tokio::sync::Semaphore;
 
 /// The longest turn of an agent to start its pods.
@@ -23,6 +24,8 @@ const MAX_TURN: Duration = Duration::from_millis(500);
 /// It grows only for the removal of orphaned sandboxes.
 const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
+/// A restored store continues about a billion revisions ahead, so a gap of half that between two lists means a restore.
+const RESTORE_GAP: u64 = 500_000_000;
 /// The name in the report of a call that hangs. No pod of the node starts until these calls have returned.
 const RUNTIME: &str = "a runtime";
 
@@ -62,7 +65,7 @@ pub(super) async fn run(
         }
         // The watch failed or expired: list again to find missed changes.
         core.clock.sleep(RETRY.first).await;
-        revision = relist(features).await;
+        revision = relist(features, revision).await;
     }
 }
 
@@ -225,9 +228,12 @@ async fn remove_orphans(features: Arc<Features>, mut orphans: SandboxesByPod) {
 }
 
 /// Lists again after a gap in the watch.
-async fn relist(features: &Arc<Features>) -> Revision {
+async fn relist(features: &Arc<Features>, last_listed: Revision) -> Revision {
     let core = &features.core;
     let (pods, revision) = list(core).await;
+    if revision.0.saturating_sub(last_listed.0) > RESTORE_GAP {
+        report_lost_versions(core, &pods);
+    }
     let present: BTreeSet<Uid> = pods.iter().map(|p| p.metadata.uid.clone()).collect();
     for (inbox, _) in core.registry.all() {
         if !present.contains(inbox.uid()) {
@@ -237,6 +243,25 @@ async fn relist(features: &Arc<Features>) -> Revision {
     core.registry.retain_terminated(&present);
     pods.iter().for_each(|pod| upsert_pod(features, pod));
     revision
+}
+
+/// Reports the running pods whose version a restore of the cluster has removed. If they came from a release, older code
+/// is about to start on data that the release may have migrated.
+fn report_lost_versions(core: &Core, restored: &[Arc<Pod>]) {
+    let known: BTreeSet<&Str> = restored.iter().filter_map(|pod| template_hash(pod)).collect();
+    for (_, pod) in core.registry.all().iter().filter(|(_, pod)| pod.is_active()) {
+        if template_hash(pod).is_some_and(|hash| !known.contains(hash)) {
+            let created = pod.metadata.creation_timestamp.unwrap_or_default();
+            let message = format!("pod {} on node {}, created at {created}", pod.metadata.name, core.config.node_name);
+            core.record_event(pod, EventRecord::warning(NEWER_THAN_BACKUP, "", message));
+        }
+    }
+}
+
+/// Returns the label that identifies the version of a pod's workload.
+fn template_hash(pod: &Pod) -> Option<&Str> {
+    let labels = &pod.metadata.labels;
+    labels.get("pod-template-hash").or_else(|| labels.get(REVISION_HASH))
 }
 
 fn apply_change(features: &Arc<Features>, change: Change) {

@@ -30,7 +30,9 @@ pub struct ClusterPlan {
 impl ClusterPlan {
     /// Plans the restore of a backup with these objects.
     pub fn of(backup: &RepositoryBackup, objects: &[Object], files: Files) -> Self {
-        let contents = Contents::of(objects, Extent::VolumesAndBinds, "").with_stopped_binds(backup);
+        let contents =
+            Contents::of(objects, Extent::VolumesAndBinds, "").with_stopped_binds(backup).with_images(backup);
+        let groups = contents.group_names();
         let mut plan = ClusterPlan::default();
         for item in contents.items() {
             let title = item.title();
@@ -53,7 +55,15 @@ impl ClusterPlan {
             };
             plan.steps.push(format!("{title}: {step}"));
             plan.warnings.extend(older_files(&title, copy, backup));
-            plan.fills.push(PlannedFill { title, fill: fill(&item.name, copy, item.bind().cloned()), stage });
+            plan.fills.push(PlannedFill {
+                title,
+                fill: fill(&item.name, copy, item.bind().cloned(), groups.get(&item.name)),
+                stage,
+            });
+        }
+        if !backup.images.is_empty() {
+            plan.steps
+                .push("images: restore the missing ones when the server starts with the repository's settings".into());
         }
         plan.warnings.extend(contents.left_out.iter().map(|left| format!("not included: {}", left.text)));
         plan

@@ -15,7 +15,7 @@ pub mod request;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use steersman_domain::backups::{Bind, Fill, FillStage, RepositoryBackup, VolumeCopy};
+use steersman_domain::backups::{Bind, CopyContent, Fill, FillStage, RepositoryBackup, VolumeCopy};
 use steersman_domain::{Key, Node, PersistentVolume, PersistentVolumeClaim, Str};
 
 /// The running cluster, as far as a plan depends on it.
@@ -33,6 +33,8 @@ pub struct Present {
     pub has_files: BTreeMap<Str, bool>,
     /// The names of the volumes whose standby its node does not have, whatever their record says.
     pub lost_standbys: BTreeSet<Str>,
+    /// Whether the Preview exists that the namespace belongs to.
+    pub has_preview: bool,
 }
 
 /// Files that a plan brings to a node.
@@ -46,8 +48,10 @@ pub struct PlannedFill {
     pub stage: FillStage,
 }
 
-fn fill(volume: &str, copy: &VolumeCopy, bind: Option<Bind>) -> Fill {
+/// `group` is the name of the copy's group in the backup, if it was captured together with others.
+fn fill(volume: &str, copy: &VolumeCopy, bind: Option<Bind>, group: Option<&Str>) -> Fill {
     Fill {
+        group: group.cloned(),
         volume: volume.into(),
         snapshot: copy.snapshot.clone(),
         backup: copy.backup.clone(),
@@ -56,8 +60,11 @@ fn fill(volume: &str, copy: &VolumeCopy, bind: Option<Bind>) -> Fill {
     }
 }
 
-/// Returns the warning for a copy that an earlier backup has made.
+/// Returns the warning for a copy that an earlier backup has made, or that lacks the files of an earlier one.
 fn older_files(title: &str, copy: &VolumeCopy, backup: &RepositoryBackup) -> Option<String> {
+    if matches!(copy.content, CopyContent::Emptied(_)) {
+        return Some(format!("{title} is empty in this backup, but had files before: restore `latest` to get those"));
+    }
     (copy.backup != backup.name)
         .then(|| format!("the files of {title} are older than the objects: they are from {}", copy.backup))
 }

@@ -1,14 +1,18 @@
 //! The objects of a namespace, other than its claims, as a restore creates them.
 
 use crate::backups::binds::written_by;
+use crate::releases::{PREVIEW, Phase, RELEASE, Release, Status, WRITTEN_BY};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use steersman_domain::compose::{DEPENDS_ON, Dependency, items};
+use steersman_domain::compose::{DEPENDS_ON, Dependency, PROJECT_LABEL, items};
 use steersman_domain::dynamic::builtin;
 use steersman_domain::volume_copies::RESTORING;
 use steersman_domain::{
-    JOB_CONTROLLER_UID, JobStatus, Key, Kind, Object, ObjectMeta, OwnerReference, Revision, Service, Uid,
+    JOB_CONTROLLER_UID, JobStatus, Key, Kind, Object, ObjectMeta, OwnerReference, PodTemplateSpec, Revision, Service,
+    Shared, Str, Uid,
 };
+
+const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 
 /// An object to create unless it exists.
 #[derive(Clone, Debug)]
@@ -19,8 +23,18 @@ pub struct NewObject {
     pub former_uid: Uid,
     /// Its owners, with their UIDs in the backup.
     pub owners: Vec<OwnerReference>,
-    /// The status of a Job that had finished. Until it has that status, it is suspended and has the annotation [`RESTORING`].
-    pub end: Option<JobStatus>,
+    /// The status of a Job or a Release that must not run again. Until the object has that status, it has the annotation
+    /// [`RESTORING`], and a Job is suspended.
+    pub end: Option<FinalStatus>,
+}
+
+/// The status with which an object had finished.
+#[derive(Clone, Debug)]
+pub enum FinalStatus {
+    /// A Job's.
+    Job(Box<JobStatus>),
+    /// A Release's.
+    Release(Box<Status>),
 }
 
 /// The objects of a namespace in the order of their creation, and warnings about those that are not as they were.
@@ -67,12 +81,18 @@ fn is_wanted(object: &Object, all: &[Object], awaited_jobs: &BTreeSet<&str>) -> 
     }
     match object {
         Object::Pod(pod) => !is_derived && !pod.is_terminal(),
-        Object::Job(job) => !is_derived && (job.finished().is_none() || awaited_jobs.contains(meta.name.as_str())),
+        Object::Job(job) => {
+            // A release's completed Job is what keeps the next release from repeating the migration.
+            let is_needed = awaited_jobs.contains(meta.name.as_str()) || meta.annotations.contains_key(WRITTEN_BY);
+            !is_derived && (job.finished().is_none() || is_needed)
+        }
         Object::ReplicaSet(_) | Object::ControllerRevision(_) | Object::EndpointSlice(_) => !is_derived,
         Object::Endpoints(_) => !all.iter().any(|other| selects_pods(other, &meta.name)),
         // Its token names the UID of the former account.
         Object::Secret(secret) => secret.kind != "kubernetes.io/service-account-token",
         Object::Event(_) | Object::Lease(_) | Object::PersistentVolumeClaim(_) => false,
+        // It would get an empty namespace, without the preview's workloads.
+        _ if object.key().is_dynamic() && PREVIEW.contains(&object.key()) => false,
         _ => builtin::of(&object.key()).is_none_or(|kind| *kind != builtin::POD_CERTIFICATE_REQUEST),
     }
 }
@@ -149,13 +169,54 @@ fn awaited_jobs(all: &[Object]) -> BTreeSet<&str> {
 }
 
 /// Keeps a Job that had finished from running again, and returns the status that it is to get.
-fn hold_finished_job(object: &mut Object) -> Option<JobStatus> {
+fn hold_finished_job(object: &mut Object) -> Option<FinalStatus> {
     let Object::Job(job) = object else { return None };
     job.finished()?;
     let job = Arc::make_mut(job);
     job.spec.suspend = Some(true);
     job.metadata.annotations.insert(RESTORING, "waiting for its status".into());
-    Some(std::mem::take(&mut job.status))
+    Some(FinalStatus::Job(Box::new(std::mem::take(&mut job.status))))
+}
+
+/// Keeps a Release from running again, and returns the status that it is to get.
+fn hold_release(object: &mut Object) -> Option<FinalStatus> {
+    if !is_release(object) {
+        return None;
+    }
+    let mut status = Release::of(object).status.unwrap_or_default();
+    if !status.phase.is_final() {
+        let message = "it was still in progress when the restored backup was taken: deploy again".to_owned();
+        status = Status { phase: Phase::Failed, message, ..Status::default() };
+    }
+    object.meta_mut().annotations.insert(RESTORING, "waiting for its status".into());
+    Some(FinalStatus::Release(Box::new(status)))
+}
+
+/// Returns whether an object is a Release.
+pub fn is_release(object: &Object) -> bool {
+    let key = object.key();
+    key.is_dynamic() && RELEASE.contains(&key)
+}
+
+/// Returns the node that a Compose workload is pinned to.
+pub(in crate::backups) fn pinned_node(workload: &Object) -> Option<&Str> {
+    workload.meta().labels.get(PROJECT_LABEL)?;
+    workload.pod_spec()?.1.node_selector.get(HOSTNAME_LABEL)
+}
+
+/// Pins a workload to another node, if it is pinned at all.
+pub fn repin(workload: &mut Object, node: &Str) {
+    let template = match workload {
+        Object::Deployment(deployment) => &mut Arc::make_mut(deployment).spec.template,
+        Object::StatefulSet(set) => &mut Arc::make_mut(set).spec.template,
+        Object::CronJob(job) => &mut Arc::make_mut(job).spec.job_template.spec.template,
+        _ => return,
+    };
+    if template.spec.node_selector.contains_key(HOSTNAME_LABEL) {
+        let mut changed = PodTemplateSpec::clone(template);
+        changed.spec.node_selector.insert(HOSTNAME_LABEL, node.clone());
+        *template = Shared::new(changed);
+    }
 }
 
 /// Returns the paths outside of claims that the pods of an object write to.
@@ -193,7 +254,7 @@ pub(in crate::backups) fn plan(saved: &[Object], namespace: &str) -> Objects {
     let mut planned = Objects { objects: Vec::new(), warnings: Vec::new() };
     for former in wanted {
         let mut object = new_object(former, namespace);
-        let end = hold_finished_job(&mut object);
+        let end = hold_finished_job(&mut object).or_else(|| hold_release(&mut object));
         let meta = former.meta();
         let paths = if meta.namespace != namespace && end.is_none() { shared_paths(former) } else { Vec::new() };
         if !paths.is_empty() {

@@ -8,9 +8,11 @@ use crate::backups::Refusal;
 use crate::backups::binds;
 use crate::backups::contents::is_skipped;
 use crate::client::Write;
+use crate::releases::PREVIEW_OF;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use steersman_domain::backups::{Bind, FillStage, VolumeCopy};
-use steersman_domain::{DIRECTORY, Key, Object, PersistentVolume, PersistentVolumeClaim, Uid};
+use steersman_domain::backups::{Bind, Fill, FillStage, ImageCopy, VolumeCopy};
+use steersman_domain::{DIRECTORY, Key, Object, PersistentVolume, PersistentVolumeClaim, Str, Uid};
 
 /// The changes of a restore, in their order.
 #[derive(Clone, Debug)]
@@ -24,6 +26,10 @@ pub struct Plan {
     pub fills: Vec<PlannedFill>,
     /// The other objects. Those that exist stay as they are.
     pub objects: Vec<NewObject>,
+    /// The images, which must be in place before any pod starts.
+    pub images: Vec<ImageCopy>,
+    /// The workloads that are pinned to a lost node, with the node that gets their files.
+    pub moved: BTreeMap<Key, Str>,
     /// Its steps, in words.
     pub steps: Vec<String>,
     /// The data that it leaves as it is, or cannot bring back.
@@ -45,20 +51,33 @@ impl Plan {
     /// # Errors
     /// When a claim or a bind mount cannot get its files as requested.
     pub fn new(selected: &Selected, present: &Present, new_uid: &dyn Fn() -> Uid) -> Result<Self, Refusal> {
+        if let Some(preview) = selected.preview().filter(|_| !present.has_preview) {
+            return Err(Refusal::Impossible(format!(
+                "namespace {} belonged to the preview {}, which no longer exists, so the cluster would delete the \
+                 namespace again: add --as NAME to restore it as an ordinary namespace",
+                selected.target,
+                preview.object_name()
+            )));
+        }
         let mut namespace = selected.namespace.clone();
         *namespace.meta_mut() = objects::new_metadata(selected.namespace.meta(), "");
         namespace.meta_mut().name = selected.target.clone();
+        if selected.is_copy() {
+            namespace.meta_mut().labels.remove(PREVIEW_OF);
+        }
         let others = objects::plan(&selected.objects, &selected.target);
         let plan = Plan {
             namespace,
             writes: Vec::new(),
             fills: Vec::new(),
             objects: others.objects,
+            images: selected.images(),
+            moved: BTreeMap::new(),
             steps: Vec::new(),
             warnings: others.warnings,
             failures: 0,
         };
-        let mut planner = Planner { selected, present, new_uid, plan };
+        let mut planner = Planner { selected, present, new_uid, plan, kept: Vec::new(), restored: Vec::new() };
         for claim in &selected.claims {
             planner.add_claim(claim)?;
         }
@@ -68,7 +87,16 @@ impl Plan {
                 planner.add_bind(bind, copy.as_ref())?;
             }
         }
+        planner.warn_of_split_groups();
         let mut plan = planner.plan;
+        let images: BTreeSet<&Str> = plan.images.iter().map(|image| &image.id).collect();
+        if !images.is_empty() {
+            plan.steps.push(format!(
+                "namespace {}: restore {} images, unless it has them",
+                selected.target,
+                images.len()
+            ));
+        }
         plan.warnings.extend(selected.left_out.iter().map(|text| format!("not included: {text}")));
         if !plan.objects.is_empty() {
             let missing = plan.objects.iter().filter(|new| !present.objects.contains(&new.object.key())).count();
@@ -84,6 +112,10 @@ struct Planner<'a> {
     present: &'a Present,
     new_uid: &'a dyn Fn() -> Uid,
     plan: Plan,
+    /// The saved names and the titles of the volumes and bind mounts that keep their current files.
+    kept: Vec<(Str, String)>,
+    /// The saved names of those that get files from the backup.
+    restored: Vec<Str>,
 }
 
 impl Planner<'_> {
@@ -112,12 +144,14 @@ impl Planner<'_> {
                 return Err(Refusal::Impossible(problem));
             }
             self.plan.warnings.push(problem);
+            self.kept.push((copy.volume.as_str().into(), title));
             return Ok(());
         };
         self.plan.steps.push(format!("{title}: {}", planned.step));
         self.plan.warnings.extend(older_files(&title, copy, backup));
         self.plan.writes.extend(planned.writes);
-        self.plan.fills.push(PlannedFill { title, fill: fill(&planned.volume, copy, None), stage: FillStage::Staged });
+        let fill = self.fill(&planned.volume, copy, None);
+        self.plan.fills.push(PlannedFill { title, fill, stage: FillStage::Staged });
         Ok(())
     }
 
@@ -172,6 +206,7 @@ impl Planner<'_> {
                     return Err(Refusal::Impossible(problem));
                 }
                 self.plan.warnings.push(problem);
+                self.kept.push((copy.volume.as_str().into(), title));
                 return Ok(());
             }
         };
@@ -181,8 +216,44 @@ impl Planner<'_> {
         if !self.present.volumes.contains_key(&name) {
             self.plan.writes.push(Write::Create(Object::PersistentVolume(Arc::new(binds::stand_in(&bind)))));
         }
-        self.plan.fills.push(PlannedFill { title, fill: fill(&name, copy, Some(bind)), stage });
+        if bind.path == saved.path && !self.present.nodes.contains_key(&saved.node) {
+            self.move_users(saved, &bind.node);
+        }
+        let fill = self.fill(&name, copy, Some(bind));
+        self.plan.fills.push(PlannedFill { title, fill, stage });
         Ok(())
+    }
+
+    /// Returns the queue entry for a copy. Its group includes the target, since a copy may be restored beside its original.
+    fn fill(&mut self, volume: &str, copy: &VolumeCopy, bind: Option<Bind>) -> Fill {
+        self.restored.push(copy.volume.as_str().into());
+        let group = self.selected.groups.get(copy.volume.as_str());
+        fill(volume, copy, bind, group.map(|group| format!("{}/{group}", self.selected.target).into()).as_ref())
+    }
+
+    /// Pins the workloads of a bind mount's lost node to the `node` that gets its files.
+    fn move_users(&mut self, saved: &Bind, node: &Str) {
+        for workload in self.selected.workloads.iter().filter(|it| objects::pinned_node(it) == Some(&saved.node)) {
+            let key = workload.key();
+            if self.plan.moved.insert(key.clone(), node.clone()).is_none() {
+                let name = format!("{}/{}", key.kind_names().kind.to_ascii_lowercase(), key.object_name());
+                self.plan.steps.push(format!("{name}: move it from the lost node {} to node {node}", saved.node));
+            }
+        }
+    }
+
+    /// Warns if the plan takes only a part of a group back in time.
+    fn warn_of_split_groups(&mut self) {
+        let Selected { groups, request, .. } = self.selected;
+        let restored: BTreeSet<&Str> = self.restored.iter().filter_map(|name| groups.get(name)).collect();
+        let advice = "was saved together with files that this restore takes back in time, so they may no longer match";
+        for (_, title) in self.kept.iter().filter(|(name, _)| groups.get(name).is_some_and(|it| restored.contains(it)))
+        {
+            self.plan.warnings.push(format!("{title} {advice}"));
+        }
+        if !restored.is_empty() && request.new_name.is_none() && (request.claim.is_some() || request.path.is_some()) {
+            self.plan.warnings.push(format!("its pod has other volumes that keep their current files: each {advice}"));
+        }
     }
 }
 

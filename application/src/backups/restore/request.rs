@@ -4,14 +4,17 @@ use super::Present;
 use super::claims::choose_node;
 use crate::backups::Refusal;
 use crate::backups::binds::name_of;
+use crate::backups::changes;
 use crate::backups::contents::{Contents, Extent};
 use crate::backups::protocol::RestoreRequest;
 use crate::backups::selection::{LATEST, by_name};
+use crate::releases::{PREVIEW, PREVIEW_OF, preview_namespace};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use steersman_domain::backups::{Bind, Place, RepositoryBackup, VolumeCopy};
-use steersman_domain::{Kind, Object, PersistentVolume, PersistentVolumeClaim, Str, names};
+use steersman_domain::backups::{Bind, ImageCopy, Place, RepositoryBackup, VolumeCopy};
+use steersman_domain::compose::repinned_name;
+use steersman_domain::{Key, Kind, Object, PersistentVolume, PersistentVolumeClaim, Str, names};
 
 /// Checks a request, and returns the namespace that it writes to.
 ///
@@ -39,7 +42,8 @@ pub fn choose<'a>(
 ) -> Result<&'a RepositoryBackup, Refusal> {
     let mut backups: Vec<&RepositoryBackup> = all.iter().collect();
     if request.backup == LATEST {
-        let has_files = |backup: &&RepositoryBackup| backup.copies.iter().any(|copy| is_requested(copy, request));
+        let has_files =
+            |backup: &&RepositoryBackup| backup.copies.iter().any(|copy| is_requested(backup, copy, request));
         if backups.iter().any(has_files) {
             backups.retain(has_files);
         }
@@ -50,7 +54,11 @@ pub fn choose<'a>(
     by_name(&backups, &request.backup)
 }
 
-fn is_requested(copy: &VolumeCopy, request: &RestoreRequest) -> bool {
+fn is_requested(backup: &RepositoryBackup, copy: &VolumeCopy, request: &RestoreRequest) -> bool {
+    // A backup after a release of another namespace only refers to earlier files, which may not suit its objects.
+    if backup.series == changes::SERIES && copy.backup != backup.name {
+        return false;
+    }
     match (&copy.bind, copy.claim.split_once('/')) {
         (Some(bind), _) => {
             let is_named = request.path.as_ref().is_none_or(|path| Path::new(path) == Path::new(&bind.path));
@@ -76,11 +84,15 @@ pub struct Selected {
     pub(super) claims: Vec<Arc<PersistentVolumeClaim>>,
     /// The other objects in the namespace; none if the request is for one claim or path.
     pub(super) objects: Vec<Object>,
+    /// The long-running workloads in the namespace, whatever the request is for.
+    pub(super) workloads: Vec<Object>,
     pub(super) volumes: BTreeMap<Str, Arc<PersistentVolume>>,
     /// The bind mounts, each with its copy if there is one.
     pub(super) binds: Vec<(Bind, Option<VolumeCopy>)>,
     /// The data of the namespace that no backup has.
     pub(super) left_out: Vec<String>,
+    /// The group of each volume and bind mount that was captured together with others.
+    pub(super) groups: BTreeMap<Str, Str>,
 }
 
 impl Selected {
@@ -99,15 +111,18 @@ impl Selected {
             namespace: namespace.ok_or_else(|| lacks(format!("namespace {wanted}")))?,
             claims: Vec::new(),
             objects: Vec::new(),
+            workloads: Vec::new(),
             volumes: BTreeMap::new(),
             binds: Vec::new(),
             left_out: Vec::new(),
+            groups: BTreeMap::new(),
         };
         all.retain(|object| {
             let key = object.key();
             key.kind == Kind::PersistentVolume || key.is_served() && key.object_namespace() == wanted
         });
-        let contents = Contents::of(&all, Extent::VolumesAndBinds, "").with_stopped_binds(backup);
+        let contents = Contents::of(&all, Extent::VolumesAndBinds, "").with_stopped_binds(backup).with_images(backup);
+        selected.groups = contents.group_names();
         for item in contents.items() {
             selected.binds.extend(item.bind().map(|bind| (bind.clone(), backup.copy_of(&item.name).cloned())));
         }
@@ -118,6 +133,9 @@ impl Selected {
                 object => selected.objects.push(object),
             }
         }
+        let is_workload =
+            |object: &&Object| matches!(object.kind(), Kind::Deployment | Kind::StatefulSet | Kind::CronJob);
+        selected.workloads = selected.objects.iter().filter(is_workload).cloned().collect();
         if let Some(path) = &request.path {
             selected.keep_only(None, Some(path));
             return if selected.binds.is_empty() {
@@ -152,6 +170,30 @@ impl Selected {
     /// Returns the name of the namespace that is written to.
     pub fn target(&self) -> &Str {
         &self.target
+    }
+
+    /// Returns the key of the Preview that the target namespace belongs to.
+    pub fn preview(&self) -> Option<Key> {
+        let project = self.namespace.meta().labels.get(PREVIEW_OF).filter(|_| !self.is_copy())?;
+        Some(PREVIEW.key(project, self.target.strip_prefix(&preview_namespace(project, ""))?))
+    }
+
+    /// Returns the images to restore, under the names that the target namespace looks for.
+    pub(super) fn images(&self) -> Vec<ImageCopy> {
+        let source = self.request.namespace.as_str();
+        let mut images = Vec::new();
+        if self.request.claim.is_some() || self.request.path.is_some() {
+            return images;
+        }
+        for image in self.backup.images.iter().filter(|image| image.namespace == source) {
+            let image = ImageCopy { namespace: self.target.clone(), ..image.clone() };
+            // A pinned name includes its namespace. Manifests spell it out, while Compose pods derive it from their own.
+            let pinned = image.name.parse().ok().and_then(|name| repinned_name(&name, source, &self.target));
+            let pinned = pinned.filter(|_| self.is_copy()).map(|name| Str::from(name.to_string()));
+            images.extend(pinned.map(|name| ImageCopy { name, ..image.clone() }));
+            images.push(image);
+        }
+        images
     }
 
     /// Returns whether the namespace is restored beside its original.

@@ -45,6 +45,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::dynamic::Dynamic;
 use steersman_domain::ports::Change;
+use steersman_domain::volume_copies::RESTORING;
 use steersman_domain::{Key, Kind, Object};
 
 /// The releases of a project that are kept, besides the one that runs.
@@ -96,6 +97,10 @@ impl Reconciler for Releases {
             return Outcome::default();
         };
         let release = Release::of(object);
+        // A restore is about to give it the status that it had.
+        if release.metadata.annotations.contains_key(RESTORING) {
+            return Outcome::default();
+        }
         if release.phase().is_final() {
             return clean_up(&release, snapshot);
         }

@@ -32,7 +32,9 @@ enum Refusal {
     Taken(String),
     #[error("a preview cannot have previews of its own")]
     Nested,
-    #[error("a namespace can have at most {MAX_PREVIEWS} previews: delete one of them")]
+    #[error(
+        "a namespace can have at most {MAX_PREVIEWS} previews, including those that are still being deleted: delete one, or wait"
+    )]
     TooMany,
 }
 
@@ -72,7 +74,10 @@ impl Reconciler for Previews {
         } else {
             return Vec::new();
         };
-        snapshot.dynamic_in(&PREVIEW, namespace).map(Object::key).chain(own).collect()
+        // When a preview's namespace is gone, another preview of the project can take its place.
+        let freed = own.as_ref().filter(|_| key.kind == Kind::Namespace).map(|own| Str::from(own.object_namespace()));
+        let waiting = freed.iter().flat_map(|project| snapshot.dynamic_in(&PREVIEW, project));
+        snapshot.dynamic_in(&PREVIEW, namespace).chain(waiting).map(Object::key).chain(own).collect()
     }
 
     fn all(&self, snapshot: &Snapshot) -> Vec<Key> {
@@ -132,9 +137,8 @@ fn provide(key: &Key, name: &str, snapshot: &Snapshot, outcome: &mut Outcome) ->
         return Ok(false);
     }
     let mut changed = Namespace::clone(namespace);
-    for (key, value) in labels.iter() {
-        changed.metadata.labels.insert(key.clone(), value.clone());
-    }
+    // A label that outlived its original could keep granting network access, or a weaker Pod Security level.
+    changed.metadata.labels = labels;
     match quota {
         Some(quota) => changed.metadata.annotations.insert(IMAGE_QUOTA, quota.clone()),
         None => changed.metadata.annotations.remove(IMAGE_QUOTA),
@@ -159,7 +163,12 @@ fn check_new(key: &Key, name: &str, project: &Namespace, snapshot: &Snapshot) ->
         let name = preview_namespace(&project.metadata.name, &preview.meta().name);
         (snapshot.get::<Namespace>("", &name).is_none(), preview.meta().creation_timestamp)
     });
-    if previews.iter().take(MAX_PREVIEWS).any(|preview| preview.key() == *key) { Ok(()) } else { Err(Refusal::TooMany) }
+    // The namespace of a deleted preview still holds pods and volumes until it is gone, which a finalizer can delay.
+    let deleted = snapshot.all::<Namespace>().filter_map(|namespace| preview_of(&namespace.metadata));
+    let deleted =
+        deleted.filter(|other| other.object_namespace() == key.object_namespace() && snapshot.object(other).is_none());
+    let places = MAX_PREVIEWS.saturating_sub(deleted.count());
+    if previews.iter().take(places).any(|preview| preview.key() == *key) { Ok(()) } else { Err(Refusal::TooMany) }
 }
 
 /// Keeps the copies equal to their originals, so that a revoked grant ends in the previews too.

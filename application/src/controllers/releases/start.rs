@@ -3,9 +3,8 @@
 use super::target::{Target, manifest_of};
 use super::{of_project, records};
 use crate::client::Write;
-use crate::releases::{Entry, Phase, Record, RecordName, Reference, Release, TooLarge, current};
+use crate::releases::{Entry, Phase, Record, RecordName, Release, TooLarge, current};
 use crate::snapshot::Snapshot;
-use std::collections::BTreeSet;
 use steersman_domain::object::DecodeError;
 
 /// The next step of a pending release.
@@ -41,7 +40,9 @@ pub(super) fn next_step(release: &Release, snapshot: &Snapshot) -> Result<Start,
         return Ok(Start::After(first.metadata.name.to_string()));
     }
     let mut writes = Vec::new();
-    let manifests = if let Some(number) = release.spec.rollback_to {
+    let manifests = if let Some(number) = release.spec.rollback_to
+        && !release.keeps_values()
+    {
         let manifests = of_rollback(number, &all, snapshot).ok_or(Refusal::NoSource(number))?;
         writes = records::save(&manifests, release, RecordName::Manifests, snapshot)?;
         manifests
@@ -64,13 +65,8 @@ pub(super) fn next_step(release: &Release, snapshot: &Snapshot) -> Result<Start,
 fn of_rollback(number: u64, all: &[Release], snapshot: &Snapshot) -> Option<Record> {
     let source = all.iter().find(|other| other.spec.number == number && other.phase() == Phase::Succeeded)?;
     let source = records::read(source, RecordName::Manifests, snapshot)?;
-    let objects: Vec<Entry> = source.state().map(|entry| Entry { stage: 0, ..entry.clone() }).collect();
-    let kept: BTreeSet<&Reference> = objects.iter().map(|entry| &entry.reference).collect();
     let running = current(all).and_then(|running| records::read(running, RecordName::Manifests, snapshot));
-    let running = running.unwrap_or_default();
-    let added = running.state().map(|entry| &entry.reference).filter(|reference| !kept.contains(reference));
-    let removed = added.cloned().collect();
-    Some(Record { objects, removed, routes: source.routes, changes: Vec::new() })
+    Some(source.for_rollback(&running.unwrap_or_default()))
 }
 
 /// Returns the present state of all objects that a release may change. It includes changes by hand since the last

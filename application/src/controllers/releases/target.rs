@@ -15,6 +15,7 @@ use std::sync::Arc;
 use steersman_domain::dynamic::Dynamic;
 use steersman_domain::object::DecodeError;
 use steersman_domain::views::decode_text;
+use steersman_domain::views::ingress::MAINTENANCE;
 use steersman_domain::{Job, Key, Kind, Object, ObjectMeta, Pod, REVISION_HASH, ReplicaSet, Service, StatefulSet, Str};
 
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -318,7 +319,7 @@ fn for_update(wanted: &Object, live: &Object) -> Object {
     let mut metadata = live.meta().clone();
     metadata.labels = wanted.meta().labels.clone();
     metadata.annotations = wanted.meta().annotations.clone();
-    for key in [REVISION, CHANGE_CAUSE] {
+    for key in [REVISION, CHANGE_CAUSE, MAINTENANCE] {
         match live.meta().annotations.get(key) {
             Some(value) => metadata.annotations.insert(key, value.clone()),
             None => metadata.annotations.remove(key),

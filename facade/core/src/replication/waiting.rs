@@ -38,6 +38,17 @@ fn absence(silent: &BTreeMap<MemberId, Peer>) -> String {
     )
 }
 
+/// Returns the advice for a server whose former peer runs without it. The server keeps waiting, because that address may
+/// instead belong to a reinstalled machine, and the remaining servers would then need this one for their majority.
+fn left_behind(Peer { name, address, .. }: &Peer) -> String {
+    format!(
+        "no leader elected: a server is running at {address}, where {name} used to be, but it is not in this server's \
+         cluster. If {name} was recovered or restored without this server, do not run `steer state recover` here, which \
+         would create a second cluster: stop this server, run `steer cluster add` on {name}, and join with an empty data \
+         directory. If that machine was reinstalled instead, start the remaining servers"
+    )
+}
+
 impl Wait<'_> {
     /// Waits until the server has caught up, or was removed from the cluster.
     pub(super) async fn until_ready(&self, local: &Peer) -> Result<(), GroupError> {
@@ -113,7 +124,9 @@ impl Wait<'_> {
         loop {
             self.clock.sleep(SEARCH_INTERVAL).await;
             let silent = self.member.find_others(self.hints).await;
-            let reason = if !silent.is_empty() {
+            let reason = if let Some(stranger) = self.member.strangers_among(&silent).await.first() {
+                left_behind(stranger)
+            } else if !silent.is_empty() {
                 absence(&silent)
             } else {
                 let blocker = self.member.leadership_blockers().await.remove(&self.member.id());

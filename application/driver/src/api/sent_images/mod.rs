@@ -4,12 +4,14 @@
 //! there before the upload completes. `command` defines the requests to nodes, `inventory` collects their image lists,
 //! and `upkeep` removes the images that are not `in_use`.
 
+mod backup;
 pub(crate) mod command;
 mod in_use;
 mod inventory;
 mod upkeep;
 
 use super::Api;
+pub(crate) use backup::{LocalImage, namespaces_with_images};
 use bytes::Bytes;
 use command::{Reply, SentCommand, WORK_TIMEOUT, read_reply, within};
 use inventory::ImageInventory;

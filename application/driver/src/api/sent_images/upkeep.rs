@@ -8,9 +8,11 @@ use crate::api::Api;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_application::client::{ApiError, Client as _};
 use steersman_application::image_sharing::sent::GRACE;
+use steersman_application::releases::preview_namespace;
 use steersman_domain::ports::Task;
-use steersman_domain::{Node, Str};
+use steersman_domain::{Key, Kind, Node, Str};
 
 /// The interval between rounds. Each round opens a stream to every trusted node and to some other nodes.
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -32,7 +34,7 @@ pub fn keep_up(api: Arc<Api>) -> Task {
     })
 }
 
-async fn namespaces_on(api: &Api, nodes: &[Arc<Node>]) -> BTreeSet<Str> {
+pub(super) async fn namespaces_on(api: &Api, nodes: &[Arc<Node>]) -> BTreeSet<Str> {
     let command = SentCommand::Namespaces;
     let mut asking = Vec::new();
     for node in nodes {
@@ -43,11 +45,19 @@ async fn namespaces_on(api: &Api, nodes: &[Arc<Node>]) -> BTreeSet<Str> {
 
 async fn visit(images: &NamespaceImages, nodes: &[Arc<Node>]) -> Reply<()> {
     let mut inventory = ImageInventory::query(&images.api, &images.namespace, nodes).await;
-    images.remove_unused(&mut inventory, GRACE).await?;
+    images.remove_unused(&mut inventory, if is_deleted_preview(images).await { Duration::ZERO } else { GRACE }).await?;
     let quota = images.quota().await?;
     let mut errors = Vec::new();
     for (source, image) in inventory.latest().into_values() {
         errors.extend(inventory.replicate(source, image, quota).await);
     }
     errors.pop().map_or(Ok(()), Err)
+}
+
+/// Returns whether the namespace was a preview's and is gone. Its images would otherwise count towards no quota for the
+/// rest of their grace period. Unlike other namespaces, a preview's exists before anything is uploaded to it.
+async fn is_deleted_preview(images: &NamespaceImages) -> bool {
+    let key = Key::cluster(Kind::Namespace, &images.namespace);
+    images.namespace.contains(&preview_namespace("", ""))
+        && matches!(images.api.get(&key).await, Err(ApiError::NotFound(_)))
 }

@@ -45,6 +45,15 @@ struct Attempts {
     remarks: Vec<String>,
 }
 
+/// The result of trying one step.
+enum Attempt {
+    Advanced,
+    /// The step failed or has to wait, and will be tried again.
+    Waiting,
+    /// The step failed for the last time, with this error.
+    Exhausted(String),
+}
+
 /// The task that works off a queue.
 #[derive(Clone, Debug)]
 pub struct Filler {
@@ -61,6 +70,20 @@ fn is_nested(fill: &Fill, pending: &[(Fill, FillStage)]) -> bool {
     others.any(|outer| {
         outer.node == inner.node && outer.path != inner.path && Path::new(&inner.path).starts_with(&outer.path)
     })
+}
+
+/// Returns the other entries that were captured together with `fill`, and have not replaced any files yet.
+fn group_peers<'a>(fill: &'a Fill, pending: &'a [(Fill, FillStage)]) -> impl Iterator<Item = &'a (Fill, FillStage)> {
+    pending.iter().filter(move |(other, stage)| {
+        let is_peer = fill.group.is_some() && other.group == fill.group && other.volume != fill.volume;
+        is_peer && matches!(stage, FillStage::IfMissing | FillStage::Staged | FillStage::Marked | FillStage::Unpacked)
+    })
+}
+
+/// Returns whether unpacked files have to wait for the rest of their group. A nested bind mount can only follow later.
+fn awaits_group(fill: &Fill, stage: FillStage, pending: &[(Fill, FillStage)]) -> bool {
+    stage == FillStage::Unpacked
+        && group_peers(fill, pending).any(|(peer, stage)| *stage != FillStage::Unpacked && !is_nested(peer, pending))
 }
 
 impl Filler {
@@ -91,10 +114,22 @@ impl Filler {
                 let mut has_advanced = false;
                 for (fill, stage) in &pending {
                     let own = attempts.entry(fill.volume.clone()).or_default();
-                    if own.failures < MAX_FAILURES {
-                        has_tried = true;
-                        let may_go_on = !self.fills.is_replaced(&fill.volume) && !is_nested(fill, &pending);
-                        has_advanced |= may_go_on && self.attempt(fill, *stage, own).await;
+                    if own.failures >= MAX_FAILURES {
+                        continue;
+                    }
+                    has_tried = true;
+                    let must_wait = is_nested(fill, &pending) || awaits_group(fill, *stage, &pending);
+                    if must_wait || self.fills.is_replaced(&fill.volume) {
+                        continue;
+                    }
+                    match self.attempt(fill, *stage, own).await {
+                        Attempt::Advanced => has_advanced = true,
+                        Attempt::Waiting => {}
+                        Attempt::Exhausted(error) => {
+                            for volume in self.give_up(fill, *stage, &error).await {
+                                attempts.entry(volume).or_default().failures = MAX_FAILURES;
+                            }
+                        }
                     }
                 }
                 match (has_tried, has_advanced) {
@@ -107,19 +142,35 @@ impl Filler {
         })
     }
 
-    /// Tries one step. Returns whether it has succeeded.
-    async fn attempt(&self, fill: &Fill, stage: FillStage, attempts: &mut Attempts) -> bool {
+    /// Ends a restore that keeps failing, and returns the other volumes of its group, which fail with it. They go first,
+    /// so that a crash cannot leave them to continue alone.
+    async fn give_up(&self, fill: &Fill, stage: FillStage, error: &str) -> Vec<Str> {
+        let steps = Steps { filler: self, fill };
+        let mut peers = Vec::new();
+        // Once this entry is past unpacking, so are all the others, and they are better off finishing.
+        if matches!(stage, FillStage::IfMissing | FillStage::Staged | FillStage::Marked) {
+            let cause = format!("it was saved together with {}, which cannot be restored", steps.title());
+            for (peer, stage) in group_peers(fill, &self.fills.queue.pending().await) {
+                Box::pin(Steps { filler: self, fill: peer }.give_up(*stage, &cause)).await;
+                peers.push(peer.volume.clone());
+            }
+        }
+        Box::pin(steps.give_up(stage, error)).await;
+        peers
+    }
+
+    /// Tries one step.
+    async fn attempt(&self, fill: &Fill, stage: FillStage, attempts: &mut Attempts) -> Attempt {
         let steps = Steps { filler: self, fill };
         let state = match Box::pin(steps.advance(stage, &mut attempts.remarks)).await {
-            Ok(()) => return true,
+            Ok(()) => return Attempt::Advanced,
             // The step belongs to the entry of an earlier request.
-            Err(_) if self.fills.is_replaced(&fill.volume) => return true,
+            Err(_) if self.fills.is_replaced(&fill.volume) => return Attempt::Advanced,
             Err(StepError::Api(error)) => format!("waiting: {error}"),
             Err(error) => {
                 attempts.failures += 1;
                 if attempts.failures == MAX_FAILURES {
-                    Box::pin(steps.give_up(stage, &error.to_string())).await;
-                    return false;
+                    return Attempt::Exhausted(error.to_string());
                 }
                 format!("failed: {error}")
             }
@@ -129,6 +180,6 @@ impl Filler {
             tracing::warn!(target: "steersman::backups", "restore of {}: {state}", steps.title());
             attempts.logged = state;
         }
-        false
+        Attempt::Waiting
     }
 }

@@ -11,7 +11,7 @@ mod reader;
 
 use super::view::View;
 use crate::gateway::variables::{self, Variables};
-use crate::gateway::{BackendTls, Entry, Filter, Options, Problem, Rule};
+use crate::gateway::{BackendTls, Entry, Filter, Options, Problem, Rule, maintenance};
 pub(super) use access::AuthUrl;
 use reader::{Ignored, PREFIX, Reader, header_text, number};
 pub(super) use reader::{flag, list};
@@ -91,6 +91,7 @@ impl Settings {
             reader.take_if(name, |value| value == usual);
         }
         let mut options = Options { rate_limits: rate_limits::read(&mut reader), ..Options::default() };
+        options.maintenance_page = maintenance::page_of(meta);
         entry.filters = filters::read(&mut reader, view, &mut options);
         let protocol = reader.take("backend-protocol", backend_protocol);
         options.names_protocol = protocol.is_some();

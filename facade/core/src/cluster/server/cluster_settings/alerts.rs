@@ -42,6 +42,13 @@ impl LocalSetting for Alerts {
         Ok(())
     }
 
+    fn failure(&self) -> Option<Lack> {
+        let failing = self.service.failing_webhooks();
+        let remedy = "Check that the receiver is running and has not revoked the webhook. If the URL has changed, update \
+                      --findings-webhook and restart the server.";
+        (!failing.is_empty()).then(|| Lack { cause: failing.join("; "), remedy: remedy.into() })
+    }
+
     /// A loopback address from the flags of another server may mean a receiver that only the other host has.
     async fn check(&self) -> Result<(), Lack> {
         if !self.own.webhooks.is_empty() {
