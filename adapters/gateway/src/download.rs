@@ -6,7 +6,7 @@ use crate::record::Record;
 use crate::streams::set_waiting;
 use crate::upload::{Polled, Stall};
 use bytes::Bytes;
-use http::header::CONTENT_TYPE;
+use http::header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderValue, Response, StatusCode};
 use hyper::body::{Body, Frame, SizeHint};
 use std::io;
@@ -41,6 +41,16 @@ impl ResponseBody {
             response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
             response.body_mut().text = Some(text.into());
         }
+        response
+    }
+
+    /// Returns the response for a route in maintenance mode. Caches must not keep it once the site is back.
+    pub(crate) fn maintenance(page: &str) -> Response<Self> {
+        let mut response = Self::text(StatusCode::SERVICE_UNAVAILABLE, page.to_owned());
+        let headers = response.headers_mut();
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8"));
+        headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        headers.insert(RETRY_AFTER, HeaderValue::from_static("60"));
         response
     }
 

@@ -253,6 +253,10 @@ async fn route(
         Selection::Challenge(text) => return Ok(ResponseBody::text(StatusCode::OK, text)),
         Selection::Rule { listener, found, options, canary } => (listener, found, options, canary),
     };
+    // The route's counters leave out these responses, or they would fail a release and raise alerts.
+    if let Some(page) = options.maintenance_page.as_ref().filter(|_| !found.matched().path.is_for_challenges()) {
+        return Ok(ResponseBody::maintenance(page));
+    }
     if let Some(record) = &mut record {
         let serving = canary.as_ref().map_or(&found.route, |canary| &canary.route);
         record.set_route(&serving.entry.source, &serving.data.counters);

@@ -24,6 +24,9 @@ pub struct Input {
     pub env_files: Vec<PathBuf>,
     /// The variables of the process, which precede those of `env_files`. `HOME` replaces `~` in paths.
     pub environment: BTreeMap<String, String>,
+    /// Selects the files for one deployment target. For example, with `production` the loader reads `.env.production`
+    /// and `compose.production.yaml` instead of `.env` and `compose.override.yaml`. Both are optional.
+    pub variant: Option<String>,
 }
 
 impl Input {

@@ -24,11 +24,11 @@ mod merge;
 mod node;
 mod reader;
 mod resolve;
-mod scalars;
+pub(crate) mod scalars;
 mod short_forms;
 #[cfg(test)]
 mod tests;
-mod words;
+pub(crate) mod words;
 mod yaml;
 
 use crate::input::{Files, Input};

@@ -5,6 +5,7 @@
 
 mod carried;
 mod databases;
+mod extension;
 mod lines;
 mod names;
 mod object;
@@ -16,6 +17,7 @@ mod policies;
 mod pull_secret;
 mod relations;
 mod report;
+mod schedules;
 mod shared;
 #[cfg(test)]
 mod tests;
@@ -31,7 +33,7 @@ pub use names::{
     project_selector,
 };
 pub use object::Object;
-pub use one_off::{ONE_OFF, one_off};
+pub use one_off::{InvalidCommand, ONE_OFF, OneOffCommand, one_off, one_off_template, split_command};
 pub use options::{Carry, EDITION, Edition, ImageCheck, Options, ServiceImage};
 use pod::{Pod, ProjectContext};
 pub use pull_secret::{PULL_SECRET_KEY, pull_secret_name};
@@ -104,6 +106,8 @@ pub fn translate(project: &Project, options: &Options, files: &dyn Files) -> Res
         options,
         disk: files,
         relations: Relations::of(project),
+        object_names: project.services.keys().map(|key| object_name(key)).collect(),
+        certificate_holders: extension::certificate_holders(project),
         files: file_objects.iter().map(|file| ((file.kind(), file.name()), file.manifest.to_string())).collect(),
     };
     objects.extend_from_slice(&file_objects);

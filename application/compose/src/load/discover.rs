@@ -34,7 +34,7 @@ pub(crate) struct Found {
 /// look in the parents of the directory.
 #[must_use]
 pub fn default_files(directory: &Path, files: &dyn Files) -> Vec<PathBuf> {
-    candidates(directory, files).into_iter().filter_map(|group| group.into_iter().next()).collect()
+    candidates(directory, None, files).into_iter().filter_map(|group| group.into_iter().next()).collect()
 }
 
 /// Returns whether the content of a file is a Compose file, possibly a faulty one, and not a manifest.
@@ -60,7 +60,7 @@ pub(crate) fn discover(input: &Input, reader: &mut Reader<'_>) -> Result<Found, 
     let directory = directory.unwrap_or_else(|| input.directory.clone());
     let mut variables = variables_in(&directory, input, &input.environment, reader)?;
     if paths.is_empty() {
-        paths = unnamed_files(&directory, &variables, reader);
+        paths = unnamed_files(&directory, input.variant.as_deref(), &variables, reader);
     }
     let Some(first) = paths.first().cloned() else {
         return Err(LoadError::NoFile { directory: directory.display().to_string() });
@@ -95,7 +95,11 @@ fn variables_in(
     let mut sources: Vec<Source> =
         input.env_files.iter().map(|file| Source::required(join(&input.directory, file))).collect();
     if sources.is_empty() {
-        sources.push(Source::dot_env(directory));
+        let mut default = Source::dot_env(directory);
+        if let Some(variant) = &input.variant {
+            default.path = directory.join(format!(".env.{variant}"));
+        }
+        sources.push(default);
     }
     let mut variables = reader.variables(&sources, &[outer])?;
     variables.extend(outer.clone());
@@ -103,13 +107,18 @@ fn variables_in(
 }
 
 /// Returns the Compose files of a command that names none.
-fn unnamed_files(directory: &Path, variables: &Variables, reader: &mut Reader<'_>) -> Vec<PathBuf> {
+fn unnamed_files(
+    directory: &Path,
+    variant: Option<&str>,
+    variables: &Variables,
+    reader: &mut Reader<'_>,
+) -> Vec<PathBuf> {
     if let Some(list) = non_empty(variables, "COMPOSE_FILE") {
         let separator = non_empty(variables, "COMPOSE_PATH_SEPARATOR").unwrap_or(":");
         return list.split(separator).map(|file| join(directory, file)).collect();
     }
     let mut paths = Vec::new();
-    for group in candidates(directory, reader.files) {
+    for group in candidates(directory, variant, reader.files) {
         let Some((used, others)) = group.split_first() else { continue };
         for ignored in others {
             let used = reader.show(used).to_string();
@@ -122,14 +131,15 @@ fn unnamed_files(directory: &Path, variables: &Variables, reader: &mut Reader<'_
 }
 
 /// Returns the files with the names of a Compose file, and if there is one, the files with the names of an override.
-fn candidates(directory: &Path, files: &dyn Files) -> Vec<Vec<PathBuf>> {
+fn candidates(directory: &Path, variant: Option<&str>, files: &dyn Files) -> Vec<Vec<PathBuf>> {
     // Only a readable file counts, since every name gives an error in a directory that the user may not enter.
     let mut main = FILE_NAMES.map(|name| directory.join(name)).to_vec();
     main.retain(|path| files.read(path).is_ok());
     if main.is_empty() {
         return Vec::new();
     }
-    let mut overrides = OVERRIDE_NAMES.map(|name| directory.join(name)).to_vec();
+    let variant = variant.unwrap_or("override");
+    let mut overrides = OVERRIDE_NAMES.map(|name| directory.join(name.replace("override", variant))).to_vec();
     overrides.retain(|path| !files.read(path).is_err_and(|error| error.kind() == ErrorKind::NotFound));
     vec![main, overrides]
 }

@@ -94,7 +94,7 @@ fn split_number(text: &str) -> Option<(f64, &str)> {
 }
 
 /// Parses a size. All units are powers of 1024, as in Docker.
-fn parse_bytes(text: &str) -> Option<u64> {
+pub(crate) fn parse_bytes(text: &str) -> Option<u64> {
     let (number, unit) = split_number(text)?;
     let power = match unit.trim_start().to_lowercase().as_str() {
         "" | "b" => 0,
@@ -108,7 +108,7 @@ fn parse_bytes(text: &str) -> Option<u64> {
     (bytes < i64::MAX as f64).then_some(bytes as u64)
 }
 
-fn parse_duration(text: &str) -> Option<Duration> {
+pub(crate) fn parse_duration(text: &str) -> Option<Duration> {
     if text == "0" {
         return Some(Duration::ZERO);
     }

@@ -23,8 +23,10 @@ impl Object {
         if let Some(fields) = manifest.as_object_mut() {
             fields.remove("status");
         }
-        if let Some(template) = manifest.pointer_mut("/spec/template") {
-            as_written(template);
+        for pointer in ["/spec/template", "/spec/jobTemplate/spec/template"] {
+            if let Some(template) = manifest.pointer_mut(pointer) {
+                as_written(template);
+            }
         }
         Self { place: place.clone(), manifest }
     }

@@ -1,7 +1,13 @@
-//! The further container of a service that `compose run` starts.
+//! Extra containers of a service that run one command, for `compose run` and for schedules.
 
 use super::names;
+use super::object::set_field;
+use super::pod::process::{literal, literals};
+use crate::load::words::{self, Words};
 use crate::model::{Healthcheck, Project, Restart, Service};
+use std::collections::BTreeMap;
+use steersman_domain::compose::{ALIASES, DEPENDS_ON, HEALTH_CHECK, KEEP_CONTAINERS, RESTART};
+use steersman_domain::{Container, EnvVar, PodTemplateSpec, RestartPolicy, Shared};
 
 /// On a Job created by `steer compose run`: the name of the Compose service.
 pub const ONE_OFF: &str = "steersman.io/one-off";
@@ -32,4 +38,88 @@ pub fn one_off(project: &Project, of: &str) -> Service {
 
 pub(super) fn is_one_off(service: &Service) -> bool {
     service.deploy.labels.contains_key(ONE_OFF)
+}
+
+/// How a one-off container differs from its service. The default changes nothing.
+#[derive(Clone, Debug, Default)]
+pub struct OneOffCommand {
+    /// Replaces the entrypoint. As in Docker, the service's own arguments are then dropped.
+    pub entrypoint: Option<Vec<String>>,
+    /// Replaces the service's `command`, unless it is empty.
+    pub arguments: Vec<String>,
+    /// Variables to add or override.
+    pub variables: BTreeMap<String, String>,
+    pub working_dir: Option<String>,
+    pub has_input: bool,
+    pub has_terminal: bool,
+}
+
+/// Returns the pod template for a Job called `name`, which runs a command with a service's image, variables, volumes
+/// and networks. The pod receives none of the service's traffic, and does not wait for its dependencies.
+#[must_use]
+pub fn one_off_template(service: &PodTemplateSpec, name: &str, command: &OneOffCommand) -> PodTemplateSpec {
+    let mut template = service.clone();
+    template.metadata.labels.insert(names::SERVICE_LABEL, name.into());
+    for annotation in [ALIASES, DEPENDS_ON, HEALTH_CHECK, KEEP_CONTAINERS, RESTART] {
+        template.metadata.annotations.remove(annotation);
+    }
+    template.spec.restart_policy = RestartPolicy::Never;
+    if let Some(container) = template.spec.containers.first_mut() {
+        *container = Shared::new(one_off_container(container, command));
+    }
+    template
+}
+
+fn one_off_container(service: &Container, command: &OneOffCommand) -> Container {
+    let mut container = service.clone();
+    container.ports.clear();
+    container.readiness_probe = None;
+    container.liveness_probe = None;
+    container.startup_probe = None;
+    if command.entrypoint.is_some() || !command.arguments.is_empty() {
+        container.args = literals(&command.arguments);
+    }
+    match command.entrypoint.as_deref() {
+        // Kubernetes has no empty entrypoint, so the command takes its place.
+        Some([]) => container.command = std::mem::take(&mut container.args),
+        Some(entrypoint) => container.command = literals(entrypoint),
+        None => {}
+    }
+    container.env.retain(|variable| !command.variables.contains_key(variable.name.as_str()));
+    for (name, value) in &command.variables {
+        container.env.push(EnvVar { name: name.into(), value: literal(value), ..EnvVar::default() });
+    }
+    if let Some(directory) = &command.working_dir {
+        container.working_dir = directory.into();
+    }
+    for (field, is_set) in
+        [("stdin", command.has_input), ("stdinOnce", command.has_input), ("tty", command.has_terminal)]
+    {
+        container.extra.remove(field);
+        if is_set {
+            set_field(&mut container.extra, field, true);
+        }
+    }
+    container
+}
+
+/// A command line that cannot be split into words.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum InvalidCommand {
+    #[error("the command has an unclosed quote, or ends with a backslash")]
+    Unclosed,
+    #[error("commands do not run in a shell, so `{0}` would not work: wrap the command in `sh -c '…'`")]
+    ShellOperator(char),
+}
+
+/// Splits a command line into words, by the rules for a service's `command`.
+///
+/// # Errors
+/// If a quote is not closed, or the line needs a shell.
+pub fn split_command(line: &str) -> Result<Vec<String>, InvalidCommand> {
+    match words::split(line).ok_or(InvalidCommand::Unclosed)? {
+        Words { operator: Some(operator), .. } => Err(InvalidCommand::ShellOperator(operator)),
+        Words { words, .. } => Ok(words),
+    }
 }

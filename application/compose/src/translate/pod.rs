@@ -7,11 +7,12 @@ mod image;
 mod mounts;
 mod network;
 mod ports;
-mod process;
+pub(super) mod process;
 mod resources;
 mod security;
 mod volumes;
 
+use super::extension::Schedule;
 use super::object::{named, set_field};
 use super::relations::Relations;
 use super::report::Report;
@@ -30,6 +31,10 @@ pub(super) struct ProjectContext<'a> {
     pub(super) options: &'a Options,
     pub(super) disk: &'a dyn Files,
     pub(super) relations: Relations<'a>,
+    /// The names of the services' workloads.
+    pub(super) object_names: BTreeSet<String>,
+    /// The service whose Ingress holds each hostname's certificate.
+    pub(super) certificate_holders: BTreeMap<String, &'a str>,
     /// The manifests of the Secrets and ConfigMaps, by kind and name.
     pub(super) files: BTreeMap<(&'a str, &'a str), String>,
 }
@@ -80,6 +85,7 @@ pub(super) struct Pod<'a> {
     public_ports: BTreeSet<(u16, Protocol)>,
     /// The time in which its health check has to pass.
     pub(super) healthy_within: Option<Duration>,
+    pub(super) schedules: Vec<Schedule>,
 }
 
 impl<'a> Pod<'a> {
@@ -116,6 +122,7 @@ impl<'a> Pod<'a> {
             published: Vec::new(),
             public_ports: BTreeSet::new(),
             healthy_within: None,
+            schedules: Vec::new(),
         };
         set_field(&mut pod.spec.extra, "automountServiceAccountToken", false);
         pod.add_image();
@@ -125,7 +132,7 @@ impl<'a> Pod<'a> {
         pod.add_resources();
         pod.add_mounts();
         pod.add_ports();
-        pod.add_host();
+        pod.add_extension();
         // The host name depends on the kind, which is known only now.
         pod.add_network();
         pod.objects.extend(policies::of_service(project, key, service, &pod.public_ports));
@@ -137,6 +144,11 @@ impl<'a> Pod<'a> {
     /// Returns whether another service waits for the completion of this one.
     pub(super) fn is_awaited(&self) -> bool {
         self.context.relations.awaited.contains(self.key)
+    }
+
+    /// Returns whether a service in the project has objects with this name.
+    pub(super) fn has_sibling_named(&self, name: &str) -> bool {
+        self.context.object_names.contains(name)
     }
 
     pub(super) fn kind(&self) -> Kind {

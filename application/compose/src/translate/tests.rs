@@ -367,6 +367,42 @@ fn the_extension_gives_a_host_name_with_https() {
 }
 
 #[test]
+fn services_share_host_names_by_path_and_one_of_them_holds_the_certificate() {
+    let shop = objects(
+        "services:
+  api: {image: api, x-steersman: {host: shop.example, port: 80, path: [/api, /ws], timeout: 2m, max_body_size: 20m}}
+  web: {image: web, x-steersman: {hosts: [shop.example, shop.localhost], port: 80, redirect_from: www.shop.example}}",
+    );
+    let api = shop.get("Ingress", "api");
+    assert_eq!(api["spec"]["rules"][0]["http"]["paths"][1]["path"], "/ws");
+    assert!(api["spec"]["tls"].is_null());
+    let annotation = |ingress: &str, name: &str| {
+        shop.get("Ingress", ingress)["metadata"]["annotations"][format!("nginx.ingress.kubernetes.io/{name}")].clone()
+    };
+    assert_eq!([annotation("api", "proxy-read-timeout"), annotation("api", "proxy-body-size")], ["120", "20971520"]);
+    let tls = json!([{"hosts": ["shop.example"], "secretName": "web-tls"}, {"hosts": ["shop.localhost"]}]);
+    assert_eq!(shop.get("Ingress", "web")["spec"]["tls"], tls);
+    assert_eq!(shop.get("Ingress", "web-redirect")["spec"]["rules"][0]["host"], "www.shop.example");
+    assert_eq!(annotation("web-redirect", "permanent-redirect"), "https://shop.example$request_uri");
+}
+
+#[test]
+fn a_schedule_runs_with_the_settings_of_its_service_but_gets_none_of_its_traffic() {
+    let shop = objects(&web("environment: {A: b}\n    ports: ['80:80']\n    healthcheck: {test: [CMD, up]}\n    \
+         x-steersman: {schedules: {tidy_up: {cron: '0 3 * * *', command: \"rake 'a b'\"}}}"));
+    let spec = &shop.get("CronJob", "web-tidy-up")["spec"];
+    assert_eq!([&spec["schedule"], &spec["concurrencyPolicy"]], ["0 3 * * *", "Forbid"]);
+    let template = &spec["jobTemplate"]["spec"]["template"];
+    let container = &template["spec"]["containers"][0];
+    assert_eq!(template["metadata"]["labels"]["app.kubernetes.io/name"], "web-tidy-up");
+    assert_eq!(
+        [&container["args"], &container["env"]],
+        [&json!(["rake", "a b"]), &json!([{"name": "A", "value": "b"}])]
+    );
+    assert!(container["ports"].is_null() && container["readinessProbe"].is_null(), "{container}");
+}
+
+#[test]
 fn a_port_on_one_address_gets_a_number_that_stays() {
     let port =
         || objects(&web("ports: ['127.0.0.1::8080']")).template("web")["spec"]["containers"][0]["ports"][0].clone();

@@ -3,7 +3,7 @@
 use super::object::{named, template_text};
 use super::pod::{Kind, Pod};
 use super::report::Report;
-use super::{Edition, Object, names, policies};
+use super::{Edition, Object, names, policies, schedules};
 use crate::model::{Condition, Restart, RestartCondition, Service, UpdateOrder};
 use std::collections::BTreeMap;
 use steersman_domain::compose::{DEPENDS_ON, KEEP_CONTAINERS, RESTART};
@@ -57,7 +57,8 @@ pub(super) fn objects(mut pods: Vec<Pod<'_>>, report: &mut Report) -> Vec<Object
             template: template_text(&template),
         };
         earlier.insert(pod.key, seen);
-        for mut object in pod.objects.into_iter().chain([workload]) {
+        let cron_jobs = schedules::cron_jobs(&pod, &template, report);
+        for mut object in pod.objects.into_iter().chain([workload]).chain(cron_jobs) {
             object.label(names::SERVICE_LABEL, &pod.name);
             objects.push(object);
         }

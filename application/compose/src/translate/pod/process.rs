@@ -100,7 +100,7 @@ pub(super) fn seconds(duration: Duration) -> i64 {
 }
 
 /// Escapes the dollar signs that a node would interpret: it expands `$(NAME)`, and turns `$$` into `$`.
-fn literal(text: &str) -> Str {
+pub(in crate::translate) fn literal(text: &str) -> Str {
     let mut escaped = String::with_capacity(text.len());
     let mut chars = text.chars().peekable();
     while let Some(char) = chars.next() {
@@ -112,6 +112,6 @@ fn literal(text: &str) -> Str {
     escaped.into()
 }
 
-fn literals(words: &[String]) -> Vec<Str> {
+pub(in crate::translate) fn literals(words: &[String]) -> Vec<Str> {
     words.iter().map(String::as_str).map(literal).collect()
 }

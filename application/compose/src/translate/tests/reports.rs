@@ -52,7 +52,15 @@ fn a_key_that_a_service_cannot_do_without_is_refused_with_its_line() {
         ("platform: windows/amd64", "for Linux"),
         ("x-steersman: {host: a.localhost}", "port is required"),
         ("x-steersman: {host: 'https://a.localhost', port: 80}", "is not a valid host name"),
-        ("x-steersman: {hosts: [a.localhost]}", "unknown field `hosts`"),
+        ("x-steersman: {hostname: a.localhost}", "unknown field `hostname`"),
+        ("x-steersman: {port: 80}", "host is required"),
+        ("x-steersman: {host: [], port: 80}", "host must list between 1 and 100 entries"),
+        ("x-steersman: {host: a.example, redirect_from: A.example, port: 80}", "would redirect to itself"),
+        ("x-steersman: {host: a.example, port: 80, path: '/api/*'}", "is not a path prefix"),
+        ("x-steersman: {host: a.example, port: 80, timeout: soon}", "is not a duration"),
+        ("x-steersman: {host: a.example, port: 80, max_body_size: big}", "is not a size"),
+        ("x-steersman: {schedules: {tidy: {cron: daily, command: a}}}", "schedule tidy is invalid"),
+        ("x-steersman: {schedules: {tidy: {cron: '@daily', command: a && b}}}", "sh -c"),
     ] {
         let refusal = translated(&web(keys), &[], &Options::default()).expect_err(keys).to_string();
         assert!(refusal.starts_with("compose.yaml:4: ") && refusal.contains(words), "{keys}: {refusal}");
