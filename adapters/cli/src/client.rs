@@ -1,6 +1,7 @@
 //! API client: HTTPS with credentials from a kubeconfig, and Kubernetes' wire protocol. It prints
 //! errors in the server's words. It knows paths and JSON, not kinds.
 
+mod announcement;
 mod connect;
 mod fallback;
 mod flags;
@@ -14,6 +15,7 @@ mod target;
 mod websocket;
 
 use crate::host;
+pub use announcement::announce_changes;
 use anyhow::Context as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -25,7 +27,7 @@ use futures_util::StreamExt as _;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, UPGRADE, USER_AGENT};
-use hyper::{HeaderMap, Request, Response};
+use hyper::{HeaderMap, Method, Request, Response};
 pub use kubeconfig::ContextId;
 pub(crate) use kubeconfig::{SERVERS as SERVERS_EXTENSION, user_fingerprint};
 use retries::{AttemptError, Attempts};
@@ -81,7 +83,9 @@ impl Api {
     pub fn new(flags: &ClientFlags) -> anyhow::Result<Self> {
         let access = kubeconfig::load(flags)?;
         let namespace = access.namespace.clone();
-        Ok(Self { expiry: access.expiry, ..Self::with_connectors(Connector::all(&access)?, namespace) })
+        let http =
+            HttpTransport { environment: access.environment.clone(), ..HttpTransport::new(Connector::all(&access)?) };
+        Ok(Self { expiry: access.expiry, ..Self::with_transport(http, namespace) })
     }
 
     /// Returns the `cluster` entry of the kubeconfig that the flags select, with its certificate inline.
@@ -100,8 +104,8 @@ impl Api {
         Ok(entry)
     }
 
-    fn with_connectors(connectors: Vec<Connector>, namespace: String) -> Self {
-        let http = Arc::new(HttpTransport::new(connectors));
+    fn with_transport(http: HttpTransport, namespace: String) -> Self {
+        let http = Arc::new(http);
         Self { client: ApiClient::new(http.clone(), namespace, host::local().clone()), http, expiry: None }
     }
 
@@ -146,11 +150,18 @@ struct HttpTransport {
     current_server: AtomicUsize,
     /// The warnings that were printed; `None` prints none.
     warned: Mutex<Option<BTreeSet<String>>>,
+    /// The name of the environment that selected the cluster.
+    environment: Option<String>,
 }
 
 impl HttpTransport {
     fn new(connectors: Vec<Connector>) -> Self {
-        Self { connectors, current_server: AtomicUsize::new(0), warned: Mutex::new(Some(BTreeSet::new())) }
+        Self {
+            connectors,
+            current_server: AtomicUsize::new(0),
+            warned: Mutex::new(Some(BTreeSet::new())),
+            environment: None,
+        }
     }
 
     fn connector(&self) -> &Connector {
@@ -168,6 +179,10 @@ impl HttpTransport {
         call: &ApiRequest,
         key: Option<IdempotencyKey>,
     ) -> Result<Response<Incoming>, AttemptError> {
+        if call.method != Method::GET {
+            let namespace = announcement::namespace_in(&call.path);
+            announcement::announce(self.server(), self.environment.as_deref(), namespace, &[]);
+        }
         let mut headers = HeaderMap::new();
         if let Some(key) = key {
             let value = key.to_string().parse().expect("the key consists of digits and letters");
@@ -230,6 +245,10 @@ impl HttpTransport {
 impl Transport for HttpTransport {
     fn server(&self) -> &str {
         &self.connector().server
+    }
+
+    fn announce(&self, namespace: &str, files: &[String]) {
+        announcement::announce(self.server(), self.environment.as_deref(), Some(namespace), files);
     }
 
     async fn send(&self, call: &ApiRequest) -> Result<Bytes, TransportError> {

@@ -1,7 +1,10 @@
 //! The Compose flags that `apply`, `deploy`, `delete`, `convert` and `up` share.
 
+use crate::client::ClientFlags;
 use clap::Args;
 use std::path::PathBuf;
+use steersman_projects::project::Project;
+use steersman_projects::releases::guard::confirm_change;
 use steersman_projects::sources::ComposeOptions;
 
 /// The flags that only Compose files use.
@@ -22,6 +25,26 @@ impl ComposeFlags {
     /// Returns the options for loading the project.
     pub fn options(&self) -> ComposeOptions {
         let ComposeFlags { profiles, env_files, with_registry_auth } = self.clone();
-        ComposeOptions { profiles, env_files, with_registry_auth }
+        ComposeOptions { profiles, env_files, with_registry_auth, environment: None }
+    }
+
+    /// Like [`Self::options`], with the files and variables of the environment that `client` selects.
+    pub(crate) fn options_for(&self, client: &ClientFlags) -> ComposeOptions {
+        ComposeOptions { environment: client.environment.clone(), ..self.options() }
+    }
+}
+
+/// The flag that lets a development command change a released project.
+#[derive(Debug, Clone, Copy, Default, Args)]
+pub(crate) struct ReleasedFlag {
+    /// Do not ask for confirmation before changing a Compose project that was released with `steer deploy`
+    #[arg(long, global = true, help_heading = "Compose")]
+    allow_released: bool,
+}
+
+impl ReleasedFlag {
+    /// Asks for confirmation if the project is released and the flag is not set. `effect` says what the command does.
+    pub(crate) async fn confirm(self, project: &Project, effect: &str) -> anyhow::Result<()> {
+        if self.allow_released { Ok(()) } else { confirm_change(project, effect).await }
     }
 }

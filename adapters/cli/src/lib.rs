@@ -22,6 +22,7 @@ pub mod compose_flags;
 pub mod container_streams;
 pub mod develop;
 pub mod dump;
+mod environments;
 pub mod errors;
 mod event_table;
 pub mod example;

@@ -38,6 +38,7 @@ pub struct Mcp {
 /// # Errors
 /// When the kubeconfig lacks the context, or the client does not speak the protocol.
 pub fn run(args: Mcp) -> anyhow::Result<()> {
+    anyhow::ensure!(args.client.environment.is_none(), "`steer mcp` does not support --environment: use --kubeconfig");
     let context = ContextId::of(&args.client)?;
     let runner = Runner::new(args.client.kubeconfig.clone(), context.name.clone())?;
     let client = ClientFlags { context: Some(context.name.clone()), ..args.client };

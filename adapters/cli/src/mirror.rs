@@ -23,7 +23,8 @@ impl Api {
     pub async fn mirror(flags: &ClientFlags) -> Option<Api> {
         let context = ContextId::of(flags).ok()?;
         let kubeconfig = Some(Recording::of(flags).ok()?.dir.join("kubeconfig"));
-        let api = Api::new(&ClientFlags { kubeconfig, context: None }).ok()?.with_namespace(context.namespace);
+        let api =
+            Api::new(&ClientFlags { kubeconfig, ..ClientFlags::default() }).ok()?.with_namespace(context.namespace);
         api.send(ApiRequest::get("/healthz")).await.is_ok().then_some(api)
     }
 

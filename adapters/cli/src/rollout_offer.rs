@@ -44,7 +44,7 @@ pub async fn offer_after_load(data_dir: &Path, loaded: &[Image]) {
 }
 
 async fn pods(kubeconfig: &Path) -> anyhow::Result<Vec<Arc<Pod>>> {
-    let api = Api::new(&ClientFlags { kubeconfig: Some(kubeconfig.to_owned()), context: None })?;
+    let api = Api::new(&ClientFlags::of_file(kubeconfig))?;
     Ok(api.list(&ApiRequest::get("/api/v1/pods")).await?.iter().map(typed::resource).collect())
 }
 

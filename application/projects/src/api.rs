@@ -65,6 +65,24 @@ impl ApiClient {
         self.transport.server()
     }
 
+    /// Lets the transport tell the user which namespace an operation is about to change, and from which files.
+    pub fn announce(&self, namespace: &str, files: &[String]) {
+        self.transport.announce(namespace, files);
+    }
+
+    /// Fails if the server is older than 0.1.5, and so would silently ignore `feature`.
+    pub(crate) async fn require_0_1_5(&self, feature: &str) -> anyhow::Result<()> {
+        let version = self.json(ApiRequest::get("/version")).await?;
+        let version = version.get("gitVersion").and_then(Value::as_str).unwrap_or_default();
+        let numbers = version.split_once("+steersman-").map_or("", |(_, own)| own).split(['.', '-']);
+        let numbers: Vec<u64> = numbers.map_while(|number| number.parse().ok()).collect();
+        anyhow::ensure!(
+            numbers[..] >= [0, 1, 5][..],
+            "{feature} needs Steersman 0.1.5 or later, but the server is {version}"
+        );
+        Ok(())
+    }
+
     /// Sends a request and returns the whole response body.
     pub(crate) async fn bytes(&self, call: &ApiRequest) -> anyhow::Result<Bytes> {
         self.transport.send(call).await.map_err(TransportError::into_cause)

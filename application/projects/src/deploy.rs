@@ -4,20 +4,23 @@
 //! of releases writes that plan, judges it and undoes it, so none of that depends on this process.
 
 mod changes;
+mod checkout;
 mod images;
-mod manifest;
+pub(crate) mod manifest;
+mod migrations;
 mod plan;
 mod preview;
 mod stages;
 mod variables;
 
 use crate::addresses::{Promise, verify_addresses};
-use crate::api::{ApiClient, Discovery};
+use crate::api::{ApiClient, ApiRequest, Discovery, has_status};
 use crate::apply::project;
 use crate::host::Host;
 use crate::images::{build, keep_builds};
+use crate::maintenance;
 use crate::ports::NodeImages;
-use crate::project::Project;
+use crate::project::{Project, path_of};
 use crate::releases::history::{History, Waivers, define_kinds, next_number};
 use crate::releases::progress::{follow, wait_for_earlier_releases};
 use crate::releases::scope::{named_namespace, project_of_folder};
@@ -28,12 +31,14 @@ pub use changes::Changes;
 pub use plan::Plan;
 use plan::Planner;
 use preview::Preview;
+use serde_json::json;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
-use steersman_application::releases::{Image, Release, Spec};
+use steersman_application::releases::{CHECKS_COMMITS, Image, Release, Spec, preview_namespace};
 use steersman_compose::namespace_of;
+use steersman_domain::{Kind, Namespace};
 
 const START_FIRST_HINT: &str = "if two copies of a service can share its volumes, which a database cannot, set \
                                 `deploy.update_config.order: start-first` to avoid the downtime";
@@ -60,6 +65,8 @@ pub struct DeployOptions {
     pub expires: Option<Duration>,
     /// The checks to waive.
     pub waivers: Waivers,
+    /// True to release a checkout that lacks the current release's commit.
+    pub allow_stale_checkout: bool,
 }
 
 impl Default for DeployOptions {
@@ -75,6 +82,7 @@ impl Default for DeployOptions {
             preview: None,
             expires: None,
             waivers: Waivers::default(),
+            allow_stale_checkout: false,
         }
     }
 }
@@ -136,7 +144,7 @@ pub async fn deploy(
     let commit = api.host.workspace.commit(options.folder(&api.host)).await;
     // A plan holds only for the state from which it was made, so a client that loses its turn makes another one.
     let (release, plan) = loop {
-        let (plan, earlier) = candidate.plan().await?;
+        let (plan, earlier) = candidate.plan(options).await?;
         let spec = Spec {
             project: candidate.project.clone(),
             number: next_number(&earlier),
@@ -146,7 +154,8 @@ pub async fn deploy(
             observe_seconds: if plan.changes.is_empty() { 0 } else { options.observe.as_secs() },
             ..Spec::default()
         };
-        if let Some(release) = candidate.history().create(&spec, &options.waivers).await? {
+        let flags: &[&str] = if checkout::is_enforced(&earlier) { &[CHECKS_COMMITS] } else { &[] };
+        if let Some(release) = candidate.history().create_with_flags(&spec, &options.waivers, flags).await? {
             break (release, plan);
         }
     };
@@ -164,6 +173,7 @@ pub async fn deploy(
     let mut interrupt = pin!(interrupt);
     let (result, ()) = tokio::join!(biased; follow(history, &release, &mut interrupt), pruning);
     result?;
+    maintenance::note_if_on(history, &plan.record).await;
     let promise = if options.waivers.no_site_checks { Promise::None } else { Promise::Reachable };
     tokio::select! {
         biased;
@@ -182,8 +192,23 @@ pub async fn deploy(
 /// # Errors
 /// When a file has a mistake, a build fails, or the cluster refuses an object.
 pub async fn plan(api: &ApiClient, store: &dyn NodeImages, options: &DeployOptions) -> anyhow::Result<Plan> {
-    let (plan, _) = Box::pin(Candidate::prepare(api, store, options)).await?.plan().await?;
+    let (plan, _) = Box::pin(Candidate::prepare(api, store, options)).await?.plan(options).await?;
     Ok(plan)
+}
+
+/// Creates an environment's namespace if it is missing. A user whose grant covers only that namespace may not even look.
+async fn create_namespace(api: &ApiClient, name: &str) -> anyhow::Result<()> {
+    let collection = path_of(Kind::Namespace, None);
+    match api.json(ApiRequest::get(format!("{collection}/{name}"))).await {
+        Err(error) if has_status(&error, 404) => {}
+        _ => return Ok(()),
+    }
+    let mut namespace = Namespace::default();
+    namespace.metadata.name = name.into();
+    match api.json(ApiRequest::post(collection, &json!(namespace)).idempotent()).await {
+        Err(error) if !has_status(&error, 409) => Err(error.context(format!("cannot create the namespace {name}"))),
+        _ => Ok(()),
+    }
 }
 
 /// A project that has been loaded and built, and is ready to be planned.
@@ -202,11 +227,18 @@ struct Candidate<'a> {
 impl<'a> Candidate<'a> {
     async fn prepare(api: &'a ApiClient, store: &'a dyn NodeImages, options: &DeployOptions) -> anyhow::Result<Self> {
         let host = &api.host;
+        let environment = options.compose.environment.as_ref();
         let requested = named_namespace(api, options.namespace.as_deref());
         let mut sources =
             Sources::read(host, &options.files, options.recursive, &options.compose, requested.as_deref())?;
         let project = options.project_name(host, &sources)?;
         let mut namespace = options.namespace(&sources, api)?;
+        let shown = options.preview.as_ref().map_or(namespace.clone(), |name| preview_namespace(&namespace, name));
+        api.announce(&shown, &sources.file_names(host, &options.files));
+        checkout::warn_of_override_file(host, options, &sources);
+        if environment.is_some_and(|environment| environment.namespace == namespace) {
+            create_namespace(api, &namespace).await?;
+        }
         define_kinds(api, &namespace).await?;
         let discovery = Discovery::load(api).await?;
         sources.take_adjacent(host, &discovery, &namespace);
@@ -233,13 +265,14 @@ impl<'a> Candidate<'a> {
     }
 
     /// Waits until no other release is in progress. Returns the plan, and the releases that it follows.
-    async fn plan(&mut self) -> anyhow::Result<(Plan, Vec<Release>)> {
+    async fn plan(&mut self, options: &DeployOptions) -> anyhow::Result<(Plan, Vec<Release>)> {
         let api = self.api;
         let history = History { api, namespace: &self.namespace, project: &self.project };
         let planner =
             Planner { api, discovery: &self.discovery, images: self.store, history, preview: self.preview.as_ref() };
         loop {
             let earlier = wait_for_earlier_releases(history).await?;
+            checkout::check_commit(&api.host, options, &earlier).await?;
             Box::pin(keep_builds(&api.host, &mut self.sources, self.store)).await?;
             if let Some(plan) = Box::pin(planner.plan(&mut self.sources, &earlier)).await? {
                 return Ok((plan, earlier));

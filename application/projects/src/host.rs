@@ -90,6 +90,12 @@ impl Host {
         self.workspace.file_kind(path).is_ok_and(|kind| kind == FileKind::File)
     }
 
+    /// Returns a path for messages: relative to the working directory if it lies within it.
+    pub(crate) fn relative(&self, path: &Path) -> String {
+        let current = self.workspace.current_dir().unwrap_or_default();
+        path.strip_prefix(current).unwrap_or(path).display().to_string()
+    }
+
     /// Makes a path absolute without resolving links.
     pub(crate) fn absolute(&self, path: &Path) -> io::Result<PathBuf> {
         let full = if path.is_absolute() { path.to_owned() } else { self.workspace.current_dir()?.join(path) };

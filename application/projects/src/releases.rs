@@ -1,14 +1,18 @@
-//! A project's releases: their `history`, the `progress` of a running one, the `diff` between two, and `rollback`.
+//! A project's releases: their `history`, the `progress` of a running one, the `diff` between two, and `rollback`
+//! with its `kept_values`. `guard` protects a released project from development commands, and `one_off` runs a command in it.
 
 pub(crate) mod diff;
+pub mod guard;
 pub mod history;
+mod kept_values;
+pub mod one_off;
 pub(crate) mod progress;
 mod rollback;
 pub mod scope;
 
 use anyhow::{Context as _, bail};
 use history::History;
-pub use rollback::{RollbackOptions, rollback};
+pub use rollback::{RollbackOptions, SecretChoice, rollback};
 use steersman_application::releases::{Release, current};
 
 /// The reminder that goes with every rollback.

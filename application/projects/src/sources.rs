@@ -4,6 +4,7 @@ mod adjacent;
 mod registry_auth;
 
 use crate::api::Discovery;
+use crate::environment::Environment;
 use crate::files::{self, Document};
 use crate::host::Host;
 use crate::shell::shell_quote;
@@ -27,16 +28,21 @@ pub struct ComposeOptions {
     pub env_files: Vec<PathBuf>,
     /// True to copy the workspace's registry credentials into a pull secret for the project.
     pub with_registry_auth: bool,
+    /// The environment whose files and variables to use.
+    pub environment: Option<Environment>,
 }
 
 impl ComposeOptions {
-    /// Fails if any option is set. Call it when there is no Compose file.
+    /// Fails if an option is set that only a Compose file can use. Call it when there is no Compose file.
     pub fn refuse(&self) -> anyhow::Result<()> {
         ensure!(
             !self.with_registry_auth,
             "--with-registry-auth applies only to Compose files: manifests have imagePullSecrets"
         );
-        ensure!(*self == Self::default(), "--profile and --env-file apply only to Compose files: specify one with -f");
+        ensure!(
+            self.profiles.is_empty() && self.env_files.is_empty(),
+            "--profile and --env-file apply only to Compose files: specify one with -f"
+        );
         Ok(())
     }
 }
@@ -183,6 +189,29 @@ impl Sources {
         self.manifests.splice(0..0, served);
     }
 
+    /// Returns the namespaces that the objects go to, for the user. `default` is for manifests that name none.
+    pub fn namespace(&self, default: &str) -> String {
+        let mut namespaces = BTreeSet::from_iter(self.compose.iter().map(|it| it.translation.namespace.clone()));
+        for document in self.manifests.iter().filter(|document| files::object_kind(&document.object).1 != "Namespace") {
+            let own = crate::typed::metadata(&document.object).namespace;
+            namespaces.insert(if own.is_empty() { default.to_owned() } else { own.to_string() });
+        }
+        if namespaces.is_empty() { default.to_owned() } else { Vec::from_iter(namespaces).join(" ") }
+    }
+
+    /// Returns the names of the files that were read, for the user.
+    pub fn file_names(&self, host: &Host, given: &[PathBuf]) -> Vec<String> {
+        let Some(compose) = &self.compose else { return given.iter().map(|path| host.relative(path)).collect() };
+        let mut names = file_names(host, &compose.project);
+        let named = given.iter().map(PathBuf::as_path).filter(|path| !is_project(host, path));
+        for name in named.chain(self.adjacent.paths()).map(|path| host.relative(path)) {
+            if !names.contains(&name) {
+                names.push(name);
+            }
+        }
+        names
+    }
+
     /// Returns the objects of the project, and then the manifests.
     pub fn documents(&self) -> Vec<Document> {
         let mut documents = self.compose.as_ref().map(Compose::documents).unwrap_or_default();
@@ -267,6 +296,11 @@ impl Compose {
     }
 }
 
+/// Returns the names of the Compose files and variable files that a project was loaded from, for the user.
+pub fn file_names(host: &Host, project: &Project) -> Vec<String> {
+    project.files.iter().map(|path| host.relative(path)).collect()
+}
+
 /// Returns the input of the loader for a working directory, with the workspace's environment variables.
 pub fn input_in(host: &Host, current: &Path, profiles: &[String], env_files: &[PathBuf]) -> Input {
     let mut input = Input::new(current);
@@ -343,11 +377,20 @@ impl ProjectSources {
     pub fn load(self, options: &ComposeOptions, namespace: Option<&str>) -> anyhow::Result<Option<Compose>> {
         if self.files.is_empty() {
             options.refuse()?;
+            if let Some(environment) = options.environment.as_ref().filter(|it| !it.variables.is_empty()) {
+                let name = &environment.name;
+                self.disk
+                    .host
+                    .note(format!("Warning: the variables of environment {name} apply only to Compose files"));
+            }
             return Ok(None);
         }
         let host = &self.disk.host;
         let current = host.workspace.current_dir().context("cannot find the current directory")?;
         let mut input = input_in(host, &current, &options.profiles, &options.env_files);
+        if let Some(environment) = &options.environment {
+            environment.apply_to(&mut input);
+        }
         match self.only_directory {
             // The loader then chooses the files as `docker compose` does there, also by `COMPOSE_FILE`.
             Some(directory) => input.directory = directory,

@@ -116,7 +116,7 @@ fn parse_heartbeat(text: &str) -> Result<Duration, String> {
 pub fn run(simulate: Simulate) -> anyhow::Result<()> {
     let mut manifests =
         if simulate.files.is_empty() { Vec::new() } else { dump::documents(&simulate.files, simulate.recursive)? };
-    let is_named = simulate.client.kubeconfig.is_some() || simulate.client.context.is_some();
+    let is_named = simulate.client.is_set();
     ensure!(simulate.from_cluster || !is_named, "--kubeconfig and --context need --from-cluster");
     if simulate.from_cluster {
         manifests.extend(steersman_cli::run_client(import::fetch(&simulate.client))?);

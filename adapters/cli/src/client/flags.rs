@@ -1,7 +1,9 @@
 //! Flags that the commands of the client share.
 
-use clap::Args;
+use crate::environments;
+use clap::{ArgMatches, Args, Command, FromArgMatches};
 use std::path::PathBuf;
+use steersman_projects::Environment;
 
 /// Flags that select the cluster.
 #[derive(Debug, Clone, Default, Args)]
@@ -13,24 +15,72 @@ pub struct ClientFlags {
     /// Kubeconfig context to use. Default: the current context
     #[arg(long, value_name = "NAME", help_heading = "Cluster")]
     pub context: Option<String>,
+    /// Use the cluster, namespace and variables of this environment in the project's steersman-environments.toml
+    #[arg(short, long, value_name = "NAME", value_parser = environments::find, help_heading = "Cluster")]
+    pub environment: Option<Environment>,
 }
 
 impl ClientFlags {
+    /// Returns the flags that select a kubeconfig file's current context.
+    pub fn of_file(kubeconfig: impl Into<PathBuf>) -> Self {
+        ClientFlags { kubeconfig: Some(kubeconfig.into()), ..Self::default() }
+    }
+
+    /// Returns whether any of the flags is set.
+    pub fn is_set(&self) -> bool {
+        self.kubeconfig.is_some() || self.context.is_some() || self.environment.is_some()
+    }
+
+    /// Returns the selected environment's namespace.
+    pub(crate) fn environment_namespace(&self) -> Option<String> {
+        self.environment.as_ref().map(|environment| environment.namespace.clone())
+    }
+
     /// Returns whether no kubeconfig is named, so that this process reads `~/.kube/config`.
     pub fn falls_back(&self) -> bool {
         let is_named = self.kubeconfig.is_some() || std::env::var_os("KUBECONFIG").is_some_and(|list| !list.is_empty());
-        !is_named && super::fallback::chosen().is_some()
+        !is_named && self.environment.is_none() && super::fallback::chosen().is_some()
     }
 }
 
-/// Flag that selects the namespace.
-#[derive(Debug, Clone, Default, Args)]
+/// Flags that select the cluster and the namespace.
+#[derive(Debug, Clone, Default)]
 pub struct Target {
-    #[command(flatten)]
     pub client: ClientFlags,
-    /// Namespace to use. Default: the kubeconfig context's namespace
-    #[arg(short, long, value_name = "NAME", help_heading = "Cluster")]
+    /// The value of `--namespace`, or else the environment's namespace. Either one keeps a command from looking anywhere
+    /// else, such as in the namespace that is named after the project.
     pub namespace: Option<String>,
+}
+
+#[derive(Args)]
+struct WrittenTarget {
+    #[command(flatten)]
+    client: ClientFlags,
+    /// Namespace to use. Default: the environment's namespace, or the kubeconfig context's
+    #[arg(short, long, value_name = "NAME", help_heading = "Cluster")]
+    namespace: Option<String>,
+}
+
+impl FromArgMatches for Target {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let WrittenTarget { client, namespace } = WrittenTarget::from_arg_matches(matches)?;
+        Ok(Target { namespace: namespace.or_else(|| client.environment_namespace()), client })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+impl Args for Target {
+    fn augment_args(command: Command) -> Command {
+        WrittenTarget::augment_args(command)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        WrittenTarget::augment_args_for_update(command)
+    }
 }
 
 /// Flags that select one namespace or all.
@@ -39,7 +89,7 @@ pub struct ScopeFlags {
     #[command(flatten)]
     pub target: Target,
     /// Use all namespaces
-    #[arg(short = 'A', long, conflicts_with = "namespace", help_heading = "Cluster")]
+    #[arg(short = 'A', long, conflicts_with_all = ["namespace", "environment"], help_heading = "Cluster")]
     pub(crate) all_namespaces: bool,
 }
 

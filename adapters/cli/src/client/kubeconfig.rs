@@ -3,6 +3,8 @@
 
 mod identity;
 
+mod environment;
+
 use super::fallback;
 use super::flags::ClientFlags;
 use super::impersonation::Impersonation;
@@ -40,6 +42,8 @@ pub(super) struct ResolvedConfig {
     /// The cluster's settings for a credential plugin.
     pub(super) plugin_config: Option<serde_json::Value>,
     pub(super) namespace: String,
+    /// The name of the environment that selected the cluster.
+    pub(super) environment: Option<String>,
 }
 
 impl std::fmt::Debug for ResolvedConfig {
@@ -194,11 +198,16 @@ pub(crate) fn user_fingerprint(flags: &ClientFlags) -> anyhow::Result<u64> {
 pub(super) fn load(flags: &ClientFlags) -> anyhow::Result<ResolvedConfig> {
     let (file, source) = merged(flags)?;
     let access = file.resolve(flags.context.as_deref()).with_context(|| format!("in the kubeconfig {source}"))?;
-    Ok(ResolvedConfig { source, ..access })
+    let namespace = flags.environment_namespace().unwrap_or_else(|| access.namespace.clone());
+    let environment = flags.environment.as_ref().map(|environment| environment.name.clone());
+    Ok(ResolvedConfig { source, namespace, environment, ..access })
 }
 
 /// Returns the selected files as one, and their names.
 fn merged(flags: &ClientFlags) -> anyhow::Result<(File, String)> {
+    if let Some(environment) = &flags.environment {
+        return environment::credentials(flags, environment);
+    }
     let paths = match &flags.kubeconfig {
         Some(path) => vec![path.clone()],
         None => match std::env::var_os("KUBECONFIG").filter(|list| !list.is_empty()) {

@@ -49,7 +49,7 @@ pub(crate) fn test_response(code: u16, body: &str) -> TestResponse {
 }
 
 pub(super) fn api(access: kubeconfig::ResolvedConfig) -> Api {
-    Api::with_connectors(Connector::all(&access).expect("good access"), "default".to_owned())
+    Api::with_transport(super::HttpTransport::new(Connector::all(&access).expect("good access")), "default".to_owned())
 }
 
 /// Returns a client without TLS.

@@ -141,7 +141,7 @@ async fn requests_and_websockets_impersonate_the_user_of_the_kubeconfig() {
     let dir = tempfile::tempdir().expect("a folder");
     let path = dir.path().join("kubeconfig");
     std::fs::write(&path, text.to_string()).expect("written");
-    let api = Api::new(&ClientFlags { kubeconfig: Some(path), context: None }).expect("a good kubeconfig");
+    let api = Api::new(&ClientFlags::of_file(path)).expect("a good kubeconfig");
     let expected = [
         "impersonate-extra-example.com%2fteam: a",
         "impersonate-extra-example.com%2fteam: b",

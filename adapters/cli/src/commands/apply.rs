@@ -2,7 +2,7 @@
 //! apply. An annotation keeps the last manifest, so that the next apply can detect removed fields.
 
 use crate::client::{Api, ApiClient, ClientFlags, TargetFlags};
-use crate::compose_flags::ComposeFlags;
+use crate::compose_flags::{ComposeFlags, ReleasedFlag};
 use crate::develop::{self, watch_project};
 use crate::host;
 use anyhow::bail;
@@ -14,6 +14,7 @@ use steersman_projects::apply::{ApplyOptions, FieldValidation};
 use steersman_projects::follow::Source;
 use steersman_projects::images::find_images;
 use steersman_projects::ports::NodeImages;
+use steersman_projects::project::Project;
 use steersman_projects::sources::Sources;
 use steersman_projects::watchdog::OnStall;
 
@@ -34,6 +35,8 @@ pub struct Apply {
     timeout: Option<Duration>,
     #[command(flatten)]
     compose: ComposeFlags,
+    #[command(flatten)]
+    released: ReleasedFlag,
     /// Keep running and stream service logs. Syncs, restarts or rebuilds services according to their `develop` sections
     #[arg(long, conflicts_with_all = ["dry_run", "wait"], help_heading = "Compose")]
     watch: bool,
@@ -96,12 +99,22 @@ enum Validate {
 /// The error itself when there is one, else the number of errors, each already printed.
 pub async fn run(apply: Apply, images: &dyn NodeImages) -> anyhow::Result<()> {
     let requested = apply.target.namespace.as_deref();
-    let mut sources =
-        Sources::read(host::local(), &apply.files.files, apply.files.recursive, &apply.compose.options(), requested)?;
+    let options = apply.compose.options_for(apply.client());
+    let mut sources = Sources::read(host::local(), &apply.files.files, apply.files.recursive, &options, requested)?;
     if let Some(compose) = &sources.compose {
         compose.note_devices();
     }
     let api = Api::new(&apply.target.client)?;
+    if !apply.how.dry_run {
+        api.announce(
+            &sources.namespace(&apply.target.namespace(&api.namespace)),
+            &sources.file_names(&api.host, &apply.files.files),
+        );
+        if let Some(compose) = &sources.compose {
+            let effect = "`steer apply` replaces its services with those in your local files, outside any release";
+            apply.released.confirm(&Project::of(&api, compose), effect).await?;
+        }
+    }
     let watcher = if apply.how.dry_run {
         find_images(&mut sources, images).await;
         None

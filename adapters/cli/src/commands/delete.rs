@@ -2,7 +2,7 @@
 //! gone.
 
 use crate::client::{self, Api, ApiRequest, Discovery, Resource, Scope, ScopeFlags, Select, has_status};
-use crate::compose_flags::ComposeFlags;
+use crate::compose_flags::{ComposeFlags, ReleasedFlag};
 use crate::local::shell_quote;
 use crate::{lookup, out};
 use anyhow::bail;
@@ -41,6 +41,8 @@ pub struct Delete {
     how: DeleteFlags,
     #[command(flatten)]
     compose: ComposeFlags,
+    #[command(flatten)]
+    released: ReleasedFlag,
 }
 
 impl Delete {
@@ -213,8 +215,16 @@ async fn select_by_args(delete: &Delete, api: &Api, discovery: &Discovery) -> an
 /// Reads the files. As with `docker compose down`, the volumes of a project stay.
 async fn sources(delete: &Delete, api: &Api) -> anyhow::Result<Sources> {
     let namespace = delete.scope.target.namespace.as_deref();
-    let mut sources = Sources::read(&api.host, &delete.files, delete.recursive, &delete.compose.options(), namespace)?;
+    let options = delete.compose.options_for(&delete.scope.target.client);
+    let mut sources = Sources::read(&api.host, &delete.files, delete.recursive, &options, namespace)?;
+    api.announce(
+        &sources.namespace(namespace.unwrap_or(&api.namespace)),
+        &sources.file_names(&api.host, &delete.files),
+    );
     if let Some(compose) = &mut sources.compose {
+        if !delete.how.dry_run {
+            delete.released.confirm(&Project::of(api, compose), "`steer delete` removes its services").await?;
+        }
         // A user who may not read Secrets can still delete a project without any.
         if compose.keep_registry_auth(api).await.is_ok() {
             compose.translate()?;

@@ -37,6 +37,9 @@ pub struct Deploy {
     /// Judge the release by its pods alone: send no test requests, and ignore routing errors and failed requests
     #[arg(long)]
     no_site_checks: bool,
+    /// Deploy even if the git checkout does not contain the current release's commit
+    #[arg(long)]
+    allow_stale_checkout: bool,
     /// Deploy a preview with this name. A preview gets its own namespace, hostnames and empty volumes
     #[arg(long, value_name = "NAME", help_heading = "Previews")]
     preview: Option<String>,
@@ -65,13 +68,14 @@ pub async fn run(deploy: Deploy, images: &dyn NodeImages) -> anyhow::Result<()> 
     let options = DeployOptions {
         files: deploy.files,
         recursive: deploy.recursive,
-        compose: deploy.compose.options(),
+        compose: deploy.compose.options_for(&deploy.target.client),
         project: deploy.project,
         namespace: deploy.target.namespace,
         timeout: deploy.timeout,
         observe: deploy.observe,
         preview: deploy.preview,
         expires: deploy.expires,
+        allow_stale_checkout: deploy.allow_stale_checkout,
         waivers: Waivers { dropped_hosts: deploy.drop_host, no_site_checks: deploy.no_site_checks },
     };
     steersman_projects::deploy(&api, images, &options, host::ctrl_c()).await

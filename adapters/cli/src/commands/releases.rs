@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use steersman_application::releases::{Phase, Release, current};
 use steersman_projects::releases::history::{History, Waivers, author, decode, list_json};
-use steersman_projects::releases::{self, DATA_NOTE, RollbackOptions, scope};
+use steersman_projects::releases::{self, DATA_NOTE, RollbackOptions, SecretChoice, scope};
 use steersman_projects::rollback;
 
 /// The flags that select a project.
@@ -53,6 +53,21 @@ pub struct Rollback {
     /// Skip the test requests that are sent to sites before they receive traffic
     #[arg(long)]
     no_site_checks: bool,
+    /// Keep the current values of Secrets, and of variables that look like passwords, tokens or keys
+    #[arg(long)]
+    keep_secrets: bool,
+    /// Restore the release's old secrets without asking. This is the default if there is no terminal
+    #[arg(long, conflicts_with = "keep_secrets")]
+    restore_secrets: bool,
+    /// Keep this variable's current value; can be repeated
+    #[arg(long, value_name = "NAME")]
+    keep_variable: Vec<String>,
+    /// How long to watch the rollback after its pods are ready. Default: 30s if it restores old secrets, otherwise 0
+    #[arg(long, value_name = "SPAN", value_parser = steersman_domain::spans::read)]
+    observe: Option<Duration>,
+    /// Show what the rollback would change, without changing anything
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     place: ProjectFlags,
 }
@@ -146,5 +161,19 @@ pub async fn roll_back(args: Rollback) -> anyhow::Result<()> {
     let project = &scope::project(api, namespace, args.place.project.as_deref()).await?;
     let history = History { api, namespace, project };
     let waivers = Waivers { no_site_checks: args.no_site_checks, ..Waivers::default() };
-    rollback(history, &RollbackOptions { number: args.number, timeout: args.timeout, waivers }, host::ctrl_c()).await
+    let secrets = match (args.keep_secrets, args.restore_secrets) {
+        (true, _) => SecretChoice::Keep,
+        (_, true) => SecretChoice::Restore,
+        _ => SecretChoice::Ask,
+    };
+    let options = RollbackOptions {
+        number: args.number,
+        timeout: args.timeout,
+        waivers,
+        secrets,
+        kept_variables: args.keep_variable,
+        observe: args.observe,
+        dry_run: args.dry_run,
+    };
+    rollback(history, &options, host::ctrl_c()).await
 }

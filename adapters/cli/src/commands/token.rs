@@ -53,7 +53,7 @@ impl Create {
             bail!("--ttl 0 would create an expired token");
         }
         let client = match self.data_dir {
-            Some(dir) => ClientFlags { kubeconfig: Some(dir.join("kubeconfig")), context: None },
+            Some(dir) => ClientFlags::of_file(dir.join("kubeconfig")),
             None => self.client,
         };
         Ok(TokenOptions { client, ttl: self.ttl, token_only: self.token_only })

@@ -43,7 +43,7 @@ pub struct Why {
     #[arg(long, value_name = "WHEN")]
     at: Option<PointInTime>,
     /// Read the output of `kubectl get -o yaml` or `kubectl cluster-info dump` instead of a cluster; can be repeated
-    #[arg(short, long = "filename", value_name = "FILE|DIR|-", conflicts_with_all = ["at", "to", "scores", "kubeconfig", "context"])]
+    #[arg(short, long = "filename", value_name = "FILE|DIR|-", conflicts_with_all = ["at", "to", "scores", "kubeconfig", "context", "environment"])]
     files: Vec<PathBuf>,
     /// Show the scheduler's scores for the pod, or for one of a workload's pods
     #[arg(long, requires = "what", conflicts_with_all = ["output", "to"])]
@@ -62,7 +62,7 @@ pub struct Why {
     #[command(flatten)]
     target: TargetFlags,
     /// Use all namespaces. This is the default if you do not specify an object or a selector
-    #[arg(short = 'A', long, conflicts_with = "namespace", help_heading = "Cluster")]
+    #[arg(short = 'A', long, conflicts_with_all = ["namespace", "environment"], help_heading = "Cluster")]
     all_namespaces: bool,
 }
 

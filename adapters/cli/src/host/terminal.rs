@@ -1,7 +1,7 @@
 //! Prints to standard output and standard error, and redraws the progress of workloads on a terminal.
 
 use crate::out::{self, Colour};
-use std::io::{self, IsTerminal as _};
+use std::io::{self, IsTerminal as _, Write as _};
 use steersman_projects::ports::{LiveDisplay, Output, RowHealth, StatusRow};
 
 pub(super) struct Terminal;
@@ -13,6 +13,17 @@ impl Output for Terminal {
 
     fn note(&self, text: &str) {
         out::eprintln(text);
+    }
+
+    fn ask(&self, question: &str) -> Option<String> {
+        if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+            return None;
+        }
+        io::stderr().write_all(out::escaped_except_colours(question).as_bytes()).ok()?;
+        let mut answer = String::new();
+        // Ctrl-D gives an empty answer, which never counts as consent.
+        let _counts_as_empty = io::stdin().read_line(&mut answer);
+        Some(answer.trim().to_owned())
     }
 
     fn live_display(&self) -> Option<Box<dyn LiveDisplay>> {

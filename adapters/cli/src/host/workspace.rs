@@ -94,6 +94,10 @@ impl Workspace for LocalWorkspace {
         commit::of_folder(folder).await
     }
 
+    async fn contains_commit(&self, folder: &Path, commit: &str) -> Option<bool> {
+        commit::contains(folder, commit).await
+    }
+
     fn registry_credentials(
         &self,
         images: &BTreeSet<ImageReference>,

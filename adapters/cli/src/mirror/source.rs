@@ -108,7 +108,7 @@ mod tests {
         let kubeconfig = "{current-context: a, contexts: [{name: a, context: {cluster: a}}], \
             clusters: [{name: a, cluster: {server: 'http://127.0.0.1:1'}}]}";
         std::fs::write(&file, kubeconfig).unwrap();
-        let source = Source::new(&ClientFlags { kubeconfig: Some(file.path().into()), context: None }).unwrap();
+        let source = Source::new(&ClientFlags::of_file(file.path())).unwrap();
         let first = source.api(false).await.unwrap();
         source.current.lock().await.as_mut().unwrap().read -= RENEWAL_INTERVAL;
 

@@ -1,28 +1,36 @@
 //! Places in a manifest as its author wrote it. A decoded object would come back with fields that it does not name.
 
+use crate::files::object_kind;
+use crate::typed;
 use serde_json::Value;
+use steersman_application::releases::Reference;
 
 /// The places of the pod spec in a workload and in a CronJob.
 const POD_SPECS: [&str; 2] = ["/spec/template/spec", "/spec/jobTemplate/spec/template/spec"];
 
-pub(super) fn pod_spec(manifest: &mut Value) -> Option<&mut Value> {
+pub(crate) fn pod_spec(manifest: &mut Value) -> Option<&mut Value> {
     let pointer = POD_SPECS.into_iter().find(|pointer| manifest.pointer(pointer).is_some())?;
     manifest.pointer_mut(pointer)
 }
 
 /// Returns the containers of a pod spec, including its init containers.
-pub(super) fn containers(spec: &mut Value) -> impl Iterator<Item = &mut Value> {
+pub(crate) fn containers(spec: &mut Value) -> impl Iterator<Item = &mut Value> {
     let fields = spec.as_object_mut().into_iter().flatten();
     let lists = fields.filter(|(name, _)| matches!(name.as_str(), "containers" | "initContainers"));
     lists.filter_map(|(_, list)| list.as_array_mut()).flatten()
 }
 
 /// Returns the items of a field that is a list.
-pub(super) fn items<'a>(value: &'a mut Value, field: &str) -> impl Iterator<Item = &'a mut Value> + use<'a> {
+pub(crate) fn items<'a>(value: &'a mut Value, field: &str) -> impl Iterator<Item = &'a mut Value> + use<'a> {
     value.get_mut(field).and_then(Value::as_array_mut).into_iter().flatten()
 }
 
 /// Removes a field, and returns whether it was there.
 pub(super) fn remove(value: &mut Value, field: &str) -> bool {
     value.as_object_mut().and_then(|fields| fields.remove(field)).is_some()
+}
+
+/// Returns a manifest's kind and name.
+pub(super) fn reference(manifest: &Value) -> Reference {
+    Reference { kind: object_kind(manifest).1.to_owned(), name: typed::metadata(manifest).name.into() }
 }

@@ -1,6 +1,8 @@
 //! The plan of a release: each object as an apply would leave it.
 
 use super::changes::{Changes, Verb};
+use super::manifest::reference;
+use super::migrations;
 use super::preview::Preview;
 use super::stages::{Stages, take_job_dependencies};
 use crate::api::{ApiClient, ApiRequest, Discovery};
@@ -50,10 +52,6 @@ pub struct Plan {
 #[derive(Debug, thiserror::Error)]
 #[error("the cluster rejected {} objects", .0.len())]
 struct Refusals(Vec<anyhow::Error>);
-
-pub(super) fn reference(manifest: &Value) -> Reference {
-    Reference { kind: object_kind(manifest).1.to_owned(), name: typed::metadata(manifest).name.into() }
-}
 
 /// Returns the place of an object's kind among those of a release.
 pub(super) fn rank(manifest: &Value) -> Option<usize> {
@@ -117,6 +115,7 @@ impl Planner<'_> {
         removed.retain(|reference| !references.contains(reference));
         self.apply_others(&others).await?;
 
+        migrations::mark_reruns(self.history, &mut documents).await?;
         let stages = Stages::of(&documents);
         documents.iter_mut().for_each(|document| take_job_dependencies(&mut document.object));
         documents.iter_mut().for_each(|document| keep_job(&self.api.host, document));

@@ -14,6 +14,12 @@ pub trait Output: Send + Sync {
     /// Prints a note, a warning or an error, followed by a newline. The CLI uses standard error.
     fn note(&self, text: &str);
 
+    /// Asks a question and returns the answer, without surrounding whitespace. Returns `None` if nobody can answer, as in
+    /// a pipeline.
+    fn ask(&self, _question: &str) -> Option<String> {
+        None
+    }
+
     /// Returns a display that updates in place. Without one, each change is printed as a [`line`](Self::line).
     fn live_display(&self) -> Option<Box<dyn LiveDisplay>> {
         None

@@ -50,6 +50,10 @@ pub trait Transport: Send + Sync {
     /// Returns the server's address, for messages.
     fn server(&self) -> &str;
 
+    /// Called before an operation changes anything in a namespace, with the files that it has read. A transport to a
+    /// remote cluster can use this to tell the user where the changes will go.
+    fn announce(&self, _namespace: &str, _files: &[String]) {}
+
     /// Sends a request and returns the whole response body.
     async fn send(&self, request: &ApiRequest) -> Result<Bytes, TransportError>;
 

@@ -62,6 +62,12 @@ pub trait Workspace: Files + Send + Sync {
         None
     }
 
+    /// Returns whether a folder's checked-out commit is `commit` or descends from it. Returns `None` if that is unknown,
+    /// as in a shallow clone.
+    async fn contains_commit(&self, _folder: &Path, _commit: &str) -> Option<bool> {
+        None
+    }
+
     /// Returns the stored registry credentials for each image that has any.
     fn registry_credentials(
         &self,

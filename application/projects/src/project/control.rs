@@ -29,7 +29,18 @@ pub struct NotStopped(Vec<String>);
 impl Project {
     /// Asks the node of a pod for something. A pod that has been replaced meanwhile is left alone.
     async fn request(&self, pod: &Pod, request: RunRequest) -> anyhow::Result<()> {
-        let patch = json!({"metadata": {"uid": pod.metadata.uid, "annotations": {RUN: request.to_string()}}});
+        self.set_request(pod, Some(&request.to_string())).await
+    }
+
+    /// Cancels a stop that a pod's node has not carried out, so that it does not take effect when the node comes back or
+    /// is upgraded.
+    pub async fn withdraw_stop(&self, pod: &Pod) -> anyhow::Result<()> {
+        let is_pending = matches!(RunRequest::of(pod), Some(RunRequest::Stop { .. })) && !has_stopped(pod);
+        if is_pending { self.set_request(pod, None).await } else { Ok(()) }
+    }
+
+    async fn set_request(&self, pod: &Pod, request: Option<&str>) -> anyhow::Result<()> {
+        let patch = json!({"metadata": {"uid": pod.metadata.uid, "annotations": {RUN: request}}});
         let patched = self.api.json(ApiRequest::patch(self.pod_path(pod), MERGE_PATCH, &patch).idempotent()).await;
         let Err(error) = patched else { return Ok(()) };
         // An admission policy refuses with the same codes as the check of the UID.
@@ -115,6 +126,9 @@ impl Project {
             let mut remaining: Vec<Pod> = self.list().await?;
             remaining.retain(|pod| waiting.contains(&pod.metadata.uid) && !has_stopped(pod));
             if remaining.is_empty() || deadline.is_some_and(|deadline| self.api.host.monotonic() >= deadline) {
+                for pod in &remaining {
+                    self.withdraw_stop(pod).await?;
+                }
                 return Ok(remaining.iter().map(|pod| pod.metadata.name.to_string()).collect());
             }
             changes.wait(POLL_INTERVAL).await;

@@ -1,6 +1,8 @@
 //! The differences between the objects of two releases.
 
+use crate::api::LAST_APPLIED;
 use crate::apply::last_applied;
+use crate::hiding::{Filter, KnownSecrets, Place};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use steersman_application::releases::{Entry, Record, Reference};
@@ -8,11 +10,13 @@ use steersman_kubernetes::{Difference, differences};
 
 /// A longer value, such as a file in a ConfigMap, is only reported as changed.
 const MAX_VALUE_CHARS: usize = 200;
+const REPLICAS: &str = "/spec/replicas";
 /// Annotations that describe the release rather than the object.
 const OMITTED: [&str; 2] = ["kubernetes.io/change-cause", "steersman.io/compose-files"];
 
 /// Returns the lines for all objects that differ: `+` added, `-` removed, `~` changed.
 pub(super) fn lines(from: &Record, to: &Record) -> Vec<String> {
+    let filter = secret_filter(from, to);
     let from = by_reference(from);
     let to = by_reference(to);
     let all: BTreeSet<&Reference> = from.keys().chain(to.keys()).copied().collect();
@@ -23,7 +27,9 @@ pub(super) fn lines(from: &Record, to: &Record) -> Vec<String> {
                 let changed = of_objects(&as_written(&old.manifest), &as_written(&new.manifest));
                 if !changed.is_empty() {
                     lines.push(format!("~ {reference}"));
-                    lines.extend(changed.iter().map(|difference| format!("    {}", line(reference, difference))));
+                    lines.extend(
+                        changed.iter().map(|difference| format!("    {}", line(reference, difference, &filter))),
+                    );
                 }
             }
             (Some(_), None) => lines.push(format!("- {reference}")),
@@ -31,6 +37,40 @@ pub(super) fn lines(from: &Record, to: &Record) -> Vec<String> {
         }
     }
     lines
+}
+
+/// Returns the lines for what a rollback to `target` changes in the `live` objects. A rollback's output often ends up in
+/// a pipeline's log, so it shows no variable's value, however harmless the name.
+pub(super) fn of_rollback(live: &Record, target: &Record) -> Vec<String> {
+    let filter = secret_filter(live, target);
+    let live = by_reference(live);
+    let mut lines = Vec::new();
+    for Entry { reference, manifest, .. } in &target.objects {
+        let Some(current) = live.get(reference) else {
+            lines.push(format!("+ {reference}"));
+            continue;
+        };
+        let sets_replicas = [&current.manifest, manifest].iter().any(|it| last_applied(it).pointer(REPLICAS).is_some());
+        let mut changed = of_objects(&current.manifest, manifest);
+        changed.retain(|it| !it.path.contains(LAST_APPLIED) && (sets_replicas || it.path != "spec.replicas"));
+        if !changed.is_empty() {
+            lines.push(format!("~ {reference}"));
+        }
+        for difference in &changed {
+            let is_variable = difference.path.contains(".env");
+            let text = if is_variable { without_values(difference) } else { line(reference, difference, &filter) };
+            lines.push(format!("    {text}"));
+        }
+    }
+    lines.extend(target.removed.iter().map(|reference| format!("- {reference}")));
+    lines
+}
+
+/// Returns a filter that hides the passwords of two states, wherever they appear.
+pub(super) fn secret_filter(one: &Record, other: &Record) -> Filter {
+    let mut known = KnownSecrets::default();
+    one.objects.iter().chain(&other.objects).for_each(|entry| known.add_object(entry.manifest.clone()));
+    known.filter()
 }
 
 /// Returns the fields in which two versions of an object differ.
@@ -58,11 +98,16 @@ fn by_reference(record: &Record) -> BTreeMap<&Reference, &Entry> {
 }
 
 /// No field of a Secret shows its value, since its annotations repeat its data.
-fn line(object: &Reference, difference: &Difference) -> String {
-    let is_long = [&difference.from, &difference.to].iter().any(|value| value.to_string().len() > MAX_VALUE_CHARS);
-    if object.kind != "Secret" && !is_long {
-        return difference.to_string();
-    }
+fn line(object: &Reference, difference: &Difference, filter: &Filter) -> String {
+    let is_shown = [&difference.from, &difference.to].into_iter().all(|value| {
+        let mut hidden = value.clone();
+        filter.hide(&mut hidden, Place::of_path(&difference.path, false));
+        hidden == *value && value.to_string().len() <= MAX_VALUE_CHARS
+    });
+    if object.kind != "Secret" && is_shown { difference.to_string() } else { without_values(difference) }
+}
+
+fn without_values(difference: &Difference) -> String {
     let change = match (difference.from.is_null(), difference.to.is_null()) {
         (true, _) => "added",
         (_, true) => "removed",

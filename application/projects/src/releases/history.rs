@@ -2,18 +2,18 @@
 
 use crate::api::{ApiClient, ApiRequest, encode, has_status};
 use crate::project::path_of;
+use crate::typed;
 use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+pub use steersman_application::releases::ACCESS_NAMESPACE;
 use steersman_application::releases::{
-    API_VERSION, DROP_HOSTS, NO_SITE_CHECKS, RELEASE, Record, RecordName, Release, Spec, name_of,
+    API_VERSION, DROP_HOSTS, NO_SITE_CHECKS, RELEASE, Record, RecordName, Reference, Release, Spec, WRITTEN_BY,
+    content, name_of,
 };
 use steersman_domain::dynamic::DynamicKind;
 use steersman_domain::object::from_value;
 use steersman_domain::{Kind, Secret};
-
-/// The namespace of the service accounts that `steer access` creates.
-pub const ACCESS_NAMESPACE: &str = "steersman-access";
 
 /// The releases of a project.
 #[derive(Clone, Copy)]
@@ -107,7 +107,19 @@ impl History<'_> {
 
     /// Creates a release. Returns `None` if another client has taken its number.
     pub async fn create(&self, spec: &Spec, waivers: &Waivers) -> anyhow::Result<Option<Release>> {
-        let metadata = json!({"name": name_of(self.project, spec.number), "annotations": waivers.annotations()});
+        self.create_with_flags(spec, waivers, &[]).await
+    }
+
+    /// Like [`Self::create`], and also sets the `flags` annotations to `true`.
+    pub(crate) async fn create_with_flags(
+        &self,
+        spec: &Spec,
+        waivers: &Waivers,
+        flags: &[&'static str],
+    ) -> anyhow::Result<Option<Release>> {
+        let mut annotations = waivers.annotations();
+        annotations.extend(flags.iter().map(|flag| (*flag, "true".to_owned())));
+        let metadata = json!({"name": name_of(self.project, spec.number), "annotations": annotations});
         let body =
             json!({"apiVersion": API_VERSION, "kind": RELEASE.kind.as_str(), "metadata": metadata, "spec": spec});
         let call = ApiRequest::post(collection(&RELEASE, self.namespace), &body);
@@ -121,6 +133,7 @@ impl History<'_> {
     /// Sends the objects of a new release, which starts it. If that fails, the release is deleted again.
     pub async fn send(&self, release: &Release, record: &Record) -> anyhow::Result<()> {
         let sending = async {
+            self.remove_stale_record(release).await?;
             for secret in record.to_secrets(release, RecordName::Manifests)? {
                 let call = ApiRequest::post(path_of(Kind::Secret, Some(self.namespace)), &json!(secret));
                 self.api.json(call.idempotent().query("fieldManager", "steer")).await?;
@@ -132,6 +145,35 @@ impl History<'_> {
             return Err(error.context("cannot store the objects of the release, so nothing was changed"));
         }
         Err(error.context("cannot store the objects of the release: `steer releases` shows whether it started"))
+    }
+
+    /// Deletes the record that an earlier release with the same name left behind, as after an incomplete restore.
+    async fn remove_stale_record(&self, release: &Release) -> anyhow::Result<()> {
+        let mut stale = Vec::new();
+        for name in RecordName::Manifests.secret_names(&release.metadata.name) {
+            let path = format!("{}/{name}", path_of(Kind::Secret, Some(self.namespace)));
+            let found = self.api.find(ApiRequest::get(path.clone())).await?;
+            if !found.is_some_and(|secret| typed::metadata(&secret).annotations.contains_key(WRITTEN_BY)) {
+                break;
+            }
+            stale.push(path);
+        }
+        // The first part goes last, so that an interrupted cleanup is noticed the next time.
+        for path in stale.into_iter().rev() {
+            self.api.find(ApiRequest::delete(path, &json!({})).idempotent()).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the content of an object in the namespace, unless it does not exist.
+    pub(crate) async fn live(&self, reference: &Reference) -> anyhow::Result<Option<Value>> {
+        let Some(kind) = reference.released_kind() else { return Ok(None) };
+        let root = if kind.group.is_empty() { "api" } else { "apis" };
+        let mut path = format!("/{root}/{}/namespaces/", kind.api_version);
+        encode(self.namespace, &mut path);
+        path.push_str(&format!("/{}/", kind.plural));
+        encode(&reference.name, &mut path);
+        Ok(self.api.find(ApiRequest::get(path)).await?.map(content))
     }
 
     /// Deletes a release that the controller has not started. Returns whether it has.

@@ -1,12 +1,18 @@
 //! Returns a project to an earlier release, by creating a new release with the same objects.
 
 use super::history::{History, Waivers, author, next_number};
+use super::kept_values::{Keep, RevertedValues, sets_variable};
 use super::{DATA_NOTE, diff, numbered, progress};
-use crate::api::{ApiRequest, Discovery};
+use crate::host::Host;
 use anyhow::{Context as _, bail, ensure};
 use std::time::Duration;
-use steersman_application::releases::{DEFAULT_TIMEOUT_SECONDS, Phase, Record, Release, Spec, current};
+use steersman_application::releases::{
+    DEFAULT_TIMEOUT_SECONDS, Entry, KEEPS_VALUES, Phase, Record, Release, Spec, current,
+};
 
+/// The default observation period for a rollback that restores old secrets. Pods with an outdated password often become
+/// ready, and fail only when they use it.
+const OBSERVE_OLD_SECRETS: Duration = Duration::from_secs(30);
 const NOTHING_SUCCEEDED: &str = "no release of the project has succeeded, so there is nothing to roll back to. To stop \
     a first release, run `steer delete release NAME`";
 
@@ -19,6 +25,26 @@ pub struct RollbackOptions {
     pub timeout: Duration,
     /// The checks to waive.
     pub waivers: Waivers,
+    pub secrets: SecretChoice,
+    /// Variables that keep their current values, whether or not they look secret.
+    pub kept_variables: Vec<String>,
+    /// How long a crash or a rise in errors can still undo the rollback. By default, a rollback is observed only if it
+    /// restores old secrets.
+    pub observe: Option<Duration>,
+    /// True to print the changes without making them.
+    pub dry_run: bool,
+}
+
+/// What a rollback does with secrets that have changed since the release that it returns to.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SecretChoice {
+    /// Ask the user. If nobody can answer, restore the old values with a warning.
+    #[default]
+    Ask,
+    /// Keep the current values.
+    Keep,
+    /// Restore the old values.
+    Restore,
 }
 
 impl Default for RollbackOptions {
@@ -27,7 +53,93 @@ impl Default for RollbackOptions {
             number: None,
             timeout: Duration::from_secs(DEFAULT_TIMEOUT_SECONDS),
             waivers: Waivers::default(),
+            secrets: SecretChoice::Ask,
+            kept_variables: Vec::new(),
+            observe: None,
+            dry_run: false,
         }
+    }
+}
+
+impl RollbackOptions {
+    fn keeps_values(&self) -> bool {
+        self.secrets == SecretChoice::Keep || !self.kept_variables.is_empty()
+    }
+}
+
+/// What a rollback will change.
+#[derive(Default)]
+struct RollbackPlan {
+    changes: Vec<String>,
+    /// The objects to send, if they keep current values. Otherwise the cluster reads them from the earlier release.
+    own_record: Option<Record>,
+    /// Says which secrets are kept.
+    note: Option<String>,
+    /// Says which secrets get their old values.
+    warning: Option<String>,
+}
+
+impl RollbackPlan {
+    async fn new(
+        history: History<'_>,
+        all: &[Release],
+        target: &Release,
+        options: &RollbackOptions,
+    ) -> anyhow::Result<Self> {
+        let number = target.spec.number;
+        // The server explains why it rejects such a rollback.
+        if target.phase() != Phase::Succeeded && !options.dry_run {
+            return Ok(Self::default());
+        }
+        let source = history.record(target).await?.filter(|_| target.phase() == Phase::Succeeded);
+        let source = source.with_context(|| format!("release {number} did not succeed, or is no longer kept"))?;
+        let running = history.record(current(all).unwrap_or(target)).await?.unwrap_or_default();
+        let mut record = source.for_rollback(&running);
+        if let Some(name) = options.kept_variables.iter().find(|name| !sets_variable(&record, name)) {
+            bail!("--keep-variable: no container in release {number} sets the variable {name}");
+        }
+        let mut live = Record::default();
+        for Entry { reference, .. } in &record.objects {
+            let manifest = history.live(reference).await?;
+            live.objects.extend(manifest.map(|manifest| Entry { reference: reference.clone(), stage: 0, manifest }));
+        }
+
+        let reverted = RevertedValues::find(&live, &record);
+        let secrets = Vec::from_iter(reverted.secrets(&options.kept_variables)).join(", ");
+        let keeps_secrets = !secrets.is_empty() && wants_to_keep(&history.api.host, &secrets, number, options)?;
+        let is_edited = reverted.keep(&mut record, Keep { secrets: keeps_secrets, variables: &options.kept_variables });
+        if is_edited {
+            history.api.require_0_1_5("a rollback that keeps current values").await?;
+        }
+        let mut plan = RollbackPlan { changes: diff::of_rollback(&live, &record), ..Self::default() };
+        plan.own_record = is_edited.then_some(record);
+        if keeps_secrets {
+            plan.note = Some(format!("note: these secrets keep their current values: {secrets}"));
+        } else if !secrets.is_empty() {
+            plan.warning = Some(format!(
+                "Warning: these secrets get their old values back: {secrets}. To keep the current values instead, add \
+                 --keep-secrets"
+            ));
+        }
+        Ok(plan)
+    }
+
+    fn show(&self, host: &Host) {
+        self.changes.iter().for_each(|line| host.show(&format!("  {line}")));
+        self.note.iter().chain(&self.warning).for_each(|text| host.note(text));
+    }
+}
+
+fn wants_to_keep(host: &Host, secrets: &str, number: u64, options: &RollbackOptions) -> anyhow::Result<bool> {
+    if options.secrets != SecretChoice::Ask || options.dry_run {
+        return Ok(options.secrets == SecretChoice::Keep);
+    }
+    let question =
+        format!("These secrets have changed since release {number}: {secrets}.\nKeep their current values? [y/n] ");
+    match host.output.ask(&question).map(|answer| answer.to_ascii_lowercase()).as_deref() {
+        Some("y" | "yes") => Ok(true),
+        Some("n" | "no") | None => Ok(false),
+        Some(_) => bail!("nothing was changed: answer y or n, or add --keep-secrets or --restore-secrets"),
     }
 }
 
@@ -43,6 +155,7 @@ pub async fn rollback(
     interrupt: impl Future<Output = ()>,
 ) -> anyhow::Result<()> {
     let host = &history.api.host;
+    history.api.announce(history.namespace, &[]);
     loop {
         let all = history.list().await?;
         let unfinished: Vec<&Release> = all.iter().filter(|release| !release.phase().is_final()).collect();
@@ -51,6 +164,8 @@ pub async fn rollback(
             && let Some(target) = other.spec.rollback_to
             && options.number.is_none_or(|number| number == target)
             && !options.waivers.no_site_checks
+            && !options.dry_run
+            && (!options.keeps_values() || other.metadata.annotations.contains_key(KEEPS_VALUES))
         {
             let name = &other.metadata.name;
             host.show(&format!("release {name} by {} is already rolling back to release {target}", author(other)));
@@ -71,18 +186,31 @@ pub async fn rollback(
             unfinished.is_empty() || target.phase() == Phase::Succeeded,
             "release {number} has not succeeded, so you cannot roll back to it: see `steer releases` for the others"
         );
+        let plan = RollbackPlan::new(history, &all, target, options).await?;
+        if options.dry_run {
+            host.show(&format!("a rollback to release {number} would make these changes:"));
+            plan.show(host);
+            return Ok(());
+        }
+        let observe = options.observe.or(plan.warning.is_some().then_some(OBSERVE_OLD_SECRETS));
         let spec = Spec {
+            observe_seconds: observe.unwrap_or_default().as_secs(),
             project: history.project.to_owned(),
             number: next_number(&all),
             rollback_to: Some(number),
             timeout_seconds: Some(options.timeout.as_secs()),
             ..Spec::default()
         };
-        let Some(release) = history.create(&spec, &options.waivers).await? else { continue };
+        let flags: &[&str] = if plan.own_record.is_some() { &[KEEPS_VALUES] } else { &[] };
+        let Some(release) = history.create_with_flags(&spec, &options.waivers, flags).await? else { continue };
+        if let Some(record) = &plan.own_record {
+            history.send(&release, record).await?;
+        }
         for aborted in unfinished {
             host.show(&format!("aborting release {} by {}", aborted.metadata.name, author(aborted)));
         }
         host.show(&format!("release {} rolls back to release {number}", release.metadata.name));
+        plan.show(host);
         host.note(format!("note: {DATA_NOTE}"));
         return progress::follow(history, &release, interrupt).await;
     }
@@ -100,7 +228,9 @@ async fn last_good<'a>(history: History<'_>, all: &'a [Release]) -> anyhow::Resu
     let mut last_rolled_back = None;
     for earlier in all.iter().rev().filter(|it| it.phase() == Phase::Succeeded && it.spec.number < number) {
         let state = state_of(history, earlier).await?;
-        if unwanted.iter().any(|other| diff::lines(other, &state).is_empty()) {
+        // A rollback that kept the current secrets differs from its origin, but runs the same version.
+        let is_running_version = origin(earlier, all) == origin(running, all);
+        if is_running_version || unwanted.iter().any(|other| diff::lines(other, &state).is_empty()) {
             continue;
         }
         if earlier.status.as_ref().is_some_and(|status| status.is_site_down) {
@@ -147,12 +277,11 @@ async fn state_of(history: History<'_>, release: &Release) -> anyhow::Result<Rec
 /// Returns whether a workload has another pod template than a release gave it, as after `steer apply`.
 async fn has_drifted(history: History<'_>, release: &Release) -> anyhow::Result<bool> {
     const TEMPLATE: &str = "/spec/template";
-    let discovery = Discovery::load(history.api).await?;
     for entry in history.record(release).await?.unwrap_or_default().objects {
-        let Some(kind) = entry.reference.released_kind().filter(|kind| kind.group == "apps") else { continue };
-        let resource = discovery.of_kind(kind.api_version, kind.kind)?;
-        let path = resource.path(Some(history.namespace), Some(&entry.reference.name));
-        let live = history.api.find(ApiRequest::get(path)).await?.unwrap_or_default();
+        if entry.reference.released_kind().is_none_or(|kind| kind.group != "apps") {
+            continue;
+        }
+        let live = history.live(&entry.reference).await?.unwrap_or_default();
         if live.pointer(TEMPLATE) != entry.manifest.pointer(TEMPLATE) {
             return Ok(true);
         }

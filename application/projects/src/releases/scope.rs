@@ -30,6 +30,11 @@ pub fn compose_project(host: &Host) -> Option<String> {
     }
 }
 
+/// Returns the name of the project in the current folder, which is a Compose project or a folder of manifests.
+pub fn project_in_current_folder(host: &Host) -> Option<String> {
+    compose_project(host).or_else(|| project_of_folder(host, Path::new(".")))
+}
+
 /// Returns the namespace in which to look for releases: the requested one, the client's, or that of the Compose project
 /// in the current folder.
 pub fn namespace(api: &ApiClient, requested: Option<&str>) -> String {
@@ -41,10 +46,7 @@ pub fn namespace(api: &ApiClient, requested: Option<&str>) -> String {
 /// # Errors
 /// When the project has no release in the namespace, or the choice is ambiguous.
 pub async fn project(api: &ApiClient, namespace: &str, requested: Option<&str>) -> anyhow::Result<String> {
-    let mut projects = BTreeSet::new();
-    for release in list_json(api, namespace).await? {
-        projects.insert(decode(&release)?.spec.project);
-    }
+    let projects = released_projects(api, namespace).await?;
     let named = requested.map(namespace_of).or_else(|| compose_project(&api.host));
     let of_folder = project_of_folder(&api.host, Path::new(".")).filter(|name| projects.contains(name));
     let only = if projects.len() == 1 { projects.first().cloned() } else { None };
@@ -56,4 +58,17 @@ pub async fn project(api: &ApiClient, namespace: &str, requested: Option<&str>) 
         Some(project) if projects.contains(&project) => Ok(project),
         Some(_) | None => bail!("the namespace {namespace} has releases of {known}: select one with --project"),
     }
+}
+
+/// Returns the name of the project that has releases in a namespace, if there is exactly one.
+///
+/// # Errors
+/// When the releases cannot be listed.
+pub async fn only_project(api: &ApiClient, namespace: &str) -> anyhow::Result<Option<String>> {
+    let mut projects = released_projects(api, namespace).await?;
+    Ok(if projects.len() == 1 { projects.pop_first() } else { None })
+}
+
+async fn released_projects(api: &ApiClient, namespace: &str) -> anyhow::Result<BTreeSet<String>> {
+    list_json(api, namespace).await?.iter().map(|release| Ok(decode(release)?.spec.project)).collect()
 }

@@ -10,9 +10,9 @@ use crate::server::{agent, down, host_check, restart, test_cluster, up};
 use clap::{Parser, Subcommand};
 use clap_complete::Shell;
 use steersman_cli::commands::{
-    access, apply, authority, cluster, compose, convert, dashboard, delete, deploy, describe, events, exec, get,
-    kubeconfig, logs, message, node, past, port_forward, releases, rollout, scale, secrets, token, top, version,
-    volume, why,
+    access, apply, authority, cluster, compose, convert, dashboard, delete, deploy, describe, environment, events,
+    exec, get, kubeconfig, logs, message, node, past, port_forward, releases, rollout, scale, secrets, token, top,
+    version, volume, why,
 };
 use steersman_cli::{example, mcp};
 use steersman_earlier::{demo, kclone, kube9};
@@ -66,6 +66,12 @@ pub(crate) enum Command {
     Releases(Box<releases::Releases>),
     /// Roll back a whole project to an earlier release. Its data is not rolled back
     Rollback(Box<releases::Rollback>),
+    /// Name the places that a project is deployed to, such as staging and production. Select one with --environment
+    #[command(subcommand, visible_alias = "env")]
+    Environment(environment::EnvironmentCommand),
+    /// Turn a project's maintenance page on and off
+    #[command(subcommand)]
+    Maintenance(Box<steersman_cli::commands::maintenance::Maintenance>),
     /// Run the Compose project in this folder, with the same commands as `docker compose`
     Compose(Box<compose::Compose>),
     /// Convert a Compose file to manifests and print them
@@ -115,7 +121,7 @@ pub(crate) enum Command {
     TestCluster(test_cluster::TestCluster),
     /// Set up a directory with the etcd, kube-apiserver and kubectl that envtest runs
     EnvtestAssets(assets::EnvtestAssets),
-    /// Save, compare and load all objects, or move them to another store
+    /// Save and compare all objects, or move them to another store
     #[command(subcommand)]
     State(Box<state::State>),
     /// Save, list, prune and restore cluster backups
@@ -175,6 +181,15 @@ impl Command {
             | Command::Version(_)
             | Command::Why(_) => true,
             _ => false,
+        }
+    }
+
+    /// Returns whether the command should say which remote cluster it is about to change.
+    pub(crate) fn announces_changes(&self) -> bool {
+        match self {
+            Command::Compose(compose) => !compose.only_reads(),
+            Command::Up(_) | Command::Server(_) | Command::Agent(_) | Command::Restart(_) | Command::Down(_) => false,
+            other => !other.only_reads(),
         }
     }
 }
@@ -262,6 +277,8 @@ mod tests {
             "backup prune --backup-retention 3 --name scheduled",
             "backup restore a.state.gz --data-dir d --store sqlite:a.db",
             "backup repo init --backup-repository r --backup-key-file k",
+            "backup restore -n shop --claim db --as copy --node a",
+            "backup restore latest --data-dir d",
             "backup repository restore -n shop --claim db --as copy --node a",
             "backup repository restore-cluster latest --data-dir d",
             "up --backup-repository r --backup-key-file k --backup-env-file e --backup-keep daily=3 --restore latest",
@@ -318,6 +335,8 @@ mod tests {
             "state load a --store disk",
             "backup restore",
             "backup prune --backup-retention 0",
+            "backup restore latest --claim db",
+            "backup restore -n shop --data-dir d",
             "backup repository restore --claim db",
             "up --backup-keep last=0",
             "up --backup-schedule-cron daily",

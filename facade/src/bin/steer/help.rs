@@ -13,6 +13,8 @@ const COMMANDS: [(&str, &[&str]); 7] = [
             "deploy",
             "releases",
             "rollback 3",
+            "environment add production me.kubeconfig",
+            "maintenance on -e production",
             "compose up -d",
             "convert -f compose.yaml",
             "get pods -o wide",

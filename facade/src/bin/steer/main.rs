@@ -24,8 +24,9 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 use steersman_cli::commands::{
-    access, apply, authority, cluster, compose, convert, delete, deploy, describe, events, exec, get, kubeconfig, logs,
-    message, node, past, port_forward, releases, rollout, scale, secrets, token, top, version, volume, why,
+    access, apply, authority, cluster, compose, convert, delete, deploy, describe, environment, events, exec, get,
+    kubeconfig, logs, message, node, past, port_forward, releases, rollout, scale, secrets, token, top, version,
+    volume, why,
 };
 use steersman_cli::errors::{is_broken_pipe, print_once};
 use steersman_cli::{client, example, mcp, out, run_client};
@@ -83,13 +84,21 @@ fn check_line(line: &[OsString]) -> anyhow::Result<()> {
     config::command_line::<Cli>(line, help::arrange).map(drop)
 }
 
-fn run(command: Command, start: Option<config::Start>) -> anyhow::Result<ExitCode> {
+/// Applies the process-wide settings that a command needs.
+fn prepare_process(command: &Command) {
     if matches!(command, Command::Up(_) | Command::Server(_) | Command::Agent(_)) {
         steersman_runtime::process::protect_from_oom_killer();
     }
     if command.only_reads() {
         client::fall_back_to_kubectl_config();
     }
+    if command.announces_changes() {
+        client::announce_changes();
+    }
+}
+
+fn run(command: Command, start: Option<config::Start>) -> anyhow::Result<ExitCode> {
+    prepare_process(&command);
     match command {
         Command::Example(example) => return example::run(*example),
         Command::Kclone(kclone) => return kclone::run(*kclone, Cli::command()),
@@ -136,6 +145,8 @@ fn run(command: Command, start: Option<config::Start>) -> anyhow::Result<ExitCod
         }
         Command::Releases(args) => run_client(releases::run(*args)),
         Command::Rollback(args) => run_client(releases::roll_back(*args)),
+        Command::Environment(args) => run_client(environment::run(args)),
+        Command::Maintenance(args) => run_client(steersman_cli::commands::maintenance::run(*args)),
         Command::Compose(args) => {
             let images = NodeStore::OfCluster(args.client().clone());
             return run_client(compose::run(*args, &images));

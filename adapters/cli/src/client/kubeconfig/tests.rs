@@ -183,7 +183,7 @@ fn opaque_tokens_are_told_apart_by_their_files_and_plugins_by_their_settings() {
         let path = dir.path().join(file);
         let text = GOOD.replace("{client-certificate-data: Y2VydA==, client-key-data: a2V5}", user);
         std::fs::write(&path, text).expect("written");
-        user_fingerprint(&ClientFlags { kubeconfig: Some(path), context: None }).expect("a good kubeconfig")
+        user_fingerprint(&ClientFlags::of_file(path)).expect("a good kubeconfig")
     };
     assert_ne!(fingerprint("a", "{token: first}"), fingerprint("b", "{token: second}"));
     assert_eq!(fingerprint("a", "{token: first}"), fingerprint("a", "{token: renewed}"));

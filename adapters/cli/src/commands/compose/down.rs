@@ -56,7 +56,11 @@ struct Scope {
 
 impl Down {
     pub(super) async fn run(self, flags: &ProjectFlags, store: &dyn NodeImages) -> anyhow::Result<()> {
-        let Some(found) = flags.find(&self.services, IfStopped::Start).await? else { return Ok(()) };
+        let effect = match self.volumes {
+            true => "`down -v` deletes its services and all the data in their volumes",
+            false => "`down` removes its services",
+        };
+        let Some(found) = flags.find_to_change(&self.services, IfStopped::Start, effect).await? else { return Ok(()) };
         let project = &found.project;
         let mut services = found.select(&self.services);
         let selected: BTreeSet<&str> = services.iter().map(|service| service.name()).collect();
@@ -187,6 +191,9 @@ impl Rm {
         if services.is_empty() {
             out::eprintln("No stopped containers");
             return Ok(());
+        }
+        if services.iter().any(|service| service.one_off_of().is_none()) {
+            flags.confirm(&found.project, "`rm` removes its services, including completed migrations").await?;
         }
         if !self.force && !confirm(&services)? {
             return Ok(());

@@ -26,7 +26,10 @@ pub(super) struct Stop {
 
 impl Stop {
     pub(super) async fn run(self, flags: &ProjectFlags) -> anyhow::Result<()> {
-        let Some(found) = flags.find(&self.services, IfStopped::Fail).await? else { return Ok(()) };
+        let Some(found) = flags.find_to_change(&self.services, IfStopped::Fail, "`stop` stops its services").await?
+        else {
+            return Ok(());
+        };
         let project = &found.project;
         let services = found.select(&self.services);
         warn_of_lost_files(&services);
@@ -76,6 +79,9 @@ impl Start {
                 }
             }
         }
+        if found.services.iter().any(|it| it.kind == Kind::Job && it.outcome.is_some() && names.contains(it.name())) {
+            flags.confirm(&found.project, "`start` runs its completed migrations again").await?;
+        }
         start(&found.project, names, if self.wait { Until::StartedAndReady } else { Until::Started }).await
     }
 }
@@ -103,6 +109,9 @@ async fn start(project: &Project, names: BTreeSet<String>, until: Until) -> anyh
             project.run_again(service).await?;
             started.insert(service.name());
         }
+        for pod in &service.pods {
+            project.withdraw_stop(pod).await?;
+        }
         for pod in service.pods.iter().filter(|pod| !pod.is_terminal() && Stage::of(pod).is_at_rest()) {
             resting.insert(pod.metadata.uid.clone());
             started.insert(service.name());
@@ -128,6 +137,7 @@ impl Restart {
     pub(super) async fn run(self, flags: &ProjectFlags) -> anyhow::Result<()> {
         let mut keys = self.stop.services.clone();
         let found = find_created(flags, &keys).await?;
+        flags.confirm(&found.project, "`restart` interrupts its services, and can repeat its migrations").await?;
         if let Some(written) = &found.written
             && !self.no_deps
             && !keys.is_empty()
@@ -158,7 +168,10 @@ pub(super) struct Kill {
 
 impl Kill {
     pub(super) async fn run(self, flags: &ProjectFlags) -> anyhow::Result<()> {
-        let Some(found) = flags.find(&self.services, IfStopped::Fail).await? else { return Ok(()) };
+        let Some(found) = flags.find_to_change(&self.services, IfStopped::Fail, "`kill` can stop its services").await?
+        else {
+            return Ok(());
+        };
         let project = &found.project;
         let services = found.select(&self.services);
         let signal = self.signal.to_ascii_uppercase();

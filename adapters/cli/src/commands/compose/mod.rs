@@ -89,6 +89,11 @@ impl Compose {
     pub fn client(&self) -> &ClientFlags {
         &self.project.client
     }
+
+    /// Returns whether the verb changes nothing in the cluster.
+    pub fn only_reads(&self) -> bool {
+        matches!(self.verb, Verb::Ps(_) | Verb::Ls(_) | Verb::Logs(_) | Verb::Config(_) | Verb::Port(_))
+    }
 }
 
 /// Runs a verb, and returns its exit code. `images` is the store of the node on this machine.

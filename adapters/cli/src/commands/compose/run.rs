@@ -12,18 +12,21 @@ use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use futures_util::future::try_join;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::Duration;
-use steersman_compose::{object_name, one_off};
+use steersman_compose::{OneOffCommand, object_name, one_off, split_command};
 use steersman_domain::compose::AWAIT_ATTACH;
 use steersman_projects::apply::ApplyOptions;
-use steersman_projects::apply::project::{self, Applied};
+use steersman_projects::apply::project;
 use steersman_projects::ports::NodeImages;
 use steersman_projects::project::Project;
 use steersman_projects::project::services::{Service, is_running};
 use steersman_projects::project::stage::Stage;
-use steersman_projects::project::waiting::Until;
+use steersman_projects::project::waiting::{Until, Wait};
+use steersman_projects::releases::one_off::ReleasedProject;
 use steersman_projects::sources::Compose;
+use steersman_projects::watchdog::OnStall;
 
 /// The longest wait between two looks at the container, should the watch of its pod fail.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -77,22 +80,12 @@ impl Run {
             None => format!("{key}-run-{:08x}", getrandom::u32().map_err(|error| anyhow::anyhow!("{error}"))?),
         };
         let streams = if self.detach { Streams::default() } else { self.streams.streams() };
-        let mut compose = self.with_one_off(flags, key, &name, streams)?;
-        let project = flags.project_of(&compose).await?;
-        let is_taken = project.services().await?.iter().any(|service| service.name() == object_name(&name));
-        ensure!(
-            !is_taken,
-            "the project already has a container {name}: remove it with `steer compose rm` once it exits"
-        );
+        let (project, started) = match flags.released(key).await? {
+            Some(released) => Box::pin(self.create_in_release(released, key, &name, streams)).await?,
+            None => Box::pin(self.create_from_files(flags, key, &name, streams, images)).await?,
+        };
 
-        let mut services = self.start.services(&compose, std::slice::from_ref(&name));
-        // The one-off container runs the image that its service builds.
-        let built = services.iter().cloned().chain([key.to_owned()]).filter(|service| *service != name).collect();
-        self.start.build(&mut compose, &built, images).await?;
-        services.insert(name.clone());
-        let intent = self.start.intent(&compose, &services);
-        let applied = project::apply(&project, &mut compose, images, ApplyOptions::QUIET, &intent).await?;
-        let mut attending = Box::pin(self.attend(&project, &applied, &name, streams));
+        let mut attending = Box::pin(self.attend(&project, started, &name, streams));
         let ended = tokio::select! {
             biased;
             _ = interrupted() => stop(&project, &name, attending).await,
@@ -105,6 +98,77 @@ impl Run {
             remove_one_off(&project, &service).await?;
         }
         Ok(ended?.map_or(ExitCode::from(INTERRUPTED), exit_code))
+    }
+
+    /// Applies the container and its dependencies from the local files. Returns the wait for its start.
+    async fn create_from_files(
+        &self,
+        flags: &ProjectFlags,
+        key: &str,
+        name: &str,
+        streams: Streams,
+        images: &dyn NodeImages,
+    ) -> anyhow::Result<(Project, Wait)> {
+        let mut compose = self.with_one_off(flags, key, name, streams)?;
+        let project = flags.project_of(&compose).await?;
+        // The project's first release may still be in progress.
+        flags.confirm(&project, "`run` replaces its dependencies with those in your local files").await?;
+        check_name_is_free(&project, name).await?;
+
+        let mut services = self.start.services(&compose, &[name.to_owned()]);
+        // The one-off container runs the image that its service builds.
+        let built = services.iter().cloned().chain([key.to_owned()]).filter(|service| service != name).collect();
+        self.start.build(&mut compose, &built, images).await?;
+        services.insert(name.to_owned());
+        let intent = self.start.intent(&compose, &services);
+        let applied = project::apply(&project, &mut compose, images, ApplyOptions::QUIET, &intent).await?;
+        Ok((project, applied.wait(Until::Started)))
+    }
+
+    /// Creates the container from the current release, and leaves everything else alone. Returns the wait for its start.
+    async fn create_in_release(
+        &self,
+        released: ReleasedProject,
+        key: &str,
+        name: &str,
+        streams: Streams,
+    ) -> anyhow::Result<(Project, Wait)> {
+        let project = &released.project;
+        let release = &released.release.metadata.name;
+        project.api.announce(&project.namespace, &[]);
+        let own_flags = [
+            ("--user", self.user.is_some()),
+            ("--volume", !self.volumes.is_empty()),
+            ("--publish", !self.publish.is_empty()),
+            ("--service-ports", self.service_ports),
+        ];
+        let own_flag = own_flags.into_iter().find(|(_, is_set)| *is_set).map(|(flag, _)| flag);
+        if let Some(flag) = own_flag.or(self.start.local_flag()) {
+            bail!("{flag} cannot be used here, because one-off commands run with the settings of release {release}");
+        }
+        check_name_is_free(project, name).await?;
+
+        let assignments = self.environment.iter().filter_map(|written| assignment(written));
+        let variables =
+            assignments.filter_map(|it| it.split_once('=').map(|(name, value)| (name.into(), value.into())));
+        let command = OneOffCommand {
+            entrypoint: self.entrypoint.as_deref().map(split_command).transpose().context("--entrypoint")?,
+            arguments: service_and_command(&self.words).1.to_vec(),
+            variables: variables.collect(),
+            working_dir: self.workdir.clone(),
+            has_input: streams.has_input,
+            has_terminal: streams.has_terminal,
+        };
+        released.start(key, name, &command, !self.detach).await?;
+        out::eprintln(format!("running with the image and variables of release {release}"));
+        let started = Wait {
+            services: BTreeSet::from([object_name(name)]),
+            until: Until::Started,
+            resting: BTreeSet::new(),
+            ignores_other_services: false,
+            on_stall: OnStall::GiveUp,
+        };
+        Ok((released.project, started))
     }
 
     /// Returns the project with a further service for the container.
@@ -176,8 +240,8 @@ impl Run {
     }
 
     /// Starts the container after its dependencies, connects it to the standard streams, and returns its exit code.
-    async fn attend(&self, project: &Project, applied: &Applied, name: &str, streams: Streams) -> anyhow::Result<i32> {
-        applied.wait(Until::Started).run(project).await?;
+    async fn attend(&self, project: &Project, started: Wait, name: &str, streams: Streams) -> anyhow::Result<i32> {
+        started.run(project).await?;
         let service = find(project, name).await?;
         if self.detach {
             return out::println(project.container_name(&service, 1)).map(|()| 0);
@@ -214,6 +278,12 @@ async fn stop(
         signalled = interrupted() => signalled.map(|()| None),
         ended = try_join(project.stop(&services, None, |_| {}), attending) => ended.map(|((), code)| Some(code)),
     }
+}
+
+async fn check_name_is_free(project: &Project, name: &str) -> anyhow::Result<()> {
+    let is_taken = project.services().await?.iter().any(|service| service.name() == object_name(name));
+    ensure!(!is_taken, "the project already has a container {name}: remove it with `steer compose rm` once it exits");
+    Ok(())
 }
 
 fn is_from_flags(place: &steersman_compose::model::Place) -> bool {

@@ -1,18 +1,22 @@
 //! The project that a verb is about, and the cluster in which it runs.
 
 use crate::client::{Api, ApiClient, ClientFlags};
+use crate::compose_flags::ReleasedFlag;
 use crate::{host, local, out};
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::OnceLock;
 use steersman_compose::{Input, model, namespace_of};
 use steersman_domain::Pod;
 use steersman_projects::project::Project;
 use steersman_projects::project::services::{Service, is_running};
 use steersman_projects::project::stage::Stage;
-use steersman_projects::sources::{Compose, ProjectFiles, compose_files, input_in};
+use steersman_projects::releases::one_off::ReleasedProject;
+use steersman_projects::releases::scope;
+use steersman_projects::sources::{Compose, ProjectFiles, compose_files, file_names, input_in};
 
 const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
 
@@ -40,6 +44,10 @@ pub(super) struct ProjectFlags {
     /// Existing namespace to run the project in. Default: a namespace named after the project
     #[arg(long, value_name = "NAME", help_heading = "Cluster")]
     namespace: Option<String>,
+    #[command(flatten)]
+    released: ReleasedFlag,
+    #[arg(skip)]
+    piped_file: OnceLock<Vec<u8>>,
 }
 
 /// The behaviour of a verb when the local cluster is stopped.
@@ -68,13 +76,16 @@ impl ProjectFlags {
         let host = host::local();
         let mut disk = ProjectFiles::new(host);
         let mut input = input_in(host, &current, &self.profiles, &self.env_files);
+        if let Some(environment) = &self.client.environment {
+            environment.apply_to(&mut input);
+        }
         input.services = services.to_vec();
         input.project_directory = self.project_directory.as_ref().map(|directory| current.join(directory));
         input.environment.extend(self.project_name.clone().map(|name| (PROJECT_NAME.to_owned(), name)));
         for file in &self.files {
             if file == Path::new("-") {
                 let path = current.join("standard input");
-                disk.provide(&path, host.workspace.read_stdin().context("cannot read standard input")?);
+                disk.provide(&path, self.standard_input()?);
                 input.files.push(path);
             } else {
                 input.files.push(current.join(file));
@@ -89,6 +100,15 @@ impl ProjectFlags {
             input.directory = parent.map_or(current.clone(), Path::to_owned);
         }
         Ok((input, disk))
+    }
+
+    /// Returns the Compose file on standard input, which can be read only once.
+    fn standard_input(&self) -> anyhow::Result<Vec<u8>> {
+        if let Some(content) = self.piped_file.get() {
+            return Ok(content.clone());
+        }
+        let content = host::local().workspace.read_stdin().context("cannot read standard input")?;
+        Ok(self.piped_file.get_or_init(|| content).clone())
     }
 
     /// Loads the project, and checks that it has the named services.
@@ -106,7 +126,7 @@ impl ProjectFlags {
     }
 
     pub(super) fn compose_of(&self, input: &Input, disk: ProjectFiles) -> anyhow::Result<Compose> {
-        let compose = Compose::load(input, disk, self.namespace.as_deref())?;
+        let compose = Compose::load(input, disk, self.namespace().as_deref())?;
         check_names(&compose.project, &input.services)?;
         Ok(compose)
     }
@@ -121,6 +141,8 @@ impl ProjectFlags {
         let Some(api) = self.connect(if_stopped, &[]).await? else { return Ok(None) };
         let namespace = self.namespace_of(&name);
         let project = Project { api, name, namespace };
+        let files = written.as_ref().map(|written| file_names(&project.api.host, written));
+        project.api.announce(&project.namespace, &files.unwrap_or_default());
         let found = Found { services: project.services().await?, project, written };
         if found.written.is_none() {
             for name in services {
@@ -132,7 +154,48 @@ impl ProjectFlags {
 
     /// Returns the namespace of the project with a name.
     pub(super) fn namespace_of(&self, project: &str) -> String {
-        self.namespace.clone().unwrap_or_else(|| namespace_of(project))
+        self.namespace().unwrap_or_else(|| namespace_of(project))
+    }
+
+    fn namespace(&self) -> Option<String> {
+        self.namespace.clone().or_else(|| self.client.environment_namespace())
+    }
+
+    /// Like [`find`](Self::find), for a verb that changes the project. `effect` says what the verb does to it.
+    pub(super) async fn find_to_change(
+        &self,
+        services: &[String],
+        if_stopped: IfStopped,
+        effect: &str,
+    ) -> anyhow::Result<Option<Found>> {
+        let found = self.find(services, if_stopped).await?;
+        if let Some(found) = &found {
+            self.confirm(&found.project, effect).await?;
+        }
+        Ok(found)
+    }
+
+    /// Asks for confirmation if the project was released with `steer deploy`.
+    pub(super) async fn confirm(&self, project: &Project, effect: &str) -> anyhow::Result<()> {
+        self.released.confirm(project, effect).await
+    }
+
+    /// Returns the project if it has a current release. An environment's files need not load for that, because a laptop
+    /// may lack production's variables.
+    pub(super) async fn released(&self, service: &str) -> anyhow::Result<Option<ReleasedProject>> {
+        let (input, disk) = self.input(&[service.to_owned()])?;
+        let name = match (&self.project_name, steersman_compose::load(&input, &disk)) {
+            (Some(name), _) => Some(name.clone()),
+            (None, Ok(project)) => Some(project.name),
+            (None, Err(_)) if self.client.environment.is_some() => None,
+            (None, Err(error)) => return Err(error.into()),
+        };
+        let Some(api) = self.connect(IfStopped::Start, &[]).await? else { return Ok(None) };
+        let name = match name {
+            Some(name) => name,
+            None => scope::only_project(&api, &self.namespace_of("")).await?.unwrap_or_default(),
+        };
+        ReleasedProject::find(Project { api, namespace: self.namespace_of(&name), name }).await
     }
 
     /// Like [`find`](Self::find), for a verb that needs the container of a service.
@@ -144,7 +207,9 @@ impl ProjectFlags {
     /// Returns the project of loaded files in its cluster, which starts if necessary.
     pub(super) async fn project_of(&self, compose: &Compose) -> anyhow::Result<Project> {
         let api = self.connect(IfStopped::Create, &compose.translation.devices).await?;
-        Ok(Project::of(&api.context("there is no cluster")?, compose))
+        let project = Project::of(&api.context("there is no cluster")?, compose);
+        project.api.announce(&project.namespace, &file_names(&project.api.host, &compose.project));
+        Ok(project)
     }
 
     /// Returns the client of the cluster. A new cluster offers `devices`.
@@ -167,9 +232,7 @@ impl ProjectFlags {
 
     /// Returns the data directory of this user's cluster, if the flags select that cluster and it does not run.
     fn stopped_cluster(&self) -> anyhow::Result<Option<PathBuf>> {
-        let is_named = self.client.kubeconfig.is_some()
-            || self.client.context.is_some()
-            || std::env::var_os("KUBECONFIG").is_some_and(|list| !list.is_empty());
+        let is_named = self.client.is_set() || std::env::var_os("KUBECONFIG").is_some_and(|list| !list.is_empty());
         if is_named {
             return Ok(None);
         }

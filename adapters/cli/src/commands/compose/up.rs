@@ -77,6 +77,17 @@ pub(super) struct StartFlags {
 }
 
 impl StartFlags {
+    /// Returns a flag that is set and only makes sense with the local files.
+    pub(super) fn local_flag(&self) -> Option<&'static str> {
+        let flags = [
+            ("--build", self.build),
+            ("--pull", self.pull != PullFlag::Policy),
+            ("--with-registry-auth", self.with_registry_auth),
+            ("--remove-orphans", self.remove_orphans),
+        ];
+        flags.into_iter().find(|(_, is_set)| *is_set).map(|(name, _)| name)
+    }
+
     /// Returns the services that the verb concerns: the named ones with their dependencies, or all.
     pub(super) fn services(&self, compose: &Compose, named: &[String]) -> BTreeSet<String> {
         match named {
@@ -197,6 +208,7 @@ impl Up {
             service.scale = Some(*count);
         }
         let project = flags.project_of(&compose).await?;
+        flags.confirm(&project, "this command replaces its services with those in your local files").await?;
         let services = self.start.services(&compose, &self.services);
         let watcher = if self.watch {
             self.start.add_registry_auth(&mut compose)?;

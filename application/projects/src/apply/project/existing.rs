@@ -14,10 +14,11 @@ use steersman_domain::{ObjectMeta, Str};
 
 pub const CLAIM: &str = "PersistentVolumeClaim";
 /// The kinds of a project's objects, those that use others first.
-const KINDS: [(&str, &str); 9] = [
+const KINDS: [(&str, &str); 10] = [
     ("networking.k8s.io/v1", "Ingress"),
     ("apps/v1", "Deployment"),
     ("apps/v1", "StatefulSet"),
+    ("batch/v1", "CronJob"),
     ("batch/v1", "Job"),
     ("v1", "Service"),
     ("networking.k8s.io/v1", "NetworkPolicy"),

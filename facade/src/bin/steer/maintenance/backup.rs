@@ -7,6 +7,7 @@ pub(crate) mod repository_restore;
 mod sources;
 
 use crate::maintenance::state::{StoreOptions, download_state};
+use crate::server::repository_flags::RepositoryFlags;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use plan::RestoreChoices;
@@ -19,11 +20,12 @@ use steersman::{
 };
 use steersman_application::backups::contents::{Contents, Extent, KINDS};
 use steersman_application::backups::restore::cluster::{ClusterPlan, Files};
+use steersman_application::backups::selection::LATEST;
 use steersman_backup::{DiskQueue, FolderStore, objects_of};
 use steersman_cli::client::{Api, ClientFlags};
 use steersman_cli::local;
 use steersman_cli::out;
-use steersman_domain::backups::BackupStore as _;
+use steersman_domain::backups::{BackupStore as _, split_name};
 use steersman_driver::backups::Source;
 
 /// Subcommands of `backup`.
@@ -36,8 +38,9 @@ pub(crate) enum Backup {
     List(BackupDirArgs),
     /// Remove the oldest backups in each series
     Prune(Prune),
-    /// Restore a stopped cluster from a backup or saved state. A copy of the old state is kept
-    Restore(Restore),
+    /// Restore a whole stopped cluster, or with --namespace, part of a running one. A copy of anything that it replaces
+    /// is kept
+    Restore(Box<Restore>),
     /// Manage the restic repository, which holds encrypted, incremental backups that include volumes
     #[command(subcommand, visible_alias = "repo")]
     Repository(repository::Command),
@@ -88,9 +91,15 @@ pub(crate) struct Prune {
 /// Arguments of `backup restore`.
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
-    /// Backup name from `steer backup list`, or the path to a saved state
-    #[arg(value_name = "NAME|FILE")]
-    backup: PathBuf,
+    /// The path to a saved state, a name from `steer backup list` or `steer backup repository list`, or `latest` for the
+    /// repository's most recent backup. Default with --namespace: `latest`
+    #[arg(value_name = "NAME|FILE", required_unless_present = "namespace")]
+    backup: Option<PathBuf>,
+    /// Restore only this namespace, from the running cluster's repository
+    #[arg(short, long, value_name = "NAME", help_heading = PART, conflicts_with_all = WHOLE_CLUSTER_FLAGS)]
+    namespace: Option<String>,
+    #[command(flatten)]
+    part: repository::PartFlags,
     #[command(flatten)]
     choices: RestoreChoices,
     /// Restore only volumes that are missing from their nodes. This is the default if no server has ever run in the
@@ -101,8 +110,27 @@ pub(crate) struct Restore {
     #[arg(long, value_name = "DIR")]
     backup_dir: Option<PathBuf>,
     #[command(flatten)]
+    repository: RepositoryFlags,
+    #[command(flatten)]
     place: StoreOptions,
+    #[command(flatten)]
+    client: ClientFlags,
 }
+
+/// The heading of the flags that restore part of a running cluster.
+const PART: &str = "Part of a running cluster";
+/// The flags that apply only to a stopped cluster.
+const WHOLE_CLUSTER_FLAGS: [&str; 9] = [
+    "without_volumes",
+    "only_missing",
+    "backup_dir",
+    "backup_repository",
+    "backup_key_file",
+    "backup_env_file",
+    "data_dir",
+    "store",
+    "encryption_keys",
+];
 
 /// Runs `backup`.
 ///
@@ -113,7 +141,7 @@ pub(crate) async fn run(backup: Backup) -> anyhow::Result<()> {
         Backup::Save(save) => Box::pin(save_backup(save)).await,
         Backup::List(dir) => list(&dir.open()?).await,
         Backup::Prune(prune) => prune_series(&prune),
-        Backup::Restore(restore) => Box::pin(restore_cluster(restore)).await,
+        Backup::Restore(arguments) => Box::pin(restore(*arguments)).await,
         Backup::Repository(command) => Box::pin(repository::run(command)).await,
     }
 }
@@ -160,14 +188,7 @@ async fn save_backup(Save { name, volumes, backup_dir, client, place: store_opti
     let extent = if volumes { Extent::VolumesAndBinds } else { Extent::Objects };
     let contents = Contents::of(&objects_of(&state, |kind| KINDS.contains(&kind))?, extent, &store.location());
     let clock = SystemClock::new();
-    let save = steersman_driver::backups::Save {
-        source: &*source,
-        store: &store,
-        clock: &clock,
-        report: &Terminal,
-        earlier: &[],
-        trusts_earlier: false,
-    };
+    let save = steersman_driver::backups::Save::new(&*source, &store, &clock, &Terminal);
     let backup = RepositoryBackup::new(&name, clock.now(), "");
     let saved =
         save.run(backup, &contents, Box::new(std::iter::once(text.into()))).await.context("writing the backup")?;
@@ -253,22 +274,49 @@ fn resolve_file(backup: &Path, dir: &BackupFolder) -> PathBuf {
     if is_name { dir.path().join(backup) } else { backup.to_owned() }
 }
 
-async fn restore_cluster(
-    Restore { backup, choices, only_missing, backup_dir, place: store_options }: Restore,
-) -> anyhow::Result<()> {
-    let file = resolve_file(&backup, &resolve_backup_dir(backup_dir.as_ref(), store_options.data_dir.as_ref())?);
+/// Restores from whatever the arguments name: the running cluster's repository, a file, or a repository.
+async fn restore(arguments: Restore) -> anyhow::Result<()> {
+    let Restore { backup, namespace, part, choices, only_missing, backup_dir, repository, place, client } = arguments;
+    let backup = backup.unwrap_or_else(|| LATEST.into());
+    let name = backup.to_string_lossy();
+    if let Some(namespace) = namespace {
+        let mut request = part.request(&name, namespace)?;
+        request.replace = choices.replace;
+        request.dry_run = choices.dry_run;
+        return repository::restore(&client, request).await;
+    }
     anyhow::ensure!(
-        !matches!(file.try_exists(), Ok(false)),
-        "{} does not exist: see `steer backup list`",
+        !client.is_set(),
+        "a whole cluster is restored on its own machine, while it is stopped: to restore part of a running cluster, add \
+         --namespace"
+    );
+    let file = resolve_file(&backup, &resolve_backup_dir(backup_dir.as_ref(), place.data_dir.as_ref())?);
+    if !repository.is_set() && !matches!(file.try_exists(), Ok(false)) {
+        return restore_file(&file, &choices, only_missing, &place).await;
+    }
+    let may_be_in_repository = name == LATEST || split_name(&name).is_some();
+    anyhow::ensure!(
+        repository.is_set()
+            || (may_be_in_repository && steersman_cli::settings::setting("backup-repository")?.is_some()),
+        "{} does not exist: see `steer backup list`, or name a repository with --backup-repository",
         file.display()
     );
+    repository_restore::restore_stopped(repository, &name, &choices, &place).await
+}
+
+async fn restore_file(
+    file: &Path,
+    choices: &RestoreChoices,
+    only_missing: bool,
+    store_options: &StoreOptions,
+) -> anyhow::Result<()> {
     let context = || file.display().to_string();
-    let state = StateFile::read(&BackupFolder::read(&file).with_context(context)?).with_context(context)?;
+    let state = StateFile::read(&BackupFolder::read(file).with_context(context)?).with_context(context)?;
     let data_dir = local::data_dir(store_options.data_dir.clone())?;
     // Where the cluster still is, this command takes it back as a whole. Elsewhere, it has lost its server.
     let is_rollback = data_dir.join("kubeconfig").exists() && !only_missing;
     let files = choices.files(if is_rollback { Files::Replaced } else { Files::Missing });
-    let plan = plan::show(&context(), &FolderStore::describe(&file, "file", state.time), &state, files)?;
+    let plan = plan::show(&context(), &FolderStore::describe(file, "file", state.time), &state, files)?;
     for archive in plan.fills.iter().map(|planned| &planned.fill.snapshot) {
         FolderStore::verify(archive.as_ref()).with_context(|| {
             format!("{archive} is damaged: move it elsewhere to restore the rest, or use --without-volumes")
@@ -277,7 +325,7 @@ async fn restore_cluster(
     if choices.dry_run {
         return plan::end_dry_run();
     }
-    let restored = cluster_builder(&store_options)?.restore_state(&state, SystemClock::new().now()).await?;
+    let restored = cluster_builder(store_options)?.restore_state(&state, SystemClock::new().now()).await?;
     DiskQueue::new(&data_dir, None).stage(&plan::entries(&plan)).with_context(|| {
         format!(
             "the objects were restored, but the volumes were not: free up space in {}, then restore again",

@@ -25,7 +25,7 @@ pub(super) fn has_node(data_dir: &Path) -> bool {
 /// When the kubeconfig cannot be used.
 pub(super) fn named(target: &TargetFlags) -> anyhow::Result<Option<Place>> {
     let TargetFlags { client, namespace } = target;
-    if namespace.is_none() && client.kubeconfig.is_none() && client.context.is_none() {
+    if namespace.is_none() && !client.is_set() {
         return Ok(None);
     }
     if let (None, Ok(data_dir)) = (namespace, node_dir_of(client)) {

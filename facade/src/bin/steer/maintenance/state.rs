@@ -21,7 +21,8 @@ use steersman_cli::out;
 pub(crate) enum State {
     /// Save all objects from the running cluster, or from a stopped one if you pass --data-dir or --store
     Save(Save),
-    /// Load saved objects into a new cluster, which starts on the next `up` or `server`
+    /// Like `steer backup restore FILE`, but only into an empty store
+    #[command(hide = true)]
     Load(Load),
     /// Compare two saved states, or a saved state and the running cluster. Exits with 1 if they differ
     Diff(diff::Diff),

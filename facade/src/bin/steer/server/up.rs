@@ -334,7 +334,7 @@ async fn apply_and_follow(
     options: &UpOptions,
     started: Time,
 ) -> anyhow::Result<()> {
-    let flags = ClientFlags { kubeconfig: cluster.kubeconfig_path().map(Into::into), context: None };
+    let flags = ClientFlags { kubeconfig: cluster.kubeconfig_path().map(Into::into), ..ClientFlags::default() };
     let api = Api::new(&flags)?;
     if options.runtimes.iter().any(|name| name.ends_with("container")) {
         host_check::warn_of_gaps(cluster, started).await;

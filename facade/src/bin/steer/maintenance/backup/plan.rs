@@ -14,10 +14,10 @@ pub(super) struct RestoreChoices {
     /// Show the plan without changing anything
     #[arg(long)]
     pub(super) dry_run: bool,
-    /// Also restore volumes that still exist on their nodes, keeping a copy of their current files. Bind mounts are not
-    /// replaced
+    /// Also restore volumes that still exist on their nodes, keeping a copy of their current files. A bind mount is
+    /// replaced only if you select it with --path
     #[arg(long, conflicts_with = "without_volumes")]
-    replace: bool,
+    pub(super) replace: bool,
     /// Restore only the objects, and leave volume data untouched
     #[arg(long)]
     without_volumes: bool,

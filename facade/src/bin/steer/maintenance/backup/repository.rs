@@ -1,7 +1,7 @@
 //! `steer backup repository`: the backups in a restic repository. Most commands ask the running server, which has the key.
 
 use super::plan::RestoreChoices;
-use super::repository_restore::restore_cluster;
+use super::repository_restore::restore_stopped;
 use super::sources::Terminal;
 use crate::maintenance::state::StoreOptions;
 use crate::server::repository_flags::RepositoryFlags;
@@ -12,10 +12,11 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use steersman::{RepositoryBackup, RepositoryReply, RepositoryRequest, RestoreRequest, write_whole};
-use steersman_application::backups::binds;
+use steersman_application::backups::emptied;
+use steersman_application::backups::restore::request::target_namespace;
 use steersman_backup::ResticStore;
 use steersman_cli::client::{Api, ApiRequest, ClientFlags, has_status};
-use steersman_cli::{local, out};
+use steersman_cli::out;
 
 /// Subcommands of `backup repository`.
 #[derive(Debug, Subcommand)]
@@ -31,9 +32,14 @@ pub(crate) enum Command {
     Prune(ClientFlags),
     /// Tell the server to read all data in the repository and report anything missing or altered
     Check(ClientFlags),
-    /// Restore a claim, a bind mount or a whole namespace into the running cluster
+    /// Tell the server to remove the data that a check found damaged, and save a new backup. Everything that can still
+    /// be restored is kept
+    Repair(ClientFlags),
+    /// The same as `steer backup restore --namespace`
+    #[command(hide = true)]
     Restore(Restore),
-    /// Restore a stopped or new cluster. A copy of the old state is kept
+    /// The same as `steer backup restore`, with a repository
+    #[command(hide = true)]
     RestoreCluster(RestoreCluster),
 }
 
@@ -43,6 +49,9 @@ pub(crate) struct Save {
     /// Prefix for the backup name
     #[arg(long, value_name = "NAME", default_value = "on-demand", value_parser = NonEmptyStringValueParser::new())]
     name: String,
+    /// Confirm that volumes which used to contain files are empty on purpose. Their old backups then expire as usual
+    #[arg(long)]
+    accept_empty: bool,
     #[command(flatten)]
     client: ClientFlags,
 }
@@ -68,18 +77,8 @@ pub(crate) struct Restore {
     /// Namespace in the backup
     #[arg(short, long, value_name = "NAME")]
     namespace: String,
-    /// Restore only this claim. Default: all claims, plus any objects that are missing from the namespace
-    #[arg(long, value_name = "NAME")]
-    claim: Option<String>,
-    /// Restore only the bind mount with this host path
-    #[arg(long, value_name = "PATH", conflicts_with = "claim")]
-    path: Option<PathBuf>,
-    /// Restore the claim or the namespace under this name, or the bind mount to this path
-    #[arg(long = "as", value_name = "NAME")]
-    new_name: Option<String>,
-    /// Node to create new volumes on. Default: their original node, or the only ready node
-    #[arg(long, value_name = "NAME")]
-    node: Option<String>,
+    #[command(flatten)]
+    part: PartFlags,
     /// Replace the files in existing claims, or at --path, and restart their pods. A copy of the old files is kept
     #[arg(long)]
     replace: bool,
@@ -88,6 +87,42 @@ pub(crate) struct Restore {
     dry_run: bool,
     #[command(flatten)]
     client: ClientFlags,
+}
+
+/// The flags that narrow or redirect the restore of a namespace.
+#[derive(Debug, Args)]
+pub(crate) struct PartFlags {
+    /// Restore only this claim. Default: all claims, plus any objects and images that are missing from the namespace
+    #[arg(long, value_name = "NAME", requires = "namespace", help_heading = super::PART)]
+    claim: Option<String>,
+    /// Restore only the bind mount with this host path
+    #[arg(long, value_name = "PATH", requires = "namespace", conflicts_with = "claim", help_heading = super::PART)]
+    path: Option<PathBuf>,
+    /// Restore the claim or the namespace under this name, or the bind mount to this path
+    #[arg(long = "as", value_name = "NAME", requires = "namespace", help_heading = super::PART)]
+    new_name: Option<String>,
+    /// Node to create new volumes on. Default: their original node, or the only ready node
+    #[arg(long, value_name = "NAME", requires = "namespace", help_heading = super::PART)]
+    node: Option<String>,
+}
+
+impl PartFlags {
+    /// Returns the request for a namespace in a backup.
+    pub(super) fn request(self, backup: &str, namespace: String) -> anyhow::Result<RestoreRequest> {
+        let mut request = RestoreRequest::default();
+        request.backup = backup.to_owned();
+        request.namespace = namespace;
+        request.claim = self.claim;
+        request.new_name = self.new_name;
+        request.node = self.node;
+        if let Some(path) = self.path {
+            // A project's paths are relative to its folder, in which its user most likely is.
+            let absolute = |path: &Path| anyhow::Ok(std::path::absolute(path)?.display().to_string());
+            request.path = Some(absolute(&path)?);
+            request.new_name = request.new_name.map(|other| absolute(other.as_ref())).transpose()?;
+        }
+        Ok(request)
+    }
 }
 
 /// Arguments of `backup repository restore-cluster`.
@@ -111,17 +146,23 @@ pub(crate) struct RestoreCluster {
 pub(super) async fn run(command: Command) -> anyhow::Result<()> {
     match command {
         Command::Init(flags) => init(flags).await,
-        Command::Save(save) => ask(&save.client, &RepositoryRequest::Save(save.name)).await.map(drop),
+        Command::Save(Save { name, accept_empty, client }) => {
+            let request =
+                if accept_empty { RepositoryRequest::SaveAcceptingEmpty(name) } else { RepositoryRequest::Save(name) };
+            ask(&client, &request).await.map(drop)
+        }
         Command::List(arguments) => list(arguments).await,
         Command::Prune(client) => ask(&client, &RepositoryRequest::Prune).await.map(drop),
         Command::Check(client) => ask(&client, &RepositoryRequest::Check).await.map(drop),
-        Command::Restore(arguments) => restore(arguments).await,
+        Command::Repair(client) => ask(&client, &RepositoryRequest::Repair).await.map(drop),
+        Command::Restore(Restore { backup, namespace, part, replace, dry_run, client }) => {
+            let mut request = part.request(&backup, namespace)?;
+            request.replace = replace;
+            request.dry_run = dry_run;
+            restore(&client, request).await
+        }
         Command::RestoreCluster(RestoreCluster { backup, choices, repository, place }) => {
-            let repository = repository.or_settings()?;
-            let data_dir = local::data_dir(place.data_dir.clone())?;
-            Box::pin(restore_cluster(&repository, &backup, &choices, super::cluster_builder(&place)?, &data_dir))
-                .await?;
-            if choices.dry_run { Ok(()) } else { out::println("start the server again") }
+            restore_stopped(repository, &backup, &choices, &place).await
         }
     }
 }
@@ -164,6 +205,12 @@ async fn list(List { volumes, repository, client }: List) -> anyhow::Result<()> 
     }
     let rows = if volumes { volume_rows(&backups) } else { backup_rows(&backups) };
     out::print_escaped(&out::columns(&rows, false))?;
+    for backup in backups.iter().filter(|backup| backup.is_damaged) {
+        out::eprintln(format!(
+            "{} is damaged and cannot be fully restored: run `steer backup repository repair`",
+            backup.name
+        ));
+    }
     // Most backups lack the same, so the short list names that only once.
     for backup in &backups[if volumes { 0 } else { backups.len() - 1 }..] {
         super::print_lacks(&backup.name, &lacks(backup));
@@ -174,11 +221,7 @@ async fn list(List { volumes, repository, client }: List) -> anyhow::Result<()> 
 fn lacks(backup: &RepositoryBackup) -> Vec<String> {
     let mut lines = Vec::new();
     for copy in backup.copies.iter().filter(|copy| copy.backup != backup.name) {
-        let title = match (&copy.bind, copy.claim.as_str()) {
-            (Some(bind), _) => binds::title(bind),
-            (None, "") => format!("volume {}", copy.volume),
-            (None, claim) => format!("claim {claim}"),
-        };
+        let title = emptied::title(copy);
         lines.push(format!("not saved: {title}; using its files from {}", copy.backup));
     }
     lines.extend(backup.missing.iter().map(|volume| format!("not saved: volume {volume}")));
@@ -227,22 +270,12 @@ fn volume_rows(backups: &[RepositoryBackup]) -> Vec<Vec<String>> {
     rows
 }
 
-async fn restore(arguments: Restore) -> anyhow::Result<()> {
-    let mut request = RestoreRequest::default();
-    request.backup = arguments.backup;
-    request.namespace = arguments.namespace;
-    request.claim = arguments.claim;
-    request.new_name = arguments.new_name;
-    request.dry_run = arguments.dry_run;
-    if let Some(path) = arguments.path {
-        // A project's paths are relative to its folder, in which its user most likely is.
-        let absolute = |path: &Path| anyhow::Ok(std::path::absolute(path)?.display().to_string());
-        request.path = Some(absolute(&path)?);
-        request.new_name = request.new_name.map(|other| absolute(other.as_ref())).transpose()?;
+/// Restores part of the running cluster.
+pub(super) async fn restore(client: &ClientFlags, request: RestoreRequest) -> anyhow::Result<()> {
+    if !request.dry_run {
+        Api::new(client)?.announce(target_namespace(&request)?, &[]);
     }
-    request.node = arguments.node;
-    request.replace = arguments.replace;
-    ask(&arguments.client, &RepositoryRequest::Restore(request)).await.map(drop)
+    ask(client, &RepositoryRequest::Restore(request)).await.map(drop)
 }
 
 /// Sends a request to the server, and prints its progress. Returns the backups that the response lists.

@@ -3,21 +3,30 @@
 use super::node_names;
 use super::plan::{self, RestoreChoices};
 use super::sources::Terminal;
+use crate::maintenance::state::StoreOptions;
+use crate::server::repository_flags::RepositoryFlags;
 use crate::server::settings::ServeOptions;
 use anyhow::{Context as _, ensure};
 use std::fs::{self, DirBuilder, File};
+use std::io::Write as _;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::sync::Arc;
-use steersman::domain::ports::Clock as _;
-use steersman::{BackupRepository, Cluster, ClusterArchive, ClusterBuilder, SystemClock, write_whole};
+use steersman::domain::Kind;
+use steersman::domain::ports::{Clock as _, SavedSecrets};
+use steersman::{
+    BackupRepository, Cluster, ClusterArchive, ClusterBuilder, RepositoryBackup, StateFile, SystemClock, write_whole,
+};
 use steersman_application::backups::restore::cluster::Files;
-use steersman_backup::{DiskQueue, ResticStore};
-use steersman_cli::out;
+use steersman_backup::{DiskQueue, ResticStore, objects_of};
+use steersman_cli::{local, out};
 use steersman_serving::BACKGROUND_ENV;
 
 /// The file that exists while the directory has only some of the authority, the objects and the list of volumes.
 const MARKER: &str = "restore-cluster.unfinished";
+
+/// The marker's content if the restore replaces the authority. A repeated restore can no longer tell from the objects.
+const REPLACES_AUTHORITY: &str = "replaces the authority";
 
 /// Returns whether a data directory has a whole cluster.
 fn has_cluster(data_dir: &Path) -> bool {
@@ -43,7 +52,7 @@ pub(crate) async fn before_start(options: &ServeOptions) -> anyhow::Result<()> {
         if std::env::var_os(BACKGROUND_ENV).is_none() {
             out::eprintln(format!(
                 "note: nothing was restored because {shown} already contains a cluster: to replace it, run `steer \
-                 backup repository restore-cluster`"
+                 backup restore {backup}`"
             ));
         }
         return Ok(());
@@ -68,11 +77,39 @@ pub(super) fn finish(data_dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Runs `steer backup restore` for a stopped or new cluster and a repository.
+pub(super) async fn restore_stopped(
+    repository: RepositoryFlags,
+    name: &str,
+    choices: &RestoreChoices,
+    place: &StoreOptions,
+) -> anyhow::Result<()> {
+    let data_dir = local::data_dir(place.data_dir.clone())?;
+    let builder = super::cluster_builder(place)?;
+    Box::pin(restore_cluster(&repository.or_settings()?, name, choices, builder, &data_dir)).await?;
+    if choices.dry_run { Ok(()) } else { out::println("start the server again") }
+}
+
+/// Returns whether a data directory holds another cluster than the backup's, such as the empty one from a first start.
+/// The same cluster keeps its authority, which may have replaced the backup's because that one was compromised.
+async fn holds_other_cluster(builder: ClusterBuilder, data_dir: &Path, backup: &RepositoryBackup) -> bool {
+    if fs::read_to_string(data_dir.join(MARKER)).is_ok_and(|decided| decided == REPLACES_AUTHORITY) {
+        return true;
+    }
+    let identity = async {
+        let chunks: Vec<_> = builder.save_state(SavedSecrets::Encrypted).await?.collect();
+        let namespaces =
+            objects_of(&StateFile::read(&String::from_utf8(chunks.concat())?)?, |kind| kind == Kind::Namespace)?;
+        anyhow::Ok(namespaces.iter().find(|it| it.meta().name == "kube-system").map(|it| it.meta().uid.to_string()))
+    };
+    Box::pin(identity).await.is_ok_and(|identity| identity.is_some_and(|identity| identity != backup.cluster))
+}
+
 /// Restores the objects of a backup, and leaves its volumes to the next start of the server.
 ///
 /// # Errors
 /// When the backup cannot be read or a server uses the directory, which changes nothing. When a write fails.
-pub(super) async fn restore_cluster(
+async fn restore_cluster(
     repository: &BackupRepository,
     name: &str,
     choices: &RestoreChoices,
@@ -81,14 +118,25 @@ pub(super) async fn restore_cluster(
 ) -> anyhow::Result<()> {
     let (backup, archive) = ResticStore::new(repository, Arc::new(Terminal)).read(name).await?;
     let plan = plan::show(&backup.name, &backup, &archive.state, choices.files(Files::Missing))?;
+    let has_other_authority = archive.differs_from_authority_in(data_dir);
+    let replaces_authority = has_other_authority && holds_other_cluster(builder.clone(), data_dir, &backup).await;
+    if replaces_authority {
+        out::println("  use the backup's certificate authority, and set aside the one in this data directory")?;
+    } else if has_other_authority {
+        out::eprintln(
+            "the data directory keeps its own certificate authority: nodes and kubeconfigs that only have the backup's \
+             authority will be rejected. To use the backup's instead, restore into an empty data directory",
+        );
+    }
     if choices.dry_run {
         return plan::end_dry_run();
     }
     let had_cluster = has_cluster(data_dir);
     let context = || format!("cannot write to {}", data_dir.display());
     DirBuilder::new().recursive(true).mode(0o700).create(data_dir).with_context(context)?;
-    write_whole(&data_dir.join(MARKER), |_| Ok(())).with_context(context)?;
-    let has_its_authority = archive.install_authority(data_dir)?;
+    let decision = if replaces_authority { REPLACES_AUTHORITY } else { "" };
+    write_whole(&data_dir.join(MARKER), |file| file.write_all(decision.as_bytes())).with_context(context)?;
+    archive.install_authority(data_dir)?;
     let restored = match Box::pin(builder.restore_state(&archive.state, SystemClock::new().now())).await {
         Ok(restored) => restored,
         Err(error) => {
@@ -99,17 +147,17 @@ pub(super) async fn restore_cluster(
             return Err(error.into());
         }
     };
+    if replaces_authority {
+        let beside_old_state = restored.former.as_deref().map(Path::new).filter(|former| former.is_dir());
+        let aside = beside_old_state.map_or_else(|| data_dir.join("former-authority"), Path::to_owned);
+        ClusterArchive::set_authority_aside(data_dir, &aside)?;
+        archive.install_authority(data_dir)?;
+        out::println(format!("the old certificate authority is kept in {}", aside.display()))?;
+    }
     DiskQueue::new(data_dir, Some(repository.clone())).stage(&plan::entries(&plan)).with_context(context)?;
     node_names::keep(&archive.state, data_dir)?;
     finish(data_dir)?;
     out::println(format!("restored {} objects from {}", archive.state.objects.len(), backup.name))?;
     super::print_former(&restored)?;
-    plan::print_rest(&plan)?;
-    if !has_its_authority {
-        out::eprintln(
-            "the data directory keeps its own certificate authority: nodes and kubeconfigs that only have the backup's \
-             authority will be rejected",
-        );
-    }
-    Ok(())
+    plan::print_rest(&plan)
 }

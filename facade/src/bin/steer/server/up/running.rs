@@ -25,7 +25,7 @@ pub(super) fn apply(options: UpOptions, folder: Folder) -> anyhow::Result<()> {
     let mut sources = Sources::read(host::local(), &options.files, false, &options.compose.options(), None)?;
     folder::leave_out_adjacent(&mut sources, folder);
     out::eprintln(format!("note: applying to the cluster running in {}", options.serve.data_dir.display()));
-    let flags = ClientFlags { kubeconfig: Some(options.serve.data_dir.join("kubeconfig")), context: None };
+    let flags = ClientFlags::of_file(options.serve.data_dir.join("kubeconfig"));
     if let Some(compose) = &mut sources.compose {
         compose.is_followed = options.wait;
         compose.is_awaited = options.wait;

@@ -1,0 +1,148 @@
+//! A project's named environments, and the credentials that this user has stored for them (ADR 0071).
+
+use crate::host;
+use anyhow::{Context as _, bail, ensure};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use steersman_application::controllers::fnv64;
+use steersman_domain::names;
+use steersman_projects::Environment;
+use steersman_projects::files::decode_text;
+use toml::de::{DeTable, DeValue};
+
+/// The file that defines the environments. It belongs in the project's repository.
+pub(crate) const FILE: &str = "steersman-environments.toml";
+
+/// Returns the file in the working directory or its nearest parent that has one.
+pub(crate) fn nearest_file() -> anyhow::Result<Option<PathBuf>> {
+    let current = std::env::current_dir().context("cannot find the current directory")?;
+    Ok(current.ancestors().map(|directory| directory.join(FILE)).find(|path| path.exists()))
+}
+
+/// Returns the text of an environments file.
+pub(crate) fn read_text(path: &Path) -> anyhow::Result<String> {
+    let text = host::local().workspace.read(path).map_err(anyhow::Error::from).and_then(decode_text);
+    text.with_context(|| format!("cannot read {}", path.display()))
+}
+
+/// Returns the environments in a file, sorted by name.
+pub(crate) fn read(path: &Path) -> anyhow::Result<Vec<Environment>> {
+    parse(&read_text(path)?).with_context(|| format!("in {}", path.display()))
+}
+
+/// Parses the value of `--environment`.
+pub(crate) fn find(name: &str) -> Result<Environment, String> {
+    lookup(name).map_err(|error| format!("{error:#}"))
+}
+
+fn lookup(name: &str) -> anyhow::Result<Environment> {
+    let remedy = format!("create it with `steer environment add {name} KUBECONFIG`");
+    let Some(path) = nearest_file()? else { bail!("there is no {FILE} in this directory or its parents: {remedy}") };
+    let all = read(&path)?;
+    let known = all.iter().map(|environment| environment.name.as_str()).collect::<Vec<_>>().join(", ");
+    match all.into_iter().find(|environment| environment.name == name) {
+        Some(environment) => Ok(environment),
+        None if known.is_empty() => bail!("{} defines no environments: {remedy}", path.display()),
+        None => bail!("{} defines only {known}", path.display()),
+    }
+}
+
+fn parse(text: &str) -> anyhow::Result<Vec<Environment>> {
+    let mut all = Vec::new();
+    for (name, value) in DeTable::parse(text)?.get_ref() {
+        let name: &str = name.get_ref();
+        let DeValue::Table(table) = value.get_ref() else {
+            bail!("{name} is outside any environment: put it below a heading such as [production]");
+        };
+        all.push(environment(name, table).with_context(|| format!("environment {name}"))?);
+    }
+    all.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(all)
+}
+
+fn environment(name: &str, table: &DeTable<'_>) -> anyhow::Result<Environment> {
+    let mut environment = Environment { name: name.to_owned(), ..Environment::default() };
+    for (key, value) in table {
+        let key: &str = key.get_ref();
+        match (key, value.get_ref()) {
+            ("server", DeValue::String(url)) => environment.server = url.to_string(),
+            ("namespace", DeValue::String(namespace)) => environment.namespace = namespace.to_string(),
+            ("variables", DeValue::Table(table)) => environment.variables = variables(table)?,
+            ("server" | "namespace", _) => bail!("{key} must be a string in quotes"),
+            ("variables", _) => bail!("variables must be a table, such as {{ HOST = \"shop.example.com\" }}"),
+            _ => bail!("unknown key {key}: the keys are server, namespace and variables"),
+        }
+    }
+    check(&environment)?;
+    Ok(environment)
+}
+
+fn variables(table: &DeTable<'_>) -> anyhow::Result<BTreeMap<String, String>> {
+    let mut variables = BTreeMap::new();
+    for (name, value) in table {
+        let name = name.get_ref().to_string();
+        let text = match value.get_ref() {
+            DeValue::String(text) => text.to_string(),
+            DeValue::Integer(number) => number.to_string(),
+            DeValue::Boolean(flag) => flag.to_string(),
+            _ => bail!("the variable {name} must be a string in quotes"),
+        };
+        variables.insert(name, text);
+    }
+    Ok(variables)
+}
+
+/// Checks an environment. Its name becomes part of file names.
+pub(crate) fn check(environment: &Environment) -> anyhow::Result<()> {
+    let Environment { name, server, namespace, .. } = environment;
+    ensure!(names::label(name).is_ok(), "{name:?} is not a valid name: use lower-case letters, digits and hyphens");
+    let is_url =
+        server.contains("://") && server.bytes().all(|byte| byte.is_ascii_graphic() && !b"\"\\".contains(&byte));
+    ensure!(is_url, "server must be the URL of the cluster's API, such as \"https://192.0.2.1:6443\"");
+    ensure!(names::label(namespace).is_ok(), "namespace must be the name of a namespace, such as \"shop\"");
+    Ok(())
+}
+
+/// Returns whether two URLs name the same API server.
+pub(crate) fn is_same_server(one: &str, other: &str) -> bool {
+    one.trim_end_matches('/').eq_ignore_ascii_case(other.trim_end_matches('/'))
+}
+
+/// Returns where this user's kubeconfig for an environment is stored. It depends on the server and the namespace rather
+/// than the name, because many projects have an environment called `production`.
+pub(crate) fn credentials_path(environment: &Environment) -> anyhow::Result<PathBuf> {
+    let configured = std::env::var_os("XDG_CONFIG_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
+    let base = configured.or_else(|| Some(std::env::home_dir()?.join(".config")));
+    let base = base.context("cannot find a directory for credentials: set HOME or XDG_CONFIG_HOME")?;
+    let server = environment.server.trim_end_matches('/').to_ascii_lowercase();
+    let name = format!("{}-{:016x}.kubeconfig", environment.namespace, fnv64(&[server.as_str()]));
+    Ok(base.join("steersman/credentials").join(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PRODUCTION: &str = "[production]\nserver = 'https://192.0.2.1:6443'\nnamespace = 'shop'\n";
+
+    #[test]
+    fn variables_of_any_simple_type_become_text() {
+        let all = parse(&format!("{PRODUCTION}variables = {{ HOST = 'shop.example', WORKERS = 4, DEBUG = false }}"));
+        let values: Vec<String> = all.expect("valid").remove(0).variables.into_values().collect();
+        assert_eq!(values, ["false", "shop.example", "4"]);
+    }
+
+    #[test]
+    fn mistakes_name_their_cause() {
+        for (text, cause) in [
+            (format!("{PRODUCTION}token = 'x'"), "unknown key token"),
+            (format!("server = 'x'\n{PRODUCTION}"), "outside any environment"),
+            (PRODUCTION.replace("production", "'../x'"), "is not a valid name"),
+            (PRODUCTION.replace("https://", ""), "server must be the URL"),
+            (PRODUCTION.replace("namespace = 'shop'", ""), "namespace must be"),
+        ] {
+            let error = format!("{:#}", parse(&text).expect_err(&text));
+            assert!(error.contains(cause), "{error}");
+        }
+    }
+}

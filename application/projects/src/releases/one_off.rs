@@ -1,0 +1,92 @@
+//! One-off commands in a released project. They use the current release instead of the local files.
+
+use super::guard::releases_of;
+use super::history::History;
+use super::numbered;
+use crate::api::ApiRequest;
+use crate::project::{Project, path_of};
+use crate::typed;
+use anyhow::{Context as _, bail};
+use serde_json::json;
+use steersman_application::releases::{Entry, Release, current};
+use steersman_compose::{
+    EDITION, ONE_OFF, OneOffCommand, PROJECT_LABEL, SERVICE_KEY, SERVICE_LABEL, object_name, one_off_template,
+    project_label,
+};
+use steersman_domain::compose::AWAIT_ATTACH;
+use steersman_domain::{Job, Kind, PodTemplateSpec, Shared};
+
+/// A project that has a current release.
+pub struct ReleasedProject {
+    pub project: Project,
+    pub release: Release,
+    releases: Vec<Release>,
+}
+
+impl ReleasedProject {
+    /// Returns `None` if no release of the project has succeeded.
+    ///
+    /// # Errors
+    /// If the server cannot be reached.
+    pub async fn find(project: Project) -> anyhow::Result<Option<Self>> {
+        let releases = releases_of(&project).await?;
+        Ok(current(&releases).cloned().map(|release| ReleasedProject { project, release, releases }))
+    }
+
+    /// Creates a Job called `name` that runs a command with a service's released settings. Nothing else changes. If
+    /// `is_attached`, the container waits for a client to attach before it starts.
+    ///
+    /// # Errors
+    /// If the release has no such service, or the server rejects the Job.
+    pub async fn start(
+        &self,
+        service: &str,
+        name: &str,
+        command: &OneOffCommand,
+        is_attached: bool,
+    ) -> anyhow::Result<()> {
+        let workload = self.workload(service).await?.manifest;
+        // The domain's types keep unknown fields as text, which they can take only from text.
+        let template = workload.pointer("/spec/template").context("the released service has no pod template")?;
+        let template: PodTemplateSpec = serde_json::from_str(&template.to_string())?;
+        let job_name = object_name(name);
+        let mut template = one_off_template(&template, &job_name, command);
+        if is_attached {
+            template.metadata.annotations.insert(AWAIT_ATTACH, "true".into());
+        }
+
+        let mut job = Job::default();
+        job.metadata.name = job_name.as_str().into();
+        job.metadata.labels.insert(PROJECT_LABEL, project_label(&self.project.name).into());
+        job.metadata.labels.insert(SERVICE_LABEL, job_name.into());
+        job.metadata.annotations.insert(ONE_OFF, service.into());
+        job.metadata.annotations.insert(SERVICE_KEY, name.into());
+        // A workload without this annotation would move the whole project to the first edition.
+        if let Some(edition) = typed::metadata(&workload).annotations.get(EDITION) {
+            job.metadata.annotations.insert(EDITION, edition.clone());
+        }
+        job.spec.backoff_limit = Some(0);
+        job.spec.template = Shared::new(template);
+        let call = ApiRequest::post(path_of(Kind::Job, Some(&self.project.namespace)), &json!(job));
+        self.project.api.json(call.idempotent().query("fieldManager", "steer")).await.map(drop)
+    }
+
+    /// Returns a service's workload. A rollback contains no Jobs, so those come from the release that it returned to.
+    async fn workload(&self, service: &str) -> anyhow::Result<Entry> {
+        let Project { api, namespace, .. } = &self.project;
+        let history = History { api, namespace, project: &self.release.spec.project };
+        let name = object_name(service);
+        let mut release = Some(&self.release);
+        while let Some(Release { spec, .. }) = release
+            && let Some(record) = history.record(numbered(&self.releases, spec.number)?).await?
+        {
+            let mut named = record.objects.into_iter().filter(|entry| entry.reference.name == name);
+            if let Some(entry) = named.find(|entry| entry.manifest.pointer("/spec/template").is_some()) {
+                return Ok(entry);
+            }
+            let source = spec.rollback_to.filter(|number| *number < spec.number);
+            release = source.and_then(|number| numbered(&self.releases, number).ok());
+        }
+        bail!("release {} has no service {service}: deploy the service first", self.release.metadata.name)
+    }
+}
