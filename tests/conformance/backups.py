@@ -1,4 +1,4 @@
-"""Measures backups of a database in a repository, and its restore, beside restic on the same files.
+"""Measures repository backups of random data and of a database, and a restore, against restic on the same files.
 
 restic alone reads the directory of the volume, which shows one moment only because nothing writes meanwhile.
 """
@@ -19,6 +19,7 @@ from cluster import Host, Word, prepare, wait
 
 ROW_BYTES = 1000
 TRANSACTIONS = 3000
+RANDOM_MEBIBYTES = 512
 
 
 def row() -> bytes:
@@ -115,26 +116,43 @@ class Bench:
             raise RuntimeError("the restored database differs")
 
 
+def measure_random_data(bench: Bench) -> None:
+    """Backs up data that can't be compressed, such as uploaded photos."""
+    files = [bench.directory("db") / f"upload-{number}" for number in range(RANDOM_MEBIBYTES // 8)]
+    for file in files:
+        file.write_bytes(os.urandom(8 << 20))
+    bench.save(f"first backup of {RANDOM_MEBIBYTES} MiB of random data")
+    for file in files:
+        file.unlink()
+
+
+def measure_database(bench: Bench, megabytes: int) -> None:
+    rows = megabytes * 1_000_000 // ROW_BYTES
+    database = bench.directory("db") / "db.sqlite"
+    fill(database, rows)
+    bench.save(f"first backup of a {database.stat().st_size / 1e6:.0f} MB database")
+    bench.save("no change")
+    change(database, rows)
+    bench.save(f"{TRANSACTIONS:,} rows changed")
+    bench.restore()
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--steer", type=Path, required=True)
     parser.add_argument("--restic", type=Path, required=True, help="the directory that has restic")
     parser.add_argument("--output", type=Path, required=True)
     parser.add_argument("--megabytes", type=int, default=1000)
+    parser.add_argument("--random-only", action="store_true", help="skip the database")
     options = parser.parse_args()
     prepare(options.output)
-    rows = options.megabytes * 1_000_000 // ROW_BYTES
     with ExitStack() as stack:
         bench = Bench(stack, options)
-        database = bench.directory("db") / "db.sqlite"
-        fill(database, rows)
-        print(f"{bench.restic('version').strip()}; SQLite with {database.stat().st_size / 1e6:.0f} MB\n")
+        print(f"{bench.restic('version').strip()}\n")
         print("| Step | Program | Time | CPU | Added to the repository |\n|---|---|---|---|---|")
-        bench.save("first backup")
-        bench.save("no change")
-        change(database, rows)
-        bench.save(f"{TRANSACTIONS:,} rows changed")
-        bench.restore()
+        measure_random_data(bench)
+        if not options.random_only:
+            measure_database(bench, options.megabytes)
 
 
 if __name__ == "__main__":

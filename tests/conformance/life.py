@@ -37,6 +37,7 @@ class Backup:
     # The numbers of the orders that were not yet acknowledged at its start, and had begun at its end.
     orders: range
     releases: dict[int, str]
+    password: str
 
 
 class Life:
@@ -61,7 +62,7 @@ class Life:
     def write_version(self, client: Client, flaw: str = "") -> str:
         self.versions += 1
         version = f"v{self.versions}"
-        life_shop.edit(client, version, flaw)
+        life_shop.edit(client, version, flaw, self.expected.password)
         life_shop.build(client)
         return version
 
@@ -128,7 +129,7 @@ class Life:
         named = self.random.choice([None, self.random.choice(numbers)])
         target = named or numbers[-1]
         runs = self.checks.rows("runs")
-        output = self.any_client().steer("rollback", *([str(named)] if named else []))
+        output = self.any_client().steer("rollback", "--keep-secrets", *([str(named)] if named else []))
         require(f"rolls back to release {target}\n" in output, f"the rollback is not to release {target}:\n{output}")
         self.record(output, self.expected.releases[target])
         require(self.checks.rows("runs") == runs, "the rollback has run a migration")
@@ -190,40 +191,153 @@ class Life:
         else:
             release_number(result.output, " was undone")
 
-    def save(self) -> Backup:
+    def run_once(self, client: Client, *command: str) -> str:
+        return client.steer("compose", "run", "--rm", "-T", "web", *command)
+
+    def one_off(self) -> None:
+        """Runs a command from a folder whose code and password were never released."""
+        client = self.any_client()
+        life_shop.edit(client, "unreleased", password="from-the-laptop")
+        life_shop.build(client)
+        before = self.checks.pod_uids()
+        output = self.run_once(client, "sh", "-c", "psql --command='' && echo version=$(cat /app/www/version)")
+        require(f"version={self.expected.version}\n" in output, f"the command ran another version:\n{output}")
+        require(self.checks.pod_uids() == before, "the command has replaced or left a pod")
+        require("unreleased" not in self.checks.rows("runs"), "the command has run an unreleased migration")
+
+    def wrong_shell(self) -> None:
+        """Types development commands in a shell that is connected to production."""
+        client = self.any_client()
+        self.write_version(client)
+        before = self.checks.pod_uids()
+        for line in (
+            "compose down -v",
+            "compose up -d",
+            "compose restart",
+            "compose start",
+            "delete -f .",
+            "apply -f .",
+        ):
+            result = client.start(*line.split()).result()
+            is_refused = result.code == 1 and "--allow-released" in result.output
+            require(is_refused and "using cluster https://" in result.output, f"`steer {line}` says:\n{result.output}")
+        require(self.checks.pod_uids() == before, "a refused command has changed the pods")
+
+    def rotate_password(self) -> None:
+        """Releases a new password, and then rolls the code back without it."""
+        client = self.any_client()
+        earlier = max(self.expected.releases)
+        password = f"rotated-{self.versions}-pw"
+        self.run_once(client, "psql", f"--command=alter user postgres password '{password}'")
+        self.expected.password = password
+        self.good()
+        self.checks.site_works(self.expected)
+        output = client.steer("releases", f"--diff={earlier}") + client.steer(
+            "rollback", str(earlier), "--keep-secrets"
+        )
+        require("PGPASSWORD" in output and password not in output, f"the password is shown or not mentioned:\n{output}")
+        self.record(output, self.expected.releases[earlier])
+
+    def take_backup(self, pattern: str, *words: str) -> Backup:
         server = self.random.choice(self.team.servers)
         # Each visitor sends one order at a time, so all of its earlier ones have ended.
         ended = self.visitors.since(0)
         first = min(max(it.number for it in ended if it.address == address) for address in self.visitors.addresses)
-        output = server.steer("backup", "save", "--volumes")
-        file = re.findall(r"objects saved to (\S+)", output)[0]
-        self.backup = Backup(server, file, range(first + 1, self.visitors.mark()), self.expected.releases.copy())
+        file = re.findall(pattern, server.steer("backup", *words))[0]
+        orders = range(first + 1, self.visitors.mark())
+        return Backup(server, file, orders, self.expected.releases.copy(), self.expected.password)
+
+    def save(self) -> Backup:
+        self.backup = self.take_backup(r"objects saved to (\S+)", "save", "--volumes")
         return self.backup
+
+    def save_to_repository(self) -> Backup:
+        return self.take_backup(r"volumes saved as (\S+)", "repository", "save")
+
+    def expect_state_of(self, backup: Backup) -> None:
+        self.expected.uncertain.append(backup.orders)
+        self.expected.reverted.append(range(backup.orders.stop, self.visitors.mark()))
+        self.expected.releases = backup.releases.copy()
+        self.expected.password = backup.password
+        self.allowed.add(self.expected.version)
+        # The last backup in a folder may now be from a future that never happened, or on a lost disk.
+        self.backup = backup if backup is self.backup else None
+
+    def shut_down_all(self) -> Server:
+        """Returns the database's server, which stops last: a web pod would wait for a query that gets no answer."""
+        database = self.checks.database_server()
+        shut_down([server for server in self.team.servers if server is not database])
+        database.shut_down()
+        return database
+
+    def restore_on(self, first: Server, *words: str) -> None:
+        """Restores one stopped server, and lets the others join it with new disks."""
+        first.steer("backup", "restore", *words)
+        for server in self.team.servers:
+            if server is not first:
+                server.lose_disk()
+        self.team.found_cluster(first)
 
     def restore(self) -> None:
         """Takes all servers back to the last backup, by the steps of the reference."""
         backup = self.backup or self.save()
         if backup.releases == self.expected.releases:
             self.good()
-        # A web pod would use up its grace period for a request whose database has gone.
-        database = self.checks.database_server()
-        shut_down([server for server in self.team.servers if server is not database])
-        database.shut_down()
-        self.expected.uncertain.append(backup.orders)
-        self.expected.reverted.append(range(backup.orders.stop, self.visitors.mark()))
-        self.expected.releases = backup.releases.copy()
-        self.allowed.add(self.expected.version)
-        backup.server.steer("backup", "restore", backup.file)
-        for server in self.team.servers:
-            if server is not backup.server:
-                server.data.rename(server.data.with_name(f"data-until-boot-{server.boots}"))
-        self.team.found_cluster(backup.server)
+        self.shut_down_all()
+        self.expect_state_of(backup)
+        self.restore_on(backup.server, backup.file)
+
+    def releases_still_work(self) -> None:
+        """After a restore, the site works without a deploy, and neither a deploy nor a rollback repeats a migration."""
+        self.checks.site_works(self.expected)
+        self.rollback()
+        self.checks.site_works(self.expected)
+        self.good()
+
+    def restore_namespace(self) -> None:
+        self.good()
+        backup = self.save_to_repository()
+        client = self.team.laptop
+        client.steer("delete", "namespace", NAMESPACE)
+        self.expect_state_of(backup)
+        client.steer("backup", "restore", backup.file, f"--namespace={NAMESPACE}")
+        self.checks.site_works(self.expected)
+        self.deploy_again(client)
+        self.releases_still_work()
+
+    def deploy_again(self, client: Client) -> None:
+        """Deploys the files of the current version, whose migration has run."""
+        life_shop.edit(client, self.expected.version, password=self.expected.password)
+        life_shop.build(client)
+        self.record(self.deploy(client).output(), self.expected.version)
+
+    def restore_server(self) -> None:
+        """Loses the objects just after a release, but not the data. Nobody has asked for a backup."""
+        self.good()
+        released_at = self.checks.finish_time(max(self.expected.releases))
+        eventually(lambda: self.checks.has_backup_since(released_at))
+        database = self.shut_down_all()
+        self.backup = None
+        self.restore_on(database, "latest", *database.repository)
+        self.checks.site_works(self.expected)
+        self.deploy_again(self.team.laptop)
+
+    def restore_everything(self) -> None:
+        """Loses all disks, so that the repository has the only copy of the objects, the data and the images."""
+        self.good()
+        backup = self.save_to_repository()
+        database = self.shut_down_all()
+        database.lose_disk()
+        self.expect_state_of(backup)
+        self.restore_on(database, backup.file, *database.repository)
+        self.releases_still_work()
 
 
 @dataclass(frozen=True)
 class Step:
     play: Callable[[Life], object]
     may_lose_requests: bool = False
+    needs_repository: bool = False
 
 
 STEPS = {
@@ -244,7 +358,14 @@ STEPS = {
     "reboot": Step(lambda life: life.reboot(Server.shut_down), may_lose_requests=True),
     "power-cut": Step(lambda life: life.reboot(Server.cut_power), may_lose_requests=True),
     "power-cut-in-release": Step(Life.power_cut_in_release, may_lose_requests=True),
+    "one-off": Step(Life.one_off),
+    "wrong-shell": Step(Life.wrong_shell),
+    # The old pods lose access to the database until the release replaces them.
+    "rotate-password": Step(Life.rotate_password, may_lose_requests=True),
     "restore": Step(Life.restore, may_lose_requests=True),
+    "restore-namespace": Step(Life.restore_namespace, may_lose_requests=True, needs_repository=True),
+    "restore-server": Step(Life.restore_server, may_lose_requests=True, needs_repository=True),
+    "restore-everything": Step(Life.restore_everything, may_lose_requests=True, needs_repository=True),
 }
 
 
@@ -299,7 +420,8 @@ def main() -> None:
     enclose()
     print(f"-- seed {options.seed}; the logs of all commands are in {options.output}", flush=True)
     with ExitStack() as stack:
-        team = Team(stack, options.output.resolve(), options.steer.resolve(), servers)
+        has_repository = any(STEPS[name].needs_repository for name in names)
+        team = Team(stack, options.output.resolve(), options.steer.resolve(), servers, has_repository=has_repository)
         try:
             live(Life(team, options.seed), names)
         except (AssertionError, TimeoutError) as error:

@@ -53,6 +53,8 @@ class Expected:
     # The numbers of the orders that a restore may have taken back, and of those that it must have taken back.
     uncertain: list[range] = field(default_factory=list)
     reverted: list[range] = field(default_factory=list)
+    # The database's password. If it is empty, the Compose file's default applies.
+    password: str = ""
 
     @property
     def version(self) -> str:
@@ -79,6 +81,18 @@ class Checks:
 
     def phases(self) -> dict[int, str]:
         return {it["spec"]["number"]: it.get("status", {}).get("phase", "") for it in self.items("releases")}
+
+    def pod_uids(self) -> set[str]:
+        pods = self.items("get", "pods", f"--namespace={NAMESPACE}")
+        return {pod["metadata"]["uid"] for pod in pods if "deletionTimestamp" not in pod["metadata"]}
+
+    def finish_time(self, number: int) -> str:
+        return str(next(it["status"]["finishedAt"] for it in self.items("releases") if it["spec"]["number"] == number))
+
+    def has_backup_since(self, time: str) -> None:
+        listed = self.team.laptop.read("backup", "repository", "list").output
+        times = [line.split()[1] for line in listed.splitlines() if line.startswith("after-change-")]
+        require(any(found[:19] >= time[:19] for found in times), f"no backup follows the release at {time}:\n{listed}")
 
     def has_phase(self, number: int, phase: str) -> None:
         found = self.phases().get(number)
@@ -129,6 +143,7 @@ class Checks:
         eventually(lambda: self.answers(expected.version, mark))
         eventually(self.why_is_clean)
         self.has_all_rows(expected)
+        self.migrations_ran_once(expected)
 
     def rows(self, table: str) -> list[str]:
         return eventually(lambda: self.visitors.site.rows(self.visitors.addresses[0], table))
@@ -142,6 +157,13 @@ class Checks:
         left = [number for number in rows if any(number in span for span in expected.reverted)]
         require(not left, f"orders from after the backup have outlasted its restore: {left}")
         require(len(rows) == len(set(rows)), "an order is stored twice")
+
+    def migrations_ran_once(self, expected: Expected) -> None:
+        """The table lives in the migrated database, so it also shows a restore that mixes old data with new objects."""
+        runs = self.rows("runs")
+        require(len(runs) == len(set(runs)), f"a migration has run twice: {runs}")
+        missing = set(expected.releases.values()) - set(runs)
+        require(not missing, f"the migrations of {sorted(missing)} have not run against this data")
 
     def has_migrated_once(self, version: str) -> None:
         runs = self.rows("runs").count(version)

@@ -15,6 +15,8 @@ from cluster import TIMEOUT, Host, Word, wait
 
 NAMESPACE = "shop"
 PROJECT = Path(__file__).resolve().parent / "shop"
+# Its key is much cheaper to derive than one from `restic init`.
+EMPTY_REPOSITORY = PROJECT.parents[1] / "system/tests/processes/backups/empty-repository"
 # The address of this process, which is the switch and sends the requests of visitors.
 OWN_ADDRESS = "192.0.2.100"
 # Seconds for a command. It is longer than the limits of a release, so that those show their cause first.
@@ -105,15 +107,22 @@ class Server(Machine):
         self.data = self.host.directory / "data"
         self.host.environment |= {"STEERSMAN_DATA_DIR": str(self.data), "KUBECONFIG": str(self.data / "kubeconfig")}
         self.boots = 0
+        # The flags for the backup repository, if the cluster has one.
+        self.repository: list[str] = []
         self.process: subprocess.Popen[bytes] | None = None
 
     def boot(self, *flags: str) -> None:
         """Starts the server. It does not wait, since a server may need the others to become ready."""
         self.boots += 1
         words = ("up", "--config=/dev/null", "--listen=0.0.0.0:6443", f"--advertise-address={self.address}", *flags)
-        self.process = self.host.start(f"boot-{self.boots}", *BOOT, self.binary, *words, "--dashboard=off")
+        self.process = self.host.start(
+            f"boot-{self.boots}", *BOOT, self.binary, *words, *self.repository, "--dashboard=off"
+        )
         # This runs before the host's own callback, whose signal `unshare` does not pass on.
         self.host.stack.callback(self.shut_down)
+
+    def lose_disk(self) -> None:
+        self.data.rename(self.data.with_name(f"data-until-boot-{self.boots}"))
 
     def await_ready(self) -> None:
         log = self.host.directory / f"boot-{self.boots}.log"
@@ -159,7 +168,9 @@ class Client(Machine):
 class Team:
     """The servers of one cluster, an administrator's laptop, and a pipeline that may edit one namespace."""
 
-    def __init__(self, stack: ExitStack, directory: Path, steer: Path, names: list[str]) -> None:
+    def __init__(
+        self, stack: ExitStack, directory: Path, steer: Path, names: list[str], *, has_repository: bool = False
+    ) -> None:
         """Needs the network of an enclosure. The names of the servers are also those of their cgroups."""
         subprocess.run(["ip", "link", "add", "switch", "up", "type", "bridge"], check=True)
         subprocess.run(["ip", "address", "add", f"{OWN_ADDRESS}/24", "dev", "switch"], check=True)
@@ -168,11 +179,24 @@ class Team:
         self.servers = [Server(stack, directory, name, number, steer) for number, name in enumerate(names, 1)]
         self.postgres = directory / "postgres.tar"
         self.postgres.write_bytes(stock_images.archive("postgres:15", stock_images.postgres()))
+        if has_repository:
+            self.add_repository(directory)
         first = self.servers[0]
         self.found_cluster(first)
         self.authority = Path(shutil.copy(first.data / "ca.crt", directory))
         self.laptop.connect(first, "--role=cluster-admin", "--all-namespaces")
         self.pipeline.connect(first, "--role=edit", f"--namespace={NAMESPACE}")
+
+    def add_repository(self, directory: Path) -> None:
+        """Gives all servers a backup repository in a shared directory."""
+        shutil.copytree(EMPTY_REPOSITORY, directory / "repository")
+        (directory / "backup.key").write_text("not-a-secret")
+        for server in self.servers:
+            server.repository = [
+                f"--backup-repository={directory}/repository",
+                f"--backup-key-file={directory}/backup.key",
+            ]
+            server.host.environment["PATH"] = f"{os.environ['STEERSMAN_RESTIC']}:{server.host.environment['PATH']}"
 
     def found_cluster(self, first: Server) -> None:
         """Starts a server, and lets the others join it with new data directories."""

@@ -40,12 +40,13 @@ def base_image() -> Image:
     return Image(stock_images.programs(psql), {"Env": [f"PATH={stock_images.PATH}:/{Path(psql).parent}"]})
 
 
-def edit(client: Client, version: str, flaw: str = "") -> None:
+def edit(client: Client, version: str, flaw: str = "", password: str = "") -> None:
     """Changes the sources. The scripts of the application know the flaws."""
     (client.folder / "app/www/version").write_text(version)
     (client.folder / "app/flaw").write_text(flaw)
     # Only a version that is never ready gets a limit which a busy machine could reach.
-    (client.folder / ".env").write_text("RETRIES=1\n" if flaw == "unready" else "")
+    retries = "RETRIES=1\n" if flaw == "unready" else ""
+    (client.folder / ".env").write_text(f"{retries}DB_PASSWORD={password}\n")
 
 
 def install_builder(client: Client) -> None:

@@ -3,7 +3,7 @@ name: shop
 
 x-app: &app
   image: shop-app
-  environment: {PGHOST: db, PGUSER: postgres, PGPASSWORD: secret, PGCONNECT_TIMEOUT: 30}
+  environment: {PGHOST: db, PGUSER: postgres, PGPASSWORD: "${DB_PASSWORD:-secret}", PGCONNECT_TIMEOUT: 30}
 
 services:
   web:

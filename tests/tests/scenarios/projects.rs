@@ -1,6 +1,8 @@
 //! The client's side of a project, from the Compose file to the verdict. Requests go straight to the API's HTTP
 //! dispatch, without a socket, so everything runs in virtual time.
 
+mod production;
+
 use crate::fixture::{Setup, TestEnv, check, slow_to_open};
 use crate::history::image;
 use bytes::Bytes;
@@ -97,6 +99,11 @@ services:
       migrate: {{condition: service_completed_successfully}}
 "
     );
+    client(env, &compose, output)
+}
+
+/// Returns a client in the folder of a Compose file.
+fn client(env: &TestEnv, compose: &str, output: &Arc<MemoryOutput>) -> ApiClient {
     let workspace = MemoryWorkspace::new("/shop").with_file("compose.yaml", compose);
     let host = Host { clock: env.cluster.clock(), workspace: Arc::new(workspace), output: output.clone() };
     let service = ApiService::builder(env.api.clone(), ServiceConfig::default()).build();

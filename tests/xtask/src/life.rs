@@ -18,7 +18,7 @@ const GUNICORN: &str = "gunicorn==23.0.0";
 /// # Errors
 /// When a package is not available, or the build or a check fails.
 pub(crate) fn life(options: &[&str]) -> Result<()> {
-    run(script("life", options)?.envs(TestTool::Kubectl.fetch()?))
+    run(script("life", options)?.envs(TestTool::Kubectl.fetch()?).envs(TestTool::Restic.fetch()?))
 }
 
 /// Deploys the good and bad releases that the options of `releases.py` select.

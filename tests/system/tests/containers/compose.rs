@@ -1,6 +1,7 @@
 //! A small application from its Compose file. `cargo xtask suite compose-applications` runs larger ones.
 
 mod days;
+mod environments;
 mod findings;
 mod ports;
 mod project;

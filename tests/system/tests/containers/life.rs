@@ -5,7 +5,7 @@ use steersman_tests::steer::binary;
 use steersman_tests::tree::root;
 
 /// The results of these steps depend on no time limit, and they stop no server.
-const STEPS: [&str; 4] = ["failed-migration", "crash", "two-at-once", "rollback"];
+const STEPS: [&str; 6] = ["failed-migration", "crash", "two-at-once", "rollback", "one-off", "wrong-shell"];
 
 #[test]
 #[ignore = "needs root"]

@@ -227,3 +227,59 @@ fn each_procedure_of_the_guide_brings_postgres_back() {
         site.lose_two_of_three_servers();
     });
 }
+
+/// Only the namespace has this image, as after a deploy from a laptop.
+const RELEASED_SHOP: &str = r#"
+name: shop
+x-app: &app {image: "shop-app:1", volumes: ["data:/data"], stop_grace_period: 0s}
+services:
+  migrate: {<<: *app, command: "sh -c 'echo run >> /data/migrations'"}
+  web:
+    <<: *app
+    command: sleep 600
+    environment: {VERSION: "${VERSION}"}
+    depends_on: {migrate: {condition: service_completed_successfully}}
+volumes: {data: }
+"#;
+
+#[test]
+#[ignore = "needs root"]
+fn the_guide_brings_a_deployed_project_back_with_its_releases_and_images() {
+    let repository = Repository::new();
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("compose.yaml"), RELEASED_SHOP).unwrap();
+    std::fs::write(folder.path().join("app.tar"), catalog::busybox().docker_archive(&["shop-app:1"])).unwrap();
+    let run = |up: &SteerUp, script: &str| repository.shell(up, &format!("cd {}\n{script}", folder.path().display()));
+    let expect = |up: &SteerUp, namespace: &str, version: &str| {
+        let k = up.kubectl().in_namespace(namespace);
+        let found = || try_shell(&k, "web-0", "echo $VERSION; cat /data/migrations").stdout;
+        let state = || format!("{:?}\n{}", found(), run(up, "steer why || true"));
+        until(TIMEOUT * 2, "the version runs, and was migrated once", || found() == format!("{version}\nrun\n"), state);
+    };
+
+    let mut up = repository.start(crate::options(&["--node-name", "a"]));
+    run(
+        &up,
+        "steer image load -n shop app.tar; VERSION=1 steer deploy --observe 0; VERSION=2 steer deploy --observe 0",
+    );
+    let saved = run(&up, "steer backup repository save");
+    assert!(!saved.contains("not included"), "{saved}");
+    run(&up, "steer backup restore -n shop --as shop-copy");
+    expect(&up, "shop-copy", "2");
+    run(&up, "kubectl delete namespace shop shop-copy");
+
+    run(&up, &printed("A claim or a namespace", 0));
+    expect(&up, "shop", "2");
+    has(&run(&up, "VERSION=3 steer deploy --observe 0"), "release shop-3 succeeded");
+    expect(&up, "shop", "3");
+    has(&run(&up, "steer releases"), "shop      1        Succeeded   steersman-admin");
+
+    run(&up, "steer backup repository save");
+    up.stop(Signal::TERM);
+    let command = printed("The server", 0);
+    let args: Vec<&str> = command.strip_prefix(RESTORE_AND_START).unwrap().split_whitespace().collect();
+    let up = repository.start(crate::options(&args));
+    expect(&up, "shop", "3");
+    run(&up, "steer rollback 1");
+    expect(&up, "shop", "1");
+}

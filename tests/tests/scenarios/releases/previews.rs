@@ -5,7 +5,7 @@ use crate::fixture::{Setup, TestEnv, check};
 use crate::history::State;
 use serde_json::{Value, json};
 use std::time::Duration;
-use steersman_application::client::{Client as _, DeleteOptions, WriteOptions};
+use steersman_application::client::{Client as _, DeleteOptions, Part, WriteOptions};
 use steersman_application::releases::{API_VERSION, PREVIEW};
 use steersman_domain::dynamic::builtin::ROLE_BINDING;
 use steersman_domain::{Key, Kind};
@@ -51,6 +51,12 @@ fn a_preview_has_the_rights_and_limits_of_its_project_until_its_end() {
         assert_eq!(state.json(&binding)["subjects"][0]["namespace"], "shop");
         assert!(add_preview(env, name, "b").await["refusal"].as_str().is_some_and(|it| it.contains("of its own")));
 
+        let mut project = env.api.get(&Key::cluster(Kind::Namespace, "shop")).await.expect("found").object.clone();
+        project.meta_mut().labels.remove("pod-security.kubernetes.io/enforce");
+        env.api.update(project, Part::Main, &WriteOptions::default()).await.expect("updated");
+        let labels = |state: &State| state.json(&Key::cluster(Kind::Namespace, name))["metadata"]["labels"].to_string();
+        env.until("the label is gone there too", |state| !labels(state).contains("baseline")).await;
+
         env.api.delete(&ROLE_BINDING.key("shop", "team"), &DeleteOptions::default()).await.expect("deleted");
         env.until("the grant has ended there too", |state| state.json(&binding).is_null()).await;
         env.advance(LIFETIME - Duration::from_secs(10)).await;
@@ -75,6 +81,30 @@ fn previews_are_limited_and_take_no_existing_namespace() {
         env.advance(2 * LIFETIME).await;
         let state = env.state().await;
         assert!(has_namespace(&state, taken) && !has_namespace(&state, "default-preview-b"));
+    };
+    check(Setup::default(), scenario, |_| {});
+}
+
+#[test]
+fn a_deleted_preview_keeps_its_place_until_its_namespace_is_gone() {
+    let scenario = async |env: &mut TestEnv| {
+        define_kinds(env).await;
+        for name in ["a", "b", "c", "d", "e"] {
+            add_preview(env, "default", name).await;
+        }
+        let metadata = json!({"name": "held", "namespace": "default-preview-a", "finalizers": ["example.com/hold"]});
+        env.create(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})).await;
+        env.api.delete(&PREVIEW.key("default", "a"), &DeleteOptions::default()).await.expect("deleted");
+        env.advance(Duration::from_secs(10)).await;
+        assert!(
+            add_preview(env, "default", "f").await["refusal"].as_str().is_some_and(|it| it.contains("being deleted"))
+        );
+
+        let mut held =
+            env.api.get(&Key::new(Kind::ConfigMap, "default-preview-a", "held")).await.expect("found").object.clone();
+        held.meta_mut().finalizers.clear();
+        env.api.update(held, Part::Main, &WriteOptions::default()).await.expect("updated");
+        env.until("the waiting preview gets the place", |state| has_namespace(state, "default-preview-f")).await;
     };
     check(Setup::default(), scenario, |_| {});
 }

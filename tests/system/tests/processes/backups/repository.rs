@@ -1,5 +1,7 @@
 //! Backups in a restic repository, with the real program. `cargo xtask suite s3` runs one of the tests with a bucket.
 
+mod recovery;
+
 use super::{backup, command, names, ok, refused, text};
 use serde_json::{Value, json};
 use std::ffi::{OsStr, OsString};
@@ -445,7 +447,6 @@ fn a_backup_has_what_a_tenant_makes_hard_and_a_damaged_repository_is_a_finding()
     assert!(why().contains("is damaged"), "{}", why());
 
     // The remedy of the finding.
-    repository.shell("restic rebuild-index");
-    save();
+    ok(&ask(&up, &["repair"]));
     assert!(!why().contains("is damaged"), "{}", why());
 }
