@@ -7,6 +7,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_tests::agent::Agent;
+use steersman_tests::kubectl::Running;
 use steersman_tests::process::{Signal, using_dir};
 use steersman_tests::steer::{Options, SteerUp, binary, free_address};
 use steersman_tests::wait::until;
@@ -73,6 +74,23 @@ fn the_last_server_goes_on_with_every_write_that_it_has_acknowledged() {
     }
     let k = start(survivor, &free_address(), &[]);
     assert_eq!(k.kubectl().ok(&["get", "configmaps", "-o", "name"]).matches("/map-").count(), 20);
+}
+
+#[test]
+fn a_server_that_was_left_out_of_a_recovery_advises_against_a_second_one() {
+    let servers = three_voters();
+    let [left_out_at, _, survivor_at] = servers.each_ref().map(|server| server.url().replace("https://", ""));
+    let [left_out, _, survivor] = servers.map(cut_the_power);
+    let steer = |words: &[&str], data: &TempDir| {
+        let mut steer = Command::new(binary());
+        steer.args(words).arg("--data-dir").arg(data.path()).env_clear();
+        steer
+    };
+    assert!(steer(&["state", "recover"], &survivor).output().expect("it starts").status.success());
+    let _survivor = start(survivor, &survivor_at, &[]);
+    let waiting = Running::start(steer(&["up", "--nodes", "0", "--listen", &left_out_at], &left_out));
+    let logged = || waiting.stderr();
+    until(TIMEOUT, "it warns", || logged().contains("do not run `steer state recover` here"), logged);
 }
 
 #[test]
