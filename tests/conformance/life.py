@@ -210,18 +210,13 @@ class Life:
         client = self.any_client()
         self.write_version(client)
         before = self.checks.pod_uids()
-        for line in (
-            "compose down -v",
-            "compose up -d",
-            "compose restart",
-            "compose start",
-            "delete -f .",
-            "apply -f .",
-        ):
+        for line in ("compose down -v", "compose up -d", "compose restart", "delete -f .", "apply -f ."):
             result = client.start(*line.split()).result()
             is_refused = result.code == 1 and "--allow-released" in result.output
             require(is_refused and "using cluster https://" in result.output, f"`steer {line}` says:\n{result.output}")
-        require(self.checks.pod_uids() == before, "a refused command has changed the pods")
+        # This one is refused only if there is a completed migration that it would run again.
+        client.start("compose", "start").result()
+        require(self.checks.pod_uids() == before, "a development command has changed the pods")
 
     def rotate_password(self) -> None:
         """Releases a new password, and then rolls the code back without it."""

@@ -69,13 +69,16 @@ pub(crate) async fn note_if_on(project: History<'_>, record: &Record) {
         return;
     }
     let all = ingresses_of(project, record).await.unwrap_or_default();
-    let paused: Vec<&str> =
-        all.iter().filter(|it| it.annotations.contains_key(MAINTENANCE)).map(|it| it.name.as_str()).collect();
-    if !paused.is_empty() {
-        let names = paused.join(", ingress/");
-        project
-            .api
-            .host
-            .note(format!("note: ingress/{names} still shows the maintenance page: run `steer maintenance off`"));
+    let [paused, open] = [true, false].map(|is_on| {
+        let found = all.iter().filter(|it| it.annotations.contains_key(MAINTENANCE) == is_on);
+        Vec::from_iter(found.map(|it| format!("ingress/{}", it.name))).join(", ")
+    });
+    if paused.is_empty() {
+        return;
+    }
+    let host = &project.api.host;
+    host.note(format!("note: {paused} still shows the maintenance page: run `steer maintenance off`"));
+    if !open.is_empty() {
+        host.note(format!("Warning: {open} is open to visitors: to close it too, run `steer maintenance on` again"));
     }
 }

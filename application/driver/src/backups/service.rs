@@ -27,7 +27,7 @@ use steersman_domain::backups::{BackupRetention, BackupStore, Report, Repository
 use steersman_domain::cron::Cron;
 use steersman_domain::ports::{Consensus, Family, Meter, Page, Task, Value};
 use steersman_domain::{Backoff, Str, Time};
-use tokio::sync::{Mutex, MutexGuard};
+use tokio::sync::{Mutex, MutexGuard, RwLock};
 
 /// The series of the backups that are written on schedule.
 const SCHEDULED: &str = "scheduled";
@@ -72,6 +72,9 @@ pub struct RepositoryService {
     settings: RepositorySettings,
     /// Held while this server writes, since restic refuses to remove data beside a backup.
     writing: Mutex<()>,
+    /// Shared by restores, and exclusive while old backups are removed. Removal repacks the data that is still needed, so a
+    /// reader that has already loaded the index would no longer find it.
+    removal: RwLock<()>,
     /// Unix time of the last scheduled backup with all volumes; 0 if there is none.
     last: AtomicI64,
     failures: AtomicU64,
@@ -109,6 +112,7 @@ impl RepositoryService {
             fills,
             settings,
             writing,
+            removal: RwLock::new(()),
             last: 0.into(),
             failures: 0.into(),
         }
@@ -205,7 +209,8 @@ impl Operation<'_> {
                     .map_or(Ok(()), Err)?;
             }
             RepositoryRequest::Restore(request) => {
-                let RepositoryService { server, fills, .. } = service;
+                let RepositoryService { server, fills, removal, .. } = service;
+                let _no_removal = removal.read().await;
                 Box::pin(Restore { server, store: &*self.store, fills, report: &*self.report }.run(&request)).await?;
             }
             other => return Err(BackupError::Incomplete(format!("the server does not know the request {other:?}"))),
@@ -318,7 +323,12 @@ impl Operation<'_> {
 
     /// Removes the expired backups of one series. Without a series, it also frees what interrupted backups have left.
     async fn prune(&self, series: Option<&str>, retention: &BackupRetention) -> Result<(), BackupError> {
-        let RepositoryService { server, fills, .. } = self.service;
+        let RepositoryService { server, fills, removal, .. } = self.service;
+        // An automatic removal can wait for the next backup. One that the user asked for goes ahead, and the restore retries.
+        let exclusive = removal.try_write();
+        if exclusive.is_err() && series.is_some() {
+            return Ok(());
+        }
         let all = self.own_backups().await?;
         let protected = emptied::protected(&all);
         // A backup stays while a restore has yet to read it, however long a node is away.

@@ -3,10 +3,26 @@
 use crate::files::object_kind;
 use crate::typed;
 use serde_json::Value;
+use std::collections::BTreeSet;
 use steersman_application::releases::Reference;
+use steersman_domain::object::from_value;
+use steersman_domain::{PodTemplateSpec, Str};
 
 /// The places of the pod spec in a workload and in a CronJob.
 const POD_SPECS: [&str; 2] = ["/spec/template/spec", "/spec/jobTemplate/spec/template/spec"];
+
+pub(super) const TEMPLATE: &str = "/spec/template";
+
+/// Returns a workload's pod template, or an empty one for any other object.
+pub(super) fn template(manifest: &Value) -> PodTemplateSpec {
+    manifest.pointer(TEMPLATE).and_then(|template| from_value(template).ok()).unwrap_or_default()
+}
+
+/// Returns the names of the claims that a workload mounts.
+pub(crate) fn claims(manifest: &Value) -> BTreeSet<Str> {
+    let volumes = template(manifest).spec.volumes;
+    volumes.iter().filter_map(|volume| Some(volume.persistent_volume_claim.as_ref()?.claim_name.clone())).collect()
+}
 
 pub(crate) fn pod_spec(manifest: &mut Value) -> Option<&mut Value> {
     let pointer = POD_SPECS.into_iter().find(|pointer| manifest.pointer(pointer).is_some())?;

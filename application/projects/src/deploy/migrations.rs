@@ -3,7 +3,7 @@
 //! The release controller reruns a Job whose spec has changed, so the decision is stored in the Job's pod template.
 //! Later releases copy it from the live Job, or removing it would cause yet another run.
 
-use super::manifest::reference;
+use super::manifest::{TEMPLATE, claims, reference, template};
 use crate::api::ApiRequest;
 use crate::files::Document;
 use crate::project::path_of;
@@ -14,18 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use steersman_application::releases::REPLACES_JOB;
 use steersman_domain::compose::{DEPENDS_ON, Dependency, items};
 use steersman_domain::object::from_value;
-use steersman_domain::{Kind, PersistentVolumeClaim, PodTemplateSpec, Str};
-
-const TEMPLATE: &str = "/spec/template";
-
-fn template(manifest: &Value) -> PodTemplateSpec {
-    manifest.pointer(TEMPLATE).and_then(|template| from_value(template).ok()).unwrap_or_default()
-}
-
-fn claims(manifest: &Value) -> BTreeSet<Str> {
-    let volumes = template(manifest).spec.volumes;
-    volumes.iter().filter_map(|volume| Some(volume.persistent_volume_claim.as_ref()?.claim_name.clone())).collect()
-}
+use steersman_domain::{Kind, PersistentVolumeClaim, Str};
 
 /// Marks the Jobs that have to run again, and keeps the marks of the others.
 pub(super) async fn mark_reruns(history: History<'_>, documents: &mut [Document]) -> anyhow::Result<()> {

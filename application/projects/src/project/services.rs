@@ -89,7 +89,8 @@ impl Workloads {
             let present = if is_observed { Present::Revision(status.update_revision) } else { Present::Unknown };
             add(Service::new(Kind::StatefulSet, metadata, spec.template, spec.replicas), present);
         }
-        for job in self.jobs {
+        // The runs of a scheduled command have the project's labels, but they are not services.
+        for job in self.jobs.into_iter().filter(|job| job.metadata.controller().is_none()) {
             let outcome = job.finished().map(|_| failure(&RolloutStatus::of_job(&job)).map_or(Ok(()), Err));
             let present = Present::Owner(job.metadata.uid.clone());
             add(

@@ -53,6 +53,7 @@ pub(super) fn of_rollback(live: &Record, target: &Record) -> Vec<String> {
         let sets_replicas = [&current.manifest, manifest].iter().any(|it| last_applied(it).pointer(REPLICAS).is_some());
         let mut changed = of_objects(&current.manifest, manifest);
         changed.retain(|it| !it.path.contains(LAST_APPLIED) && (sets_replicas || it.path != "spec.replicas"));
+        changed.retain(|it| reference.kind != "Service" || !is_allocated(it, &last_applied(manifest)));
         if !changed.is_empty() {
             lines.push(format!("~ {reference}"));
         }
@@ -64,6 +65,17 @@ pub(super) fn of_rollback(live: &Record, target: &Record) -> Vec<String> {
     }
     lines.extend(target.removed.iter().map(|reference| format!("- {reference}")));
     lines
+}
+
+/// Returns whether a Service differs in an address or port that the server allocated, rather than one that is `written`
+/// in its manifest. A rollback keeps the live value of those.
+fn is_allocated(difference: &Difference, written: &Value) -> bool {
+    let spec = &written["spec"];
+    let mut ports = spec["ports"].as_array().into_iter().flatten();
+    if difference.path.ends_with(".nodePort") {
+        return difference.to.is_number() && !ports.any(|port| port["nodePort"] == difference.to);
+    }
+    difference.path.starts_with("spec.clusterIP") && spec["clusterIP"].is_null()
 }
 
 /// Returns a filter that hides the passwords of two states, wherever they appear.
@@ -128,6 +140,19 @@ mod tests {
             manifest: manifest.clone(),
         };
         Record { objects: objects.iter().map(entry).collect(), ..Record::default() }
+    }
+
+    #[test]
+    fn a_rollback_lists_a_node_port_only_if_the_manifest_sets_it() {
+        let service = |address: &str, node_port: u16, written: Value| {
+            let metadata = json!({"annotations": {LAST_APPLIED: json!({"spec": {"ports": [written]}}).to_string()}});
+            let spec = json!({"clusterIP": address, "ports": [{"port": 80, "nodePort": node_port}]});
+            record(&[("Service", json!({"metadata": metadata, "spec": spec}))])
+        };
+        let live = service("10.43.0.1", 30001, json!({"port": 80}));
+        assert_eq!(of_rollback(&live, &service("10.43.0.2", 30002, json!({"port": 80}))), [""; 0]);
+        let lines = of_rollback(&live, &service("10.43.0.2", 30002, json!({"port": 80, "nodePort": 30002})));
+        assert!(matches!(&lines[..], [_, port] if port.contains("30002")), "{lines:?}");
     }
 
     #[test]

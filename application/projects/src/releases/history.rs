@@ -176,6 +176,16 @@ impl History<'_> {
         Ok(self.api.find(ApiRequest::get(path)).await?.map(content))
     }
 
+    /// Returns the live version of each object in a record, leaving out those that no longer exist.
+    pub(super) async fn live_objects(&self, record: &Record) -> anyhow::Result<Record> {
+        let mut live = Record::default();
+        for Entry { reference, .. } in &record.objects {
+            let manifest = self.live(reference).await?;
+            live.objects.extend(manifest.map(|manifest| Entry { reference: reference.clone(), stage: 0, manifest }));
+        }
+        Ok(live)
+    }
+
     /// Deletes a release that the controller has not started. Returns whether it has.
     pub(super) async fn withdraw(&self, release: &Release) -> bool {
         let Ok(Ok(latest)) = self.api.json(ApiRequest::get(self.path(release))).await.map(|json| decode(&json)) else {

@@ -2,13 +2,14 @@
 
 use super::guard::releases_of;
 use super::history::History;
+use super::kept_values::{Keep, RevertedValues};
 use super::numbered;
 use crate::api::ApiRequest;
 use crate::project::{Project, path_of};
 use crate::typed;
 use anyhow::{Context as _, bail};
 use serde_json::json;
-use steersman_application::releases::{Entry, Release, current};
+use steersman_application::releases::{Entry, KEEPS_VALUES, Record, Release, current};
 use steersman_compose::{
     EDITION, ONE_OFF, OneOffCommand, PROJECT_LABEL, SERVICE_KEY, SERVICE_LABEL, object_name, one_off_template,
     project_label,
@@ -77,16 +78,28 @@ impl ReleasedProject {
         let history = History { api, namespace, project: &self.release.spec.project };
         let name = object_name(service);
         let mut release = Some(&self.release);
-        while let Some(Release { spec, .. }) = release
-            && let Some(record) = history.record(numbered(&self.releases, spec.number)?).await?
+        let mut keeps_values = false;
+        while let Some(Release { metadata, spec, .. }) = release
+            && let Some(mut record) = history.record(numbered(&self.releases, spec.number)?).await?
         {
-            let mut named = record.objects.into_iter().filter(|entry| entry.reference.name == name);
-            if let Some(entry) = named.find(|entry| entry.manifest.pointer("/spec/template").is_some()) {
-                return Ok(entry);
+            let is_workload = |it: &Entry| it.reference.name == name && it.manifest.pointer("/spec/template").is_some();
+            if let Some(index) = record.objects.iter().position(is_workload) {
+                if keeps_values {
+                    keep_secrets(history, &mut record).await?;
+                }
+                return Ok(record.objects.swap_remove(index));
             }
+            keeps_values |= metadata.annotations.contains_key(KEEPS_VALUES);
             let source = spec.rollback_to.filter(|number| *number < spec.number);
             release = source.and_then(|number| numbered(&self.releases, number).ok());
         }
         bail!("release {} has no service {service}: deploy the service first", self.release.metadata.name)
     }
+}
+
+/// Gives an earlier release's objects the secrets that a rollback has kept.
+async fn keep_secrets(history: History<'_>, record: &mut Record) -> anyhow::Result<()> {
+    let live = history.live_objects(record).await?;
+    RevertedValues::find(&live, record).keep(record, Keep { secrets: true, variables: &[] });
+    Ok(())
 }

@@ -3,12 +3,17 @@
 use super::history::{History, Waivers, author, next_number};
 use super::kept_values::{Keep, RevertedValues, sets_variable};
 use super::{DATA_NOTE, diff, numbered, progress};
+use crate::api::ApiRequest;
+use crate::deploy::manifest::claims;
 use crate::host::Host;
+use crate::maintenance;
+use crate::project::path_of;
 use anyhow::{Context as _, bail, ensure};
 use std::time::Duration;
 use steersman_application::releases::{
-    DEFAULT_TIMEOUT_SECONDS, Entry, KEEPS_VALUES, Phase, Record, Release, Spec, current,
+    DEFAULT_TIMEOUT_SECONDS, KEEPS_VALUES, Phase, Record, Release, Spec, current,
 };
+use steersman_domain::{Kind, Str};
 
 /// The default observation period for a rollback that restores old secrets. Pods with an outdated password often become
 /// ready, and fail only when they use it.
@@ -71,8 +76,9 @@ impl RollbackOptions {
 #[derive(Default)]
 struct RollbackPlan {
     changes: Vec<String>,
-    /// The objects to send, if they keep current values. Otherwise the cluster reads them from the earlier release.
-    own_record: Option<Record>,
+    record: Record,
+    /// True if the objects keep current values, and have to be sent. Otherwise the cluster reads the earlier release.
+    is_edited: bool,
     /// Says which secrets are kept.
     note: Option<String>,
     /// Says which secrets get their old values.
@@ -98,10 +104,13 @@ impl RollbackPlan {
         if let Some(name) = options.kept_variables.iter().find(|name| !sets_variable(&record, name)) {
             bail!("--keep-variable: no container in release {number} sets the variable {name}");
         }
-        let mut live = Record::default();
-        for Entry { reference, .. } in &record.objects {
-            let manifest = history.live(reference).await?;
-            live.objects.extend(manifest.map(|manifest| Entry { reference: reference.clone(), stage: 0, manifest }));
+        let live = history.live_objects(&record).await?;
+        if let Some(claim) = missing_claim(history, &record).await? {
+            bail!(
+                "release {number} needs the volume {claim}, which has been deleted. To get its data back, run `steer \
+                 backup restore -n {}`. To start with an empty volume, run `steer deploy`",
+                history.namespace
+            );
         }
 
         let reverted = RevertedValues::find(&live, &record);
@@ -111,8 +120,7 @@ impl RollbackPlan {
         if is_edited {
             history.api.require_0_1_5("a rollback that keeps current values").await?;
         }
-        let mut plan = RollbackPlan { changes: diff::of_rollback(&live, &record), ..Self::default() };
-        plan.own_record = is_edited.then_some(record);
+        let mut plan = RollbackPlan { changes: diff::of_rollback(&live, &record), record, is_edited, ..Self::default() };
         if keeps_secrets {
             plan.note = Some(format!("note: these secrets keep their current values: {secrets}"));
         } else if !secrets.is_empty() {
@@ -128,6 +136,18 @@ impl RollbackPlan {
         self.changes.iter().for_each(|line| host.show(&format!("  {line}")));
         self.note.iter().chain(&self.warning).for_each(|text| host.note(text));
     }
+}
+
+/// Returns a claim that a workload mounts and that no longer exists. A release does not contain its claims, so its pods
+/// would wait until the timeout.
+async fn missing_claim(history: History<'_>, record: &Record) -> anyhow::Result<Option<Str>> {
+    let path = path_of(Kind::PersistentVolumeClaim, Some(history.namespace));
+    for claim in record.objects.iter().flat_map(|entry| claims(&entry.manifest)) {
+        if history.api.find(ApiRequest::get(format!("{path}/{claim}"))).await?.is_none() {
+            return Ok(Some(claim));
+        }
+    }
+    Ok(None)
 }
 
 fn wants_to_keep(host: &Host, secrets: &str, number: u64, options: &RollbackOptions) -> anyhow::Result<bool> {
@@ -201,10 +221,10 @@ pub async fn rollback(
             timeout_seconds: Some(options.timeout.as_secs()),
             ..Spec::default()
         };
-        let flags: &[&str] = if plan.own_record.is_some() { &[KEEPS_VALUES] } else { &[] };
+        let flags: &[&str] = if plan.is_edited { &[KEEPS_VALUES] } else { &[] };
         let Some(release) = history.create_with_flags(&spec, &options.waivers, flags).await? else { continue };
-        if let Some(record) = &plan.own_record {
-            history.send(&release, record).await?;
+        if plan.is_edited {
+            history.send(&release, &plan.record).await?;
         }
         for aborted in unfinished {
             host.show(&format!("aborting release {} by {}", aborted.metadata.name, author(aborted)));
@@ -212,7 +232,9 @@ pub async fn rollback(
         host.show(&format!("release {} rolls back to release {number}", release.metadata.name));
         plan.show(host);
         host.note(format!("note: {DATA_NOTE}"));
-        return progress::follow(history, &release, interrupt).await;
+        progress::follow(history, &release, interrupt).await?;
+        maintenance::note_if_on(history, &plan.record).await;
+        return Ok(());
     }
 }
 

@@ -271,6 +271,13 @@ pub(in crate::backups) fn plan(saved: &[Object], namespace: &str) -> Objects {
                 continue;
             }
         }
+        if meta.namespace != namespace && builtin::of(&former.key()).is_some_and(|kind| *kind == builtin::INGRESS) {
+            planned.warnings.push(format!(
+                "ingress/{} has the same hostnames as the original, and takes over its visitors if the original is \
+                 deleted: after a rehearsal, run `steer delete namespace {namespace}`",
+                meta.name
+            ));
+        }
         planned.objects.push(NewObject {
             object,
             former_uid: meta.uid.clone(),

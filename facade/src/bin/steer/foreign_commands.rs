@@ -64,6 +64,8 @@ const OTHER_COMMANDS: [(&str, &str); 4] = [
     ("stop", "`steer down` stops a cluster that runs in the background"),
 ];
 
+const ENVIRONMENT_FLAGS: [&str; 2] = ["-e", "--environment"];
+
 fn parse_error(args: &[&str]) -> Option<clap::Error> {
     Cli::try_parse_from(["steer"].iter().chain(args)).err()
 }
@@ -74,6 +76,12 @@ fn as_compose(args: &[&str]) -> Option<String> {
     // Docker takes the name of the project before the verb.
     if let ["compose", "up" | "down", "-p", _, ..] = words[..] {
         words[1..4].rotate_left(1);
+    }
+    // After the verb, `-e` would set a variable instead of selecting the environment.
+    if let Some(at) = words.windows(2).take_while(|it| it[0] != "--").position(|it| ENVIRONMENT_FLAGS.contains(&it[0]))
+        && parse_error(&["releases", words[at], words[at + 1]]).is_none()
+    {
+        words[1..at + 2].rotate_right(2);
     }
     let quoted: Vec<String> = words.iter().map(|word| shell_quote(word)).collect();
     parse_error(&words).is_none().then(|| format!("steer {}", quoted.join(" ")))
@@ -108,9 +116,25 @@ fn explain_compose(args: &[&str]) -> Option<String> {
     Some(format!("steer compose has no `{word}`: {}", way?))
 }
 
+/// Says where `-e` goes, if it is in the wrong place.
+fn explain_environment_flag(args: &[&str]) -> Option<String> {
+    let error = parse_error(args).filter(|error| error.kind() == ErrorKind::UnknownArgument)?;
+    let ContextValue::String(flag) = error.get(ContextKind::InvalidArg)? else { return None };
+    let example = match args.first().filter(|_| ENVIRONMENT_FLAGS.contains(&flag.as_str()))? {
+        &"compose" => "before the verb, as in `steer compose -e production down`",
+        &"maintenance" => "last, as in `steer maintenance on -e production`",
+        first if first == flag => "after the command, as in `steer releases -e production`",
+        _ => return None,
+    };
+    Some(format!("{flag} goes {example}"))
+}
+
 /// Returns the error message for arguments that begin with the command of another tool.
 pub(crate) fn explain(args: &[OsString]) -> Option<String> {
     let args: Vec<&str> = args.iter().map_while(|arg| arg.to_str()).collect();
+    if let Some(advice) = explain_environment_flag(&args) {
+        return Some(advice);
+    }
     if let ["compose", ..] = args[..] {
         return explain_compose(&args);
     }
@@ -151,6 +175,14 @@ mod tests {
         }
         assert!(explain_compose(&["compose", "top"]).unwrap().contains("`steer top pods"));
         assert!(explain_compose(&["compose", "up", "--no-start"]).unwrap().contains("`steer compose stop`"));
+    }
+
+    #[test]
+    fn a_misplaced_environment_flag_gets_an_example() {
+        for (typed, expected) in [("compose down -e x", "before the verb"), ("-e x releases", "after the command")] {
+            let args: Vec<&str> = typed.split(' ').collect();
+            assert!(explain_environment_flag(&args).is_some_and(|advice| advice.contains(expected)), "{typed}");
+        }
     }
 
     #[test]

@@ -186,7 +186,7 @@ impl Site<'_> {
 
     fn lose_two_of_three_servers(&mut self) {
         let join = |port: u16| {
-            let token = self.run("steer cluster add --token-only");
+            let token = self.run("steer cluster add --token-only 2>/dev/null");
             let args = ["--nodes", "0", "--dashboard", "off", "--join", self.up().url(), "--token", token.trim()];
             let listen = Some(SocketAddr::new(self.hosts.address(1), port).to_string());
             self.hosts.on(1, || SteerUp::start_with(Options { listen, ..Options::with(&args) }))

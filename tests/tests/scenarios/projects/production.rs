@@ -5,6 +5,7 @@ use crate::fixture::{Setup, TestEnv, check};
 use serde_json::Value;
 use std::future::pending;
 use std::sync::Arc;
+use std::time::Duration;
 use steersman_projects::api::ApiRequest;
 use steersman_projects::memory::MemoryOutput;
 use steersman_projects::ports::NoImageStore;
@@ -87,6 +88,24 @@ volumes: {{{volume}: }}"
             runs.push(get(&api, "/apis/batch/v1/namespaces/shop/jobs/migrate", "/metadata/uid").await);
         }
         assert!(runs[0] == runs[1] && runs[1] != runs[2] && runs[2] == runs[3], "{runs:?}\n{}", output.take());
+    };
+    check(Setup { life, ..Setup::default() }, scenario, |_| {});
+}
+
+#[test]
+fn the_runs_of_a_schedule_do_not_change_the_next_release() {
+    let scenario = async |env: &mut TestEnv| {
+        let output = Arc::<MemoryOutput>::default();
+        let compose =
+            "services: {web: {image: 'web:1', x-steersman: {schedules: {tick: {cron: '* * * * *', command: tick}}}}}";
+        let api = client(env, compose, &output);
+        let template = async || get(&api, "/apis/apps/v1/namespaces/shop/deployments/web", "/spec/template").await;
+        release(&api).await.expect("released");
+        let before = template().await;
+        api.host.clock.sleep(Duration::from_secs(130)).await;
+        assert!(get(&api, "/apis/batch/v1/namespaces/shop/jobs", "/items/0").await.is_object(), "the schedule has run");
+        release(&api).await.expect("released");
+        assert_eq!(template().await, before);
     };
     check(Setup { life, ..Setup::default() }, scenario, |_| {});
 }

@@ -82,6 +82,16 @@ pub(super) fn assignment(written: &str) -> Option<String> {
     std::env::var(written).ok().map(|value| format!("{written}={value}"))
 }
 
+/// Rejects `exec -e production`, which would otherwise set no variable and run the command on the wrong cluster.
+pub(super) fn check_variables(verb: &str, variables: &[String]) -> anyhow::Result<()> {
+    match variables.iter().find(|name| assignment(name).is_none() && crate::environments::find(name).is_ok()) {
+        Some(name) => anyhow::bail!(
+            "after `{verb}`, -e sets a variable: to select the environment, write `steer compose -e {name} {verb} ...`"
+        ),
+        None => Ok(()),
+    }
+}
+
 /// Splits `SERVICE [--] COMMAND…`.
 pub(super) fn service_and_command(words: &[String]) -> (&str, &[String]) {
     match words {
@@ -93,6 +103,7 @@ pub(super) fn service_and_command(words: &[String]) -> (&str, &[String]) {
 
 impl Exec {
     pub(super) async fn run(self, flags: &ProjectFlags) -> anyhow::Result<ExitCode> {
+        check_variables("exec", &self.environment)?;
         let (service, command) = service_and_command(&self.words);
         let found = flags.find_service(service).await?;
         let pod = found.running_pods(service, self.index)?[0];

@@ -1,7 +1,7 @@
 //! `compose run`: a further container of a service, as a Job.
 
 use super::down::remove_one_off;
-use super::exec::{StreamFlags, assignment, service_and_command};
+use super::exec::{StreamFlags, assignment, check_variables, service_and_command};
 use super::target::ProjectFlags;
 use super::up::StartFlags;
 use super::{INTERRUPTED, exit_code, interrupted};
@@ -74,6 +74,7 @@ pub(super) struct Run {
 
 impl Run {
     pub(super) async fn run(self, flags: &ProjectFlags, images: &dyn NodeImages) -> anyhow::Result<ExitCode> {
+        check_variables("run", &self.environment)?;
         let (key, _) = service_and_command(&self.words);
         let name = match &self.name {
             Some(name) => name.clone(),

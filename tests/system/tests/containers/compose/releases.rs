@@ -148,7 +148,7 @@ fn a_release_goes_on_after_ctrl_c_and_the_next_starts_a_stopped_service() {
     finish_migration(&up);
     until(TIMEOUT, "the release succeeds", || project.ok("releases").contains("Current"), || project.ok("releases"));
 
-    project.ok("compose stop web");
+    project.ok("compose stop web --allow-released");
     assert_eq!(project.ok("compose ps --services --status running"), "");
     has(&project.ok("deploy --observe 0"), "release shop-2 succeeded");
     project.wait_in("web", "echo runs", "runs");

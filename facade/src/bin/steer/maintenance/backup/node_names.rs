@@ -10,21 +10,23 @@ use steersman::domain::{Key, Kind, VOLUMES_DIRECTORY};
 use steersman_cli::out;
 use steersman_driver::node_agent::LEASE_NAMESPACE;
 
-/// Gives a data directory without nodes those of the saved server, or says what to set.
-pub(super) fn keep(state: &StateFile, data_dir: &Path) -> anyhow::Result<()> {
+/// Gives a data directory without nodes those of the saved server, or says what to set. Returns the name that the
+/// next start needs as `--node-name`, if there is only one candidate.
+pub(super) fn keep(state: &StateFile, data_dir: &Path) -> anyhow::Result<Option<String>> {
     let has_entries = |name: &str| std::fs::read_dir(data_dir.join(name)).is_ok_and(|mut all| all.next().is_some());
     let has_nodes = has_entries("nodes") || has_entries("agents");
     let is_here = |name: &String| ["nodes", "agents"].iter().any(|part| data_dir.join(part).join(name).is_dir());
     let servers = nodes_by_server(state);
     let names = servers.concat();
     if names.is_empty() || names.iter().any(is_here) {
-        return Ok(());
+        return Ok(None);
     }
     if has_nodes || servers.len() > 1 {
-        return out::println(format!(
+        out::println(format!(
             "pods and volumes are bound to the nodes {}: start the server with --node-name set to the node it replaces",
             names.join(", ")
-        ));
+        ))?;
+        return Ok(names.first().filter(|_| names.len() == 1).cloned());
     }
     for name in &names {
         // The server takes the names of its nodes from these directories.
@@ -34,7 +36,8 @@ pub(super) fn keep(state: &StateFile, data_dir: &Path) -> anyhow::Result<()> {
     out::println(match &names[..] {
         [name] => format!("the node keeps its name {name}, unless --node-name is set"),
         _ => format!("the nodes keep their names {}: start the server with --nodes {}", names.join(", "), names.len()),
-    })
+    })?;
+    Ok(None)
 }
 
 /// Returns the names of the nodes that servers ran, for each host and data directory.

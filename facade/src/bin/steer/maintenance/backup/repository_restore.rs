@@ -28,6 +28,9 @@ const MARKER: &str = "restore-cluster.unfinished";
 /// The marker's content if the restore replaces the authority. A repeated restore can no longer tell from the objects.
 const REPLACES_AUTHORITY: &str = "replaces the authority";
 
+const KEEPS_AUTHORITY: &str = "the data directory keeps its own certificate authority: nodes and kubeconfigs that only \
+    have the backup's authority will be rejected. To use the backup's instead, restore into an empty data directory";
+
 /// Returns whether a data directory has a whole cluster.
 fn has_cluster(data_dir: &Path) -> bool {
     ClusterArchive::has_authority(data_dir) && !data_dir.join(MARKER).exists()
@@ -61,7 +64,7 @@ pub(crate) async fn before_start(options: &ServeOptions) -> anyhow::Result<()> {
     if let Some(keys) = &options.encryption_keys {
         builder = builder.encryption_keys(keys);
     }
-    Box::pin(restore_cluster(repository, backup, &RestoreChoices::default(), builder, data_dir)).await
+    Box::pin(restore_cluster(repository, backup, &RestoreChoices::default(), builder, data_dir)).await.map(drop)
 }
 
 /// Allows starts again, once a restore is complete.
@@ -86,15 +89,19 @@ pub(super) async fn restore_stopped(
 ) -> anyhow::Result<()> {
     let data_dir = local::data_dir(place.data_dir.clone())?;
     let builder = super::cluster_builder(place)?;
-    Box::pin(restore_cluster(&repository.or_settings()?, name, choices, builder, &data_dir)).await?;
-    if choices.dry_run { Ok(()) } else { out::println("start the server again") }
+    match Box::pin(restore_cluster(&repository.or_settings()?, name, choices, builder, &data_dir)).await? {
+        _ if choices.dry_run => Ok(()),
+        Some(node) => out::println(format!("start the server again with --node-name {node}, or its pods cannot start")),
+        None => out::println("start the server again"),
+    }
 }
 
 /// Returns whether a data directory holds another cluster than the backup's, such as the empty one from a first start.
 /// The same cluster keeps its authority, which may have replaced the backup's because that one was compromised.
-async fn holds_other_cluster(builder: ClusterBuilder, data_dir: &Path, backup: &RepositoryBackup) -> bool {
+/// Returns `None` if the objects cannot be read, for example because the server is running.
+async fn holds_other_cluster(builder: ClusterBuilder, data_dir: &Path, backup: &RepositoryBackup) -> Option<bool> {
     if fs::read_to_string(data_dir.join(MARKER)).is_ok_and(|decided| decided == REPLACES_AUTHORITY) {
-        return true;
+        return Some(true);
     }
     let identity = async {
         let chunks: Vec<_> = builder.save_state(SavedSecrets::Encrypted).await?.collect();
@@ -102,10 +109,11 @@ async fn holds_other_cluster(builder: ClusterBuilder, data_dir: &Path, backup: &
             objects_of(&StateFile::read(&String::from_utf8(chunks.concat())?)?, |kind| kind == Kind::Namespace)?;
         anyhow::Ok(namespaces.iter().find(|it| it.meta().name == "kube-system").map(|it| it.meta().uid.to_string()))
     };
-    Box::pin(identity).await.is_ok_and(|identity| identity.is_some_and(|identity| identity != backup.cluster))
+    Box::pin(identity).await.ok().map(|identity| identity.is_some_and(|identity| identity != backup.cluster))
 }
 
-/// Restores the objects of a backup, and leaves its volumes to the next start of the server.
+/// Restores the objects of a backup, and leaves its volumes to the next start of the server. Returns the node name
+/// that this start needs, if the server would choose another.
 ///
 /// # Errors
 /// When the backup cannot be read or a server uses the directory, which changes nothing. When a write fails.
@@ -115,21 +123,20 @@ async fn restore_cluster(
     choices: &RestoreChoices,
     builder: ClusterBuilder,
     data_dir: &Path,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Option<String>> {
     let (backup, archive) = ResticStore::new(repository, Arc::new(Terminal)).read(name).await?;
     let plan = plan::show(&backup.name, &backup, &archive.state, choices.files(Files::Missing))?;
     let has_other_authority = archive.differs_from_authority_in(data_dir);
-    let replaces_authority = has_other_authority && holds_other_cluster(builder.clone(), data_dir, &backup).await;
+    let is_other_cluster =
+        if has_other_authority { holds_other_cluster(builder.clone(), data_dir, &backup).await } else { Some(false) };
+    let replaces_authority = is_other_cluster == Some(true);
     if replaces_authority {
         out::println("  use the backup's certificate authority, and set aside the one in this data directory")?;
-    } else if has_other_authority {
-        out::eprintln(
-            "the data directory keeps its own certificate authority: nodes and kubeconfigs that only have the backup's \
-             authority will be rejected. To use the backup's instead, restore into an empty data directory",
-        );
+    } else if has_other_authority && is_other_cluster.is_some() {
+        out::eprintln(KEEPS_AUTHORITY);
     }
     if choices.dry_run {
-        return plan::end_dry_run();
+        return plan::end_dry_run().map(|()| None);
     }
     let had_cluster = has_cluster(data_dir);
     let context = || format!("cannot write to {}", data_dir.display());
@@ -154,10 +161,14 @@ async fn restore_cluster(
         archive.install_authority(data_dir)?;
         out::println(format!("the old certificate authority is kept in {}", aside.display()))?;
     }
+    if is_other_cluster.is_none() {
+        out::eprintln(KEEPS_AUTHORITY);
+    }
     DiskQueue::new(data_dir, Some(repository.clone())).stage(&plan::entries(&plan)).with_context(context)?;
-    node_names::keep(&archive.state, data_dir)?;
+    let node_name = node_names::keep(&archive.state, data_dir)?;
     finish(data_dir)?;
     out::println(format!("restored {} objects from {}", archive.state.objects.len(), backup.name))?;
     super::print_former(&restored)?;
-    plan::print_rest(&plan)
+    plan::print_rest(&plan)?;
+    Ok(node_name)
 }
