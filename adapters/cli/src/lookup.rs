@@ -120,7 +120,7 @@ async fn by_name(
     let absence = format!("no service or workload {word:?} was found in the namespace {}", namespaces.join(" or "));
     match refusal {
         Some(refusal) if !has_looked => Err(refusal),
-        Some(refusal) => bail!("{absence}, but you are not allowed to read all of them: {refusal}"),
+        Some(refusal) => bail!("{absence}, but you lack permission to search some resource types: {refusal}"),
         None => bail!("{absence}: select another namespace with --namespace, or write TYPE/NAME"),
     }
 }

@@ -60,7 +60,7 @@ impl Server {
     async fn serve_stdio(self) -> anyhow::Result<()> {
         let session = match Box::pin(self.serve(rmcp::transport::stdio())).await {
             Err(ServerInitializeError::ConnectionClosed(_)) => return Ok(()),
-            session => session.context("standard input is not from a Model Context Protocol client")?,
+            session => session.context("expected a Model Context Protocol client on standard input")?,
         };
         session.waiting().await?;
         Ok(())

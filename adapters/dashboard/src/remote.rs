@@ -121,7 +121,7 @@ fn whole_lines(body: Body) -> Body {
         pending.extend_from_slice(&chunk);
         let lines = pending.split_to(end).freeze();
         if pending.len() > MAX_LINE_BYTES {
-            return Err(format!("a line of a watch is longer than {MAX_LINE_BYTES} bytes").into());
+            return Err(format!("a line in the watch stream is longer than {MAX_LINE_BYTES} bytes").into());
         }
         Ok(lines)
     });

@@ -34,7 +34,7 @@ fn condition(range: ClusterCidr, routes: &[HostRoute]) -> Condition {
     }
     let message = format!(
         "the container address range {range} overlaps existing host routes ({}): containers cannot reach the machines \
-         on those routes, and the host can reach containers with those addresses only through Services",
+         on those routes, and the host can reach containers in the overlapping range only through Services",
         named.join(", ")
     );
     Condition::new(ROUTE_CONFLICT, true, "HostRouteOverlaps", message, Time::default())

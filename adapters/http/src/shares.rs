@@ -64,8 +64,8 @@ impl Pool {
             return Ok(Some(Share(self.clone(), user.name.clone())));
         }
         let message = format!(
-            "user {:?} has {count} open {}, and all users together have {total}: the limits are {} per user and {} in \
-             total",
+            "limit reached: user {:?} has {count} open {} (maximum {} per user), and {total} are open across all users \
+             (maximum {})",
             user.name, self.noun, self.per_user, self.capacity
         );
         if users.get_mut(&user.name).is_some_and(|held| !std::mem::replace(&mut held.is_reported, true)) {

@@ -67,7 +67,7 @@ pub enum KeyError {
         path: PathBuf,
     },
     /// The ciphertext was modified, or belongs to another object.
-    #[error("the encrypted {0} was modified, or belongs to another object")]
+    #[error("cannot decrypt {0}: the ciphertext was modified, or belongs to another object")]
     Altered(Key),
 }
 

@@ -22,8 +22,8 @@ pub enum JournalError {
     },
     /// A line before the last one is invalid.
     #[error(
-        "the journal {path} is damaged at line {line}: {what}; restore a copy, or move it away to start with an empty \
-            one"
+        "the journal {path} is damaged at line {line}: {what}; restore a copy, or move the damaged file aside to start \
+         with an empty journal"
     )]
     Damaged {
         /// Path of the journal.

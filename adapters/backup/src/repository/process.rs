@@ -182,7 +182,7 @@ fn explanation(messages: &[String]) -> String {
     }
     let message = lines[lines.len().saturating_sub(QUOTED_LINES)..].join(" ");
     if message.contains("Is there a repository at") {
-        return format!("{message} (`steer backup repository init` creates one)");
+        return format!("{message} (`steer backup repository init` creates the repository)");
     }
     message
 }

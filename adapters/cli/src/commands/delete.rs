@@ -277,7 +277,7 @@ async fn select_by_files(delete: &Delete, api: &Arc<Api>, discovery: &Discovery)
         if KINDS_WITH_DATA.contains(&kind) {
             let origin = &document.origin;
             out::eprintln(format!(
-                "note: the {kind} in {origin} was kept, along with its data: specify that file to delete it"
+                "note: the {kind} in {origin} was kept, along with its data: to delete both, pass that file with -f"
             ));
         } else {
             documents.push(document);

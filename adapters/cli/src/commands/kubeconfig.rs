@@ -74,7 +74,8 @@ fn target(list: Option<OsString>, home: Option<OsString>, source: &Path) -> anyh
     match files.iter().find(|path| path.exists()).or(files.last()) {
         Some(file) => Ok(std::path::absolute(file)?),
         None => bail!(
-            "KUBECONFIG already selects this cluster's own kubeconfig ({}): unset it to merge into ~/.kube/config",
+            "KUBECONFIG already selects this cluster's own kubeconfig ({}): unset KUBECONFIG to merge into \
+             ~/.kube/config",
             source.display()
         ),
     }
@@ -97,7 +98,7 @@ mod tests {
         assert_eq!(of(&["first", "second", "third"]).expect("a file"), path("second"));
         assert_eq!(of(&["first", "third"]).expect("a file"), path("third"));
         assert_eq!(of(&["source", "third"]).expect("a file"), path("third"));
-        assert!(of(&["source"]).expect_err("none is left").to_string().contains("unset it"));
+        assert!(of(&["source"]).expect_err("none is left").to_string().contains("unset KUBECONFIG"));
         let home = |list: Option<&str>| target(list.map(Into::into), Some("/h".into()), &path("source"));
         assert_eq!(home(None).expect("a file"), PathBuf::from("/h/.kube/config"));
         assert_eq!(home(Some("")).expect("a file"), PathBuf::from("/h/.kube/config"));

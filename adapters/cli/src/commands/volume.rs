@@ -134,7 +134,7 @@ async fn follow(api: &Api, name: &str, annotation: &str, generation: u64) -> any
         if !volume.metadata.annotations.contains_key(annotation) {
             return match copies.ending {
                 Some(ending) if copies.generation > generation => Ok(ending.message),
-                Some(ending) if !ending.has_succeeded => bail!("the volume stays on its node: {}", ending.message),
+                Some(ending) if !ending.has_succeeded => bail!("the volume was not moved: {}", ending.message),
                 _ => bail!("the request was withdrawn"),
             };
         }
@@ -244,7 +244,7 @@ mod tests {
         for (copies, expected) in [
             (json!({"generation": 2, "ending": ending(true)}), Ok("text")),
             (json!({"generation": 1, "ending": ending(true)}), Err("the request was withdrawn")),
-            (json!({"generation": 1, "ending": ending(false)}), Err("the volume stays on its node: text")),
+            (json!({"generation": 1, "ending": ending(false)}), Err("the volume was not moved: text")),
         ] {
             let body = volume(&copies).to_string();
             let (address, _) = serve(move |_, _| test_response(200, &body)).await;

@@ -31,8 +31,8 @@ pub fn node_dir_of(flags: &ClientFlags) -> anyhow::Result<PathBuf> {
         // The parent of a bare file name is empty.
         Some(dir) => Ok(std::path::absolute(dir.join("."))?),
         None => bail!(
-            "the cluster at {} has no node on this machine. Run this command on a node, as its user, and set \
-             STEERSMAN_DATA_DIR if its data directory is not the default",
+            "the cluster at {} has no node on this machine. Run this command on a node, as the user that runs steer \
+             there. If the node uses a custom data directory, set STEERSMAN_DATA_DIR",
             cluster["server"].as_str().unwrap_or_default()
         ),
     }

@@ -163,7 +163,7 @@ impl NodeImages for RemoteImages {
         if with_id.iter().any(|held| held.image.name == further.to_string()) {
             return Ok(());
         }
-        let held = with_id.pop().with_context(|| format!("{name} is no longer the image {id}"))?;
+        let held = with_id.pop().with_context(|| format!("{name} no longer refers to image {id}"))?;
         upload::send(self.endpoint()?, &held, &further.to_string(), None).await
     }
 

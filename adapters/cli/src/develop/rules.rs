@@ -43,7 +43,7 @@ impl Rule {
             "{service} is not built, so it cannot be rebuilt: add `build`, and do not set `pull_policy: always`"
         );
         if watch.exec.as_ref().is_some_and(|hook| hook.user.is_some() || hook.privileged) {
-            bail!("a command runs with its container's user and privileges: remove `user` and `privileged`");
+            bail!("a watch command cannot override the container's user or privileges: remove `user` and `privileged`");
         }
         if !watch.path.exists() {
             out::eprintln(format!("Warning: {}: {} does not exist yet", watch.keys.place, watch.path.display()));

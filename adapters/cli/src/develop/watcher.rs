@@ -89,8 +89,8 @@ impl Watcher {
                 let place = &rule.watch.keys.place;
                 let target = &mount.target;
                 out::eprintln(format!(
-                    "note: {place}: no files are copied into the bind mount {target}. To restart the service for them, \
-                     use the action `restart`"
+                    "note: {place}: no files are copied into the bind mount {target}. To restart the service when \
+                     these files change, use the action `restart`"
                 ));
             }
         }

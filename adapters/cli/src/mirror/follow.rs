@@ -62,7 +62,7 @@ impl Follower {
                 Some(404) if is_empty => (Health::Current, true),
                 Some(403 | 405) if is_listed => {
                     let seconds = REFUSAL_PAUSE.as_secs();
-                    (Health::Flawed(format!("you may not watch them, so they are listed every {seconds} s")), true)
+                    (Health::Flawed(format!("watching is not allowed, so the mirror polls every {seconds} s")), true)
                 }
                 Some(403) => (Health::Refused("you may not list them".into()), true),
                 // Routine: a revision has expired.

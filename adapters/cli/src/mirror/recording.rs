@@ -59,8 +59,8 @@ impl Recording {
         match lock.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => bail!(
-                "its mirror is already running as process {}: run `steer dashboard` for a link to it. To change its \
-                 flags, stop it first",
+                "its mirror is already running as process {}: run `steer dashboard` to get the dashboard link. To use \
+                 different flags, stop that process first",
                 std::fs::read_to_string(&path)?
             ),
             Err(TryLockError::Error(error)) => return Err(error).context("cannot lock the directory"),

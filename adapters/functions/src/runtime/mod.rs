@@ -192,7 +192,7 @@ impl TaskRuntime {
             if sandbox.spec.main_container != check.container {
                 let main = &sandbox.spec.main_container;
                 return Err(Unhealthy(format!(
-                    "only container {main} has a mailbox in this pod; {} does not",
+                    "only container {main} has a mailbox in this pod, so container {} cannot use a mailbox probe",
                     check.container
                 )));
             }

@@ -23,8 +23,8 @@ impl HealthMonitor for TaskRuntime {
         match &check.action {
             HealthAction::Exec(command) if command[..] == [MAILBOX_PROBE] => self.round_trip(check).await,
             HealthAction::Exec(_) => Err(Unhealthy(format!(
-                "{} is a function and cannot run commands: use exec with the command [\"{MAILBOX_PROBE}\"] for a \
-                    round trip through its mailbox",
+                "{} is a function and cannot run commands: use exec with the command [\"{MAILBOX_PROBE}\"] to check \
+                 that the function's mailbox responds",
                 check.container
             ))),
             _ if !self.0.config.live => Err(Unhealthy("sockets are not available in virtual time".to_owned())),

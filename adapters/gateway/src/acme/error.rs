@@ -48,7 +48,7 @@ pub(super) enum Error {
     UnusableAccount(Str),
     #[error("the Secret was created by another program")]
     ForeignSecret,
-    #[error("the certificate was issued, and is being kept until Secret {secret} can be written: {cause}")]
+    #[error("the certificate was issued but could not be saved to Secret {secret} (the write will be retried): {cause}")]
     Unstored { secret: Str, cause: Box<Error> },
 }
 

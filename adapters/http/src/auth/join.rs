@@ -167,7 +167,7 @@ pub(crate) async fn check_join_token(api: &Api, token: &str, joins: Joins) -> Re
         let message = format!("this token is for a {usage}, not for a {}", joins.as_str());
         let expected = joins.as_str();
         return Err(Failure::forbidden(format!(
-            "{message}: create one for a {expected} with `{}`",
+            "{message}: create a token for a {expected} with `{}`",
             joins.create_command()
         )));
     }

@@ -60,7 +60,7 @@ impl Call<'_> {
             "" | "encrypted" => SavedSecrets::Encrypted,
             "plain" => SavedSecrets::Plain,
             other => {
-                let reason = format!("{other:?} must be encrypted or plain");
+                let reason = format!("must be `encrypted` or `plain`, got {other:?}");
                 return Err(Failure::invalid_parameter("secrets", reason));
             }
         };

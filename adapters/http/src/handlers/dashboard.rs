@@ -23,7 +23,7 @@ impl Call<'_> {
             let place = dashboard.url().unwrap_or_else(|| "the dashboard".to_owned());
             return Err(Failure::forbidden(format!(
                 "User \"{}\" may not create a sign-in link: open {place} and sign in with the `token` of your \
-                 kubeconfig. A loopback address works only on the server's host",
+                 kubeconfig. If the dashboard has a loopback address, open it on the server's host",
                 self.user.name
             )));
         }

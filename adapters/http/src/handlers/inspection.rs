@@ -27,7 +27,7 @@ impl Call<'_> {
         let query = Query { container: self.query.get("container").into(), paths };
         if !query.is_bounded() {
             let limits =
-                format!("Too many or too long: at most {MAX_PATHS} paths of up to {MAX_PATH_BYTES} bytes each");
+                format!("Limit exceeded: specify at most {MAX_PATHS} paths of up to {MAX_PATH_BYTES} bytes each");
             return Err(Failure::invalid_parameter("path", limits));
         }
         if query.container.is_empty() && !query.paths.is_empty() {

@@ -45,7 +45,7 @@ impl Call<'_> {
                 Joins::Server
             }
             other => {
-                return Err(Failure::invalid_parameter("joins", format!("{other:?} must be node or server")));
+                return Err(Failure::invalid_parameter("joins", format!("must be `node` or `server`, got {other:?}")));
             }
         };
         let token = create_join_token(self.api(), authority, (joins, Duration::from_secs(seconds))).await?;
@@ -151,8 +151,8 @@ impl Call<'_> {
         // Only the nodes of servers run functions.
         if self.service.is_local_node(node) || existing.as_ref().is_some_and(|node| node.offers_runtime("task")) {
             return Err(Failure::bad_request(format!(
-                "node {node} is part of a server, so it does not need its own certificate: stop that server, or remove \
-                 it with `steer cluster remove`"
+                "node {node} is part of a server, so it has no separate certificate to revoke: stop that server, or \
+                 remove it with `steer cluster remove`"
             )));
         }
         Replacement::read(self.api(), node).await?.store(self.api(), true).await?;
@@ -180,7 +180,8 @@ impl Call<'_> {
             ("confirm", Some(shown)) => Replacement::read(self.api(), node).await?.confirm(self.api(), shown).await?,
             (other, _) => {
                 let problem = format!(
-                    "{other:?} is not allowed: use keep, or authenticate with a node certificate to use new or confirm"
+                    "{other:?} is not allowed: expected `keep`, `new` or `confirm`; the last two require a node \
+                     certificate"
                 );
                 return Err(Failure::invalid_parameter("registration", problem));
             }

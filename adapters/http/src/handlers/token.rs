@@ -72,7 +72,7 @@ impl Call<'_> {
                 return Err(self.user.forbidden(&attributes("create", address, &self.query), &reason));
             }
         }
-        let reason = format!("node {node} may request only tokens that are bound to one of its pods, with its UID");
+        let reason = format!("node {node} may request only tokens that are bound to one of its pods by name and UID");
         Err(self.user.forbidden(&attributes("create", address, &self.query), &reason))
     }
 

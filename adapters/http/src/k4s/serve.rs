@@ -133,8 +133,8 @@ impl Call<'_> {
         if kind_of(document).is_none() {
             let subject = format!("{} {}", document["kind"], document["metadata"]["name"]);
             return Err(Failure::bad_request(format!(
-                "{subject} must be a Container, a ReplicaSet with spec.container, or a Service with a string as its \
-                    selector, without apiVersion"
+                "{subject} is not a k4s document: it must omit apiVersion and must be a Container, a ReplicaSet with \
+                 spec.container, or a Service with a string selector"
             )));
         }
         if let Some(functions) = self.service.function_names() {

@@ -54,7 +54,7 @@ impl Reviewer {
         match self {
             Reviewer::Local(service) => service.node_access(node, request).await,
             Reviewer::Remote(client) => client.node_access(node, request).await.map_err(|error| {
-                ApiError::Unavailable(format!("node {node} needs a server to check the credentials: {error}")).into()
+                ApiError::Unavailable(format!("node {node} needs a server to verify the credentials, but the request to the server failed: {error}")).into()
             }),
         }
     }

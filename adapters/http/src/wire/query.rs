@@ -61,7 +61,7 @@ impl<'a> Query<'a> {
         match is_duration || matches!(text, "" | "0") {
             true => Ok(()),
             false => Err(Failure::bad_request(format!(
-                "invalid timeout specified in the request URL: {text:?} is not like 30s"
+                "invalid timeout specified in the request URL: {text:?} is not a duration such as 30s"
             ))),
         }
     }

@@ -224,8 +224,8 @@ fn problem(request: &BindRequest, address: SocketAddr, error: &io::Error) -> Por
             ProblemKind::InUse,
             format!("cannot bind {protocol} {address}: {}", describe_conflict(protocol, address)),
             format!(
-                "stop the program that uses port {port}, let it listen on a single address such as 127.0.0.1, or \
-                    change the Service port (`ss -lnp 'sport = :{port}'` shows the program)",
+                "stop the program that uses port {port}, make it listen on a single address such as 127.0.0.1, or \
+                 change the Service port (`ss -lnp 'sport = :{port}'` shows the program)",
                 port = address.port()
             ),
         ),

@@ -77,7 +77,7 @@ impl<'a> Waiting<'a> {
         if others.len() + wanted.len() > MAX_WAITING_BLOBS {
             return Err(UploadError::Refused(format!(
                 "this upload would leave the namespace with more than {MAX_WAITING_BLOBS} unfinished layers: wait for \
-                 its other uploads to finish"
+                 other uploads to finish"
             )));
         }
         Ok(())
@@ -184,7 +184,8 @@ pub(super) fn write(
     if offset > length || offset + count > blob.size {
         let size = blob.size;
         let reason = format!(
-            "layer {digest} has received {length} of {size} bytes, and cannot accept {count} more at offset {offset}"
+            "cannot write {count} bytes at offset {offset} of layer {digest}: {length} of {size} bytes have been \
+             received so far"
         );
         return Err(UploadError::Refused(reason));
     }

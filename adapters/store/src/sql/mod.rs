@@ -81,7 +81,7 @@ pub enum SqlError {
         known: i64,
     },
     /// The content is inconsistent.
-    #[error("the store {place} is damaged: {what}; restore a copy, or move it away to start with an empty one")]
+    #[error("the store {place} is damaged: {what}; restore a copy, or move the damaged store aside to start with an empty one")]
     Damaged {
         /// Location of the store.
         place: String,
@@ -95,7 +95,7 @@ pub enum SqlError {
         place: String,
     },
     /// The note about the new location cannot be written.
-    #[error("failed to record the new location next to the old store ({0}): nothing was moved")]
+    #[error("failed to write the file that points from the old store to the new one ({0}): nothing was moved")]
     Note(io::Error),
     /// The journal with the initial content is unusable.
     #[error(transparent)]

@@ -170,8 +170,8 @@ impl Sqlite {
                 "writing the store {location} failed ({message}): nothing was changed; free disk space and retry"
             )),
             Code::Corrupt | Code::NotADatabase | Code::Other => LogError::Fatal(format!(
-                "writing the store {location} failed ({message}): no more changes until a restart, which recovers all \
-                    acknowledged data"
+                "writing the store {location} failed ({message}): no more changes until a restart; no acknowledged \
+                 data is lost"
             )),
         }
     }

@@ -88,7 +88,7 @@ impl Down {
             let names = staying.join(", ");
             let remedy = "enable its profile with --profile, or add --remove-orphans";
             ensure!(!self.volumes, "the named volumes were kept because the project still has {names}: {remedy}");
-            out::eprintln(format!("Warning: the project still has {names}: to remove such a service, {remedy}"));
+            out::eprintln(format!("Warning: the project still has {names}: to remove a remaining service, {remedy}"));
         }
         Ok(())
     }

@@ -42,8 +42,8 @@ fn warn_of_lost_files(services: &[&Service]) {
     // A stopped pod counts as ready, which ends a rollout.
     for service in services.iter().filter(|service| service.staying_pods().count() > service.pods.len()) {
         crate::out::eprintln(format!(
-            "Warning: this completes the update of {} and removes its previous container: `steer rollout undo` returns \
-             to that version",
+            "Warning: this completes the update of {} and removes its previous container: to restore the previous \
+             version, run `steer rollout undo`",
             service.key
         ));
     }
@@ -193,7 +193,8 @@ impl Kill {
 async fn send(project: &Project, pod: &Pod, signal: &str) -> anyhow::Result<()> {
     if pod.spec.share_process_namespace() || pod.spec.host_pid() {
         bail!(
-            "with `init` or `pid`, its program is not process 1: use `steer compose exec SERVICE kill -{signal} PID`"
+            "the service sets `init` or `pid`, so its main process is not PID 1: use `steer compose exec SERVICE kill \
+             -{signal} PID`"
         );
     }
     let command = ["sh", "-c", "kill \"-$0\" 1", signal].map(str::to_owned).to_vec();

@@ -78,7 +78,7 @@ fn read(text: &str) -> anyhow::Result<Value> {
     match serde_saphyr::from_str_with_options(text, options)? {
         Value::Null => Ok(Value::Object(Map::new())),
         value @ Value::Object(_) => Ok(value),
-        _ => bail!("it is not a kubeconfig: it has no keys such as `clusters`"),
+        _ => bail!("the file is not a kubeconfig: expected a YAML mapping with keys such as `clusters`"),
     }
 }
 
@@ -125,7 +125,7 @@ fn choose_name(config: &Value, cluster: &Value, name: Option<&str>) -> anyhow::R
     }
     let mut names =
         (1..MAX_NAMES).map(|n| if n == 1 { DEFAULT_NAME.to_owned() } else { format!("{DEFAULT_NAME}-{n}") });
-    names.find(|name| is_free(name) || is_ours(name)).context("all names are taken: choose one with --name")
+    names.find(|name| is_free(name) || is_ours(name)).context("all default context names are taken: choose a name with --name")
 }
 
 #[cfg(test)]

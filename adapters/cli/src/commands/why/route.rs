@@ -75,7 +75,7 @@ pub(super) async fn explain_url(api: &Api, url: &str, is_json: bool) -> anyhow::
         let mut text = match failure {
             Some(step) => format!("{url}: fails: {}\n", step.message),
             None if !diagnosis.findings.is_empty() => {
-                format!("{url}: nothing blocks the request, but its route has findings\n")
+                format!("{url}: nothing blocks the request, but problems were found along its route\n")
             }
             None => format!("{url}: {}\n", without_failure(&untried)),
         };
@@ -102,7 +102,7 @@ pub(super) async fn explain_object(api: &Api, kind: &str, namespace: &str, name:
         return Ok(String::new());
     }
     Ok(format!(
-        "Requests:\n{}These steps are derived from the objects. `steer why URL` also tries them.\n",
+        "Requests:\n{}These steps are inferred from the configuration. To test them, run `steer why URL`.\n",
         lines(steps.iter())
     ))
 }

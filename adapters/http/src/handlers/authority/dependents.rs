@@ -105,7 +105,8 @@ impl Call<'_> {
         }
         let minutes = MEMORY.as_secs() / 60;
         let reason = format!(
-            "used outdated credentials in the last {minutes} minutes: give it a new kubeconfig, or restart its pod"
+            "used outdated credentials in the last {minutes} minutes: give this client a new kubeconfig, or restart \
+             its pod"
         );
         dependents.extend(clients.into_iter().map(|client| dependent(DependentKind::Client, client, reason.as_str())));
         dependents

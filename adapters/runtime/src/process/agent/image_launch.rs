@@ -175,7 +175,7 @@ fn check_shim(pod: &Pod) -> Result<(), RuntimeError> {
     }
     // Such a pod has waited for the update of its node. The agent replaces a sandbox that is reported as missing.
     if pod.to_record().containers.is_empty() {
-        return Err(RuntimeError::NotFound(format!("a shim of pod {} that mounts images", pod.uid())));
+        return Err(RuntimeError::NotFound(format!("a shim with image mount support for pod {}", pod.uid())));
     }
     refuse("this pod was started by an earlier version of steer that cannot mount images: recreate the pod".into())
 }
@@ -224,7 +224,8 @@ fn credentials(
     if account.user > last_user || groups.iter().chain([&account.group]).any(|group| *group > last_group) {
         return refuse(format!(
             "cannot run as user {} with groups {groups:?}, because the highest ID available without root is \
-             {last_user}: install newuidmap and give this user a large enough range in /etc/subuid and /etc/subgid",
+             {last_user}: install newuidmap and give the user that runs steer a large enough range in /etc/subuid and \
+             /etc/subgid",
             account.user
         ));
     }

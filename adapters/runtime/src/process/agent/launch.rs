@@ -118,8 +118,8 @@ pub(super) fn prepare(
     let rewrite_binds = rewrite_binds && (credentials.user.is_none() || inner.privileges.can_trace_others());
     if rewrite_binds && !credentials.no_new_privs && !inner.privileges.can_mount() {
         return refuse(format!(
-            "container {}: allowPrivilegeEscalation needs steer to run as root (binds cannot be rewritten otherwise): \
-             run steer as root, or remove allowPrivilegeEscalation",
+            "container {}: allowPrivilegeEscalation needs steer to run as root (to redirect bind() calls to the pod's \
+             address): run steer as root, or remove allowPrivilegeEscalation",
             spec.name
         ));
     }
@@ -263,8 +263,8 @@ fn link(pod: &Pod, spec: &ContainerSpec, mount: &Mount, source: &Path, kind: &Vo
     let below = spec.working_dir.as_ref().is_some_and(|dir| mount.path.starts_with(dir) && mount.path != *dir);
     if !below || mount.path.components().any(|c| c == Component::ParentDir) {
         return refuse(format!(
-            "mountPath {shown}: without root, volumes are symbolic links and must be inside the container's \
-             workingDir: run steer as root, set workingDir to a parent directory, or change mountPath"
+            "mountPath {shown}: when steer runs without root, volumes are symbolic links and must be inside the \
+             container's workingDir: run steer as root, set workingDir to a parent directory, or change mountPath"
         ));
     }
     // Only the runtime writes to volumes of files. All others need enforcement.

@@ -211,8 +211,8 @@ fn cover_with_tmpfs(dir: &Path, scratch: &Path) -> Result<(), Failure> {
     for (count, entry) in step(dir.display(), fs::read_dir(dir))?.enumerate() {
         if count >= MAX_ENTRIES {
             return Err(Failure::Refused(format!(
-                "a mountPath below {} does not exist on the host, and that directory has too many entries to recreate \
-                 for the pod: create the mountPath on the host",
+                "cannot create a mount point under {} because the directory has too many entries to replicate in the \
+                 pod: create the mountPath on the host",
                 dir.display()
             )));
         }
