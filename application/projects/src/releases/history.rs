@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 pub use steersman_application::releases::ACCESS_NAMESPACE;
 use steersman_application::releases::{
-    API_VERSION, DROP_HOSTS, NO_SITE_CHECKS, RELEASE, Record, RecordName, Reference, Release, Spec, WRITTEN_BY,
+    API_VERSION, DROP_HOSTS, Entry, NO_SITE_CHECKS, RELEASE, Record, RecordName, Reference, Release, Spec, WRITTEN_BY,
     content, name_of,
 };
 use steersman_domain::dynamic::DynamicKind;

@@ -10,9 +10,7 @@ use crate::maintenance;
 use crate::project::path_of;
 use anyhow::{Context as _, bail, ensure};
 use std::time::Duration;
-use steersman_application::releases::{
-    DEFAULT_TIMEOUT_SECONDS, KEEPS_VALUES, Phase, Record, Release, Spec, current,
-};
+use steersman_application::releases::{DEFAULT_TIMEOUT_SECONDS, KEEPS_VALUES, Phase, Record, Release, Spec, current};
 use steersman_domain::{Kind, Str};
 
 /// The default observation period for a rollback that restores old secrets. Pods with an outdated password often become
@@ -120,7 +118,8 @@ impl RollbackPlan {
         if is_edited {
             history.api.require_0_1_5("a rollback that keeps current values").await?;
         }
-        let mut plan = RollbackPlan { changes: diff::of_rollback(&live, &record), record, is_edited, ..Self::default() };
+        let mut plan =
+            RollbackPlan { changes: diff::of_rollback(&live, &record), record, is_edited, ..Self::default() };
         if keeps_secrets {
             plan.note = Some(format!("note: these secrets keep their current values: {secrets}"));
         } else if !secrets.is_empty() {

@@ -10,7 +10,11 @@ use steersman_tests::wait::eventually;
 /// A Deployment whose program fails unless its mode is `safe`.
 fn web(mode: &str) -> String {
     let script = r#"[ $MODE = safe ] && exec sleep 1000; printf 'FATAL: unknown mode \033[2J%s\n' $MODE; exit 3"#;
-    let container = json!({"name": "main", "command": ["sh", "-c", script], "env": [{"name": "MODE", "value": mode}]});
+    // Without a probe, a failing pod can be ready for a moment, which completes the rollout.
+    let probe =
+        json!({"exec": {"command": ["sh", "-c", "[ $MODE = safe ]"]}, "periodSeconds": 1, "timeoutSeconds": 30});
+    let container = json!({"name": "main", "command": ["sh", "-c", script], "env": [{"name": "MODE", "value": mode}],
+        "readinessProbe": probe});
     let pod = json!({"containers": [container], "terminationGracePeriodSeconds": 0});
     let template = json!({"metadata": {"labels": {"app": "web"}}, "spec": pod});
     json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"},

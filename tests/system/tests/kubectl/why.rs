@@ -38,7 +38,7 @@ fn why_explains_the_result_for_each_node() {
     let node = k.ok(&["get", "pod", "here", "-o", "jsonpath={.spec.nodeName}"]);
     let output = steer_why(&up, "pod/here");
     has(&output, "pod/here: Bound");
-    has(&output, &format!("placed on {node}: the best of 3 feasible among 3 nodes"));
+    has(&output, &format!("placed on {node}: the best of 3 feasible nodes out of 3"));
     assert!(output.starts_with("No problems found") && !output.contains("LEASTALLOCATED"), "{output}");
     has(&steer_why(&up, "pod/here --scores"), "LEASTALLOCATED");
     let explained = k.ok(&["get", "--raw", "/api/v1/namespaces/default/pods/here/explain"]);

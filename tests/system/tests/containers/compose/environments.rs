@@ -1,8 +1,9 @@
 //! A released project with named environments: what is deployed, and what development commands can do to it.
 
 use super::project::Project;
-use crate::{cluster, has};
+use crate::{TIMEOUT, cluster, has};
 use std::process::Command;
+use steersman_tests::wait::until;
 
 const SHOP: &str = r#"
 name: shop
@@ -13,6 +14,10 @@ services:
     stop_grace_period: 0s
     environment: {STAGE: "${STAGE:-development}", DB_PASSWORD: "${DB_PASSWORD:?}", VERSION: "${VERSION:-1}"}
     x-steersman: {schedules: {tidy: {cron: "0 3 1 1 *", command: echo tidy}}}
+    depends_on: {migrate: {condition: service_completed_successfully}}
+  migrate: {image: "busybox:1", command: "true", environment: {PGPASSWORD: "${DB_PASSWORD:?}"}}
+  db: {image: "busybox:1", command: sleep 600, stop_grace_period: 0s, volumes: ["data:/data"]}
+volumes: {data: }
 "#;
 const DEPLOY: &str = "deploy -e production --observe 0";
 
@@ -60,9 +65,13 @@ fn an_environment_has_its_own_files_and_development_commands_leave_it_alone() {
     assert!(!shown.contains("-pw"), "{shown}");
     project.ok("rollback -e production --keep-secrets");
     assert_eq!(run_once(&project, "echo $VERSION $DB_PASSWORD"), "1 second-pw");
+    assert_eq!(project.ok("compose -e production run --rm -T migrate env").matches("PGPASSWORD=second-pw").count(), 1);
+    has(&project.error("compose exec -e production web true"), "write `steer compose -e production exec");
 
     project.ok("compose down -v --allow-released");
     assert_eq!(project.ok("get deployments,cronjobs -n shop -o name"), "");
+    until(TIMEOUT, "the claim is gone", || project.ok("get pvc -n shop -o name").is_empty(), String::new);
+    has(&project.error("rollback -e production"), "needs the volume data, which has been deleted");
 }
 
 #[test]
