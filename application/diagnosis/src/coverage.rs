@@ -76,7 +76,7 @@ impl Coverage {
         let at = at?;
         let (from, to, what) = self.gaps.iter().find(|(from, to, _)| *from < at && at < *to)?;
         Some(format!(
-            "the mirror did not record {what} from {from} to {to}: those changes are shown at the end of that period"
+            "the mirror did not record {what} from {from} to {to}: changes made during that gap appear as if they happened at its end"
         ))
     }
 }

@@ -172,7 +172,7 @@ fn message(error: &serde_saphyr::Error) -> String {
     // The parser's messages about its limits name internal counters, which do not help users. Its
     // scanner also limits nesting, and flow collections reach that limit first.
     if text.contains("recursion limit exceeded") || text.contains("budget breached: Depth") {
-        return format!("nested more than {MAX_DEPTH} levels deep, which no object needs");
+        return format!("nested more than {MAX_DEPTH} levels deep: reduce the nesting");
     }
     if text.contains("alias replay limit exceeded") {
         return format!("aliases expand to more than {MAX_REPLAYED} nodes: write out or remove the repeated parts");

@@ -179,7 +179,7 @@ fn summary(trace: &Trace, name: &str) -> String {
     if trace.urls.is_empty() {
         format!("not served: see `steer why ingress/{name}`")
     } else if trace.addresses.is_empty() {
-        format!("no host serves it yet: see `steer why ingress/{name}`")
+        format!("not served by any host yet: see `steer why ingress/{name}`")
     } else {
         let doubt = if has_step(trace, "Listening") { "" } else { "; no host has confirmed the port" };
         format!("{} (at {}{doubt})", trace.urls.join(" "), trace.addresses.join(", "))

@@ -58,7 +58,7 @@ pub enum Warning {
     )]
     ShellOperator { place: Place, operator: char },
     #[error(
-        "{place}: the mount option {option:?} has no effect, as in Docker: write one such as ro, z, nocopy or rshared"
+        "{place}: the mount option {option:?} has no effect, as in Docker: use an option such as ro, z, nocopy or rshared"
     )]
     UnknownMountOption { place: Place, option: String },
 }

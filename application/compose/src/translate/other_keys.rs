@@ -79,7 +79,7 @@ fn remedy(table: &[(&'static str, &'static str)], key: &str) -> Option<&'static 
 fn misplaced_extensions(extensions: &BTreeMap<String, Extension>, known: Option<&str>, report: &mut Report) {
     for (key, extension) in extensions {
         if key.starts_with("x-steer") && Some(key.as_str()) != known {
-            report.warn(&extension.place, format!("{key} has no effect here: write {EXTENSION} in a service"));
+            report.warn(&extension.place, format!("{key} has no effect here: use the key {EXTENSION} under a service"));
         }
     }
 }

@@ -63,9 +63,9 @@ pub(super) fn of_networks(project: &Project, report: &mut Report) -> Vec<Object>
             report.warn(network.keys.of("driver"), format!("the driver {driver} has no effect: {remedy}"));
         }
         if network.external && network.name.ends_with("_default") {
-            let remedy = format!("give it `networks: {{default: {{name: {}}}}}`", names::label_value(&network.name));
+            let remedy = format!("give that project `networks: {{default: {{name: {}}}}}`", names::label_value(&network.name));
             let message = format!(
-                "a project shares only the networks that have a `name`: if this one belongs to another project, \
+                "a project shares only the networks that have a `name`: if this network belongs to another project, \
                  {remedy}"
             );
             report.warn(network.keys.of("external"), message);

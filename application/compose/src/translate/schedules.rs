@@ -24,7 +24,7 @@ pub(super) fn cron_jobs(pod: &Pod<'_>, template: &PodTemplateSpec, report: &mut 
         }
         // That service would send its traffic to the pods of the schedule.
         if pod.has_sibling_named(&name) {
-            report.refuse(place, format!("{EXTENSION}: the CronJob {name} has the name of a service: rename one"));
+            report.refuse(place, format!("{EXTENSION}: the CronJob {name} has the same name as a service: rename one"));
             continue;
         }
         let command = OneOffCommand { arguments: schedule.command.clone(), ..OneOffCommand::default() };

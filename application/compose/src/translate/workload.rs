@@ -97,7 +97,7 @@ fn add_dependencies(pod: &mut Pod<'_>, earlier: &BTreeMap<&str, DependencyTarget
         }
         if !dependency.required && dependency.condition != Condition::Started {
             let message =
-                format!("the service waits for {key} even if that fails: remove the dependency to start without it");
+                format!("the service waits for {key} even if that dependency fails: remove it to start without waiting");
             report.warn(dependency.keys.of("required"), message);
         }
     }

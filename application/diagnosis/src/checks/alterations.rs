@@ -196,7 +196,7 @@ fn authors_and_remedy(view: &View<'_>, pod: &Pod, alteration: &Alteration, remed
         ("", false) => {
             format!(
                 "Either a mutating webhook or policy set {field}, or the pod was edited. To find out which, check \
-                 whether a new pod differs too."
+                 whether a new pod also differs from the template."
             )
         }
         (_, false) => format!(

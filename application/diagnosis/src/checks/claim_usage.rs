@@ -55,7 +55,7 @@ fn remedy_within_limit(view: &View<'_>, claim: &PersistentVolumeClaim) -> Option
     let (left, limit) = room.into_iter().min()?;
     Some(if left > 0 {
         format!(
-            "Delete data, or raise the claim's request by up to {}, which is the most that {} allows.",
+            "Delete data, or raise the claim's request by up to {}, the maximum that {} allows.",
             Quantity::from_bytes(left),
             named(&limit)
         )

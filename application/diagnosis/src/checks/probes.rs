@@ -298,7 +298,7 @@ fn misdirected_startup_probe(view: &View<'_>, container: Observed<'_>, started: 
     let last = *observed::warnings_about(view, container, "Startup probe ").first()?;
     let explanation = listens_elsewhere(view, container, probe, after(&last.message, ": "))?;
     let cause =
-        format!("has not passed its startup probe, {}, in {}", Action::of(probe).description, view.age(started));
+        format!("has not passed its startup probe, {}, after {}", Action::of(probe).description, view.age(started));
     let finding = observed::of_container(view, container, "StartupProbe", &explanation.added_to(&cause));
     Some(finding.remedy(explanation.remedy).into_warning())
 }

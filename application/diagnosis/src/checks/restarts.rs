@@ -102,7 +102,7 @@ pub(super) fn rising_restarts(view: &View<'_>, container: Observed<'_>) -> Optio
     }
     let earlier = match before.restarts {
         0 => format!("had no restarts in the {} that its pods ran before that", in_words(before.pod_seconds)),
-        _ => format!("used to be restarted about every {}", in_words(before.period())),
+        _ => format!("previously restarted only about every {}", in_words(before.period())),
     };
     let cause = format!("is restarted about every {}, but {earlier}", in_words(after.period()));
     let finding = observed::of_container(view, container, "RestartsRise", &cause).into_warning().began(Some(from));

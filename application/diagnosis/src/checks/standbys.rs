@@ -100,7 +100,7 @@ fn unfinished_move(view: &View<'_>, claim: &PersistentVolumeClaim, copies: &Copi
     let (cause, remedy) = match (copies.stage, &copies.obstacle, copies.failure()) {
         (Stage::Settled, None, _) => return None,
         (Stage::Settled, Some(obstacle), _) => {
-            (format!("its volume cannot leave its node: {obstacle}"), "Fix that problem, or uncordon its node.")
+            (format!("its volume cannot be moved to another node: {obstacle}"), "Fix that problem, or uncordon its node.")
         }
         (_, Some(obstacle), _) => (
             format!("the move of its volume to node {target} is blocked: {obstacle}"),

@@ -166,7 +166,7 @@ impl Images<'_> {
                 continue;
             }
             match self.upload(image).await {
-                Ok(()) => self.report.note(format!("image {name} of {namespace} is restored")),
+                Ok(()) => self.report.note(format!("image {name} of {namespace} was restored")),
                 Err(error) => {
                     self.report.warn(format!("image {name} of {namespace} was not restored: {error}"));
                     failures += 1;

@@ -22,7 +22,7 @@ pub(super) enum CopyError {
     Api(#[from] ApiError),
     #[error(transparent)]
     Node(#[from] RuntimeError),
-    #[error("its node is too old to send volumes: update steer there, and on the server")]
+    #[error("its node is too old to send volumes: update steer on that node and on the server")]
     TooOld,
     #[error("its node sent {0}")]
     Unexpected(&'static str),

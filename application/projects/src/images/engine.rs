@@ -38,8 +38,8 @@ pub(crate) async fn pin_built_image(
         LocalBuild::Unknown => {
             let builder = builder.name();
             host.note(format!(
-                "note: {written_name} will come from its registry, since {builder} cannot tell whether its own copy was \
-                 built here. To release a local build, push it first, or name it localhost/NAME"
+                "note: {written_name} will come from its registry, since {builder} cannot tell whether the local \
+                 image was built on this machine. To release a local build, push it first, or name it localhost/NAME"
             ));
             return Ok(None);
         }

@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The containers of some services have not stopped in time.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the nodes of the pods {} have not confirmed that they stopped: the nodes may be unreachable, or run an earlier \
+    "the pods {} are not confirmed as stopped: their nodes may be unreachable, or may run an earlier \
      release. See `steer why`",
     .0.join(", ")
 )]

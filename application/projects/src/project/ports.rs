@@ -42,7 +42,7 @@ pub(crate) fn is_service_unreported(service: &Service) -> bool {
 /// Says that a wait has ended without a report on the ports of a service.
 pub(crate) fn note_unreported(host: &Host, service: &str) {
     host.note(format!(
-        "note: service {service}: no host has confirmed its published ports; hosts of earlier releases never do"
+        "note: service {service}: no host has confirmed its published ports; hosts that run an earlier release of steer do not report ports"
     ));
 }
 

@@ -149,7 +149,7 @@ impl Pod<'_> {
         let lender = project.services.get(key);
         let Some(lender) = lender.filter(|lender| !lender.volumes.is_empty() && lender.volumes_from.is_empty()) else {
             let remedy = "give the volume a name, and list it in both services";
-            let message = format!("volumes_from {entry} needs a service that lists all its volumes: {remedy}");
+            let message = format!("volumes_from {entry} must refer to a service that has `volumes` and no `volumes_from`: {remedy}");
             return self.refuse("volumes_from", message);
         };
         for mount in &lender.volumes {
@@ -187,7 +187,7 @@ impl Pod<'_> {
 
     fn report_owner(&mut self, place: &Place) {
         let effect = "the file belongs to root, and all users of the container may read it";
-        self.report.warn(place, format!("uid and gid have no effect: {effect}: remove them, and `mode`"));
+        self.report.warn(place, format!("uid and gid have no effect ({effect}): remove uid, gid and mode"));
     }
 
     fn mount_memory(&mut self, target: &str, bytes: Option<u64>, read_only: bool) {

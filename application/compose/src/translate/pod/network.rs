@@ -44,7 +44,7 @@ impl Pod<'_> {
             }
             Some(mode) if mode.contains(':') => self.refuse_shared_namespace("network_mode"),
             Some(mode) => {
-                self.refuse("network_mode", format!("{mode} is not a valid network_mode: list it in `networks`"))
+                self.refuse("network_mode", format!("{mode} is not a valid network_mode: to join a network, list it in `networks`"))
             }
         }
     }
@@ -117,7 +117,7 @@ impl Pod<'_> {
             Some(hostname) => {
                 let valid = dns_label(hostname);
                 let rule = "use lower-case letters, digits, `-` and `.`";
-                self.warn("hostname", format!("the container has the host name {valid}: {rule}"));
+                self.warn("hostname", format!("the host name is invalid, so {valid} is used instead: {rule}"));
                 valid
             }
         };

@@ -78,8 +78,8 @@ impl Pod<'_> {
                 Some(LifecycleHandler { exec: Some(exec(&hook.command)), ..Default::default() })
             }
             _ => {
-                let rule = "may have one command, which runs with the user, directory and variables of the container";
-                self.refuse(key, format!("{key} {rule}: move the rest into a script"));
+                let rule = "supports only one command, and cannot override the container's user, directory or variables";
+                self.refuse(key, format!("{key} {rule}: use a script for anything more"));
                 None
             }
         }

@@ -31,7 +31,7 @@ impl Api {
         match self.store.commit(vec![probe]).await?.pop() {
             Some(Err(Rejected::Done { revision, .. })) => self.object_after(key, revision).await.map(Some),
             _ if self.may_be_compacted(request).await? => Err(ApiError::Late(format!(
-                "the outcome of request {} is unknown: too many changes followed its first attempt",
+                "the outcome of request {} is unknown: the history since its first attempt may have been compacted",
                 request.id
             ))),
             _ => Ok(None),

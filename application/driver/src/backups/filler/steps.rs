@@ -171,15 +171,15 @@ impl Steps<'_> {
             Location::Recorded => {
                 // An interrupted correction of the record may have left them.
                 self.replace_pods(volume, Pods::Elsewhere).await?;
-                format!("node {node} has its files, which may be newer")
+                format!("node {node} has its files, and they may be newer than the backup")
             }
             Location::Unprotected(unprotected) => {
                 self.correct_record(&unprotected).await?;
-                format!("node {node} has its files, which may be newer; its standby will be recreated")
+                format!("node {node} has its files, and they may be newer than the backup; the volume's standby will be recreated")
             }
             Location::Moved(moved) => {
                 self.correct_record(&moved).await?;
-                format!("it moved after the backup was taken, and node {} has its files", self.node(&moved))
+                format!("the volume moved after the backup was taken, and node {} has its files", self.node(&moved))
             }
             Location::Standby(lost) => {
                 self.record_standby(&lost).await?;
@@ -187,7 +187,7 @@ impl Steps<'_> {
                 format!("its standby on node {holder} is newer than the backup: promote it")
             }
             Location::Unknown(node) => {
-                let problem = format!("node {node} may have newer files: start that node, or delete it if it is lost");
+                let problem = format!("node {node} may have newer files than the backup: start that node, or delete the node if it is gone for good");
                 return Err(ApiError::Unavailable(problem).into());
             }
         };

@@ -45,7 +45,7 @@ pub(super) async fn provide(
         context.record_event(EventRecord::warning("Failed", wanted.subject, message.clone()));
         return Err(context.block("ErrImagePull", message, DEPENDENCY_RETRY_INTERVAL));
     }
-    let message = format!("{missing}, so the container runs the image that currently has this name");
+    let message = format!("{missing}, so the container runs a different image with the same name");
     context.record_event(EventRecord::warning("ImageReplaced", wanted.subject, message));
     Ok(image)
 }

@@ -30,8 +30,8 @@ pub(crate) async fn drain(context: Context, traffic: Arc<dyn TrafficDrain>, limi
         clock.sleep(REPORT_AFTER).await;
         if timeout > REPORT_AFTER {
             let message = format!(
-                "Waiting up to {:.0}s for {awaited} before the containers are stopped; the annotation {DRAIN_SECONDS} \
-                 sets this wait",
+                "Waiting up to {:.0}s for {awaited} before the containers are stopped; to change this timeout, set \
+                 the annotation {DRAIN_SECONDS}",
                 timeout.as_secs_f64()
             );
             context.record_event(EventRecord::normal("Draining", "", message));

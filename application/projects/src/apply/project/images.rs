@@ -109,7 +109,7 @@ pub(super) async fn resolve(
             by_name.entry(name).or_default().push(wanted);
         } else if pull == Pull::Always && wanted.unchanged().is_some() && intent.selects(Some(&workload)) {
             compose.host().note(format!(
-                "Warning: {}: only a node can check for a new image of {key}, and none runs on this machine: use \
+                "Warning: {}: cannot check for a newer image of {key}, because no node runs on this machine: use \
                  another tag, or run `steer rollout restart`",
                 service.keys.of("pull_policy")
             ));
@@ -239,6 +239,6 @@ pub async fn prune(project: &Project, store: &dyn NodeImages, in_use: &BTreeSet<
         anyhow::Ok(())
     };
     if let Err(error) = pruning.await {
-        project.api.host.note(format!("note: the images of earlier revisions stay on the node: {error:#}"));
+        project.api.host.note(format!("note: could not remove the images of earlier revisions from the node: {error:#}"));
     }
 }

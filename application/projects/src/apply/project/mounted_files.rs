@@ -61,7 +61,7 @@ pub(super) fn record(compose: &mut Compose, services: &[Service], existing: &[Li
             if earlier.kind == Kind::Job && recorded != state(&*host.workspace, &sources) {
                 let key = &earlier.key;
                 host.note(format!(
-                    "Warning: the files of {key} changed while it was running: apply again after it exits"
+                    "Warning: the files mounted by {key} changed while it was running: apply again after it exits"
                 ));
             }
             workload.annotate(MOUNTED_FILES, recorded);

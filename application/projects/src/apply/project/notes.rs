@@ -107,7 +107,7 @@ pub(super) async fn before_apply(
     if services.is_empty() && has_unknown_image {
         let command = format!("steer why -n {}", shell_quote(&project.namespace));
         compose.host().note(format!(
-            "note: once the pods are running, `{command}` lists any VOLUME that an update would discard"
+            "note: once the pods are running, `{command}` lists any VOLUME whose data an update would discard"
         ));
     }
 }
@@ -143,8 +143,8 @@ fn warn_of_users_without_root(compose: &Compose) {
         };
         if let Some(mount) = service.volumes.iter().find(|mount| mount.kind == MountKind::Bind && !mount.read_only) {
             compose.host().note(format!(
-                "Warning: {place}: the cluster runs without root, so your files in {} belong to root in the container, and \
-                 another user may not write them: {remedy}, or use a named volume",
+                "Warning: {place}: the cluster runs without root, so your files in {} belong to root in the \
+                 container, and other users cannot write to them: {remedy}, or use a named volume",
                 mount.target
             ));
         }
@@ -159,7 +159,7 @@ pub(super) fn of_leftovers(compose: &Compose, unused_claims: &[&LiveObject], orp
         let command = format!("steer delete pvc {name} -n {}", shell_quote(namespace));
         compose
             .host()
-            .note(format!("note: no service uses the volume {name} any longer: `{command}` deletes its files"));
+            .note(format!("note: no service uses the volume {name} any longer: run `{command}` to delete its files"));
     }
     if !orphans.is_empty() {
         let names: Vec<&str> = orphans.iter().map(|workload| workload.name()).collect();

@@ -50,11 +50,11 @@ pub(crate) enum RoundError {
          steersman.io/max-pause on the claim or the service, or copy the volume while it is less busy"
     )]
     PauseTooLong(Duration),
-    #[error("files keep changing, and their pods cannot be paused ({0}): stop these pods for the copy")]
+    #[error("files keep changing, and the volume's pods cannot be paused ({0}): stop those pods during the copy")]
     CannotPause(RuntimeError),
     #[error(
-        "files keep changing, although no container that mounts the volume is running: stop the program that \
-         writes to them"
+        "files keep changing, although no container that mounts the volume is running: stop the program that writes \
+         to the volume"
     )]
     UnknownWriter,
     #[error("the volume's files need {needed} MiB, but the disk has only {available} MiB free")]

@@ -24,7 +24,7 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The reason why a command has failed.
 #[derive(Debug, thiserror::Error)]
 enum CommandError {
-    #[error("volume {0} no longer needs this step")]
+    #[error("the state of volume {0} has changed, so this command no longer applies")]
     Outdated(Str),
     #[error("the directory of volume {0} is missing")]
     Missing(Str),
