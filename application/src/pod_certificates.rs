@@ -66,7 +66,7 @@ pub enum CertificateError {
     )]
     KeyType(Str),
     /// The cluster has no key from which that of its signer follows.
-    #[error("the cluster has no certificate authority, because it does not serve its API")]
+    #[error("the cluster has no certificate authority, because it runs without an API listener")]
     NoAuthority,
     /// The message of the library for cryptography.
     #[error("{0}")]

@@ -92,7 +92,7 @@ pub fn env_name(text: &str) -> CheckResult {
 pub fn config_key(text: &str) -> CheckResult {
     check_length(text, 253)?;
     if text == "." || text.starts_with("..") {
-        return Err(format!("must not be {text:?}: it names a directory"));
+        return Err(format!("must not be {text:?}: names that are '.' or start with '..' are reserved"));
     }
     let ok = !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_' | b'.'));
     if ok { Ok(()) } else { Err(CONFIG_KEY.into()) }

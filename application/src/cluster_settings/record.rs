@@ -145,7 +145,7 @@ impl Record {
         }
         let servers: Vec<&str> = own.iter().map(|(server, _)| server.as_str()).collect();
         let cause = format!(
-            "servers {} have different flags for {}, so the setting changes when a new leader is elected",
+            "servers {} have different flags for {}, so the value in effect depends on which server is the leader",
             servers.join(", "),
             setting.name()
         );

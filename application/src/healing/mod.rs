@@ -82,7 +82,7 @@ impl SelfHealer for DefaultHealer {
 fn move_target(input: &HealInput<'_>) -> Result<steersman_domain::Str, String> {
     let failures = input.failures.len();
     if failures < RESTARTS {
-        return Err(format!("{failures} consecutive failures; the pod may be moved after {RESTARTS}"));
+        return Err(format!("{failures} consecutive failures; the pod may be moved after {RESTARTS} failures"));
     }
     if let Some(cause) = reason_to_stay(input.pod) {
         return Err(format!("{failures} consecutive failures; not moved: {cause}"));

@@ -55,8 +55,9 @@ impl RejectionCounts {
             let handler = context.handler(&demand.pod);
             let cause = if handler == "container" { " See a node's Containers condition for the reason." } else { "" };
             return Some(format!(
-                "No node offers the runtime {handler:?}: set spec.runtimeClassName to an offered one (process runs \
-                    commands on the host), or start the cluster with --default-runtime.{cause}"
+                "No node offers the runtime {handler:?}: set spec.runtimeClassName to a runtime that a node offers \
+                 (the `process` runtime runs commands on the host), or start the cluster with \
+                 --default-runtime.{cause}"
             ));
         }
         if let Some(contradiction) = contradiction(demand) {

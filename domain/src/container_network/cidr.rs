@@ -48,7 +48,7 @@ pub enum InvalidClusterCidr {
     #[error("the range is too large: use a prefix of 8 to 24 bits")]
     TooLarge,
     /// The address has host bits set. Contains the network it belongs to.
-    #[error("the address is not the first in its network: use {0}")]
+    #[error("the address has host bits set: use {0}")]
     HostBits(ClusterCidr),
     /// The range overlaps a reserved network. Contains that network and its purpose.
     #[error("the range overlaps {0}, which is reserved for {1}: use a private network, such as 10.42.0.0/16")]

@@ -273,7 +273,7 @@ fn success_policy(policy: &SuccessPolicy, spec: &JobSpec, path: &Path<'_>, error
             match Indexes::parse(&rule.succeeded_indexes) {
                 Err(reason) => errors.invalid(&path, rule.succeeded_indexes.as_str(), reason.to_string()),
                 Ok(indexes) if indexes.last().is_some_and(|last| last >= completions) => {
-                    let detail = format!("must contain only indexes below the completions, {completions}");
+                    let detail = format!("must contain only indexes below spec.completions ({completions})");
                     errors.invalid(&path, rule.succeeded_indexes.as_str(), detail);
                 }
                 Ok(indexes) => max = indexes.len(),

@@ -138,8 +138,8 @@ fn check_standbys(volume: &PersistentVolume, claim: &PersistentVolumeClaim, pres
 
 fn promote_first(claim: &PersistentVolumeClaim, standby: &StandbyRecord, taken_at: Time) -> Refusal {
     let reason = format!(
-        "has a standby on node {} with data from {taken_at}: first run `steer volume promote {} -n {}`. A later \
-         restore sets those files aside",
+        "has a standby on node {} with data from {taken_at}: first run `steer volume promote {} -n {}`. If you then \
+         restore, the standby's files are set aside",
         standby.node, claim.metadata.name, claim.metadata.namespace
     );
     refused(claim, &reason)
@@ -169,7 +169,8 @@ fn remaining_cleanups(
 fn abandon(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Result<Vec<Write>, Refusal> {
     let known = [COPIES, DIRECTORY, VOLUME_PROTECTION];
     if let Some(other) = volume.metadata.finalizers.iter().find(|finalizer| !known.contains(&finalizer.as_str())) {
-        return Err(refused(claim, &format!("has a volume with the finalizer {other}: delete the claim first")));
+        return Err(refused(claim, &format!("has a volume that the finalizer {other} prevents from being replaced: \
+            delete the claim first")));
     }
     let mut released = volume.clone();
     released.metadata.finalizers.clear();

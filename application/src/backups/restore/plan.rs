@@ -137,8 +137,8 @@ impl Planner<'_> {
         let saved = SavedClaim { claim, volume };
         let Some(planned) = claims::plan(&saved, self.present, request, self.new_uid)? else {
             let problem = format!(
-                "{title} already exists and keeps its files: use --replace to overwrite them, or --as to \
-                     restore a copy"
+                "{title} already exists and keeps its files: use --replace to overwrite them with the backup, or \
+                 --as to restore a copy"
             );
             if request.claim.is_some() {
                 return Err(Refusal::Impossible(problem));
@@ -252,7 +252,8 @@ impl Planner<'_> {
             self.plan.warnings.push(format!("{title} {advice}"));
         }
         if !restored.is_empty() && request.new_name.is_none() && (request.claim.is_some() || request.path.is_some()) {
-            self.plan.warnings.push(format!("its pod has other volumes that keep their current files: each {advice}"));
+            self.plan.warnings.push(format!("the pod's other volumes are not restored and keep their current files: \
+                each {advice}"));
         }
     }
 }

@@ -78,7 +78,7 @@ impl Reconciler for TokenSecrets {
             return outcome;
         };
         let Some(account) = snapshot.get::<ServiceAccount>(&key.namespace, name) else {
-            outcome.why.push(format!("{key} gets its token once the service account {name} exists"));
+            outcome.why.push(format!("{key} has no token yet: waiting for the service account {name} to be created"));
             return outcome;
         };
         let mut claims = Claims::new(&account.metadata, secret.metadata.uid.clone(), now.time);

@@ -61,7 +61,8 @@ impl View<'_> {
         let service = self.get::<Service>(&named.namespace, &named.name);
         if named.namespace != to.namespace && !service.is_some_and(|service| is_shared_with(service, &to.namespace)) {
             let message = format!(
-                "service {}/{} points to {}/{}, which must list this namespace in its annotation {SHARED_WITH}",
+                "service {}/{} points to {}/{}, which is not shared with this namespace: add the namespace to that \
+                 Service's annotation {SHARED_WITH}",
                 to.namespace, to.name, named.namespace, named.name
             );
             return Err(Problem::new("RefNotPermitted", message));

@@ -105,7 +105,8 @@ impl<'a> View<'a> {
             return Err(Problem::new(PENDING, format!("Service {name} does not exist yet")));
         };
         if service.metadata.controller().is_none_or(|owner| owner.uid != gateway.meta.uid) {
-            return Err(Problem::new("NoResources", format!("Service {name} belongs to another object: delete it")));
+            return Err(Problem::new("NoResources", format!("Service {name} already exists and does not belong to \
+                this Gateway: delete the Service")));
         }
         Ok(service)
     }

@@ -18,9 +18,9 @@ const PART_BYTES: usize = MAX_BYTES / 3;
 /// Reduces an entry to one within the limits, whose requests all fail. Returns the problem that it then has.
 pub(super) fn disable(entry: &mut Entry) -> Problem {
     let message = format!(
-        "the route is too large for the gateway, so all requests fail. Its rules (each with a copy of its settings) \
-         and certificates are limited to 1 MiB and {MAX_PATTERNS} regular expressions. Split it, or attach it to \
-         fewer host names and listeners"
+        "the route is too large for the gateway, so all requests fail. A route is limited to 1 MiB of rules and \
+         certificates, and to {MAX_PATTERNS} regular expressions. Settings count once per rule. Split the route, or \
+         attach it to fewer host names and listeners"
     );
     let problem = Problem::new(REASON, message);
     entry.problems = vec![problem.clone()];

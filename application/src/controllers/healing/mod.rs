@@ -69,7 +69,7 @@ impl HealingController {
         let meta = &pod.metadata;
         let mut outcome = Outcome::default();
         if meta.deletion_grace_period_seconds != Some(0) || meta.finalizers.len() > 1 {
-            outcome.why.push(format!("will move after it has terminated on {}", pod.spec.node_name));
+            outcome.why.push(format!("waiting for the pod to terminate on {} before moving it", pod.spec.node_name));
             return outcome;
         }
         let failed = pod.departures().iter().filter(|d| d.failed).map(|d| d.from.clone()).collect::<BTreeSet<_>>();
@@ -234,7 +234,7 @@ fn replace(pod: &Pod, new: Pod, reason: &str, now: Time, outcome: &mut Outcome) 
     let from = &pod.spec.node_name;
     let to = new.spec.node_name.clone();
     let action = if to.is_empty() {
-        format!("recreated without a node, because {from} failed")
+        format!("recreated for rescheduling, because node {from} failed")
     } else {
         format!("recreated on {to}")
     };

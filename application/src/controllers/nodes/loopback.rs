@@ -61,8 +61,8 @@ impl Reconciler for LoopbackAddresses {
                 continue;
             };
             let message = format!(
-                "other hosts cannot reach this node's pods at {ip}: restart it with the host's address in \
-                    --advertise-address (for agents: --node-ip)"
+                "other hosts cannot reach this node's pods at {ip}: restart the node with --advertise-address set to \
+                 the host's address (for agents: --node-ip)"
             );
             let report = Condition::new(LOOPBACK_ADDRESS, true, "SeveralHosts", message.clone(), now.time.truncated());
             set_condition(&mut changed.status.conditions, report);

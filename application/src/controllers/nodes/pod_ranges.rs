@@ -158,7 +158,7 @@ impl Reconciler for PodRanges {
                     is_warning: true,
                     reason: "CIDRNotAvailable",
                     message: format!(
-                        "all {} ranges of {cluster} are in use: delete nodes that are gone",
+                        "all {} ranges of {cluster} are in use: delete unused nodes to free their pod address ranges",
                         cluster.nodes()
                     ),
                 }),

@@ -35,8 +35,8 @@ pub(super) enum Objection {
     #[error("the gateway could not serve ingress/{ingress}: {message}")]
     Unservable { ingress: Str, message: String },
     #[error(
-        "it would stop serving {url}, which answered {requests} requests in the last few minutes: fix the hostname or \
-         the path, or confirm with `--drop-host {host}`"
+        "the release would stop serving {url}, which answered {requests} requests in the last few minutes: fix the \
+         hostname or the path, or confirm with `--drop-host {host}`"
     )]
     DropsSite { url: String, host: Str, requests: u64 },
     #[error("the check path {path:?} of ingress/{ingress} does not match any of its rules: use a path such as /up")]

@@ -94,7 +94,7 @@ impl Storage {
             let message = format!("waiting for node {node} to copy volume {original}");
             return self.record_event(claim, false, "Cloning", message, outcome);
         }
-        outcome.why.push(format!("volume {} is reserved for it", volume.metadata.name));
+        outcome.why.push(format!("volume {} is reserved for this claim", volume.metadata.name));
         if volume.metadata.annotations.contains_key(CLONE_OF) {
             outcome.writes.push(clone::finish(volume));
         } else {
@@ -282,7 +282,7 @@ impl Storage {
 /// Returns why the available volumes do not suit a claim.
 fn mismatch_reasons(snapshot: &Snapshot, claim: &Claim) -> String {
     if let Some(source) = claim.spec.source() {
-        return format!(" (to get the data of {source}, the claim needs a volume that is reserved for it)");
+        return format!(" (a claim that is populated from {source} can bind only to a volume reserved for that claim)");
     }
     let free = snapshot.volumes_of("", "");
     let lacking = free.filter_map(|v| Some(format!("{} {}", v.metadata.name, v.lacks(claim)?)));

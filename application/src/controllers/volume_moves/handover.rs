@@ -47,8 +47,8 @@ fn swap_roles(member: &mut Member<'_>, stage: Stage, from: &Str, now: Time) -> S
     copies.obstacle = None;
     let message = if stage == Stage::Promoted {
         format!(
-            "The standby on node {to} is now the volume. Writes after {taken_at} are lost, unless node {from} still \
-             has its directory, which is left untouched"
+            "The standby on node {to} is now the volume. Writes after {taken_at} are lost, unless you can recover \
+             them from the old directory on node {from}, which is left untouched"
         )
     } else {
         let mut cleanup = Cleanup::RemoveDirectory;

@@ -33,7 +33,7 @@ pub(super) enum Obstacle {
     Ephemeral { volume: String },
     #[error("{volume} is being restored from a backup")]
     Restoring { volume: String },
-    #[error("pod {0} has no controller to recreate it: delete it first")]
+    #[error("pod {0} has no controller to recreate it: delete the pod first")]
     BarePod(Str),
     #[error("pod {pod} cannot be evicted: {reason}")]
     Budget { pod: Str, reason: String },
@@ -45,15 +45,16 @@ pub(super) enum Obstacle {
     Missing { volume: String },
     #[error("the pod's claims have their standbys on different nodes")]
     Scattered,
-    #[error("node {0} holds the volume and is ready, so you can move the volume without losing data")]
+    #[error("node {0} holds the volume and is ready, so there is no need to promote the standby: you can move the \
+        volume without losing data")]
     NotLost(Str),
     #[error("the standby of {volume} was {loss}s old when the node was lost, but maxLoss allows only {allowed}s")]
     TooOld { volume: String, loss: u64, allowed: u64 },
     #[error("pod {pod} may still be running on node {node}: waiting until the cluster considers it terminated")]
     Fence { pod: Str, node: Str },
     #[error(
-        "pod {pod} may still be running on node {node}, which will not stop it. Power off that node, then run \
-         `kubectl taint node {node} node.kubernetes.io/out-of-service=:NoExecute`"
+        "pod {pod} may still be running on node {node}, and the node will not stop the pod on its own. Power off \
+         that node, then run `kubectl taint node {node} node.kubernetes.io/out-of-service=:NoExecute`"
     )]
     Unfenced { pod: Str, node: Str },
     #[error(transparent)]

@@ -210,7 +210,7 @@ impl<'a> Plan<'a> {
             let is_earlier = meta.creation_timestamp.is_some_and(|created| created.truncated() <= moved_at);
             if is_elsewhere && is_earlier && meta.controller().is_some() && !meta.is_deleting() {
                 let options = DeleteOptions { uid: Some(meta.uid.clone()), ..DeleteOptions::default() };
-                self.outcome.why.push(format!("{} is on a node that no longer holds the volume", pod.key()));
+                self.outcome.why.push(format!("deleting {}, because its volume has moved to another node", pod.key()));
                 self.outcome.writes.push(Write::Delete(pod.key(), options));
             }
         }

@@ -236,7 +236,7 @@ impl Plan<'_> {
                 && let Some(standby) = member.copies.standby.take()
             {
                 let message = format!(
-                    "The standby is kept on node {}, because the volume is lost and its reclaim policy is Retain",
+                    "The volume is lost, but its standby is kept on node {} because the reclaim policy is Retain",
                     standby.node
                 );
                 self.outcome.notes.push(member.note(true, "StandbyRetained", message));

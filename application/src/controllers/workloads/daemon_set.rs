@@ -261,7 +261,7 @@ impl DaemonSetPass<'_> {
         // After a rejection, a single pod tests whether the cause is resolved.
         let max = if state.last_error.is_some() { 1 } else { MAX_CHANGES_PER_PASS };
         let max = max.min(pods_per_pass(&self.set.spec.template));
-        outcome.why.push(format!("{} nodes have no pod: creating {}", nodes.len(), nodes.len().min(max)));
+        outcome.why.push(format!("{} nodes are missing a pod: creating {}", nodes.len(), nodes.len().min(max)));
         for node in nodes.into_iter().take(max) {
             let (used, offered) = state.names.entry(node.clone()).or_default();
             let pod = pods::for_node(self.set, &self.revisions.update, &node, *used, self.snapshot);

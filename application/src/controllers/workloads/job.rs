@@ -172,7 +172,7 @@ fn sync_finished(job: &Arc<Job>, is_expired: bool, snapshot: &Snapshot, now: Mom
         let ended = job.finished().and_then(|end| end.last_transition_time);
         let due = ended.unwrap_or(now.time).after(Duration::from_secs(u64::try_from(ttl).unwrap_or(0)));
         if due > now.time {
-            outcome.why.push(format!("will be deleted {ttl} s after it finished"));
+            outcome.why.push(format!("the Job is finished, and will be deleted when its TTL of {ttl} s expires"));
             outcome.requeue_after(due.since(now.time));
             return outcome;
         }

@@ -208,7 +208,7 @@ impl StatefulSetPass<'_> {
                     true
                 }
                 Some(pod) if !pod.is_ready() && self.is_abandoned(pod) && !self.is_held(pod, outcome) => {
-                    outcome.why.push(format!("pod {} uses an abandoned template: recreating it", pod.metadata.name));
+                    outcome.why.push(format!("pod {} is not ready and uses a superseded template: recreating it", pod.metadata.name));
                     self.delete(pod, outcome);
                     true
                 }
@@ -217,7 +217,7 @@ impl StatefulSetPass<'_> {
                     true
                 }
                 Some(pod) if !self.available(pod) => {
-                    outcome.why.push(format!("pod {} has not been ready for minReadySeconds yet", pod.metadata.name));
+                    outcome.why.push(format!("pod {} is ready, but minReadySeconds has not elapsed yet", pod.metadata.name));
                     outcome.requeue_after(Duration::from_secs(1));
                     true
                 }
@@ -299,7 +299,8 @@ impl StatefulSetPass<'_> {
             let is_available = !is_missing(&ordinal);
             if is_available && missing >= max {
                 outcome.why.push(format!(
-                    "pod {} is not updated yet, because {missing} pods are not ready and maxUnavailable allows no more",
+                    "pod {} is not updated yet, because {missing} pods are not ready, which reaches the \
+                     maxUnavailable limit",
                     pod.metadata.name
                 ));
                 return;

@@ -151,7 +151,7 @@ impl Passage {
         let (Some(peer), Some(pod)) = (&peer, pod) else {
             return note_once(
                 reachability,
-                format!("the paths to {address}: it is not a pod in the backend's namespace"),
+                format!("the paths to {address}: that address does not belong to a pod in the backend's namespace"),
             );
         };
         let mut finding = paths.filtered(peer, target.port);
@@ -162,7 +162,7 @@ impl Passage {
             }
             reachability.derived.push(finding);
         } else if peer.attachment == Attachment::Simulated {
-            note_once(reachability, format!("the paths to {}: it is simulated", peer.name));
+            note_once(reachability, format!("the paths to {}: that pod is simulated", peer.name));
         } else if !self.has_failed {
             // A proxy knows an endpoint without a reference by its address.
             let known_as = target.endpoint.target_ref.as_ref().map_or(pod.status.pod_ip.as_str(), |to| to.uid.as_str());

@@ -184,7 +184,7 @@ fn usable<'a>(
     }
     let mut endpoints: Vec<(&Endpoint, u16)> = all.iter().filter_map(|(one, port)| Some((*one, (*port)?))).collect();
     if endpoints.is_empty() {
-        let message = format!("no endpoint of {name} has the targetPort of its port {port}");
+        let message = format!("no endpoint of {name} exposes the targetPort that Service port {port} maps to");
         return Err(Finding::stop("PortMissing", message));
     }
     if service.is_local_internally() && !service.is_headless() {

@@ -58,7 +58,7 @@ pub(super) fn plan(
     }
     for Destination { peer, port, .. } in open.iter().take(MAX_ENDPOINTS).copied() {
         if peer.attachment == Attachment::Simulated {
-            reachability.untried.push(format!("the path to {}: it is simulated", peer.name));
+            reachability.untried.push(format!("the path to {}: that pod is simulated", peer.name));
         } else if has_front && !has_route_like_a_service(paths, peer) {
             reachability
                 .untried

@@ -21,7 +21,7 @@ const SELECTOR_BYTES: usize = 1000;
 #[non_exhaustive]
 pub enum TooLarge {
     /// It has this many ports.
-    #[error("its rules have {0} ports, and Steersman's limit is {MAX_PORTS}; a rule without ports counts as one")]
+    #[error("its rules have {0} ports, and Steersman's limit is {MAX_PORTS}; a rule without ports counts as one port")]
     Ports(usize),
     /// It has this many selectors.
     #[error(

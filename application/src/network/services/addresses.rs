@@ -41,8 +41,8 @@ pub fn further_addresses(node: &Node) -> Vec<IpAddr> {
 pub(crate) fn annotation_problem(node: &Node) -> Option<String> {
     if let Some(entry) = entries(node).take(MAX_FURTHER_ADDRESSES).find(|entry| parse(entry).is_none()) {
         return Some(format!(
-            "the annotation {FURTHER_ADDRESSES} has the entry \"{entry:.64}\", which is ignored: list IP addresses of \
-             this host that are neither loopback nor link-local, separated by commas"
+            "the annotation {FURTHER_ADDRESSES} has an invalid entry, \"{entry:.64}\", which is ignored: list IP \
+             addresses of this host that are neither loopback nor link-local, separated by commas"
         ));
     }
     let surplus = entries(node).nth(MAX_FURTHER_ADDRESSES)?;

@@ -35,7 +35,7 @@ fn absence(projection: &BundleProjection) -> String {
         (Some(name), _) => format!("clustertrustbundle \"{name}\" not found"),
         (None, Some(_)) => format!("no ClusterTrustBundle for signer {signer} matches the labelSelector"),
         (None, None) => format!(
-            "a source without a labelSelector selects no ClusterTrustBundle: `labelSelector: {{}}` selects all \
+            "a source without a labelSelector selects no ClusterTrustBundle: set `labelSelector: {{}}` to select all \
              bundles for signer {signer}"
         ),
     }

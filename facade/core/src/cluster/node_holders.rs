@@ -66,8 +66,8 @@ struct NodeConflict {
 impl From<NodeConflict> for StartError {
     fn from(taken: NodeConflict) -> Self {
         let message = format!(
-            "the running server {} already has a node with this name, and both would run its pods: stop that server, \
-                or give this one a unique server name and unique node names",
+            "the running server {} already has a node with this name, so both servers would run the node's pods: \
+             stop that server, or give this server a unique server name and unique node names",
             taken.entry.server
         );
         ApiError::Conflict { key: Key::cluster(Kind::Node, &taken.node), message }.into()

@@ -186,8 +186,8 @@ pub(super) async fn consensus(
         if leadership.is_self && leadership.term < stored {
             let term = leadership.term;
             let message = format!(
-                "the consensus leader is in term {term}, but the store is already at term {stored}: start from a \
-                 higher term"
+                "the consensus leader is in term {term}, but the store is already at term {stored}: configure the \
+                 consensus to start from a higher term"
             );
             return Err(ApiError::BadRequest(message).into());
         }

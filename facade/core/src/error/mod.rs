@@ -51,12 +51,12 @@ pub enum StartError {
     )]
     Moved(String),
     /// The store cannot be moved because other servers are using it.
-    #[error("these servers are using the store, or were a few seconds ago: {0}; stop them and retry")]
+    #[error("the store is in use, or was a few seconds ago, by these servers: {0}; stop them and retry")]
     Others(String),
     /// The objects were copied, but the old store could not be marked as moved.
     #[error(
-        "all objects were copied to the new store, but the old store cannot be marked as moved ({0}): move the old \
-         store away"
+        "all objects were copied to the new store, but the old store cannot be marked as moved ({0}): rename or \
+         remove the old store so that no server uses it"
     )]
     Note(io::Error),
     /// The state would not be persisted, or it belongs to a store that the host program provides.
@@ -105,8 +105,8 @@ pub enum StartError {
     Provisioning(String),
     /// Other servers that share this store use a different certificate authority.
     #[error(
-        "the other servers use a different certificate authority than {}: copy ca.crt and ca.key there from another \
-         server's data directory, and restart", .0.display()
+        "the other servers use a different certificate authority than {}: copy ca.crt and ca.key from another \
+         server's data directory to this server's, and restart", .0.display()
     )]
     OtherAuthority(std::path::PathBuf),
     /// The settings conflict, one of the host program's adapters failed, or the API rejected the initial objects.

@@ -162,8 +162,8 @@ fn removal_objection(status: &GroupStatus, id: MemberId) -> Option<String> {
     let learners = remaining.iter().filter(|server| server.role == ServerRole::Learner && is_healthy(server)).count();
     (voters % 2 == 0 && learners == 0).then(|| {
         format!(
-            "{voters} voters would remain, which is no more fault-tolerant than {}: add another server first (`steer \
-             cluster add`)",
+            "{voters} voters would remain, which is no more fault-tolerant than {} voters: add another server first \
+             (`steer cluster add`)",
             voters - 1
         )
     })
@@ -178,9 +178,9 @@ fn promotion_objection(status: &GroupStatus, id: MemberId) -> Option<String> {
     let has_second_learner = learners.iter().any(|server| server.id != id && is_healthy(server));
     (is_new && voters.len() % 2 == 1 && !has_second_learner).then(|| {
         format!(
-            "{} voters are no more fault-tolerant than {}, and need one more server for a quorum: add another server \
-             (`steer cluster add`), and both new servers will become voters. To replace a single server, remove the \
-             old server, and it will hand over to the new one",
+            "{} voters are no more fault-tolerant than {}, but need a larger quorum. Add another server (`steer \
+             cluster add`), and both new servers will become voters. If the new server is a replacement, remove the \
+             old server, which then hands over to the new one",
             voters.len() + 1,
             voters.len()
         )

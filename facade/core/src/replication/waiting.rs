@@ -31,9 +31,9 @@ pub(super) struct Wait<'a> {
 fn absence(silent: &BTreeMap<MemberId, Peer>) -> String {
     let servers: Vec<String> = silent.values().map(|peer| format!("{} at {}", peer.name, peer.address)).collect();
     format!(
-        "no leader elected: this server is waiting for {}. Start them. If all addresses have changed, pick one server \
-         and start the others with --join set to its new address. If the others are permanently lost, stop this server \
-         and run `steer state recover`",
+        "no leader elected: this server is waiting for {}. Start the missing servers. If all addresses have changed, \
+         pick one server and start the others with --join set to that server's new address. If the missing servers \
+         are permanently lost, stop this server and run `steer state recover`",
         servers.join(" and ")
     )
 }

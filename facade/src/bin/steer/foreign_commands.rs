@@ -93,7 +93,7 @@ pub(crate) fn note_compose(args: &[OsString]) {
     if !compose_files(steersman_cli::host::local(), Path::new(".")).is_empty()
         && let Some(line) = as_compose(&args)
     {
-        out::eprintln(format!("note: for a service of this folder's project, write `{line}`"));
+        out::eprintln(format!("note: if you meant a service in this folder's Compose project, run `{line}`"));
     }
 }
 

@@ -31,7 +31,7 @@ pub(super) fn check(view: &mut View<'_>, ingress: &Parsed<'_, IngressSpec>) -> R
 fn check_named(classes: &[Class<'_>], name: &str) -> Result<(), String> {
     match classes.iter().find(|class| class.source.name == name) {
         Some(class) if is_own(class) => Ok(()),
-        Some(class) => Err(format!("its class {name} belongs to {}", class.spec.controller)),
+        Some(class) => Err(format!("its class {name} belongs to the controller {}", class.spec.controller)),
         None if name == NAME => Ok(()),
         None => Err(format!(
             "its class {name} does not exist: set ingressClassName: {NAME}, or create the class with controller: {CONTROLLER}"

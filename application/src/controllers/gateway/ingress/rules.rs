@@ -98,8 +98,8 @@ impl Builder<'_> {
             return Some(Match { path: PathMatch::Pattern(pattern, canonical.len()), ..Match::default() });
         }
         let message = format!(
-            "some paths of type ImplementationSpecific match only whole segments, because there are more than \
-             {MAX_TEXT_PREFIXES} or they are too long: split the Ingress, or use the type Prefix"
+            "some paths of type ImplementationSpecific match only whole segments, because the Ingress has more than \
+             {MAX_TEXT_PREFIXES} such paths or the paths are too long: split the Ingress, or use the type Prefix"
         );
         let problem = Problem::new("AnnotationIgnored", message);
         if !self.entry.problems.contains(&problem) {

@@ -118,7 +118,7 @@ impl NodeEviction<'_> {
         if self.is_out_of_service {
             if outcome.why.len() < MAX_REASONS {
                 let node = &self.node.metadata.name;
-                outcome.why.push(format!("{} has terminated: nothing runs on node {node} any more", pod.key()));
+                outcome.why.push(format!("{} is considered terminated, because node {node} is out of service", pod.key()));
             }
             outcome.writes.push(mark_terminated(pod));
             return;
@@ -132,7 +132,8 @@ impl NodeEviction<'_> {
             None => {}
             Some(Duration::ZERO) => {
                 let name = &self.node.metadata.name;
-                outcome.why.push(format!("{} has terminated: node {name} must have stopped it by now", pod.key()));
+                outcome.why.push(format!("{} is considered terminated: node {name} has been unreachable long enough \
+                    to have stopped the pod itself", pod.key()));
                 outcome.writes.push(mark_terminated(pod));
             }
             Some(left) => outcome.requeue_after(left),

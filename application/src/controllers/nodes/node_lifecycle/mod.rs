@@ -245,8 +245,8 @@ impl NodeLifecycle {
             outcome.why.push(format!("its pods are evicted according to their tolerations: {reason}"));
         } else if is_allowed {
             outcome.why.push(format!(
-                "the node's pods are not evicted for another {} s, because pods on other nodes are evicted first: \
-                 {reason}",
+                "eviction of the node's pods is delayed for another {} s, because pods on other nodes are evicted \
+                 first: {reason}",
                 wait.as_secs() + 1
             ));
             outcome.requeue_after(wait);

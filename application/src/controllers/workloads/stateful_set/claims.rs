@@ -104,7 +104,7 @@ impl StatefulSetPass<'_> {
             return false;
         }
         if has_stale_owner && set.claims_go_with_pods() {
-            outcome.why.push(format!("claim {} is deleted with the surplus pod {pod_name}", meta.name));
+            outcome.why.push(format!("claim {} is deleted along with the scaled-down pod {pod_name}", meta.name));
             return pod.is_some();
         }
         let other = |owner: &&OwnerReference| {

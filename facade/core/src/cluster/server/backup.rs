@@ -83,7 +83,8 @@ impl StoreAdmin {
         let sent = peers.give_key(&key).await;
         sent.map_err(|error| {
             ClusterAdminError::Unavailable(format!(
-                "{error}; nothing was re-encrypted. Retry when that server is back, or 15 seconds after it was stopped"
+                "{error}; nothing was re-encrypted. Retry when that server is back. If you stopped it on purpose, \
+                 retry after 15 seconds"
             ))
         })
     }
@@ -167,8 +168,8 @@ impl CurrentStore {
             if let Err(error) = mark_moved() {
                 objects.lease.release().await;
                 return Err(ClusterAdminError::Unavailable(format!(
-                    "the old store cannot be marked as moved ({error}), so this cluster keeps using it; delete what \
-                        was written to the new one"
+                    "the old store cannot be marked as moved ({error}), so this cluster keeps using the old store; \
+                     delete the data that was copied to the new store"
                 )));
             }
             (self.backend, self.keys) = (objects.backend, objects.keys);

@@ -230,7 +230,8 @@ async fn load(Load { archive, name, place }: Load) -> anyhow::Result<()> {
             }
             if is_unused {
                 out::eprintln(format!(
-                    "Warning: no node uses {} until `steer up` runs here. For a cluster elsewhere, add --kubeconfig FILE",
+                    "Warning: no node uses {} yet, so the images are unused until you run `steer up` here. To load \
+                     them into a remote cluster, add --kubeconfig FILE",
                     data_dir.display()
                 ));
             }

@@ -54,8 +54,8 @@ pub(super) async fn by_default(target: &TargetFlags, data_dir: PathBuf) -> anyho
     };
     if has_node(&data_dir) && local::is_running(&data_dir) {
         out::eprintln(format!(
-            "note: this applies to the node in {}, which is not part of the kubeconfig's cluster: use --namespace to \
-                select that cluster",
+            "note: this command applies to the node in {}, which is not part of the kubeconfig's cluster: use \
+             --namespace to select that cluster",
             data_dir.display()
         ));
         return Ok(Place::Node(data_dir));
@@ -63,7 +63,8 @@ pub(super) async fn by_default(target: &TargetFlags, data_dir: PathBuf) -> anyho
     match images.list().await {
         Ok(_) => Ok(Place::Namespace(Box::new(images))),
         Err(error) if has_node(&data_dir) => {
-            out::eprintln(format!("Warning: this applies to the stopped node in {}: {error:#}", data_dir.display()));
+            out::eprintln(format!("Warning: falling back to the stopped node in {}, because the cluster request \
+                failed: {error:#}", data_dir.display()));
             Ok(Place::Node(data_dir))
         }
         Err(error) => Err(error.context("no node is running on this machine, and --data-dir does not point to one")),

@@ -19,7 +19,7 @@ fn pod_security(path: &Path) -> anyhow::Result<PodSecurity> {
     let mut file = document(path)?;
     ensure!(file["kind"] == "AdmissionConfiguration", "its kind must be AdmissionConfiguration");
     let Some([plugin]) = file["plugins"].as_array_mut().map(Vec::as_mut_slice) else {
-        bail!("plugins must have one entry: only PodSecurity has settings");
+        bail!("`plugins` must have exactly one entry, because PodSecurity is the only configurable plugin");
     };
     ensure!(
         plugin["name"] == "PodSecurity",

@@ -72,7 +72,8 @@ fn port(address: SocketAddr, gap: fn(String) -> Verdict, remedy: &str) -> Verdic
 fn clock(now: Time, is_synchronized: bool) -> Verdict {
     match () {
         () if now < EARLIEST => Verdict::Warning(format!(
-            "the clock says {now}, which is before this release: set the clock, or certificates will appear invalid"
+            "the clock says {now}, which is earlier than this version of steer was released: correct the clock, or \
+             certificates will appear invalid"
         )),
         () if is_synchronized => Verdict::Ok("synchronized".into()),
         () => Verdict::Warning(

@@ -21,7 +21,7 @@ use tokio::task::spawn_blocking;
 pub(crate) fn open(data_dir: &Path, settings: ImageSettings) -> anyhow::Result<LocalImages> {
     let program = std::env::current_exe().context("cannot find the path of this program")?;
     LocalImages::open(data_dir, settings, vec![program.into(), "__shim".into()])
-        .with_context(|| format!("cannot open the images of {}", data_dir.display()))
+        .with_context(|| format!("cannot open the image store in {}", data_dir.display()))
 }
 
 /// A store that is looked for at each use, since most commands build nothing and need no node.

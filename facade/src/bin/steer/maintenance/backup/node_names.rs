@@ -23,7 +23,8 @@ pub(super) fn keep(state: &StateFile, data_dir: &Path) -> anyhow::Result<Option<
     }
     if has_nodes || servers.len() > 1 {
         out::println(format!(
-            "pods and volumes are bound to the nodes {}: start the server with --node-name set to the node it replaces",
+            "pods and volumes are bound to the nodes {}: start the server with --node-name set to the name of the \
+             node that this server replaces",
             names.join(", ")
         ))?;
         return Ok(names.first().filter(|_| names.len() == 1).cloned());

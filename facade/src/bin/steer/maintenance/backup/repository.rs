@@ -222,7 +222,7 @@ fn lacks(backup: &RepositoryBackup) -> Vec<String> {
     let mut lines = Vec::new();
     for copy in backup.copies.iter().filter(|copy| copy.backup != backup.name) {
         let title = emptied::title(copy);
-        lines.push(format!("not saved: {title}; using its files from {}", copy.backup));
+        lines.push(format!("not saved: {title}; using its files from the earlier backup {}", copy.backup));
     }
     lines.extend(backup.missing.iter().map(|volume| format!("not saved: volume {volume}")));
     lines.extend(backup.left_out.iter().map(|text| format!("not included: {text}")));

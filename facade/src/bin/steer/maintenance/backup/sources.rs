@@ -146,7 +146,7 @@ impl StoppedCluster {
         let mut roots = homes.iter().map(|home| home.join("nodes").join(node).join("volumes"));
         let Some(root) = roots.find(|root| root.is_dir()) else {
             bail!(
-                "its node is not in {}: start the cluster, and save without --data-dir and --store",
+                "the volume's node has no data in {}: start the cluster, and save without --data-dir and --store",
                 self.0.display()
             );
         };

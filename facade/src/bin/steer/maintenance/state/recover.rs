@@ -36,7 +36,7 @@ pub(super) async fn run(Recover { dry_run, data_dir, encryption_keys }: Recover)
     let chunks: Vec<_> = builder.clone().save_state(SavedSecrets::Encrypted).await?.collect();
     let state = StateFile::read(&String::from_utf8(chunks.concat())?)?;
     out::println(format!(
-        "this server has {} objects, up to revision {} of {}; it will continue without {}",
+        "this server has {} objects, up to revision {} of {}; it will continue without the other servers ({})",
         state.objects.len(),
         state.revision,
         state.time,

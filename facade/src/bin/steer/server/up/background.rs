@@ -210,7 +210,7 @@ pub(crate) async fn stop(dir: &Path, grace: Duration) -> anyhow::Result<bool> {
         }
         if start.elapsed() >= grace + KILL_TIMEOUT {
             bail!(
-                "process {pid} did not stop: if it was started with --detach, its log is {}",
+                "process {pid} did not stop: if it was started with --detach, see its log at {}",
                 dir.join(LOG_FILES[0]).display()
             );
         }
