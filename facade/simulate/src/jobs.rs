@@ -161,7 +161,7 @@ mod tests {
             ("name,creation_time,deletion_time\na,5,3\n", "deleted at 3, before it starts at 5"),
             ("name,creation_time\na,0\nb,999999999999\n", "\"b\" arrives more than 10 years after the first job"),
             ("name\na\na\n", "duplicate job name \"a\""),
-            ("name,num_gpu,gpu_milli\na,2,500\n", "line 2: requests 500/1000 of each of 2 GPUs"),
+            ("name,num_gpu,gpu_milli\na,2,500\n", "line 2: the job requests 500/1000 of each of 2 GPUs"),
             ("name,cpu_milli\na\n", "line 2: the row has 1 cells"),
         ] {
             let error = format!("{:#}", parse(text).expect_err(expected));

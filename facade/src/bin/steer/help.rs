@@ -14,7 +14,7 @@ const COMMANDS: [(&str, &[&str]); 7] = [
             "releases",
             "rollback 3",
             "environment add production me.kubeconfig",
-            "maintenance on -e production",
+            "maintenance on --message Upgrading",
             "compose up -d",
             "convert -f compose.yaml",
             "get pods -o wide",
