@@ -33,7 +33,10 @@ impl Call<'_> {
         {
             let coverage = mirror.coverage.borrow();
             if !is_allowed {
-                let message = format!("this is a read-only mirror of {}: send this request to the source cluster", coverage.source);
+                let message = format!(
+                    "this is a read-only mirror of {}: send this request to the source cluster",
+                    coverage.source
+                );
                 return Err(Failure::forbidden(message));
             }
             if let Some(Route::Object(address)) = route {

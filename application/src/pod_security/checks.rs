@@ -97,7 +97,8 @@ impl Subject {
 
     /// Kubernetes has no such pods, so no policy that was written for it stops them.
     fn host_runtime(&self) -> Option<Violation> {
-        let detail = || format!("runtime {:?} runs programs directly on the host: use a container image", self.handler.as_str());
+        let detail =
+            || format!("runtime {:?} runs programs directly on the host: use a container image", self.handler.as_str());
         when(matches!(self.handler.as_str(), "process" | "task"), "host runtime", detail)
     }
 }

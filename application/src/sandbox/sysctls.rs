@@ -96,15 +96,19 @@ impl AllowedSysctl {
 #[non_exhaustive]
 pub enum ForbiddenSysctl {
     /// No setting can allow it.
-    #[error("forbidden sysctl {0:?}: it applies to the whole host, so set it on the host, and use only {NAMESPACED} \
-        in pods")]
+    #[error(
+        "forbidden sysctl {0:?}: it applies to the whole host, so set it on the host, and use only {NAMESPACED} \
+        in pods"
+    )]
     NotNamespaced(String),
     /// The node could allow it.
     #[error("forbidden sysctl {0:?}: the node needs --allowed-unsafe-sysctls={0}")]
     NotAllowed(String),
     /// The pod has `hostNetwork` or `hostIPC`.
-    #[error("forbidden sysctl {0:?}: the pod shares the sysctl's kernel namespace with the host (hostNetwork or \
-        hostIPC)")]
+    #[error(
+        "forbidden sysctl {0:?}: the pod shares the sysctl's kernel namespace with the host (hostNetwork or \
+        hostIPC)"
+    )]
     SharedWithHost(String),
 }
 

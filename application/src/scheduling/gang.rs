@@ -153,7 +153,10 @@ fn reserve_placements(
             node: node.clone(),
             victims: Vec::new(),
             why: format!("reserves capacity on {node} until the whole gang fits"),
-            unschedulable: format!("{}; some of its pods are waiting for preempted pods to terminate.", required.describe()),
+            unschedulable: format!(
+                "{}; some of its pods are waiting for preempted pods to terminate.",
+                required.describe()
+            ),
         };
         nodes.revert_placement(&decision.pod.key());
         nodes.put_reservation(&decision.pod, node, context);

@@ -82,8 +82,10 @@ pub fn deprecations(version: KubernetesVersion, object: &Object) -> Vec<String> 
 fn check_container(container: &Container, path: &str, found: &mut Vec<String>) {
     for (at, rule) in container.restart_rules().iter().enumerate() {
         if rule.action == "RestartAllContainers" {
-            found.push(format!("{path}.restartPolicyRules[{at}]: RestartAllContainers is not fully supported: it \
-                restarts only this container"));
+            found.push(format!(
+                "{path}.restartPolicyRules[{at}]: RestartAllContainers is not fully supported: it \
+                restarts only this container"
+            ));
         }
     }
     let resources = &container.resources;

@@ -100,7 +100,9 @@ async fn remove_server(Remove { server: ServerArg { name, client }, force }: Rem
         let problem = format!("the machine running {name} stores the data for {}", claims.join(", "));
         let is_only_voter = servers(&group).all(|server| (server["role"] == "learner") != (server["name"] == *name));
         if is_only_voter && servers(&group).count() > 1 && !force {
-            anyhow::bail!("{problem}: move the volumes with `steer volume move` first, or leave them behind with --force");
+            anyhow::bail!(
+                "{problem}: move the volumes with `steer volume move` first, or leave them behind with --force"
+            );
         }
         out::eprintln(format!("warning: {problem}; these volumes become unreachable once the server's node stops"));
     }

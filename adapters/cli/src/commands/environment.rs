@@ -116,7 +116,8 @@ async fn store_credentials(source: &Path, environment: &Environment) -> anyhow::
         .with_context(|| format!("cannot write to {}", directory.display()))?;
     if let Err(error) = try_credentials(&trial, &environment.namespace).await {
         let _overwritten_by_the_next_attempt = std::fs::remove_file(&trial);
-        return Err(error.context(format!("cannot access the cluster with {}, so no credentials were stored", source.display())));
+        return Err(error
+            .context(format!("cannot access the cluster with {}, so no credentials were stored", source.display())));
     }
     std::fs::rename(&trial, &path).with_context(|| format!("cannot write {}", path.display()))?;
     Ok(path)

@@ -32,7 +32,8 @@ impl Patterns {
             patterns.push(Pattern {
                 is_exception: exception.is_some(),
                 prefix: glob.split(['*', '?', '[', '\\']).next().unwrap_or_default().to_owned(),
-                regex: regex.map_err(|_| anyhow!("the pattern {line:?} is malformed: escape a literal bracket as \\["))?,
+                regex: regex
+                    .map_err(|_| anyhow!("the pattern {line:?} is malformed: escape a literal bracket as \\["))?,
             });
         }
         Ok(Patterns(patterns))

@@ -96,7 +96,9 @@ impl Builder {
         // The builder of Docker's engine refuses most exports of a cache, and with them the build.
         if !build.cache_to.is_empty() {
             let place = build.keys.of("cache_to");
-            out::eprintln(format!("note: {place}: cache_to has no effect: to export a build cache, use `docker compose build`"));
+            out::eprintln(format!(
+                "note: {place}: cache_to has no effect: to export a build cache, use `docker compose build`"
+            ));
         }
         add_secrets(&mut command, project, build)?;
         Ok(command)
@@ -259,7 +261,9 @@ fn add_secrets(command: &mut Command, project: &Project, build: &Build) -> anyho
                 command.env(&variable, content);
                 format!("env={variable}")
             }
-            (None, None) => bail!("{place}: a build cannot read the secret {name}: define the secret with `file` or `environment`"),
+            (None, None) => {
+                bail!("{place}: a build cannot read the secret {name}: define the secret with `file` or `environment`")
+            }
         };
         ensure!(
             !source.contains(','),

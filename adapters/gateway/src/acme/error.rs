@@ -48,7 +48,9 @@ pub(super) enum Error {
     UnusableAccount(Str),
     #[error("the Secret was created by another program")]
     ForeignSecret,
-    #[error("the certificate was issued but could not be saved to Secret {secret} (the write will be retried): {cause}")]
+    #[error(
+        "the certificate was issued but could not be saved to Secret {secret} (the write will be retried): {cause}"
+    )]
     Unstored { secret: Str, cause: Box<Error> },
 }
 

@@ -56,7 +56,8 @@ impl RemoteWatch {
     }
 
     fn decode_line(&mut self, line: &[u8]) -> Result<(), StoreError> {
-        let invalid = |e: &dyn std::fmt::Display| StoreError::Unavailable(format!("invalid frame in the watch stream: {e}"));
+        let invalid =
+            |e: &dyn std::fmt::Display| StoreError::Unavailable(format!("invalid frame in the watch stream: {e}"));
         let frame: Frame<'_> = serde_json::from_slice(line).map_err(|e| invalid(&e))?;
         let json = frame.object.get().as_bytes();
         match frame.r#type {

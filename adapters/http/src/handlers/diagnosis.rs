@@ -144,8 +144,8 @@ impl Call<'_> {
         }
         let coverage = self.service.mirrored().map(|mirror| mirror.coverage.borrow().clone()).unwrap_or_default();
         let is_confined = namespaces.is_empty() && !coverage.namespaces.is_empty();
-        let others =
-            is_confined.then(|| format!("namespaces outside the mirror (which covers only {})", coverage.namespaces.join(", ")));
+        let others = is_confined
+            .then(|| format!("namespaces outside the mirror (which covers only {})", coverage.namespaces.join(", ")));
         if is_confined {
             namespaces = coverage.namespaces;
         }

@@ -144,6 +144,7 @@ impl LogCache {
         let expected = self.purged.map_or(0, |purged| purged.index + 1);
         let first = Some(self.index_range().start).filter(|_| !self.entries.is_empty());
         let first = first.max(existed_below.filter(|existed_below| *existed_below > expected))?;
-        (first > expected).then(|| format!("entry {expected} is missing: the log has a gap from there up to entry {first}"))
+        (first > expected)
+            .then(|| format!("entry {expected} is missing: the log has a gap from there up to entry {first}"))
     }
 }

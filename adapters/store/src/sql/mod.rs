@@ -81,7 +81,9 @@ pub enum SqlError {
         known: i64,
     },
     /// The content is inconsistent.
-    #[error("the store {place} is damaged: {what}; restore a copy, or move the damaged store aside to start with an empty one")]
+    #[error(
+        "the store {place} is damaged: {what}; restore a copy, or move the damaged store aside to start with an empty one"
+    )]
     Damaged {
         /// Location of the store.
         place: String,

@@ -63,7 +63,8 @@ pub(super) fn of_networks(project: &Project, report: &mut Report) -> Vec<Object>
             report.warn(network.keys.of("driver"), format!("the driver {driver} has no effect: {remedy}"));
         }
         if network.external && network.name.ends_with("_default") {
-            let remedy = format!("give that project `networks: {{default: {{name: {}}}}}`", names::label_value(&network.name));
+            let remedy =
+                format!("give that project `networks: {{default: {{name: {}}}}}`", names::label_value(&network.name));
             let message = format!(
                 "a project shares only the networks that have a `name`: if this network belongs to another project, \
                  {remedy}"

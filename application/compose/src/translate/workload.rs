@@ -96,8 +96,9 @@ fn add_dependencies(pod: &mut Pod<'_>, earlier: &BTreeMap<&str, DependencyTarget
             pod.inputs += &other.template;
         }
         if !dependency.required && dependency.condition != Condition::Started {
-            let message =
-                format!("the service waits for {key} even if that dependency fails: remove it to start without waiting");
+            let message = format!(
+                "the service waits for {key} even if that dependency fails: remove it to start without waiting"
+            );
             report.warn(dependency.keys.of("required"), message);
         }
     }

@@ -89,7 +89,8 @@ fn verdict(
     let own_error = last_lines(log).iter().rev().copied().find(|line| is_error(line));
     let is_possible = match reported {
         Some(finding) if fits && (is_stopped || own_error.is_none()) => {
-            let evidence = format!("the container last ran for {}s, which matches the timing of the probe", lasted.as_secs());
+            let evidence =
+                format!("the container last ran for {}s, which matches the timing of the probe", lasted.as_secs());
             return Some(Verdict::Certain(finding.evidence(evidence)));
         }
         Some(_) => fits || is_stopped,

@@ -99,9 +99,10 @@ fn unfinished_move(view: &View<'_>, claim: &PersistentVolumeClaim, copies: &Copi
     let target = copies.standby_node()?;
     let (cause, remedy) = match (copies.stage, &copies.obstacle, copies.failure()) {
         (Stage::Settled, None, _) => return None,
-        (Stage::Settled, Some(obstacle), _) => {
-            (format!("its volume cannot be moved to another node: {obstacle}"), "Fix that problem, or uncordon its node.")
-        }
+        (Stage::Settled, Some(obstacle), _) => (
+            format!("its volume cannot be moved to another node: {obstacle}"),
+            "Fix that problem, or uncordon its node.",
+        ),
         (_, Some(obstacle), _) => (
             format!("the move of its volume to node {target} is blocked: {obstacle}"),
             "Fix that problem, or cancel the move with `steer volume move --cancel`.",

@@ -155,7 +155,9 @@ fn reword_unknown_name(words: &Words<'_, '_>, finding: &mut Finding) {
     let names: Vec<&str> = siblings.iter().map(|other| other.name()).collect();
     let known = if names.is_empty() { String::new() } else { format!(" Its other services: {}.", listed(&names)) };
     finding.remedy = if finding.remedy.starts_with("Restore ") {
-        format!("Put the service {name} back into the file and apply it again, or remove the references to that service.{known}")
+        format!(
+            "Put the service {name} back into the file and apply it again, or remove the references to that service.{known}"
+        )
     } else if finding.remedy.starts_with("Put ") {
         words.remedy(&finding.remedy)
     } else {

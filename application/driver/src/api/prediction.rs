@@ -136,7 +136,10 @@ impl Api {
                 _ if pod.spec.node_name.is_empty() => (unbound(pod), at),
                 Some(bound) => (unbound(pod), Revision(bound.0.saturating_sub(1))),
                 None => {
-                    let summary = format!("placed on {}; the scheduling decision is older than the retained history", pod.spec.node_name);
+                    let summary = format!(
+                        "placed on {}; the scheduling decision is older than the retained history",
+                        pod.spec.node_name
+                    );
                     return Ok(Explanation {
                         phase: "Bound".into(),
                         summary,

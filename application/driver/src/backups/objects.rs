@@ -26,7 +26,10 @@ pub(super) async fn create(server: &Server, planned: &[NewObject], report: &dyn 
     if let Some(release) = planned.iter().find(|new| is_release(&new.object))
         && let Err(error) = define_releases(client).await
     {
-        fail(&release.object.key(), format!("cannot be read, because its CustomResourceDefinition could not be created: {error}"));
+        fail(
+            &release.object.key(),
+            format!("cannot be read, because its CustomResourceDefinition could not be created: {error}"),
+        );
     }
     for new in planned {
         // Admission would make the server the author of a Release.

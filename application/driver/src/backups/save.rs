@@ -194,7 +194,10 @@ impl<'a> Save<'a> {
             BackupPlace::Archive(copy.snapshot.clone())
         };
         if let Err(error) = self.source.note_backup(&item.name, &LastBackup::new(time, place)).await {
-            self.report.warn(format!("{} was saved, but the backup could not be recorded for `steer why`: {error}", item.title()));
+            self.report.warn(format!(
+                "{} was saved, but the backup could not be recorded for `steer why`: {error}",
+                item.title()
+            ));
         }
     }
 

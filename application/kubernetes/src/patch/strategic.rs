@@ -185,7 +185,9 @@ fn merge_field(
 
 fn check_length(elements: usize, path: &Path) -> Result<(), PatchError> {
     if elements > MAX_ELEMENTS {
-        return Err(PatchError::TooLarge(format!("{path}: cannot merge {elements} elements: the maximum is {MAX_ELEMENTS}")));
+        return Err(PatchError::TooLarge(format!(
+            "{path}: cannot merge {elements} elements: the maximum is {MAX_ELEMENTS}"
+        )));
     }
     Ok(())
 }

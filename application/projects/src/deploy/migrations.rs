@@ -26,7 +26,9 @@ pub(super) async fn mark_reruns(history: History<'_>, documents: &mut [Document]
         let Some(live) = history.api.find(ApiRequest::get(path)).await? else { continue };
         let mark = match new_volume(history, &name, &workloads).await? {
             Some(claim) => {
-                history.api.host.note(format!("note: job/{name} runs again, because volume {claim} is new to the Job or its dependencies"));
+                history.api.host.note(format!(
+                    "note: job/{name} runs again, because volume {claim} is new to the Job or its dependencies"
+                ));
                 Some(Str::from(typed::metadata(&live).uid.as_str()))
             }
             None => template(&live).metadata.annotations.get(REPLACES_JOB).cloned(),

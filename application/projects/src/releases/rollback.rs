@@ -268,7 +268,9 @@ async fn last_good<'a>(history: History<'_>, all: &'a [Release]) -> anyhow::Resu
             "release {bad} was already rolled back, and no earlier good release is retained: to restore it anyway, run \
              `steer rollback {bad}`"
         ),
-        None => bail!("release {number} is running, and there is nothing to roll back to: no retained good release differs from it"),
+        None => bail!(
+            "release {number} is running, and there is nothing to roll back to: no retained good release differs from it"
+        ),
     }
 }
 

@@ -169,8 +169,13 @@ fn remaining_cleanups(
 fn abandon(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Result<Vec<Write>, Refusal> {
     let known = [COPIES, DIRECTORY, VOLUME_PROTECTION];
     if let Some(other) = volume.metadata.finalizers.iter().find(|finalizer| !known.contains(&finalizer.as_str())) {
-        return Err(refused(claim, &format!("has a volume that the finalizer {other} prevents from being replaced: \
-            delete the claim first")));
+        return Err(refused(
+            claim,
+            &format!(
+                "has a volume that the finalizer {other} prevents from being replaced: \
+            delete the claim first"
+            ),
+        ));
     }
     let mut released = volume.clone();
     released.metadata.finalizers.clear();

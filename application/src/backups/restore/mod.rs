@@ -63,9 +63,12 @@ fn fill(volume: &str, copy: &VolumeCopy, bind: Option<Bind>, group: Option<&Str>
 /// Returns the warning for a copy that an earlier backup has made, or that lacks the files of an earlier one.
 fn older_files(title: &str, copy: &VolumeCopy, backup: &RepositoryBackup) -> Option<String> {
     if matches!(copy.content, CopyContent::Emptied(_)) {
-        return Some(format!("{title} is empty in this backup, but had files in an earlier one: restore `latest` to \
-            get those files"));
+        return Some(format!(
+            "{title} is empty in this backup, but had files in an earlier one: restore `latest` to \
+            get those files"
+        ));
     }
-    (copy.backup != backup.name)
-        .then(|| format!("the files of {title} are older than the objects in this backup: they are from {}", copy.backup))
+    (copy.backup != backup.name).then(|| {
+        format!("the files of {title} are older than the objects in this backup: they are from {}", copy.backup)
+    })
 }

@@ -252,8 +252,10 @@ impl Planner<'_> {
             self.plan.warnings.push(format!("{title} {advice}"));
         }
         if !restored.is_empty() && request.new_name.is_none() && (request.claim.is_some() || request.path.is_some()) {
-            self.plan.warnings.push(format!("the pod's other volumes are not restored and keep their current files: \
-                each {advice}"));
+            self.plan.warnings.push(format!(
+                "the pod's other volumes are not restored and keep their current files: \
+                each {advice}"
+            ));
         }
     }
 }

@@ -105,8 +105,13 @@ impl<'a> View<'a> {
             return Err(Problem::new(PENDING, format!("Service {name} does not exist yet")));
         };
         if service.metadata.controller().is_none_or(|owner| owner.uid != gateway.meta.uid) {
-            return Err(Problem::new("NoResources", format!("Service {name} already exists and does not belong to \
-                this Gateway: delete the Service")));
+            return Err(Problem::new(
+                "NoResources",
+                format!(
+                    "Service {name} already exists and does not belong to \
+                this Gateway: delete the Service"
+                ),
+            ));
         }
         Ok(service)
     }

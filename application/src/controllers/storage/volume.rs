@@ -140,8 +140,10 @@ fn finalize(snapshot: &Snapshot, volume: &Volume, is_bound: bool, now: Moment, o
         if snapshot.get::<Node>("", node).is_some() {
             outcome.why.push(format!("waiting for node {node} to remove its directory"));
         } else if now.time < end {
-            outcome.why.push(format!("node {node} no longer exists: waiting in case it rejoins and can remove the \
-                volume's directory"));
+            outcome.why.push(format!(
+                "node {node} no longer exists: waiting in case it rejoins and can remove the \
+                volume's directory"
+            ));
             outcome.requeue_after(end.since(now.time));
         } else {
             outcome.why.push(format!("node {node} no longer exists, so the volume's directory is not removed"));

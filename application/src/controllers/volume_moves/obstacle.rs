@@ -45,8 +45,10 @@ pub(super) enum Obstacle {
     Missing { volume: String },
     #[error("the pod's claims have their standbys on different nodes")]
     Scattered,
-    #[error("node {0} holds the volume and is ready, so there is no need to promote the standby: you can move the \
-        volume without losing data")]
+    #[error(
+        "node {0} holds the volume and is ready, so there is no need to promote the standby: you can move the \
+        volume without losing data"
+    )]
     NotLost(Str),
     #[error("the standby of {volume} was {loss}s old when the node was lost, but maxLoss allows only {allowed}s")]
     TooOld { volume: String, loss: u64, allowed: u64 },

@@ -52,7 +52,10 @@ impl Revisions {
             if found.revision < last && !owner.meta().is_deleting() {
                 let mut renumbered = ControllerRevision::clone(&found);
                 renumbered.revision = last + 1;
-                outcome.why.push(format!("revision {} matches the current template: reusing it as the latest revision", found.metadata.name));
+                outcome.why.push(format!(
+                    "revision {} matches the current template: reusing it as the latest revision",
+                    found.metadata.name
+                ));
                 outcome.writes.push(Write::Update(Object::ControllerRevision(Arc::new(renumbered)), Part::Main));
             }
             return Revisions { update: named(owner, &found, template), others: all, collisions };

@@ -208,7 +208,10 @@ impl StatefulSetPass<'_> {
                     true
                 }
                 Some(pod) if !pod.is_ready() && self.is_abandoned(pod) && !self.is_held(pod, outcome) => {
-                    outcome.why.push(format!("pod {} is not ready and uses a superseded template: recreating it", pod.metadata.name));
+                    outcome.why.push(format!(
+                        "pod {} is not ready and uses a superseded template: recreating it",
+                        pod.metadata.name
+                    ));
                     self.delete(pod, outcome);
                     true
                 }
@@ -217,7 +220,9 @@ impl StatefulSetPass<'_> {
                     true
                 }
                 Some(pod) if !self.available(pod) => {
-                    outcome.why.push(format!("pod {} is ready, but minReadySeconds has not elapsed yet", pod.metadata.name));
+                    outcome
+                        .why
+                        .push(format!("pod {} is ready, but minReadySeconds has not elapsed yet", pod.metadata.name));
                     outcome.requeue_after(Duration::from_secs(1));
                     true
                 }

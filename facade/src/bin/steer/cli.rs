@@ -267,6 +267,28 @@ mod tests {
             "up --dashboard off",
             "config show agent",
             "config check steersman.toml",
+            "secrets rotate",
+            "completion bash",
+            "agent --server https://h:1 --token a.b.c",
+            "token create --ttl 1h",
+            "node revoke worker",
+            "server --join https://h:1",
+            "cluster members",
+            "cluster add --ttl 5m --token-only",
+            "cluster remove a:6443 --force",
+            "cluster transfer-leader b",
+            "example http --port 8080",
+            "kube9 --listen 127.0.0.1:0 --data-dir d --recovery-interval 1s",
+            "demo k4s 1 7",
+            "demo k4s --example",
+        ] {
+            assert_parses(line);
+        }
+    }
+
+    #[test]
+    fn backup_command_lines_parse() {
+        for line in [
             "state save -",
             "state save a.state --data-dir d --plain-secrets",
             "state load a.state --store postgres://me@h/d --encryption-keys k",
@@ -284,25 +306,15 @@ mod tests {
             "up --backup-repository r --backup-key-file k --backup-env-file e --backup-keep daily=3 --restore latest",
             "up --backup-schedule-cron off",
             "server --backup-schedule-cron @daily --backup-retention 9 --backup-dir b",
-            "secrets rotate",
-            "completion bash",
-            "agent --server https://h:1 --token a.b.c",
-            "token create --ttl 1h",
-            "node revoke worker",
-            "server --join https://h:1",
-            "cluster members",
-            "cluster add --ttl 5m --token-only",
-            "cluster remove a:6443 --force",
-            "cluster transfer-leader b",
-            "example http --port 8080",
-            "kube9 --listen 127.0.0.1:0 --data-dir d --recovery-interval 1s",
-            "demo k4s 1 7",
-            "demo k4s --example",
         ] {
-            let words = std::iter::once("steer").chain(line.split_whitespace());
-            if let Err(error) = Cli::try_parse_from(words) {
-                panic!("{line}: {error}");
-            }
+            assert_parses(line);
+        }
+    }
+
+    fn assert_parses(line: &str) {
+        let words = std::iter::once("steer").chain(line.split_whitespace());
+        if let Err(error) = Cli::try_parse_from(words) {
+            panic!("{line}: {error}");
         }
     }
 

@@ -38,9 +38,14 @@ pub(super) fn credentials(flags: &ClientFlags, environment: &Environment) -> any
     }
     let Environment { name, server, .. } = environment;
     match (&flags.kubeconfig, &flags.context) {
-        (_, Some(context)) => bail!("environment {name} uses the cluster at {server}, but context {context} does not point to that cluster"),
+        (_, Some(context)) => bail!(
+            "environment {name} uses the cluster at {server}, but context {context} does not point to that cluster"
+        ),
         (Some(path), None) => {
-            bail!("environment {name} uses the cluster at {server}, but {} has no context for that cluster", path.display())
+            bail!(
+                "environment {name} uses the cluster at {server}, but {} has no context for that cluster",
+                path.display()
+            )
         }
         (None, None) => bail!(
             "you have no credentials for environment {name} at {server}: run `steer environment add {name} FILE` with a \

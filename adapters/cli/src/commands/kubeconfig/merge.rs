@@ -125,7 +125,9 @@ fn choose_name(config: &Value, cluster: &Value, name: Option<&str>) -> anyhow::R
     }
     let mut names =
         (1..MAX_NAMES).map(|n| if n == 1 { DEFAULT_NAME.to_owned() } else { format!("{DEFAULT_NAME}-{n}") });
-    names.find(|name| is_free(name) || is_ours(name)).context("all default context names are taken: choose a name with --name")
+    names
+        .find(|name| is_free(name) || is_ours(name))
+        .context("all default context names are taken: choose a name with --name")
 }
 
 #[cfg(test)]

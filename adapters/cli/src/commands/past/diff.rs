@@ -81,7 +81,10 @@ pub async fn run(diff: Diff) -> anyhow::Result<()> {
     out::eprintln(format!("{count} between {} and {}.", point("from"), point("to")));
     let left_out: Vec<String> = response["leftOut"].as_array().into_iter().flatten().map(text).collect();
     if !left_out.is_empty() {
-        out::eprintln(format!("You are not allowed to list these resources, so they were omitted: {}.", left_out.join(", ")));
+        out::eprintln(format!(
+            "You are not allowed to list these resources, so they were omitted: {}.",
+            left_out.join(", ")
+        ));
     }
     Ok(())
 }

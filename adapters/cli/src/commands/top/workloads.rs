@@ -48,7 +48,9 @@ pub(super) async fn run(api: &Api, top: &Top) -> anyhow::Result<()> {
         Some(Resource::Memory) => trends.workloads.sort_by_key(|trend| Reverse(total(trend).memory_bytes)),
     }
     for namespace in &trends.full_namespaces {
-        out::eprintln(format!("warning: the namespace {namespace} has too many workloads, so some have no metrics history"));
+        out::eprintln(format!(
+            "warning: the namespace {namespace} has too many workloads, so some have no metrics history"
+        ));
     }
     let place = if is_wide { "any namespace".to_owned() } else { format!("the namespace {}", searched.join(" or ")) };
     let nothing =

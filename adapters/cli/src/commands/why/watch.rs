@@ -111,7 +111,9 @@ pub(super) async fn run(args: &Why) -> anyhow::Result<()> {
             Err(_) if is_lost => {}
             Err(error) => {
                 is_lost = true;
-                out::eprintln(format!("note: cannot read the cluster, so the current findings stay open for now: {error:#}"));
+                out::eprintln(format!(
+                    "note: cannot read the cluster, so the current findings stay open for now: {error:#}"
+                ));
             }
         }
         tokio::time::sleep(pause).await;

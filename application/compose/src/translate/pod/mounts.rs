@@ -149,7 +149,9 @@ impl Pod<'_> {
         let lender = project.services.get(key);
         let Some(lender) = lender.filter(|lender| !lender.volumes.is_empty() && lender.volumes_from.is_empty()) else {
             let remedy = "give the volume a name, and list it in both services";
-            let message = format!("volumes_from {entry} must refer to a service that has `volumes` and no `volumes_from`: {remedy}");
+            let message = format!(
+                "volumes_from {entry} must refer to a service that has `volumes` and no `volumes_from`: {remedy}"
+            );
             return self.refuse("volumes_from", message);
         };
         for mount in &lender.volumes {

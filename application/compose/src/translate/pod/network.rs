@@ -43,9 +43,10 @@ impl Pod<'_> {
                 self.add_hostname();
             }
             Some(mode) if mode.contains(':') => self.refuse_shared_namespace("network_mode"),
-            Some(mode) => {
-                self.refuse("network_mode", format!("{mode} is not a valid network_mode: to join a network, list it in `networks`"))
-            }
+            Some(mode) => self.refuse(
+                "network_mode",
+                format!("{mode} is not a valid network_mode: to join a network, list it in `networks`"),
+            ),
         }
     }
 

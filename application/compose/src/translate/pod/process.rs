@@ -78,7 +78,8 @@ impl Pod<'_> {
                 Some(LifecycleHandler { exec: Some(exec(&hook.command)), ..Default::default() })
             }
             _ => {
-                let rule = "supports only one command, and cannot override the container's user, directory or variables";
+                let rule =
+                    "supports only one command, and cannot override the container's user, directory or variables";
                 self.refuse(key, format!("{key} {rule}: use a script for anything more"));
                 None
             }

@@ -81,7 +81,10 @@ impl Pod<'_> {
             return self.report.refuse(place, message);
         };
         if choice != "all" {
-            self.report.warn(place, format!("you cannot select a specific {kind} device, because the node chooses one: write {kind}=all"));
+            self.report.warn(
+                place,
+                format!("you cannot select a specific {kind} device, because the node chooses one: write {kind}=all"),
+            );
         }
         self.request_device(kind, "cdi", place);
     }

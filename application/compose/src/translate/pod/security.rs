@@ -62,7 +62,9 @@ impl Pod<'_> {
                     format!("{name:?} would change the host, so the service does not start: set it on the host");
                 self.warn("sysctls", message);
             } else if !is_sysctl_of_own_network(&name) && name != "kernel.shm_rmid_forced" {
-                let message = format!("{name:?} is an unsafe sysctl: allow it by starting the node with --allowed-unsafe-sysctls");
+                let message = format!(
+                    "{name:?} is an unsafe sysctl: allow it by starting the node with --allowed-unsafe-sysctls"
+                );
                 self.warn("sysctls", message);
             }
         }

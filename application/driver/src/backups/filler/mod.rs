@@ -149,7 +149,10 @@ impl Filler {
         let mut peers = Vec::new();
         // Once this entry is past unpacking, so are all the others, and they are better off finishing.
         if matches!(stage, FillStage::IfMissing | FillStage::Staged | FillStage::Marked) {
-            let cause = format!("it was saved together with {}, which cannot be restored, so neither is restored", steps.title());
+            let cause = format!(
+                "it was saved together with {}, which cannot be restored, so neither is restored",
+                steps.title()
+            );
             for (peer, stage) in group_peers(fill, &self.fills.queue.pending().await) {
                 Box::pin(Steps { filler: self, fill: peer }.give_up(*stage, &cause)).await;
                 peers.push(peer.volume.clone());

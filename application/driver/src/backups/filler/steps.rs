@@ -175,7 +175,9 @@ impl Steps<'_> {
             }
             Location::Unprotected(unprotected) => {
                 self.correct_record(&unprotected).await?;
-                format!("node {node} has its files, and they may be newer than the backup; the volume's standby will be recreated")
+                format!(
+                    "node {node} has its files, and they may be newer than the backup; the volume's standby will be recreated"
+                )
             }
             Location::Moved(moved) => {
                 self.correct_record(&moved).await?;
@@ -187,7 +189,9 @@ impl Steps<'_> {
                 format!("its standby on node {holder} is newer than the backup: promote it")
             }
             Location::Unknown(node) => {
-                let problem = format!("node {node} may have newer files than the backup: start that node, or delete the node if it is gone for good");
+                let problem = format!(
+                    "node {node} may have newer files than the backup: start that node, or delete the node if it is gone for good"
+                );
                 return Err(ApiError::Unavailable(problem).into());
             }
         };

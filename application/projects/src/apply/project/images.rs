@@ -239,6 +239,9 @@ pub async fn prune(project: &Project, store: &dyn NodeImages, in_use: &BTreeSet<
         anyhow::Ok(())
     };
     if let Err(error) = pruning.await {
-        project.api.host.note(format!("note: could not remove the images of earlier revisions from the node: {error:#}"));
+        project
+            .api
+            .host
+            .note(format!("note: could not remove the images of earlier revisions from the node: {error:#}"));
     }
 }

@@ -130,7 +130,9 @@ pub async fn apply(
     let namespace = ApiRequest::get(format!("/api/v1/namespaces/{}", project.namespace));
     if options.dry_run && compose.options.namespace.is_none() && api.find(namespace).await?.is_none() {
         let name = &project.namespace;
-        project.api.host.note(format!("note: the dry run skips the other objects, because the namespace {name} does not exist yet"));
+        project.api.host.note(format!(
+            "note: the dry run skips the other objects, because the namespace {name} does not exist yet"
+        ));
         documents.retain(|document| document.object["kind"] == "Namespace");
         return apply_known(api, &discovery, &documents, options).await.map(|()| Applied::default());
     }

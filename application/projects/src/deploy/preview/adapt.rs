@@ -41,7 +41,9 @@ enum Refusal {
     ExistingVolume,
     #[error("a rule without a host name, or with a wildcard, would receive production traffic: specify the host")]
     AnyHost,
-    #[error("it refers to a production Service as {0}: use the short name, which resolves to the preview's own Service")]
+    #[error(
+        "it refers to a production Service as {0}: use the short name, which resolves to the preview's own Service"
+    )]
     ProductionService(String),
 }
 

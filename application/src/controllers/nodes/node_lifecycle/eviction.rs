@@ -118,7 +118,9 @@ impl NodeEviction<'_> {
         if self.is_out_of_service {
             if outcome.why.len() < MAX_REASONS {
                 let node = &self.node.metadata.name;
-                outcome.why.push(format!("{} is considered terminated, because node {node} is out of service", pod.key()));
+                outcome
+                    .why
+                    .push(format!("{} is considered terminated, because node {node} is out of service", pod.key()));
             }
             outcome.writes.push(mark_terminated(pod));
             return;
@@ -132,8 +134,11 @@ impl NodeEviction<'_> {
             None => {}
             Some(Duration::ZERO) => {
                 let name = &self.node.metadata.name;
-                outcome.why.push(format!("{} is considered terminated: node {name} has been unreachable long enough \
-                    to have stopped the pod itself", pod.key()));
+                outcome.why.push(format!(
+                    "{} is considered terminated: node {name} has been unreachable long enough \
+                    to have stopped the pod itself",
+                    pod.key()
+                ));
                 outcome.writes.push(mark_terminated(pod));
             }
             Some(left) => outcome.requeue_after(left),

@@ -319,8 +319,10 @@ async fn restore_file(
     let plan = plan::show(&context(), &FolderStore::describe(file, "file", state.time), &state, files)?;
     for archive in plan.fills.iter().map(|planned| &planned.fill.snapshot) {
         FolderStore::verify(archive.as_ref()).with_context(|| {
-            format!("{archive} is damaged: move that archive elsewhere and restore without it, or use \
-                --without-volumes")
+            format!(
+                "{archive} is damaged: move that archive elsewhere and restore without it, or use \
+                --without-volumes"
+            )
         })?;
     }
     if choices.dry_run {

@@ -63,8 +63,11 @@ pub(super) async fn by_default(target: &TargetFlags, data_dir: PathBuf) -> anyho
     match images.list().await {
         Ok(_) => Ok(Place::Namespace(Box::new(images))),
         Err(error) if has_node(&data_dir) => {
-            out::eprintln(format!("Warning: falling back to the stopped node in {}, because the cluster request \
-                failed: {error:#}", data_dir.display()));
+            out::eprintln(format!(
+                "Warning: falling back to the stopped node in {}, because the cluster request \
+                failed: {error:#}",
+                data_dir.display()
+            ));
             Ok(Place::Node(data_dir))
         }
         Err(error) => Err(error.context("no node is running on this machine, and --data-dir does not point to one")),

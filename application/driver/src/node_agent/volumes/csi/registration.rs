@@ -24,7 +24,9 @@ const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(
 
 #[derive(Debug, thiserror::Error)]
 enum RegistrationError {
-    #[error("the driver's topology label {0} conflicts with the node's label: remove the node's label if no volume needs it")]
+    #[error(
+        "the driver's topology label {0} conflicts with the node's label: remove the node's label if no volume needs it"
+    )]
     Topology(Str),
     #[error(transparent)]
     Driver(#[from] DriverError),

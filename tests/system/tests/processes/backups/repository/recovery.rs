@@ -71,11 +71,14 @@ fn a_revoked_grant_is_saved_and_a_restore_replaces_the_authority_of_an_empty_clu
     let mut up = repository.start(&["--backup-schedule-cron=@yearly"], None);
     let steer = up.kubectl().with_program(binary());
     repository.deploy(&up.kubectl(), ["db"]);
-    // The server can miss a grant that lives for less than a second.
+    // The server can miss a grant that lives for less than a second. Each attempt has its own name, because the backup
+    // may be written while the next attempt's grant exists.
+    let attempts = std::cell::Cell::new(0);
     let has_backup = || {
-        steer.ok(&["access", "grant", "ann", "--role=view", "--namespace=shop"]);
+        let user = format!("user-{}-ann", attempts.replace(attempts.get() + 1));
+        steer.ok(&["access", "grant", &user, "--role=view", "--namespace=shop"]);
         ok(&ask(&up, &["save"]));
-        steer.ok(&["access", "revoke", "ann"]);
+        steer.ok(&["access", "revoke", &user]);
         ok(&ask(&up, &["list"])).contains("after-change-")
     };
     until(TIMEOUT, "a backup follows the revocation", has_backup, || up.output());
@@ -96,5 +99,5 @@ fn a_revoked_grant_is_saved_and_a_restore_replaces_the_authority_of_an_empty_clu
 
     let restored = repository.start(&[], Some(data));
     assert_secret(&restored.kubectl());
-    assert!(!restored.kubectl().with_program(binary()).ok(&["access", "list"]).contains("ann"));
+    assert!(!restored.kubectl().with_program(binary()).ok(&["access", "list"]).contains("user-0-ann"));
 }
