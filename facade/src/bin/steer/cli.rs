@@ -32,8 +32,8 @@ pub(crate) enum Command {
     Check(host_check::Check),
     /// Run a complete cluster in this process
     Up(Box<up::Up>),
-    /// Stop a cluster or agent that is running in the background. Also stops any pods left running by one that has
-    /// already stopped
+    /// Stop a cluster or agent that is running in the background. If it has already exited, stop any pods that it
+    /// left running
     Down(down::Down),
     /// Restart a background cluster or agent with the flags it was last started with
     Restart(restart::Restart),
