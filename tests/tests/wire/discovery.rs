@@ -122,6 +122,19 @@ async fn schemas_are_given_in_the_forms_that_clients_ask_for() {
 }
 
 #[tokio::test]
+async fn the_schema_lists_each_kind_once() {
+    let env = TestEnv::new().await;
+    let v2 = env.get("/openapi/v2").await.expect(200);
+    let mut seen = std::collections::BTreeSet::new();
+    for definition in v2["definitions"].as_object().expect("the document has definitions").values() {
+        for kind in definition["x-kubernetes-group-version-kind"].as_array().into_iter().flatten() {
+            assert!(seen.insert(kind.to_string()), "{kind} is listed twice");
+        }
+    }
+    assert!(seen.len() > 100, "{}", seen.len());
+}
+
+#[tokio::test]
 async fn ports_and_quantities_may_be_numbers_in_version_3() {
     const PORT: &str = "io.k8s.apimachinery.pkg.util.intstr.IntOrString";
     const QUANTITY: &str = "io.k8s.apimachinery.pkg.api.resource.Quantity";

@@ -3,6 +3,7 @@
 use super::Dialect;
 use crate::schema::{Base, Field, Gvk, KINDS, Kind, ListKind, ListMerge, Shape, Type, schema};
 use serde_json::{Map, Value, json};
+use std::collections::BTreeSet;
 use steersman_domain::KubernetesVersion;
 
 const QUANTITY: &str = "io.k8s.apimachinery.pkg.api.resource.Quantity";
@@ -66,13 +67,10 @@ fn kinds_of(ty: &Type, served: KubernetesVersion) -> Vec<Value> {
     match ty.name {
         "meta.v1.Status" => vec![gvk("", "v1", "Status")],
         "meta.v1.DeleteOptions" => {
-            let mut groups: Vec<Value> = KINDS
-                .iter()
-                .filter(|k| !k.plural.is_empty() && k.served_in(served).is_some())
-                .map(|k| gvk(k.group, k.version, "DeleteOptions"))
-                .collect();
-            groups.dedup();
-            groups
+            // Argo CD and other users of apimachinery's GVK parser reject a document with a duplicate entry.
+            let served = KINDS.iter().filter(|k| !k.plural.is_empty() && k.served_in(served).is_some());
+            let versions = BTreeSet::from_iter(served.map(|k| (k.group, k.version)));
+            versions.into_iter().map(|(group, version)| gvk(group, version, "DeleteOptions")).collect()
         }
         name => KINDS.iter().filter(|k| k.type_name == name).map(|k| gvk(k.group, k.version, k.kind)).collect(),
     }
