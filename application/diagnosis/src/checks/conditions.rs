@@ -42,7 +42,8 @@ const OWNED_KINDS: [Kind; 7] = [
 
 /// Returns a condition in the form `Ready is False: reason: message`.
 fn describe(condition: &Condition) -> String {
-    let mut text = format!("{} is {}", condition.kind, condition.status);
+    let status = if condition.status.is_empty() { "set" } else { condition.status.as_str() };
+    let mut text = format!("{} is {status}", condition.kind);
     for detail in [condition.reason(), &condition.message] {
         if !detail.is_empty() {
             text = format!("{text}: {detail}");

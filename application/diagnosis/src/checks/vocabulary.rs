@@ -123,7 +123,9 @@ pub(super) fn is_failure(condition: &Condition) -> bool {
         return false;
     }
     if is_bad(&condition.kind) {
-        return condition.status.eq_ignore_ascii_case("true");
+        // Argo CD's conditions have no status, and exist only while they apply.
+        let is_bare_error = condition.status.is_empty() && condition.kind.ends_with("Error");
+        return is_bare_error || condition.status.eq_ignore_ascii_case("true");
     }
     let reason = condition.reason();
     let has_failed = (is_bad(reason) && !is_negated(reason)) || reason.ends_with("DeadlineExceeded");
@@ -137,6 +139,17 @@ pub(super) fn is_failure(condition: &Condition) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_error_condition_without_a_status_is_a_failure() {
+        for (condition, expected) in [
+            (serde_json::json!({"type": "ComparisonError", "message": "no such path"}), true),
+            (serde_json::json!({"type": "ComparisonError", "status": "False"}), false),
+            (serde_json::json!({"type": "OrphanedResourceWarning"}), false),
+        ] {
+            assert_eq!(is_failure(&steersman_domain::views::decode(&condition)), expected, "{condition}");
+        }
+    }
 
     #[test]
     fn names_are_judged_by_their_words() {
