@@ -41,6 +41,11 @@ impl<'a> Obstacle<'a> {
         Some(Obstacle { kind, reason: &waiting.reason, message })
     }
 
+    /// Returns whether a registry is rate-limiting the pull, which usually passes by itself.
+    pub(crate) fn is_rate_limit(&self) -> bool {
+        self.kind == ObstacleKind::Image && self.message.contains("429 Too Many Requests")
+    }
+
     /// Returns the obstacle of the first container of a pod that has one.
     pub fn of_pod(pod: &'a Pod) -> Option<Self> {
         let mut containers = pod.status.init_container_statuses.iter().chain(&pod.status.container_statuses);

@@ -3,9 +3,11 @@
 use super::compression::BUFFER_BYTES;
 use super::digest::Hashed;
 use super::disk::{BLOBS, Disk, PARTIAL};
+use super::http::HttpError;
 use super::lock::FileLock;
 use super::manifest::Descriptor;
-use super::registry::Repository;
+use super::registry::{Blob, Repository};
+use super::retry;
 use super::unpack::check_space;
 use bytes::Bytes;
 use std::fs::{self, File, TryLockError};
@@ -16,8 +18,6 @@ use std::time::Duration;
 use steersman_domain::ports::ImageError;
 use tokio::sync::mpsc::Receiver;
 
-/// Connections for one layer. Another is made only if the last one brought more of it.
-const MAX_ATTEMPTS: u32 = 8;
 /// Chunks that wait for the disk, each of up to 400 kB.
 pub(super) const MAX_QUEUED_CHUNKS: usize = 4;
 /// Interval at which a pull checks whether another one still fetches the same layer.
@@ -93,13 +93,14 @@ pub(super) async fn fetch_layer(
         }
     }
     let length = || fs::metadata(&turn.partial).map_or(0, |meta| meta.len());
-    for attempt in 1.. {
+    for attempt in 1_u64.. {
         let offset = length();
         match download(&turn, repository, offset, progress).await {
             Ok(()) => break,
             // The part from an earlier pull may be the damaged one.
             Err(ImageError::Invalid(_)) if offset > 0 && attempt == 1 => {}
-            Err(ImageError::Unavailable(_)) if length() > offset && attempt < MAX_ATTEMPTS => {}
+            // Each attempt must add bytes, so the layer's size limits their number.
+            Err(ImageError::Unavailable(_)) if length() > offset => tokio::time::sleep(retry::resume_delay()).await,
             Err(error) => return Err(error),
         }
     }
@@ -116,7 +117,7 @@ async fn download(
 ) -> Result<(), ImageError> {
     let LayerLock { disk, layer, partial, .. } = &**turn;
     check_space(&disk.root, layer.size.saturating_sub(offset)).map_err(|error| disk.failed(error))?;
-    let (mut body, is_continued) = repository.blob(&layer.digest, offset).await?;
+    let Blob { mut body, is_continued, source } = repository.blob(&layer.digest, offset).await?;
     let (sender, chunks) = tokio::sync::mpsc::channel(MAX_QUEUED_CHUNKS);
     let writing = turn.clone().write(is_continued, chunks);
     let receiving = async move {
@@ -130,7 +131,7 @@ async fn download(
             }
             progress(length.min(layer.size));
         }
-        Ok(())
+        Ok::<(), HttpError>(())
     };
     let (written, received) = tokio::join!(writing, receiving);
     let written = written?;
@@ -140,7 +141,7 @@ async fn download(
         |reason: String| format!("layer {} is truncated after {length} of {size} bytes{reason}", layer.digest);
     match received {
         _ if written.digest() == layer.digest => Ok(()),
-        Err(error) => Err(ImageError::Unavailable(truncated(format!(": {}", repository.unavailable(&error))))),
+        Err(error) => Err(ImageError::Unavailable(truncated(format!(": {source}: {error}")))),
         Ok(()) if length < size => Err(ImageError::Unavailable(truncated(String::new()))),
         Ok(()) => {
             fs::remove_file(partial).map_err(|error| disk.failed(error))?;

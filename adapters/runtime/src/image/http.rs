@@ -6,6 +6,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, Uri, header};
 use http_body_util::BodyExt as _;
 use std::collections::BTreeMap;
+use std::error::Error as _;
 use std::io::ErrorKind;
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -39,13 +40,47 @@ pub(super) fn may_quote(response: &Response<Body>) -> bool {
     response.extensions().get::<Untrusted>().is_none()
 }
 
+/// The host and port that a response came from, if a redirect led away from the requested server.
+#[derive(Clone, Debug)]
+struct RedirectTarget(String);
+
+pub(super) fn redirect_target(response: &Response<Body>) -> Option<&str> {
+    response.extensions().get::<RedirectTarget>().map(|target| target.0.as_str())
+}
+
 /// The reason why a request has no response.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum HttpError {
     #[error("the server does not speak TLS: if it serves plain HTTP, set --insecure-registry")]
     NotTls,
+    #[error("the connection was closed during the TLS handshake")]
+    HandshakeClosed,
+    #[error("redirected to {host}, which failed: {reason}")]
+    Redirected { host: String, reason: String },
     #[error("{0}")]
     Other(String),
+}
+
+impl HttpError {
+    fn after_redirect(self, host: String) -> Self {
+        let reason = match self {
+            // The redirect chose the scheme, so --insecure-registry would not help.
+            HttpError::NotTls => "the server does not speak TLS".to_owned(),
+            other => other.to_string(),
+        };
+        HttpError::Redirected { host, reason }
+    }
+
+    fn of_body(error: &hyper::Error) -> Self {
+        let mut causes = std::iter::successors(error.source(), |&cause| cause.source());
+        let is_closed = causes.any(|cause| {
+            cause.downcast_ref::<std::io::Error>().is_some_and(|cause| cause.kind() == ErrorKind::UnexpectedEof)
+        });
+        if is_closed {
+            return HttpError::Other("the connection was closed".into());
+        }
+        outbound::Error::of_exchange(error).into()
+    }
 }
 
 impl From<outbound::Error> for HttpError {
@@ -54,7 +89,7 @@ impl From<outbound::Error> for HttpError {
         match (&error, error.tls_cause()) {
             (Handshake(_), Some(rustls::Error::InvalidMessage(_))) => HttpError::NotTls,
             (_, Some(cause)) => HttpError::Other(explain(cause)),
-            (Handshake(cause), None) if cause.kind() == ErrorKind::UnexpectedEof => HttpError::NotTls,
+            (Handshake(cause), None) if cause.kind() == ErrorKind::UnexpectedEof => HttpError::HandshakeClosed,
             (Handshake(cause), None) => HttpError::Other(format!("TLS: {cause}")),
             (Dial { reason, .. }, None) => HttpError::Other(format!("cannot connect: {reason}")),
             (HostAddress { address }, None) => HttpError::Other(format!(
@@ -106,6 +141,7 @@ impl Http {
         authorizations: &BTreeMap<Origin, HeaderValue>,
         body: Bytes,
     ) -> Result<Response<Body>, HttpError> {
+        let requested = Origin::of(&uri);
         for _ in 0..=MAX_REDIRECTS {
             let mut request = Request::new(body.clone());
             let origin = Origin::of(&uri);
@@ -116,7 +152,14 @@ impl Http {
             request
                 .headers_mut()
                 .extend(authorizations.get(&origin).map(|value| (header::AUTHORIZATION, value.clone())));
-            let mut response = self.within_timeout(self.exchange(request)).await?;
+            let target = uri.authority().filter(|_| origin != requested).map(ToString::to_string);
+            let mut response = match (self.within_timeout(self.exchange(request)).await, &target) {
+                (Err(error), Some(host)) => return Err(error.after_redirect(host.clone())),
+                (sent, _) => sent?,
+            };
+            if let Some(host) = target {
+                response.extensions_mut().insert(RedirectTarget(host));
+            }
             response.extensions_mut().insert(origin);
             if !self.trusted.contains(&uri) {
                 response.extensions_mut().insert(Untrusted);
@@ -135,7 +178,7 @@ impl Http {
     /// Returns the next part of a body, or `None` at its end.
     pub(super) async fn chunk(&self, body: &mut Body) -> Result<Option<Bytes>, HttpError> {
         let frame = self.within_timeout(async { Ok(body.frame().await) }).await?;
-        let frame = frame.transpose().map_err(|error| outbound::Error::of_exchange(&error))?;
+        let frame = frame.transpose().map_err(|error| HttpError::of_body(&error))?;
         Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
     }
 

@@ -27,6 +27,7 @@ mod lock;
 pub(crate) mod manifest;
 mod pull;
 mod registry;
+mod retry;
 mod settings;
 mod spool;
 mod store;

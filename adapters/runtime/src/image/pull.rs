@@ -47,6 +47,14 @@ fn reword(error: ImageError, change: impl FnOnce(String) -> String) -> ImageErro
     }
 }
 
+/// Registries throttle anonymous clients and hide private images from them, so a failed sign-in may be the real cause.
+fn with_sign_in_problem(error: ImageError, problem: Option<String>) -> ImageError {
+    match problem {
+        Some(problem) => reword(error, |message| format!("{message}; before that, signing in failed: {problem}")),
+        None => error,
+    }
+}
+
 impl Pull {
     /// Pulls the image. If the disk lacks space, removes the unused images and tries again.
     pub(super) async fn run(&self) -> Result<Image, ImageError> {
@@ -109,18 +117,26 @@ impl Pull {
         let (accounts, problem) = self.accounts(endpoint).await;
         let mut first_denial = None;
         let mut first_absence = None;
+        let mut sign_in_problem = problem.clone();
         for account in accounts.iter().cloned().map(Some).chain([None]) {
+            let has_credentials = account.is_some();
             let origin = ImageOrigin::pulled(self.request.audience(account.as_ref()));
             let repository = Repository::new(http.clone(), endpoint.clone(), self.request.reference.clone(), account);
             match self.fetch(Arc::new(repository), protected, present, origin).await {
-                Err(ImageError::Denied(message)) => first_denial = first_denial.or(Some(message)),
+                Err(ImageError::Denied(message)) => {
+                    if has_credentials {
+                        sign_in_problem.get_or_insert_with(|| message.clone());
+                    }
+                    first_denial.get_or_insert(message);
+                }
                 // Some registries hide an image from an account that may not read it.
                 Err(ImageError::NotFound(message)) => first_absence = first_absence.or(Some(message)),
+                Err(error @ ImageError::Throttled { .. }) => return Err(with_sign_in_problem(error, sign_in_problem)),
                 other => return other,
             }
         }
         if let Some(message) = first_absence {
-            return Err(ImageError::NotFound(message));
+            return Err(with_sign_in_problem(ImageError::NotFound(message), sign_in_problem));
         }
         let advice = match problem {
             Some(problem) => format!("the host's registry credentials are unusable: {problem}"),

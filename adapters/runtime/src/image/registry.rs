@@ -2,8 +2,9 @@
 
 use super::auth::Challenge;
 use super::digest::digest_of;
-use super::http::{Body, Http, HttpError, MAX_MESSAGE_BYTES, Origin, may_quote};
+use super::http::{Body, Http, HttpError, MAX_MESSAGE_BYTES, Origin, may_quote, redirect_target};
 use super::manifest::{ACCEPTED_TYPES, Document, MAX_DOCUMENT_BYTES, printable};
+use super::retry::{self, retry_after};
 use super::settings::ImageSettings;
 use base64::Engine as _;
 use bytes::Bytes;
@@ -13,18 +14,9 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, SystemTime};
 use steersman_domain::ports::{IDENTITY_TOKEN_USER, ImageError, RegistryCredential};
 use steersman_domain::{DEFAULT_REGISTRY, ImageReference, canonical_registry, is_digest};
 use steersman_network::outbound::is_loopback;
-
-/// A request waits this long and this often for a server that throttles it or is in trouble. Longer delays
-/// fail the pull, so that the pod's status shows them.
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(3);
-/// The retries of one request after a server error. After that the pull fails, so that the pod's status shows why.
-const MAX_RETRIES: u32 = 3;
-/// The delay after an error of the server that names none. It doubles each time.
-const FIRST_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Servers whose challenges one request responds to: the registry, and one that it redirects to.
 const MAX_CHALLENGERS: usize = 2;
@@ -53,6 +45,15 @@ impl Endpoint {
         };
         mirrors.chain([(format!("https://{server}/v2"), false)]).filter_map(endpoint).collect()
     }
+}
+
+/// The content of a layer, as it arrives.
+pub(super) struct Blob {
+    pub(super) body: Body,
+    /// Whether the body starts at the requested offset. If not, it is the whole layer.
+    pub(super) is_continued: bool,
+    /// The server that sends it, for errors.
+    pub(super) source: String,
 }
 
 /// A client with one account, or none.
@@ -109,8 +110,9 @@ impl Repository {
 
     /// Reads a small document. A `version` that is a digest is verified.
     async fn read_document(&self, response: Response<Body>, version: &str) -> Result<Bytes, ImageError> {
+        let source = self.source(&response);
         let read = self.http.read(response.into_body(), MAX_DOCUMENT_BYTES).await;
-        let bytes = read.map_err(|error| self.unavailable(&error))?;
+        let bytes = read.map_err(|error| ImageError::Unavailable(format!("{source}: {error}")))?;
         let found = digest_of(&bytes);
         if is_digest(version) && found != version {
             return Err(self.wrong_digest(version, &found));
@@ -118,23 +120,34 @@ impl Repository {
         Ok(bytes)
     }
 
-    /// Returns the body of a blob, and whether it begins at `offset`. If not, it is complete.
-    pub(super) async fn blob(&self, digest: &str, offset: u64) -> Result<(Body, bool), ImageError> {
+    /// Requests a blob from `offset` onwards.
+    pub(super) async fn blob(&self, digest: &str, offset: u64) -> Result<Blob, ImageError> {
+        let blob = |response: Response<Body>, is_continued| Blob {
+            source: self.source(&response),
+            body: response.into_body(),
+            is_continued,
+        };
         let path = format!("blobs/{digest}");
         if offset > 0 {
             let response = self.request(Method::GET, &path, offset).await?;
             let range = response.headers().get(header::CONTENT_RANGE).map_or(&[][..], HeaderValue::as_bytes);
             let is_continued = range.starts_with(format!("bytes {offset}-").as_bytes());
             match response.status() {
-                StatusCode::PARTIAL_CONTENT if is_continued => return Ok((response.into_body(), true)),
+                StatusCode::PARTIAL_CONTENT if is_continued => return Ok(blob(response, true)),
                 StatusCode::PARTIAL_CONTENT | StatusCode::RANGE_NOT_SATISFIABLE => {}
-                _ => return Ok((self.expect_success(response).await?.into_body(), false)),
+                _ => return Ok(blob(self.expect_success(response).await?, false)),
             }
         }
-        Ok((self.expect_success(self.request(Method::GET, &path, 0).await?).await?.into_body(), false))
+        Ok(blob(self.expect_success(self.request(Method::GET, &path, 0).await?).await?, false))
     }
 
-    pub(super) fn unavailable(&self, error: &HttpError) -> ImageError {
+    /// Names the server that sent a response: the registry, or a host that it redirected to.
+    fn source(&self, response: &Response<Body>) -> String {
+        let registry = &self.endpoint.host;
+        redirect_target(response).map_or_else(|| registry.clone(), |target| format!("{target} (via {registry})"))
+    }
+
+    fn unavailable(&self, error: &HttpError) -> ImageError {
         ImageError::Unavailable(format!("{}: {error}", self.endpoint.host))
     }
 
@@ -200,12 +213,7 @@ impl Repository {
         loop {
             let response =
                 self.http.send(method.clone(), uri.clone(), headers.clone(), authorizations, body.clone()).await?;
-            let delay = match response.status().as_u16() {
-                429 => retry_after(response.headers()),
-                408 | 500 | 502..=504 => retry_after(response.headers()).or(Some(FIRST_RETRY_DELAY * (1 << retries))),
-                _ => None,
-            };
-            let Some(delay) = delay.filter(|delay| *delay <= MAX_RETRY_DELAY && retries < MAX_RETRIES) else {
+            let Some(delay) = retry::delay(response.status(), response.headers(), retries) else {
                 return Ok(response);
             };
             self.http.discard(response).await;
@@ -215,7 +223,11 @@ impl Repository {
     }
 
     fn may_be_plain(&self, error: &HttpError) -> bool {
-        matches!(error, HttpError::NotTls) || !self.endpoint.host.contains(':')
+        match error {
+            HttpError::NotTls | HttpError::HandshakeClosed => true,
+            HttpError::Redirected { .. } => false,
+            HttpError::Other(_) => !self.endpoint.host.contains(':'),
+        }
     }
 
     fn uri(&self, path: &str, is_plain: bool) -> Result<Uri, ImageError> {
@@ -233,10 +245,11 @@ impl Repository {
         credential: Option<&RegistryCredential>,
     ) -> Result<HeaderValue, ImageError> {
         let invalid = |reason: &str| ImageError::Unavailable(format!("{}: {reason}", self.endpoint.host));
-        let realm = challenge.get("realm").map_or("", String::as_str);
-        if !(realm.starts_with("https://") || realm.starts_with("http://") && self.is_plain.load(Ordering::Relaxed)) {
-            return Err(invalid("the registry's token service does not use HTTPS"));
-        }
+        let advertised = challenge.get("realm").map_or("", String::as_str);
+        // Behind a TLS proxy, Harbor often advertises plain HTTP. That is fine for an anonymous token, but not for a password.
+        let needs_tls = credential.is_some() && !self.is_plain.load(Ordering::Relaxed);
+        let upgraded = advertised.strip_prefix("http://").filter(|_| needs_tls).map(|rest| format!("https://{rest}"));
+        let realm = upgraded.as_deref().unwrap_or(advertised);
         let scope = format!("repository:{}:pull", self.image.repository());
         let mut fields = vec![("scope", challenge.get("scope").unwrap_or(&scope).as_str())];
         fields.extend(challenge.get("service").map(|service| ("service", service.as_str())));
@@ -260,8 +273,18 @@ impl Repository {
                 (Method::GET, format!("{realm}{separator}{}", encode(&fields)), Bytes::new())
             }
         };
-        let uri = url.parse().map_err(|_| invalid("the registry's token service has an invalid address"))?;
-        let unavailable = |error| invalid(&format!("token service: {error}"));
+        let uri = url.parse::<Uri>().ok().filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
+        let uri = uri.ok_or_else(|| invalid("the registry's token service has an invalid address"))?;
+        let service = uri.authority().map_or("", |authority| authority.as_str());
+        let unavailable = |error: HttpError| match upgraded {
+            // The pull goes on to try without credentials.
+            Some(_) => ImageError::Denied(format!(
+                "{}: the token service {service} is advertised with plain HTTP and failed over HTTPS, so the credentials \
+                 were not sent; set the registry's external URL to https",
+                self.endpoint.host
+            )),
+            None => invalid(&format!("token service {service}: {error}")),
+        };
         let authorizations = authorization.map(|value| (Origin::of(&uri), value)).into_iter().collect();
         let response = self.send(&method, &uri, &headers, &authorizations, body).await.map_err(unavailable)?;
         // OAuth 2 refuses an expired grant with 400, and some services refuse a password so.
@@ -285,9 +308,17 @@ impl Repository {
             return Ok(response);
         }
         let may_quote = may_quote(&response);
+        let source = self.source(&response);
+        // A host that never asked us to sign in, such as a CDN, is not judging our credentials.
+        let is_signed_in =
+            response.extensions().get().is_some_and(|origin: &Origin| self.authorizations.lock().contains_key(origin));
+        let download_host = redirect_target(&response).filter(|_| !is_signed_in).map(str::to_owned);
         let body = self.http.read(response.into_body(), MAX_MESSAGE_BYTES).await.unwrap_or_default();
         let reason = if may_quote { reason(&body) } else { String::new() };
-        let message = format!("{} responded with {status}{reason}", self.endpoint.host);
+        if let Some(host) = download_host.filter(|_| status == StatusCode::FORBIDDEN) {
+            return Err(self.unavailable(&HttpError::Redirected { host, reason: format!("{status}{reason}") }));
+        }
+        let message = format!("{source} responded with {status}{reason}");
         Err(match status {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => ImageError::Denied(message),
             StatusCode::NOT_FOUND => ImageError::NotFound(message),
@@ -304,12 +335,6 @@ impl Repository {
 fn basic(credential: &RegistryCredential) -> Option<HeaderValue> {
     let account = format!("{}:{}", credential.username, credential.password);
     format!("Basic {}", base64::engine::general_purpose::STANDARD.encode(account)).parse().ok()
-}
-
-fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim();
-    let until = || Some(httpdate::parse_http_date(text).ok()?.duration_since(SystemTime::now()).unwrap_or_default());
-    text.parse().ok().map(Duration::from_secs).or_else(until)
 }
 
 /// Returns the registry's own words for an error after a colon, or nothing.

@@ -41,6 +41,19 @@ const PULL_FAILURES: &[KnownFailure] = &[
                  --insecure-registry.",
     },
     KnownFailure {
+        phrases: &["signing in failed"],
+        reason: ACCESS_DENIED,
+        cause: "signing in to the registry failed",
+        remedy: "Renew the registry credentials, in imagePullSecrets or with `docker login` on the node. Also check \
+                 the image's name.",
+    },
+    KnownFailure {
+        phrases: &["redirected to"],
+        reason: UNREACHABLE,
+        cause: "the registry redirects downloads to another host, which fails",
+        remedy: "Allow the host mentioned in the error in your firewall, proxy and DNS.",
+    },
+    KnownFailure {
         phrases: &["toomanyrequests", "too many requests", "rate limit"],
         reason: "RegistryRateLimit",
         cause: "the registry is rate-limiting pulls",

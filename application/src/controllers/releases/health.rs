@@ -177,7 +177,9 @@ fn crash(pod: &Pod, since: Time) -> Option<Failure> {
 
 fn obstacle(pod: &Pod, now: Time) -> Option<Failure> {
     let is_overdue = now.since(pod.metadata.creation_timestamp?) >= OBSTACLE_TIMEOUT;
-    (is_overdue && Obstacle::of_pod(pod).is_some()).then(|| Failure { problem: why_unready(pod), retried_after: None })
+    // A rate-limited pull may wait until the release's own timeout.
+    let is_blocked = Obstacle::of_pod(pod).is_some_and(|obstacle| !obstacle.is_rate_limit());
+    (is_overdue && is_blocked).then(|| Failure { problem: why_unready(pod), retried_after: None })
 }
 
 fn unhealthy(pod: &Pod, limit: Duration, now: Time) -> Option<Failure> {

@@ -1,5 +1,6 @@
 //! The image store against registries that misbehave, and images that do.
 
+mod bad_days;
 mod confined;
 mod kept_logs;
 mod layers;

@@ -4,8 +4,10 @@ use super::project::Project;
 use crate::catalog::busybox;
 use crate::develop::Docker;
 use crate::image::Layer;
+use crate::registry::{Registry, Response};
 use crate::{TIMEOUT, cluster, has};
 use serde_json::{Value, json};
+use std::sync::atomic::{AtomicBool, Ordering};
 use steersman_tests::kubectl::Running;
 use steersman_tests::process::{Signal, signal, write_script};
 use steersman_tests::steer::{SteerUp, binary};
@@ -84,6 +86,24 @@ fn a_grant_releases_compares_previews_and_rolls_back() {
     has(&project.ok(&format!("{DEPLOY} --preview a")), "uses the namespace shop-preview-a");
     assert_in_web(&project, "shop-preview-a", "echo $VERSION; ls /data", "two");
     assert_in_web(&project, "shop", "echo $VERSION", "one");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_release_waits_for_a_registry_that_throttles_it() {
+    let (up, _) = cluster();
+    let registry = Registry::start();
+    let image = registry.push("app:1", &busybox());
+    let was_throttled = AtomicBool::new(false);
+    // Any other failed pull ends a release after 20 seconds.
+    registry.filter(move |_, response| match was_throttled.swap(true, Ordering::Relaxed) {
+        false => Response::error(429, "rate exceeded").header("retry-after: 23"),
+        true => response,
+    });
+    let services = format!("services: {{web: {{image: '{image}', command: sleep 600, stop_grace_period: 0s}}}}");
+    let project = Project::new(&up, &format!("name: shop\n{services}\n"));
+    has(&project.ok("deploy --observe 0"), "release shop-1 succeeded");
+    has(&project.ok("get events"), "429 Too Many Requests");
 }
 
 fn deployment(name: &str) -> String {

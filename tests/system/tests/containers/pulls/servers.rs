@@ -170,3 +170,29 @@ async fn the_client_certificate_of_a_registry_is_sent() {
     fs::copy(issued.join("client.key"), directory.join("client.key")).unwrap();
     f.pull(&name, &[]).await.unwrap();
 }
+
+#[tokio::test]
+async fn a_token_service_on_plain_http_serves_public_images_and_gets_no_password() {
+    let f = Fixture::new();
+    let issued = f.dir.path().join("issued");
+    let registry = tls_server(&issued, "P-256", "sha256", false);
+    let name = registry.push("app:1", &f.image);
+    let directory = f.dir.path().join("certs.d").join(registry.host());
+    fs::create_dir_all(&directory).unwrap();
+    fs::copy(issued.join("ca.crt"), directory.join("ca.crt")).unwrap();
+
+    let service = Registry::start();
+    service.filter(|_, _| token("reader"));
+    let challenge = format!("www-authenticate: Bearer realm=\"http://{}/token\"", service.host());
+    registry.filter(move |request, response| match request.header("authorization") {
+        "Bearer reader" => response,
+        _ => Response::error(401, "").header(&challenge),
+    });
+    f.pull(&name, &[("ada", "secret")]).await.unwrap();
+    let requests = service.take_requests();
+    assert!(!requests.is_empty() && requests.iter().all(|request| request.header("authorization").is_empty()));
+
+    // Behind a TLS proxy, the advertised service also answers over HTTPS.
+    require_token(&registry, |_, account| token(if account == BASIC { "reader" } else { "nobody" }));
+    f.pull(&registry.push("private:1", &f.image), &[("ada", "secret")]).await.unwrap();
+}
