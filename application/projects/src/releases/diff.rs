@@ -51,9 +51,11 @@ pub(super) fn of_rollback(live: &Record, target: &Record) -> Vec<String> {
             continue;
         };
         let sets_replicas = [&current.manifest, manifest].iter().any(|it| last_applied(it).pointer(REPLICAS).is_some());
-        let mut changed = of_objects(&current.manifest, manifest);
+        let mut changed = match reference.kind.as_str() {
+            "Service" => of_objects(&current.manifest, &with_live_allocations(manifest, &current.manifest)),
+            _ => of_objects(&current.manifest, manifest),
+        };
         changed.retain(|it| !it.path.contains(LAST_APPLIED) && (sets_replicas || it.path != "spec.replicas"));
-        changed.retain(|it| reference.kind != "Service" || !is_allocated(it, &last_applied(manifest)));
         if !changed.is_empty() {
             lines.push(format!("~ {reference}"));
         }
@@ -67,15 +69,32 @@ pub(super) fn of_rollback(live: &Record, target: &Record) -> Vec<String> {
     lines
 }
 
-/// Returns whether a Service differs in an address or port that the server allocated, rather than one that is `written`
-/// in its manifest. A rollback keeps the live value of those.
-fn is_allocated(difference: &Difference, written: &Value) -> bool {
-    let spec = &written["spec"];
-    let mut ports = spec["ports"].as_array().into_iter().flatten();
-    if difference.path.ends_with(".nodePort") {
-        return difference.to.is_number() && !ports.any(|port| port["nodePort"] == difference.to);
+/// Returns a recorded Service as a rollback would leave it. The addresses and node ports that the server allocated keep
+/// their `live` values, unless the manifest sets them.
+fn with_live_allocations(recorded: &Value, live: &Value) -> Value {
+    let written = last_applied(recorded);
+    let mut service = recorded.clone();
+    let Some(Value::Object(spec)) = service.get_mut("spec") else { return service };
+    for field in ["clusterIP", "clusterIPs"] {
+        if written["spec"]["clusterIP"].is_null() && spec.contains_key(field) {
+            spec.insert(field.to_owned(), live["spec"][field].clone());
+        }
     }
-    difference.path.starts_with("spec.clusterIP") && spec["clusterIP"].is_null()
+    for port in spec.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten() {
+        let is_allocated = port["nodePort"].is_number() && node_port(&written, port).is_none();
+        if is_allocated && let Some(current) = node_port(live, port) {
+            port["nodePort"] = current;
+        }
+    }
+    service
+}
+
+/// Returns the node port that a Service has for the same port number and protocol as `port`.
+fn node_port(service: &Value, port: &Value) -> Option<Value> {
+    let protocol = port["protocol"].as_str().unwrap_or("TCP");
+    let mut ports = service["spec"]["ports"].as_array()?.iter();
+    let same = ports.find(|it| it["port"] == port["port"] && it["protocol"].as_str().unwrap_or("TCP") == protocol)?;
+    same.get("nodePort").cloned()
 }
 
 /// Returns a filter that hides the passwords of two states, wherever they appear.
