@@ -1,4 +1,5 @@
 // The screens: functions from the cluster at a time to elements.
+import {use} from './api.js';
 import {applications} from './applications.js';
 import {link as connection} from './cluster.js';
 import {clock, count, h, plural, round, sentence, span} from './dom.js';

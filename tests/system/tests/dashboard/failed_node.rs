@@ -46,5 +46,7 @@ async fn a_permanently_failed_node_is_recreated() {
     let recreated = k.json(&["get", &node]);
     assert!(!recreated["spec"].to_string().contains("out-of-service"), "{recreated}");
     k.wait_for(TIMEOUT, &node, LIFE, "Healthy");
+    page.navigate("#/node/absent").await;
+    page.wait_text("It did not exist at").await;
     assert_eq!(page.errors, Vec::<String>::new());
 }
