@@ -80,6 +80,7 @@ fn life(container: &ContainerSpec) -> SimulatedLife {
     let exit = match container.image.as_str() {
         "migrate:1" => Some((Duration::from_secs(4), 0)),
         "web:crashing" => Some((Duration::from_secs(1), 3)),
+        _ if container.command.iter().any(|word| word == "tick") => Some((Duration::from_secs(1), 0)),
         _ => None,
     };
     SimulatedLife { exit, ..slow_to_open(container) }

@@ -177,7 +177,7 @@ impl Grant {
             "clusters": [{"name": "steersman", "cluster": cluster}], "contexts": [{"name": name, "context": context}],
             "users": [{"name": name, "user": {"token": token}}]}))?)?;
         let place = namespace.unwrap_or("all namespaces");
-        out::eprintln(format!("{name} has the role {role} in {place} until {until} (server: {})", addresses.first));
+        out::eprintln(format!("{name} has the role {role} in {place} until {until}, at {}", addresses.first));
         remarks.iter().for_each(out::eprintln);
         Ok(())
     }

@@ -11,9 +11,9 @@ pub async fn fetch(api: &ApiClient, query: &Query) -> anyhow::Result<Trends> {
     }
     match api.json(request).await {
         Ok(response) => Ok(serde_json::from_value(response)?),
-        Err(error) if has_status(&error, 404) => {
-            Err(anyhow!("the server does not keep workload history: it is Kubernetes, or an earlier release of steer"))
-        }
+        Err(error) if has_status(&error, 404) => Err(anyhow!(
+            "the server does not keep workload history: Kubernetes and earlier releases of steer lack this feature"
+        )),
         Err(error) => Err(error),
     }
 }

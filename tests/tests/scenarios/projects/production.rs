@@ -106,6 +106,10 @@ fn the_runs_of_a_schedule_do_not_change_the_next_release() {
         assert!(get(&api, "/apis/batch/v1/namespaces/shop/jobs", "/items/0").await.is_object(), "the schedule has run");
         release(&api).await.expect("released");
         assert_eq!(template().await, before);
+        // The cluster never becomes idle while the schedule exists.
+        api.json(ApiRequest::delete("/apis/batch/v1/namespaces/shop/cronjobs/web-tick", &serde_json::json!({})))
+            .await
+            .expect("deleted");
     };
     check(Setup { life, ..Setup::default() }, scenario, |_| {});
 }

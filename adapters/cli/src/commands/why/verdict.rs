@@ -4,7 +4,7 @@ use steersman_diagnosis::Diagnosis;
 
 /// The reason why nothing was tried, if the server has no trials.
 pub(super) const NO_TRIALS: &str =
-    "the server cannot run checks on nodes: it is Kubernetes, or an earlier release of steer";
+    "the server cannot run checks on nodes: Kubernetes and earlier releases of steer lack this feature";
 
 /// Returns the end of the line of a step.
 pub(super) fn basis(is_tried: bool) -> &'static str {

@@ -19,7 +19,7 @@ fn a_key_without_an_effect_gets_a_warning_with_its_line() {
         ("labels: {traefik.enable: 'true'}", "x-steersman"),
         ("sysctls: {vm.max_map_count: 1}", "would change the host"),
         ("sysctls: {kernel.msgmax: 1}", "--allowed-unsafe-sysctls"),
-        ("x-steerman: {host: a.localhost}", "write x-steersman"),
+        ("x-steerman: {host: a.localhost}", "use the key x-steersman"),
     ] {
         let warnings: Vec<String> = objects(&web(keys)).warnings.iter().map(Problem::to_string).collect();
         let is_named = |warning: &String| warning.starts_with("compose.yaml:4: ") && warning.contains(words);

@@ -103,7 +103,7 @@ fn a_release_waits_for_a_registry_that_throttles_it() {
     let services = format!("services: {{web: {{image: '{image}', command: sleep 600, stop_grace_period: 0s}}}}");
     let project = Project::new(&up, &format!("name: shop\n{services}\n"));
     has(&project.ok("deploy --observe 0"), "release shop-1 succeeded");
-    has(&project.ok("get events"), "429 Too Many Requests");
+    has(&project.ok("get events -n shop"), "429 Too Many Requests");
 }
 
 fn deployment(name: &str) -> String {

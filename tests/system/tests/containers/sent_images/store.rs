@@ -63,7 +63,10 @@ async fn a_damaged_upload_is_refused_and_an_interrupted_one_continues() {
     let layer = blob(&image.blobs[0]);
     let blobs = held("shop", &image).blobs;
     store.begin("shop", &blobs, QUOTA).await.unwrap();
-    has(&store.write("shop", &layer, 1, "gap".into()).await.unwrap_err().to_string(), "has received 0 of");
+    has(
+        &store.write("shop", &layer, 1, "gap".into()).await.unwrap_err().to_string(),
+        "0 of 2048 bytes have been received",
+    );
     store.write("shop", &layer, 0, vec![0; image.blobs[0].len() + 1].into()).await.unwrap_err();
     store.write("shop", &layer, 0, "damaged".into()).await.unwrap();
     has(&send(&store, "shop", &image).await.unwrap_err().to_string(), "has the digest");
