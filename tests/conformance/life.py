@@ -137,6 +137,8 @@ class Life:
     def preview(self) -> None:
         client = self.any_client()
         version = self.write_version(client)
+        # The preview has a new database, which starts with the default password even if production has rotated its own.
+        life_shop.edit(client, version)
         self.deploy(client, "--observe=0s", f"--preview={version}").output()
         site = Site(self.team, f"{version}.{HOST}")
 
