@@ -96,9 +96,11 @@ fn a_release_waits_for_a_registry_that_throttles_it() {
     let image = registry.push("app:1", &busybox());
     let was_throttled = AtomicBool::new(false);
     // Any other failed pull ends a release after 20 seconds.
-    registry.filter(move |_, response| match was_throttled.swap(true, Ordering::Relaxed) {
-        false => Response::error(429, "rate exceeded").header("retry-after: 23"),
-        true => response,
+    registry.filter(move |request, response| {
+        if request.path.contains("/blobs/") && !was_throttled.swap(true, Ordering::Relaxed) {
+            return Response::error(429, "rate exceeded").header("retry-after: 23");
+        }
+        response
     });
     let services = format!("services: {{web: {{image: '{image}', command: sleep 600, stop_grace_period: 0s}}}}");
     let project = Project::new(&up, &format!("name: shop\n{services}\n"));
