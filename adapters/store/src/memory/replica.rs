@@ -6,10 +6,11 @@
 use super::current_state::CurrentState;
 use super::entry::write_entry;
 use super::snapshot_reader::{FORMAT, SnapshotReader};
-use super::state::State;
 use super::{InitialState, MemoryStore};
 use crate::keys::KeyRing;
+use parking_lot::Mutex;
 use std::io;
+use std::sync::{Arc, OnceLock, Weak};
 use steersman_domain::ports::{Change, Committed, Rejected, Scope, Txn};
 use steersman_domain::{Revision, Time};
 
@@ -20,6 +21,8 @@ const CHANGES_PER_LOCK: usize = 1024;
 #[derive(Clone, Debug, Default)]
 pub struct Replica {
     view: MemoryStore,
+    /// The histories of snapshots that may not have been written yet.
+    pending: Arc<Mutex<Vec<Weak<History>>>>,
 }
 
 impl Replica {
@@ -35,7 +38,19 @@ impl Replica {
 
     /// Compacts the history before a revision and returns the oldest one that is left.
     pub fn compact(&self, before: Revision) -> Revision {
+        self.preserve_snapshots();
         self.view.compact_now(before).expect("only a journal can fail, and this store has none")
+    }
+
+    /// Copies the history that snapshots still need, before it is dropped.
+    ///
+    /// The history also records which requests have completed. If a snapshot had less of it than the state had at that
+    /// log entry, replaying the next entries would apply a retried request twice, and the state would diverge.
+    fn preserve_snapshots(&self) {
+        let pending = std::mem::take(&mut *self.pending.lock());
+        for history in pending.iter().filter_map(Weak::upgrade) {
+            history.changes();
+        }
     }
 
     /// Sets the controllers' term, which never decreases.
@@ -51,12 +66,23 @@ impl Replica {
     /// Returns a snapshot of the current state. Later transactions do not change it.
     pub fn snapshot(&self) -> ReplicaSnapshot {
         let state = self.view.shared.state.read();
-        ReplicaSnapshot { current: state.current.clone(), oldest: Oldest::of(&state), view: self.view.clone() }
+        let history = Arc::new(History {
+            oldest: state.oldest,
+            oldest_time: state.time_of(state.oldest).unwrap_or_default(),
+            newest: state.current.revision,
+            view: self.view.clone(),
+            copied: OnceLock::new(),
+        });
+        let mut pending = self.pending.lock();
+        pending.retain(|earlier| earlier.strong_count() > 0);
+        pending.push(Arc::downgrade(&history));
+        ReplicaSnapshot { current: state.current.clone(), history }
     }
 
     /// Replaces the whole state with a restored snapshot. Watches continue if the snapshot's
     /// history contains all changes that they have not seen. Otherwise they get a compaction error.
     pub fn replace(&self, restored: SnapshotReader) {
+        self.preserve_snapshots();
         let newest = restored.state.current.revision;
         *self.view.shared.state.write() = restored.state;
         self.view.shared.newest.notify_all(newest.0);
@@ -66,7 +92,7 @@ impl Replica {
 impl From<InitialState> for Replica {
     /// Creates a state with the content of another store.
     fn from(initial: InitialState) -> Self {
-        Replica { view: MemoryStore::from_parts(initial.0, None) }
+        Replica { view: MemoryStore::from_parts(initial.0, None), pending: Arc::default() }
     }
 }
 
@@ -83,20 +109,33 @@ impl PartialEq for Replica {
 #[derive(Clone, Debug)]
 pub struct ReplicaSnapshot {
     current: CurrentState,
-    oldest: Oldest,
+    history: Arc<History>,
+}
+
+/// The changes that a snapshot retains. They are copied on first use, so that taking a snapshot takes constant time.
+#[derive(Debug)]
+struct History {
+    oldest: Revision,
+    oldest_time: Time,
+    newest: Revision,
     view: MemoryStore,
+    copied: OnceLock<Vec<(Time, Change)>>,
 }
 
-/// The oldest readable revision with its time. Both are read under one lock, since a compaction drops the time.
-#[derive(Clone, Copy, Debug)]
-struct Oldest {
-    revision: Revision,
-    time: Time,
-}
-
-impl Oldest {
-    fn of(state: &State) -> Self {
-        Oldest { revision: state.oldest, time: state.time_of(state.oldest).unwrap_or_default() }
+impl History {
+    fn changes(&self) -> &[(Time, Change)] {
+        self.copied.get_or_init(|| {
+            let mut copied = Vec::new();
+            let mut cursor = self.oldest;
+            while cursor < self.newest {
+                let state = self.view.shared.state.read();
+                let (changes, complete) = state.changes(&Scope::default(), cursor, CHANGES_PER_LOCK);
+                let included = changes.into_iter().take_while(|change| change.revision() <= self.newest);
+                copied.extend(included.map(|change| (state.time_of(change.revision()).unwrap_or_default(), change)));
+                cursor = complete;
+            }
+            copied
+        })
     }
 }
 
@@ -112,7 +151,8 @@ impl ReplicaSnapshot {
     /// # Errors
     /// Errors of `line`.
     pub fn write(&self, keys: Option<&KeyRing>, mut line: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
-        let (Oldest { revision: oldest, time }, history) = self.history();
+        let History { oldest, oldest_time: time, .. } = *self.history;
+        let history = self.history.changes();
         // An object at the oldest revision still exists, or was replaced later.
         let replaced = history.iter().filter_map(|(_, change)| match change {
             Change::Put { before, .. } => before.as_ref(),
@@ -133,7 +173,7 @@ impl ReplicaSnapshot {
             write_entry(&mut text, keys, stored, false);
             line(&text)?;
         }
-        for (time, change) in &history {
+        for (time, change) in history {
             text.clear();
             text.extend_from_slice(format!("{{\"time\":{},", time.micros()).as_bytes());
             if let Some(request) = self.current.requests.at(change.revision()) {
@@ -149,42 +189,22 @@ impl ReplicaSnapshot {
         }
         Ok(())
     }
-
-    /// Returns the oldest readable revision, and the changes from it to this snapshot.
-    fn history(&self) -> (Oldest, Vec<(Time, Change)>) {
-        let mut oldest = self.oldest;
-        let mut history = Vec::new();
-        let mut cursor = oldest.revision;
-        while cursor < self.current.revision {
-            let state = self.view.shared.state.read();
-            if cursor < state.oldest {
-                // A compaction has run in the meantime, so the remaining history starts later.
-                history.clear();
-                let Oldest { revision, time } = Oldest::of(&state);
-                oldest = Oldest { revision: revision.min(self.current.revision), time: time.min(self.current.time) };
-                cursor = oldest.revision;
-                continue;
-            }
-            let (changes, complete) = state.changes(&Scope::default(), cursor, CHANGES_PER_LOCK);
-            let included = changes.into_iter().take_while(|change| change.revision() <= self.current.revision);
-            history.extend(included.map(|change| (state.time_of(change.revision()).unwrap_or_default(), change)));
-            cursor = complete;
-        }
-        (oldest, history)
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::Arc;
     use steersman_domain::ports::{Op, Store, StoreError};
     use steersman_domain::testing::differential;
     use steersman_domain::{ConfigMap, ObjectMeta, Resource as _};
 
     fn lines(replica: &Replica) -> Vec<Vec<u8>> {
+        lines_of(&replica.snapshot())
+    }
+
+    fn lines_of(snapshot: &ReplicaSnapshot) -> Vec<Vec<u8>> {
         let mut lines = Vec::new();
-        let written = replica.snapshot().write(None, |line| {
+        let written = snapshot.write(None, |line| {
             lines.push(line.to_vec());
             Ok(())
         });
@@ -232,15 +252,17 @@ mod tests {
         for number in 0..3000 {
             put(&replica, &format!("{}", number % 10));
         }
-        let image = replica.snapshot();
+        replica.compact(Revision(100));
+        let expected = lines(&replica);
+        let snapshot = replica.snapshot();
         put(&replica, "later");
         replica.compact(Revision(2990));
-        let mut restored = SnapshotReader::default();
-        image.write(None, |line| restored.read_line(line).map_err(io::Error::other)).expect("whole");
+        let written = lines_of(&snapshot);
+        assert!(written == expected, "a later compaction changed the snapshot");
         let other = Replica::default();
-        other.replace(restored.finished().expect("whole"));
+        other.replace(restored(&written).expect("whole"));
         let head = other.view().head().await.expect("in memory");
-        assert_eq!((head.revision, head.oldest), (Revision(3000), Revision(2990)));
+        assert_eq!((head.revision, head.oldest), (Revision(3000), Revision(100)));
     }
 
     #[test]
@@ -278,11 +300,10 @@ mod tests {
                 let held = state.write();
                 let writer =
                     scope.spawn(|| snapshot.write(None, |line| restored.read_line(line).map_err(io::Error::other)));
-                // Hands the lock to the other thread and queues up behind it, so that the compaction follows its
-                // first read. The result must be right in any order.
+                // The other thread is copying the history when the compaction begins. The result must be right in any order.
                 std::thread::sleep(std::time::Duration::from_millis(20));
                 parking_lot::RwLockWriteGuard::unlock_fair(held);
-                state.write().compact(Revision(compacted));
+                replica.compact(Revision(compacted));
                 writer.join().expect("no panic").expect("whole");
             });
             let other = Replica::default();
