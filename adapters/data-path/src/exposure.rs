@@ -73,6 +73,7 @@ impl OwnAddresses {
 pub(crate) fn exposure(
     service: &Service,
     slices: &[&Arc<EndpointSlice>],
+    announced: &[Ipv4Addr],
     own: &OwnAddresses,
     local: &LocalNodeNames,
 ) -> Exposure {
@@ -97,6 +98,7 @@ pub(crate) fn exposure(
             aliases.push((80, SocketAddrV4::new(Ipv4Addr::LOCALHOST, BROWSER_PORT)));
         }
     }
+    hosts.extend(announced.iter().map(|address| (IpAddr::V4(*address), Claim::LoadBalancer)));
     let mut node_port_hosts = Vec::new();
     for address in &own.further {
         if let IpAddr::V6(address) = address {

@@ -4,6 +4,9 @@
 //! The loop of this module watches Services, EndpointSlices and Nodes, updates the proxy, and reports ports that cannot
 //! be bound. It does not decide which pods are ready: the slices do.
 
+mod announced;
+mod announcer;
+mod candidacies;
 mod default_port;
 mod dns_settings;
 mod events;
@@ -55,13 +58,14 @@ use steersman_application::controllers::nodes::pod_ranges::assigned_range;
 use steersman_application::limits::TooLarge;
 use steersman_application::network::node_addresses::external_address;
 use steersman_application::network::policy::is_routed;
+use steersman_application::network::services::pool_address;
 use steersman_domain::container_network::ClusterCidr;
 use steersman_domain::meta::set_condition;
 use steersman_domain::ports::{Change, Clock, Entropy, Scope, WatchStream};
 use steersman_domain::{Kind, Node, Object, Service, Str};
 use steersman_network::proxy::{ApplyError, Exposure, PortReport, PortState, Proxy, ServiceKey};
 use steersman_network::router::{RoutedPort, Router};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 /// Delay before the objects are listed again after an API error.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -87,9 +91,21 @@ struct Network {
     unreported: BTreeSet<ServiceKey>,
     /// True while the routes to other nodes could not be set.
     lacks_routes: bool,
+    interception: Interception,
+    candidacies: watch::Sender<announcer::Candidacies>,
     health_ports: health_ports::HealthPorts,
     /// Dropped once all Services are applied.
     listed: Option<oneshot::Sender<()>>,
+}
+
+/// The state of the host's rules for announced addresses.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Interception {
+    /// The host has no rules, and needs none.
+    Unused,
+    /// The host may have rules, including ones that an earlier process left behind.
+    Active,
+    Failing,
 }
 
 /// The nodes of this process, and their router if they have one.
@@ -102,6 +118,11 @@ impl LocalNodeNames {
 
     fn has(&self, endpoint: &steersman_domain::Endpoint) -> bool {
         endpoint.node_name.as_deref().is_some_and(|node| self.contains(node))
+    }
+
+    /// Returns whether this host can serve addresses that it does not have.
+    fn intercepts(&self) -> bool {
+        self.1.as_ref().is_some_and(|router| router.serves_host())
     }
 
     /// Returns whether this host reaches a pod by its address. Traffic to all others goes through their agents.
@@ -142,6 +163,7 @@ impl Network {
         let mut nodes = self.open(&mut tables, Kind::Node).await?;
         self.update_nodes(&tables);
         tables.own.set_nodes(&tables.nodes, &self.local);
+        tables.announced.set_nodes(&tables.nodes);
         tables.read_devices();
         let keys: Vec<ServiceKey> = tables.services.keys().cloned().collect();
         // Host ports belong to no Service.
@@ -158,6 +180,8 @@ impl Network {
         let clock = self.clock.clone();
         let mut devices_due = clock.sleep(DEVICES_INTERVAL);
         loop {
+            self.intercept(&tables);
+            self.candidacies.send_replace(candidacies::of(&tables, &self.proxy, &self.local));
             let mut reports = Vec::new();
             let changes = tokio::select! {
                 biased;
@@ -168,7 +192,7 @@ impl Network {
                     self.ports_changed(&tables, reports).await;
                     continue;
                 }
-                () = &mut devices_due, if self.lacks_routes || !tables.external.is_empty() => {
+                () = &mut devices_due, if self.lacks_routes || !tables.external.is_empty() || !tables.announced.is_empty() => {
                     devices_due = clock.sleep(DEVICES_INTERVAL);
                     Vec::new()
                 }
@@ -190,6 +214,9 @@ impl Network {
             let has_other_addresses = tables.own.set_nodes(&tables.nodes, &self.local);
             if has_other_routes || has_other_addresses {
                 touched.extend(tables.services.keys().cloned());
+            }
+            if tables.announced.set_nodes(&tables.nodes) {
+                touched.extend(tables.announced.services().cloned());
             }
         }
         if (changes.is_empty() || !touched.is_disjoint(&tables.external)) && tables.read_devices() {
@@ -238,6 +265,9 @@ impl Network {
 
     /// Applies Services. Returns those whose condition `PortsBound` is outdated, although no port may report a change.
     fn apply_all(&mut self, tables: &Tables, keys: Vec<ServiceKey>) -> Vec<ServiceKey> {
+        if !keys.is_empty() && self.local.intercepts() {
+            self.proxy.allow_foreign_addresses(tables.announced.all());
+        }
         let mut outdated = Vec::new();
         for key in keys {
             let service = tables.services.get(&key);
@@ -253,6 +283,24 @@ impl Network {
             }
         }
         outdated
+    }
+
+    /// Makes the host deliver the packets for announced addresses to the proxy.
+    fn intercept(&mut self, tables: &Tables) {
+        let Some(router) = &self.local.1 else { return };
+        if tables.announced.is_empty() && self.interception == Interception::Unused {
+            return;
+        }
+        self.interception = match router.intercept(&tables.announced.bound_ports(&self.proxy)) {
+            Ok(true) if tables.announced.is_empty() => Interception::Unused,
+            Ok(_) => Interception::Active,
+            Err(error) => {
+                if self.interception != Interception::Failing {
+                    tracing::warn!(%error, "cannot serve the LAN addresses of load balancers");
+                }
+                Interception::Failing
+            }
+        };
     }
 
     fn is_blocked(&self, key: &ServiceKey) -> bool {
@@ -297,7 +345,11 @@ impl Network {
         let listens_on_virtual_ip =
             self.local.1.as_ref().is_none_or(|router| !router.serves_host() && self.settings.is_for_host(key));
         let plain = Exposure { listens_on_virtual_ip, ..Exposure::default() };
-        let exposure = service.map(|service| exposure::exposure(service, &slices, &tables.own, &self.local));
+        // Other hosts can serve a pool address, so this one must not report its ports as blocked.
+        let is_out_of_reach = !self.local.intercepts() && service.and_then(pool_address).is_some();
+        let announced = if is_out_of_reach { Vec::new() } else { tables.announced.of(key) };
+        let exposure =
+            service.map(|service| exposure::exposure(service, &slices, &announced, &tables.own, &self.local));
         let exposure = Exposure { listens_on_virtual_ip, ..exposure.unwrap_or_default() };
         let remote = changes.remote.iter().map(|spec| (spec, &plain));
         for (spec, exposure) in spec.iter().map(|spec| (spec, &exposure)).chain(remote) {

@@ -1,6 +1,7 @@
 //! The data path of a host: its proxy with separate threads, the loops that update it, the lock on the
 //! virtual addresses, its router, and the ports of its nodes for tunnels and monitoring.
 
+use super::announcer::{Announcer, Candidacies};
 use super::default_port::{DEFAULT_PORT, DefaultPort};
 use super::handover::{self, Listeners};
 use super::naming::{DnsNames, StandInAddresses};
@@ -129,24 +130,22 @@ impl DataPath {
         path.start_watches(&config);
         let (listed, services_listed) = oneshot::channel();
         lists.push(services_listed);
-        let (entries, entries_listed) = oneshot::channel();
-        lists.push(entries_listed);
-        path.start_loop("gateway", gateway::follow(path.gateway.clone(), ports.clone(), entries));
-        if let Some(node) = names.first() {
-            path.start_loop("gateway-metrics", gateway::report(path.gateway.clone(), ports.clone(), node.clone()));
-        }
+        lists.push(path.start_gateway(names.first(), &ports));
         if let Ok(routing) = routing {
             path.route(routing, config.address, &ports, peers.clone());
         }
         let (first, count) = config.stand_ins;
+        let local = LocalNodeNames(names, router);
         let network = Network {
+            candidacies: path.start_announcer(&local, &ports),
             proxy,
             peers,
             names: DnsNames::new(server, StandInAddresses::new(AddressRange { first, count })),
-            local: LocalNodeNames(names, router),
+            local,
             settings: config.settings.clone(),
             unreported: Default::default(),
             lacks_routes: false,
+            interception: super::Interception::Unused,
             cluster_cidr,
             health_ports: Default::default(),
             listed: Some(listed),
@@ -170,6 +169,35 @@ impl DataPath {
 
     fn start_loop(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         self.loops.push(spawn(self.supervised(name, task)));
+    }
+
+    /// Starts the gateway's loops. The receiver resolves once it has listed its entries.
+    fn start_gateway(&mut self, node: Option<&Str>, ports: &PathPorts) -> oneshot::Receiver<()> {
+        let (entries, listed) = oneshot::channel();
+        self.start_loop("gateway", gateway::follow(self.gateway.clone(), ports.clone(), entries));
+        if let Some(node) = node {
+            self.start_loop("gateway-metrics", gateway::report(self.gateway.clone(), ports.clone(), node.clone()));
+        }
+        listed
+    }
+
+    /// Starts the announcer of pool addresses, which runs once this data path has taken over.
+    fn start_announcer(&mut self, local: &LocalNodeNames, ports: &PathPorts) -> watch::Sender<Candidacies> {
+        let (sender, candidacies) = watch::channel(Candidacies::new());
+        let announcer = Announcer {
+            node: local.0.first().cloned().unwrap_or_default(),
+            is_privileged: local.intercepts(),
+            candidacies,
+            client: ports.client.clone(),
+            clock: ports.clock.clone(),
+            entropy: ports.entropy.clone(),
+        };
+        let taken_over = self.pods.taken_over();
+        self.start_loop("announcer", async move {
+            taken_over.await;
+            announcer.run().await;
+        });
+        sender
     }
 
     /// Starts to watch the parts of the data path, and the routes of the host.

@@ -1,5 +1,6 @@
 //! The objects that determine the proxy's tables, as the watches have delivered them.
 
+use super::announced::AnnouncedAddresses;
 use super::exposure::OwnAddresses;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,6 +18,7 @@ pub(crate) struct Tables {
     /// The Services with `externalIPs`.
     pub(crate) external: BTreeSet<ServiceKey>,
     pub(crate) own: OwnAddresses,
+    pub(crate) announced: AnnouncedAddresses,
 }
 
 /// Returns the Service that a slice belongs to.
@@ -58,6 +60,7 @@ impl Tables {
             Object::Service(service) => {
                 let key = key_of(&stored.key);
                 self.services.insert(key.clone(), service.clone());
+                self.announced.set_service(&key, Some(service));
                 if service.spec.external_ips().is_empty() {
                     self.external.remove(&key);
                 } else {
@@ -85,6 +88,7 @@ impl Tables {
                 Object::Service(_) => {
                     let key = key_of(&last.key);
                     self.services.remove(&key);
+                    self.announced.set_service(&key, None);
                     self.external.remove(&key);
                     Some(key)
                 }

@@ -15,6 +15,7 @@
 
 #![warn(missing_docs)]
 
+pub mod arp;
 pub mod descriptors;
 pub mod dns;
 pub mod echo;

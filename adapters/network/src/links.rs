@@ -150,11 +150,15 @@ impl Netlink {
 
     /// Adds a route unless it exists. Others with that destination and metric stay, and are preferred.
     pub(crate) fn append_route(&self, route: &Route) -> io::Result<()> {
+        self.append_missing_route(route).map(drop)
+    }
+
+    /// Like [`append_route`](Self::append_route), and returns whether the route was missing.
+    pub(crate) fn append_missing_route(&self, route: &Route) -> io::Result<bool> {
         match self.change(24, CREATE | APPEND, &route.body()) {
-            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
-                Err(refused(format!("add the route to {}/{}", route.network, route.prefix), error, &[]))
-            }
-            Ok(()) | Err(_) => Ok(()),
+            Ok(()) => Ok(true),
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
+            Err(error) => Err(refused(format!("add the route to {}/{}", route.network, route.prefix), error, &[])),
         }
     }
 

@@ -105,11 +105,12 @@ pub async fn connect_within(pod: Ipv4Addr, address: SocketAddr) -> io::Result<Tc
     TcpSocket::from_std_stream(socket.into()).connect(address).await
 }
 
-/// Returns a UDP socket that is connected to a pod on this host.
+/// Returns a UDP socket that is connected to a pod on this host, or to an endpoint outside the cluster.
 pub(crate) async fn connect_udp(address: SocketAddrV4, cluster: ClusterCidr) -> io::Result<UdpSocket> {
     let socket = match cluster.contains(*address.ip()) {
         true => UdpSocket::from_std(socket_in(*address.ip(), Wanted::Udp).await?.into())?,
-        false => UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await?,
+        false if address.ip().is_loopback() => UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await?,
+        false => UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await?,
     };
     socket.connect(address).await.map(|()| socket)
 }

@@ -9,11 +9,12 @@
 //! it in `steersman_application::pod::config`, and apply it in `process/shim`.
 //!
 //! This is the only crate that may use `unsafe`. It does so for the system calls in `process::sys`,
-//! `portable` and `time_sync`, and where the shim forks or closes descriptors that it has inherited.
+//! `arp_socket`, `portable` and `time_sync`, and where the shim forks or closes descriptors that it has inherited.
 
 #![warn(missing_docs)]
 #![cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "its callers need Linux"))]
 
+mod arp_socket;
 mod csi;
 mod device_setting;
 mod directories;
@@ -30,6 +31,8 @@ mod time_sync;
 mod tree_removal;
 mod tree_size;
 
+#[doc(hidden)]
+pub use arp_socket::open_arp_socket;
 pub use csi::CsiDrivers;
 pub use device_setting::{DeviceSetting, InvalidDeviceSetting};
 pub use directories::Directories;

@@ -1,9 +1,15 @@
-//! The controller of services of type LoadBalancer. The hosts are the load balancer: it writes the
-//! addresses of the ready nodes to the status, and each host's proxy listens on those that are its
-//! own. A port of the hosts belongs to one service (`ports`). Others stay pending.
+//! The controller for LoadBalancer Services.
+//!
+//! By default, the hosts are the load balancer: the controller writes the ready nodes' addresses to the status, and each
+//! host's proxy listens on its own. A host port belongs to one Service (`ports`), and the others stay pending. If the
+//! administrator configures a `pool`, a Service gets its own address instead, which one host announces by ARP. An
+//! administrator who runs another load balancer can turn this one off.
 
+mod gateway_slices;
 mod hosts;
+mod pool;
 mod ports;
+mod requests;
 
 #[cfg(test)]
 mod tests;
@@ -12,19 +18,34 @@ use super::{Moment, Note, Outcome, Reconciler};
 use crate::client::{Part, Write};
 use crate::gateway::{ADDRESSES, SERVICE_LABEL};
 use crate::network::services::{
-    FURTHER_ADDRESSES, PENDING, annotation_problem, balancer_addresses, set_balancer_addresses,
+    ANNOUNCED, BALANCER_SETTINGS, BalancerSettings, FURTHER_ADDRESSES, PENDING, annotation_problem,
+    announced_addresses, balancer_addresses, has_ingress_points, pool_address, set_balancer_addresses, waiting,
 };
 use crate::snapshot::Snapshot;
 use hosts::{Hosts, Member};
 use ports::{Obstacle, Ports, enforces_pod_security};
+use requests::Request;
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use steersman_domain::dynamic::builtin::CLUSTER_ROLE_BINDING;
 use steersman_domain::meta::{condition, set_condition};
 use steersman_domain::network_policy::AddressSet;
 use steersman_domain::ports::Change;
-use steersman_domain::{Condition, Key, Kind, Namespace, Node, Object, Resource, Service, Stored, Str, Time};
+use steersman_domain::{
+    Condition, ConfigMap, EndpointSlice, Key, Kind, Namespace, Node, Object, Resource, Service, Stored, Str, Time,
+};
+
+const DISABLED: &str = "the built-in load balancer is turned off, and no other controller has assigned an address: \
+    check that controller, or delete the ConfigMap kube-system/steersman-load-balancer";
+
+/// The addresses that a Service gets.
+enum Assignment {
+    Nodes(Vec<IpAddr>),
+    Pool(Ipv4Addr),
+    /// The addresses are up to another controller.
+    Foreign,
+}
 
 /// The controller of services of type LoadBalancer. Stateless.
 #[derive(Clone, Copy, Debug, Default)]
@@ -48,12 +69,26 @@ impl Reconciler for LoadBalancers {
         let key = change.key();
         let mut keys = Vec::new();
         let is_relevant = match key.kind {
-            Kind::Service => [before, after].into_iter().filter_map(|s| s?.typed::<Service>()).any(|s| is_handled(s)),
+            Kind::Service => {
+                let [old, new] = [before, after].map(|stored| stored?.typed::<Service>());
+                let request = new.and_then(|service| Request::of(service));
+                if request.is_some() && request != old.and_then(|service| Request::of(service)) {
+                    keys.push(key.clone());
+                }
+                [old, new].into_iter().flatten().any(|service| is_handled(service))
+            }
+            Kind::ConfigMap if (key.namespace.as_str(), key.name.as_str()) == BALANCER_SETTINGS => {
+                keys.push(key.clone());
+                has_work(snapshot)
+            }
             Kind::Node => {
                 if annotation(after).is_some() && annotation(after) != annotation(before) {
                     keys.push(key.clone());
                 }
                 member(before) != member(after)
+            }
+            Kind::EndpointSlice => {
+                before.and_then(|stored| stored.typed::<EndpointSlice>()).is_some_and(|it| gateway_slices::is_own(it))
             }
             Kind::Namespace => is_confined(before) != is_confined(after) && has_work(snapshot),
             _ => CLUSTER_ROLE_BINDING.contains(key) && has_work(snapshot),
@@ -68,8 +103,8 @@ impl Reconciler for LoadBalancers {
 
     fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, now: Moment) -> Outcome {
         let mut outcome = Outcome::default();
-        if key.kind == Kind::Node {
-            outcome.notes.extend(snapshot.get::<Node>("", &key.name).and_then(|node| check_annotation(node)));
+        if *key != all_services() {
+            outcome.notes.extend(ignored_setting(snapshot, key));
             return outcome;
         }
         let mut services: Vec<&Arc<Service>> = snapshot.all::<Service>().filter(|s| is_handled(s)).collect();
@@ -82,11 +117,24 @@ impl Reconciler for LoadBalancers {
             .sort_by_cached_key(|s| (is_pending(s), s.ingress_addresses().is_empty(), s.metadata.creation_timestamp));
         let hosts = Hosts::of(snapshot);
         let mut ports = Ports::new(snapshot, &services, &hosts.known);
+        let settings = settings(snapshot);
+        let mut pooled = pool::assign(snapshot, &settings, &services, &hosts.known);
         for service in services {
-            report(service, decide(service, &hosts, &mut ports), now.time, &mut outcome);
+            let decision = match pooled.remove(&service.key()) {
+                _ if !settings.is_enabled => leave_to_others(service, &hosts, &ports),
+                Some(address) => ports.check_external(service).and(address).map(Assignment::Pool),
+                None => decide(service, &hosts, &mut ports),
+            };
+            report(service, decision, now.time, &mut outcome);
+            outcome.writes.extend(gateway_slices::plan(snapshot, service, !settings.is_enabled));
         }
         outcome
     }
+}
+
+fn settings(snapshot: &Snapshot) -> BalancerSettings {
+    let (namespace, name) = BALANCER_SETTINGS;
+    BalancerSettings::of(snapshot.get::<ConfigMap>(namespace, name).map(Arc::as_ref))
 }
 
 fn annotation(node: Option<&Stored>) -> Option<&Str> {
@@ -106,29 +154,64 @@ fn has_work(snapshot: &Snapshot) -> bool {
 }
 
 fn is_handled(service: &Service) -> bool {
-    service.is_balanced_by_hosts() || is_pending(service) || !service.spec.external_ips().is_empty()
+    service.is_balanced_by_hosts()
+        || is_pending(service)
+        || condition(&service.status.conditions, ANNOUNCED).is_some()
+        || !service.spec.external_ips().is_empty()
 }
 
 fn is_pending(service: &Service) -> bool {
     condition(&service.status.conditions, PENDING).is_some()
 }
 
-fn check_annotation(node: &Node) -> Option<Note> {
-    let message = annotation_problem(node)?;
-    Some(Note {
-        about: node.key(),
-        uid: node.metadata.uid.clone(),
-        is_warning: true,
-        reason: "InvalidAddress",
-        message,
-    })
+/// Returns a warning about a part of an object that this controller cannot honour.
+fn ignored_setting(snapshot: &Snapshot, key: &Key) -> Option<Note> {
+    let (reason, message) = match key.kind {
+        Kind::Node => ("InvalidAddress", annotation_problem(snapshot.get::<Node>("", &key.name)?)?),
+        Kind::ConfigMap => ("InvalidSettings", settings(snapshot).problem?),
+        Kind::Service => {
+            ("AddressIgnored", ignored_request(snapshot.get::<Service>(&key.namespace, &key.name)?, snapshot)?)
+        }
+        _ => return None,
+    };
+    let uid = snapshot.object(key)?.meta().uid.clone();
+    Some(Note { about: key.clone(), uid, is_warning: true, reason, message })
 }
 
-/// Returns the addresses of a service.
-fn decide(service: &Service, hosts: &Hosts, ports: &mut Ports<'_>) -> Result<Vec<IpAddr>, Obstacle> {
+fn ignored_request(service: &Service, snapshot: &Snapshot) -> Option<String> {
+    let request = Request::of(service)?;
+    let source = request.source;
+    let settings = settings(snapshot);
+    if settings.has_pool() {
+        let first = request.address().filter(|_| request.list.contains(','))?;
+        return Some(format!("{source} lists several addresses, but a Service only gets one IPv4 address: {first}"));
+    }
+    let is_of_node = request.address().is_some_and(|ip| Hosts::of(snapshot).known.contains_key(&IpAddr::V4(ip)));
+    if !settings.is_enabled || is_of_node {
+        return None;
+    }
+    Some(format!(
+        "{source} has no effect, because the cluster has no address pool: set addresses in the ConfigMap \
+         kube-system/steersman-load-balancer"
+    ))
+}
+
+/// Decides for a Service while this load balancer is off. Only the addresses that it assigned earlier are removed.
+fn leave_to_others(service: &Service, hosts: &Hosts, ports: &Ports<'_>) -> Result<Assignment, Obstacle> {
+    let has_node_addresses = announced_addresses(service).is_empty()
+        && balancer_addresses(service).iter().any(|address| hosts.known.contains_key(address));
+    let is_ours = has_node_addresses || pool_address(service).is_some();
+    if service.is_balanced_by_hosts() && (is_ours || !has_ingress_points(service)) {
+        return Err(Obstacle { reason: "LoadBalancerDisabled", message: DISABLED.into() });
+    }
+    ports.check_external(service).map(|()| Assignment::Foreign)
+}
+
+/// Decides for a Service that does not use the pool.
+fn decide(service: &Service, hosts: &Hosts, ports: &mut Ports<'_>) -> Result<Assignment, Obstacle> {
     ports.check_external(service)?;
     if !service.is_balanced_by_hosts() {
-        return Ok(Vec::new());
+        return Ok(Assignment::Foreign);
     }
     let addresses = if service.metadata.labels.contains_key(SERVICE_LABEL) {
         requested(service, hosts)
@@ -140,7 +223,7 @@ fn decide(service: &Service, hosts: &Hosts, ports: &mut Ports<'_>) -> Result<Vec
     } else {
         hosts.filtering.clone()
     };
-    ports.claim(service, addresses)
+    ports.claim(service, addresses).map(Assignment::Nodes)
 }
 
 /// Returns the addresses of those gateways that a service of the gateway asks for.
@@ -151,14 +234,30 @@ fn requested(service: &Service, hosts: &Hosts) -> Vec<IpAddr> {
     hosts.gateways.iter().copied().filter(|address| wanted.contains(address)).collect()
 }
 
-/// Writes the status of a service if it changes.
-fn report(service: &Service, decision: Result<Vec<IpAddr>, Obstacle>, now: Time, outcome: &mut Outcome) {
-    let mut changed = service.clone();
-    let addresses = decision.as_deref().unwrap_or_default();
-    // With a `loadBalancerClass`, the addresses are those of another implementation.
-    if service.is_balanced_by_hosts() && balancer_addresses(service) != addresses {
-        set_balancer_addresses(&mut changed, addresses);
+fn set_addresses(service: &mut Service, assignment: &Assignment, now: Time) {
+    if let Assignment::Pool(address) = *assignment
+        && pool_address(service) == Some(address)
+    {
+        return;
     }
+    service.status.conditions.retain(|condition| condition.kind != ANNOUNCED);
+    match assignment {
+        Assignment::Pool(address) => {
+            set_balancer_addresses(service, &[IpAddr::V4(*address)], "VIP");
+            service.status.conditions.push(waiting(*address, now.truncated()));
+        }
+        // With a `loadBalancerClass`, the addresses are those of another implementation.
+        Assignment::Nodes(addresses) if service.is_balanced_by_hosts() && balancer_addresses(service) != *addresses => {
+            set_balancer_addresses(service, addresses, "Proxy");
+        }
+        Assignment::Nodes(_) | Assignment::Foreign => {}
+    }
+}
+
+/// Writes the status of a service if it changes.
+fn report(service: &Service, decision: Result<Assignment, Obstacle>, now: Time, outcome: &mut Outcome) {
+    let mut changed = service.clone();
+    set_addresses(&mut changed, decision.as_ref().unwrap_or(&Assignment::Nodes(Vec::new())), now);
     let conditions = &mut changed.status.conditions;
     match &decision {
         Ok(_) => conditions.retain(|condition| condition.kind != PENDING),

@@ -22,6 +22,14 @@ pub fn advice(object: &Object) -> Vec<String> {
     {
         return Vec::from_iter(unused_mount_options(&volume.spec.extra, "spec.mountOptions"));
     }
+    if let Object::ConfigMap(map) = object
+        && map.metadata.namespace == "kube-system"
+        && map.metadata.name == "coredns-custom"
+    {
+        let message = "the cluster's DNS server does not read coredns-custom: put your names and forwarders in the \
+                       ConfigMap kube-system/steersman-dns";
+        return vec![message.to_owned()];
+    }
     let Some((path, spec)) = object.pod_spec() else { return Vec::from_iter(super::builtin::warning(object)) };
     let mut found = Vec::new();
     for (list, containers) in [("initContainers", &spec.init_containers), ("containers", &spec.containers)] {
@@ -185,6 +193,16 @@ mod tests {
             let found = advice(&Object::from_value(kind, object.clone()).expect("decodes"));
             assert_eq!(found.len(), expected, "{object}: {found:?}");
         }
+    }
+
+    #[test]
+    fn the_dns_settings_of_k3s_cause_a_warning() {
+        let of = |namespace: &str| {
+            let map = json!({"metadata": {"namespace": namespace, "name": "coredns-custom"}});
+            advice(&Object::from_value(Kind::ConfigMap, map).expect("decodes"))
+        };
+        assert!(of("kube-system")[0].contains("steersman-dns"));
+        assert!(of("shop").is_empty());
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use super::spec::{Protocol, ServiceKey};
 use parking_lot::Mutex;
 use socket2::{Domain, SockRef, Socket, Type};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::os::fd::OwnedFd;
@@ -92,11 +92,17 @@ pub(super) trait Binder: Send + Sync {
 
     /// Replaces the sockets that are used in place of new ones.
     fn inherit(&self, _sockets: Vec<OwnedFd>) {}
+
+    /// Replaces the addresses that may be bound although the host does not have them.
+    fn allow_foreign(&self, _addresses: BTreeSet<Ipv4Addr>) {}
 }
 
 /// Binds addresses through the operating system.
 #[derive(Default)]
-pub(super) struct SystemBinder(Mutex<BTreeMap<(Protocol, SocketAddr), BoundSocket>>);
+pub(super) struct SystemBinder {
+    inherited: Mutex<BTreeMap<(Protocol, SocketAddr), BoundSocket>>,
+    foreign: Mutex<BTreeSet<Ipv4Addr>>,
+}
 
 impl Binder for SystemBinder {
     fn inherit(&self, sockets: Vec<OwnedFd>) {
@@ -107,11 +113,15 @@ impl Binder for SystemBinder {
                 _ => ((Protocol::Udp, address), BoundSocket::Udp(socket.into())),
             })
         };
-        *self.0.lock() = sockets.into_iter().map(Socket::from).filter_map(entry).collect();
+        *self.inherited.lock() = sockets.into_iter().map(Socket::from).filter_map(entry).collect();
+    }
+
+    fn allow_foreign(&self, addresses: BTreeSet<Ipv4Addr>) {
+        *self.foreign.lock() = addresses;
     }
 
     fn bind(&self, protocol: Protocol, address: SocketAddr, backlog: i32) -> io::Result<BoundSocket> {
-        if let Some(inherited) = self.0.lock().remove(&(protocol, address)) {
+        if let Some(inherited) = self.inherited.lock().remove(&(protocol, address)) {
             return Ok(inherited);
         }
         let kind = if protocol == Protocol::Tcp { Type::STREAM } else { Type::DGRAM };
@@ -119,6 +129,10 @@ impl Binder for SystemBinder {
         if address.is_ipv6() {
             // Clients of IPv4 have listeners of their own, with their own claims.
             socket.set_only_v6(true)?;
+        }
+        #[cfg(target_os = "linux")]
+        if matches!(address.ip(), IpAddr::V4(ip) if self.foreign.lock().contains(&ip)) {
+            socket.set_ip_transparent_v4(true)?;
         }
         socket.set_nonblocking(true)?;
         if protocol == Protocol::Udp {

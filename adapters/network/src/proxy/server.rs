@@ -16,7 +16,7 @@ use super::targets::Target;
 use super::tunnel::Tunnel;
 use crate::router::Router;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4, UdpSocket};
 use std::os::fd::OwnedFd;
@@ -105,6 +105,12 @@ impl Proxy {
     /// are bound.
     pub fn listen(&self) {
         self.state.lock().services.listen();
+    }
+
+    /// Sets the addresses on which later specs may listen although the host does not have them. This needs root, and
+    /// packets only arrive once [`Router::intercept`] has been called for the port.
+    pub fn allow_foreign_addresses(&self, addresses: BTreeSet<Ipv4Addr>) {
+        self.shared.binder.allow_foreign(addresses);
     }
 
     /// Like [`Proxy::listen`], with the sockets of a retired proxy. Those that no Service needs are closed.

@@ -34,6 +34,11 @@ impl HostRanges {
         HostRanges { avoided, routed: BTreeMap::new() }
     }
 
+    /// Makes the next update add every route again.
+    pub(super) fn forget(&mut self) {
+        self.routed.clear();
+    }
+
     /// Brings the routes by the router's device in line with the ranges.
     pub(super) fn update(&mut self, host: &Netlink, device: u32, ranges: &Ranges) -> io::Result<()> {
         // Several agents on one host have a router each. That of a range is preferred.

@@ -8,11 +8,12 @@
 //! | anything else | the tun device `out`, from which the proxy relays it |
 //!
 //! As root, the host has a veth and routes to the router too. Its own routes, its forwarding and its firewall are
-//! never changed. The namespace belongs to a `holder`, so the kernel's part goes on without this process.
+//! never changed, except for the rules of `interception`. The namespace belongs to a `holder`, so the kernel's part goes on without this process.
 
 mod expression;
 mod holder;
 mod host_ranges;
+mod interception;
 mod mesh;
 mod request;
 mod rules;
@@ -27,6 +28,7 @@ use crate::netlink::Netlink;
 use crate::pod_sockets::{Wanted, socket_in};
 pub use holder::{Held, Holder, SOCKET};
 use host_ranges::HostRanges;
+pub use interception::InterceptedPort;
 pub use mesh::Mesh;
 use parking_lot::{Mutex, RwLock};
 pub use services::{RoutedPort, Withdrawal, load_connection_tracking};
@@ -38,7 +40,7 @@ use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::Arc;
 use steersman_domain::Protocol;
 use steersman_domain::compose::DOCKER_RESOLVER;
-use steersman_domain::container_network::{ClusterCidr, range_of};
+use steersman_domain::container_network::{ClusterCidr, is_proxied_address, range_of};
 use steersman_domain::network_policy::{AddressSet, End, Isolation, Rule, allows};
 use table::Table;
 use tokio::net::TcpListener;
@@ -91,6 +93,8 @@ struct State {
     /// The router's routes to the ranges of other hosts.
     routes: BTreeSet<Route>,
     host_ranges: HostRanges,
+    /// The loopback networks that the host sends to the router, besides the addresses of `services`.
+    served_networks: Vec<(Ipv4Addr, u8)>,
     services: BTreeMap<String, Vec<RoutedPort>>,
     withdrawn: services::Withdrawn,
     former: services::FormerAddresses,
@@ -143,6 +147,26 @@ impl State {
         let is_own = network.to_bits() >> 12 == (FIRST_SERVICES.to_bits() >> 12) + u32::from(self.block);
         let target = RouteTarget::Device(device, Some(Ipv4Addr::LOCALHOST));
         Route { network, prefix, target, table: LOCAL_TABLE, metric: if is_own { 0 } else { device } }
+    }
+
+    /// Adds the host's routes again if they are gone. The kernel drops them all when the router's device goes down, so it
+    /// is enough to check one.
+    fn restore_host_routes(&mut self) -> io::Result<()> {
+        let (Some((host, device)), Some(&(network, prefix))) = (&self.host, self.served_networks.first()) else {
+            return Ok(());
+        };
+        match host.append_missing_route(&self.loopback_route(*device, network, prefix)) {
+            Ok(true) => {}
+            // Routes can only be added once someone has brought the device up again.
+            Err(error) if error.kind() != io::ErrorKind::NetworkDown => return Err(error),
+            Ok(false) | Err(_) => return Ok(()),
+        }
+        tracing::info!("restoring the host's routes to pods and Services");
+        self.host_ranges.forget();
+        let addresses = self.services.values().filter_map(|ports| Some(*ports.first()?.address.ip()));
+        let services = addresses.filter(|address| is_proxied_address(*address)).map(|address| (address, 32));
+        let mut networks = self.served_networks.iter().copied().chain(services);
+        networks.try_for_each(|(network, prefix)| self.route_from_host(network, prefix))
     }
 
     /// Updates the router's routes to other hosts. After an error, the next call makes the changes that are left.
@@ -205,6 +229,7 @@ impl Router {
             routing,
             routes: BTreeSet::new(),
             host_ranges: HostRanges::avoiding(host_routes::overlapping(cluster_cidr)?),
+            served_networks: Vec::new(),
             services: BTreeMap::new(),
             withdrawn: BTreeMap::new(),
             former: services::FormerAddresses::default(),
@@ -240,7 +265,9 @@ impl Router {
 
     /// Leads the host's connections to a loopback network into the router, as root.
     pub fn serve_host_at(&self, network: Ipv4Addr, prefix: u8) -> io::Result<()> {
-        self.state.lock().route_from_host(network, prefix)
+        let mut state = self.state.lock();
+        state.served_networks.push((network, prefix));
+        state.route_from_host(network, prefix)
     }
 
     /// Changes the ranges, and the routes with them.
@@ -256,10 +283,12 @@ impl Router {
         state.route_host_to(&ranges)
     }
 
-    /// Leaves the addresses of these routes to the host, and takes back those of routes that have gone.
+    /// Leaves the addresses of these routes to the host, and takes back those of routes that have gone. Also restores the
+    /// host's routes to the router if they were lost.
     pub fn avoid(&self, routes: &[HostRoute]) -> io::Result<()> {
         let mut state = self.state.lock();
         state.host_ranges.avoided = routes.to_vec();
+        state.restore_host_routes()?;
         state.route_host_to(&self.ranges.read())
     }
 

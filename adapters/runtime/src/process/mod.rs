@@ -56,6 +56,7 @@ pub use oom::protect_from_oom_killer;
 pub use pid1::serve_as_first_process;
 pub use router::{hold_router, running_pods};
 pub use shim::{init, shim_main};
+pub(crate) use sys::readable::readable;
 
 /// Opens the runtime for processes, or with images the one for containers.
 ///

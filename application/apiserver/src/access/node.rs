@@ -5,7 +5,7 @@
 use crate::access::attributes::Attributes;
 use std::collections::BTreeSet;
 use steersman_application::gateway::{ENTRY_NAMESPACE, ENTRY_TYPE, METRICS};
-use steersman_application::network::services::DNS_SETTINGS;
+use steersman_application::network::services::{ANNOUNCED, DNS_SETTINGS, pool_address};
 use steersman_domain::csi::RESIZE_STATUSES;
 use steersman_domain::dynamic::DynamicKind;
 use steersman_domain::dynamic::builtin::{
@@ -295,9 +295,9 @@ pub fn check_write(node: &str, new: &Object, old: Option<&Object>) -> Result<(),
                 _ => Ok(()),
             }
         }
-        (Object::Service(new), Some(Object::Service(old))) if !only_ports_bound_changed(new, old) => {
-            Err(format!("node {node} may change only the condition {PORTS_BOUND} in the status of a service"))
-        }
+        (Object::Service(new), Some(Object::Service(old))) if !only_reports_changed(new, old) => Err(format!(
+            "node {node} may change only the conditions {PORTS_BOUND} and {ANNOUNCED} in the status of a service"
+        )),
         (Object::PersistentVolume(new), Some(Object::PersistentVolume(old)))
             if !only_finalizer_changed(node, new, old) =>
         {
@@ -324,14 +324,15 @@ fn only_expansion_changed(new: &PersistentVolumeClaim, old: &PersistentVolumeCla
         && new.metadata.annotations == old.metadata.annotations
 }
 
-/// Returns whether two versions of a service differ only in the reported port condition.
-fn only_ports_bound_changed(new: &Service, old: &Service) -> bool {
+/// Returns whether two versions of a service differ only in the conditions that nodes report. Only the controller may add
+/// or remove [`ANNOUNCED`], since hosts announce the address of every Service that has it.
+fn only_reports_changed(new: &Service, old: &Service) -> bool {
     let others = |service: &Service| {
         let mut status = service.status.clone();
-        status.conditions.retain(|condition| condition.kind != PORTS_BOUND);
+        status.conditions.retain(|condition| condition.kind != PORTS_BOUND && condition.kind != ANNOUNCED);
         status
     };
-    others(new) == others(old)
+    others(new) == others(old) && pool_address(new) == pool_address(old)
 }
 
 /// Returns whether two versions of a volume differ only in the finalizer for the directory that the
@@ -396,6 +397,19 @@ mod tests {
         let taken = json!({"loadBalancer": {"ingress": [{"ip": "10.0.0.1"}]}});
         let error = check_write("n1", &service(taken), Some(&plain)).expect_err("draws traffic");
         assert!(error.contains("PortsBound"), "{error}");
+    }
+
+    #[test]
+    fn a_node_may_update_the_announcement_of_an_address_but_not_start_one() {
+        let service = |conditions: Value| {
+            let status = json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.50"}]}, "conditions": conditions});
+            let value = json!({"metadata": {"name": "web"}, "spec": {"type": "LoadBalancer"}, "status": status});
+            Object::from_value(Kind::Service, value).expect("a service")
+        };
+        let [waiting, announced] =
+            ["False", "True"].map(|status| service(json!([{"type": ANNOUNCED, "status": status}])));
+        assert_eq!(check_write("n1", &announced, Some(&waiting)), Ok(()));
+        assert!(check_write("n1", &announced, Some(&service(json!([])))).is_err());
     }
 
     #[test]

@@ -5,6 +5,7 @@ use super::selectors::{self, Unmatched};
 use super::{check_each, check_key, target_ports};
 use crate::finding::{Finding, Severity, named};
 use crate::view::{GRACE, LONG_GRACE, View};
+use steersman_application::network::services::ANNOUNCED;
 use steersman_domain::compose::is_stopped;
 use steersman_domain::meta::condition;
 use steersman_domain::views::ingress::StoredLoadBalancer;
@@ -21,7 +22,7 @@ fn is_served_by_cluster(service: &Service) -> bool {
 }
 
 /// Returns the condition by which Steersman reports that it cannot open a port of a Service on the hosts.
-fn port_obstacle(service: &Service) -> Option<&Condition> {
+fn port_obstacle<'a>(view: &View<'_>, service: &'a Service) -> Option<&'a Condition> {
     let conditions = &service.status.conditions;
     if let Some(pending) = condition(conditions, "LoadBalancerPending")
         && pending.is_true()
@@ -29,7 +30,11 @@ fn port_obstacle(service: &Service) -> Option<&Condition> {
         return Some(pending);
     }
     // A remapped port works, although under another number.
-    condition(conditions, "PortsBound").filter(|bound| !bound.is_true() && bound.reason != "PortRemapped")
+    let unbound =
+        condition(conditions, "PortsBound").filter(|bound| !bound.is_true() && bound.reason != "PortRemapped");
+    // An election takes a few seconds.
+    let is_lasting = |report: &&Condition| !report.is_true() && view.is_older(report.last_transition_time, GRACE);
+    unbound.or(condition(conditions, ANNOUNCED).filter(is_lasting))
 }
 
 pub(super) fn check_service(view: &View<'_>, service: &Service) -> Vec<Finding> {
@@ -143,7 +148,7 @@ fn without_endpoints(view: &View<'_>, service: &Service) -> Option<Finding> {
 /// Explains a Service that should be reachable from outside the cluster, and is not.
 fn unexposed(view: &View<'_>, service: &Service) -> Option<Finding> {
     let key = service.key();
-    if let Some(obstacle) = port_obstacle(service) {
+    if let Some(obstacle) = port_obstacle(view, service) {
         // The message has the form "cause: remedy".
         let message = obstacle.message.as_str();
         let (cause, remedy) = message.rsplit_once(": ").unwrap_or((message, "choose another port"));

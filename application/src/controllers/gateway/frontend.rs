@@ -8,7 +8,7 @@ use crate::client::{DeleteOptions, Part, Write};
 use crate::controllers::fnv64;
 use crate::gateway::{ADDRESSES, ENTRY_NAMESPACE, GATEWAY_GROUP, INGRESS_SERVICE, Problem, SERVICE_LABEL, Source};
 use crate::network::node_addresses::{external_address, internal_address};
-use crate::network::services::{balancer_addresses, further_addresses};
+use crate::network::services::{BALANCER_SETTINGS, BalancerSettings, balancer_addresses, further_addresses};
 use serde_json::Value;
 use serde_json::value::RawValue;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,8 +17,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::views::gateway_api::GatewaySpec;
 use steersman_domain::{
-    IntOrString, Key, Kind, Map, Node, Object, ObjectMeta, OwnerReference, Resource as _, Service, ServicePort,
-    ServiceSpec, Str, Time, names,
+    ConfigMap, IntOrString, Key, Kind, Map, Node, Object, ObjectMeta, OwnerReference, Resource as _, Service,
+    ServicePort, ServiceSpec, Str, Time, names,
 };
 
 /// The longest value of a label.
@@ -117,7 +117,7 @@ impl<'a> View<'a> {
     }
 
     /// Adds the write that gives the Service of a Gateway these ports, and returns the Service as it is before that
-    /// write. The Service is deleted if there are no ports, or if the Gateway asks for an address that no node has.
+    /// write. The Service is deleted if there are no ports, or if the Gateway asks for an address that it cannot get.
     pub(super) fn plan_service(
         &mut self,
         gateway: &Parsed<'_, GatewaySpec>,
@@ -154,13 +154,24 @@ impl<'a> View<'a> {
 
     /// Returns the reason why a Gateway with these addresses and ports can have no Service.
     fn obstacle_to_service(&mut self, requested: &[&str], ports: &BTreeSet<u16>) -> Option<Problem> {
-        if let Some(address) = requested.iter().find(|address| !self.is_address_of_node(address)) {
-            return Some(Problem::new("AddressNotUsable", format!("{address} is not an address of a node")));
+        if let Some(address) =
+            requested.iter().find(|address| !self.is_address_of_node(address) && !self.is_in_pool(address))
+        {
+            return Some(Problem::new(
+                "AddressNotUsable",
+                format!("{address} is neither a node's address nor in the address pool"),
+            ));
         }
         if ports.is_empty() {
             return Some(Problem::new("Invalid", "no listener is valid"));
         }
         None
+    }
+
+    fn is_in_pool(&mut self, address: &str) -> bool {
+        let (namespace, name) = BALANCER_SETTINGS;
+        let settings = BalancerSettings::of(self.get::<ConfigMap>(namespace, name).map(Arc::as_ref));
+        settings.has_pool() && address.parse().is_ok_and(|address| settings.pool.contains(address))
     }
 
     fn is_address_of_node(&mut self, address: &str) -> bool {

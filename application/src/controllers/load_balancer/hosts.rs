@@ -3,7 +3,7 @@
 use crate::gateway::NO_GATEWAY;
 use crate::network::attachment::is_simulated;
 use crate::network::node_addresses::{internal_address, published_address};
-use crate::network::services::further_addresses;
+use crate::network::services::{further_addresses, serves_load_balancers};
 use crate::snapshot::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -11,8 +11,6 @@ use steersman_domain::Node;
 use steersman_domain::meta::condition;
 use steersman_domain::network_policy::POD_NETWORK;
 
-/// Label of nodes that do not answer for load balancers.
-const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 /// Maximum number of hosts of a service, so that its status stays small.
 const MAX_HOSTS: usize = 100;
 
@@ -32,13 +30,19 @@ pub(super) struct Member {
 }
 
 impl Member {
+    /// Returns the node's address, if other machines can reach the gateway there.
+    pub(super) fn gateway_address(&self) -> Option<IpAddr> {
+        let is_reachable = self.answers && self.serves_gateway && !self.is_simulated && !self.internal.is_loopback();
+        is_reachable.then_some(self.internal)
+    }
+
     pub(super) fn of(node: &Node) -> Option<Self> {
         let filters_clients = condition(&node.status.conditions, POD_NETWORK).is_some();
         Some(Member {
             address: published_address(node).filter(IpAddr::is_ipv4)?,
             internal: internal_address(node)?,
             further: further_addresses(node),
-            answers: node.is_ready() && !node.metadata.labels.contains_key(EXCLUDED),
+            answers: serves_load_balancers(node),
             filters_clients,
             serves_gateway: filters_clients && !node.metadata.labels.contains_key(NO_GATEWAY),
             is_simulated: is_simulated(node),

@@ -196,3 +196,183 @@ fn an_older_service_keeps_its_port_by_either_address_of_a_host_behind_nat() {
         assert_eq!(world.state("web"), NODE, "{address}");
     }
 }
+
+fn switch(data: Value) -> Value {
+    json!({"metadata": {"namespace": "kube-system", "name": "steersman-load-balancer"}, "data": data})
+}
+
+fn warning(world: &World, key: &Key) -> Option<String> {
+    let mut notes = LoadBalancers.reconcile(&world.cluster.snapshot, key, world.cluster.now()).notes;
+    notes.pop().map(|note| note.message)
+}
+
+#[test]
+fn a_disabled_load_balancer_leaves_the_addresses_to_another_controller() {
+    let mut world = World::new();
+    world.service("unconfined", "one", balancer(443));
+    world.service("unconfined", "two", balancer(443));
+    assert_eq!([world.state("one"), world.state("two")], [NODE, "PortInUse"]);
+    world.create(Kind::ConfigMap, switch(json!({"enabled": "false"})));
+    assert_eq!([world.state("one"), world.state("two")], ["LoadBalancerDisabled"; 2]);
+
+    for (name, address) in [("one", "192.0.2.50"), ("two", "192.0.2.51")] {
+        let mut service = serde_json::to_value(world.get(name)).unwrap();
+        service["status"]["loadBalancer"] = json!({"ingress": [{"ip": address, "ipMode": "VIP"}]});
+        world.write(&Write::Update(Object::from_value(Kind::Service, service).unwrap(), Part::Status));
+    }
+    assert_eq!([world.state("one"), world.state("two")], ["192.0.2.50", "192.0.2.51"]);
+
+    world.delete(Kind::ConfigMap, "kube-system", "steersman-load-balancer");
+    assert_eq!([world.state("one"), world.state("two")], [NODE, "PortInUse"]);
+}
+
+#[test]
+fn a_mistyped_setting_leaves_the_load_balancer_on_and_gets_a_warning() {
+    for (data, expected) in
+        [(json!({"enabled": "no"}), "is \"no\", but must be"), (json!({"enable": "false"}), "enable has no effect")]
+    {
+        let mut world = World::new();
+        world.service("unconfined", "web", balancer(80));
+        world.create(Kind::ConfigMap, switch(data));
+        assert_eq!(world.state("web"), NODE);
+        let message = warning(&world, &Key::new(Kind::ConfigMap, "kube-system", "steersman-load-balancer")).unwrap();
+        assert!(message.contains(expected), "{message}");
+    }
+}
+
+#[test]
+fn an_address_request_gets_a_warning_unless_another_controller_is_in_charge() {
+    let mut world = World::new();
+    let annotations = json!({"metallb.io/loadBalancerIPs": "192.0.2.50"});
+    let metadata = json!({"namespace": "unconfined", "name": "web", "annotations": annotations});
+    world.create(Kind::Service, json!({"metadata": metadata, "spec": balancer(80)}));
+    let key = world.get("web").key();
+    assert!(warning(&world, &key).unwrap().contains("metallb.io/loadBalancerIPs has no effect"));
+    world.create(Kind::ConfigMap, switch(json!({"enabled": "false"})));
+    assert_eq!(warning(&world, &key), None);
+}
+
+const POOL: [&str; 3] = ["192.0.2.50", "192.0.2.51", "192.0.2.52"];
+
+impl World {
+    fn with_pool() -> Self {
+        let mut world = World::new();
+        world.create(Kind::ConfigMap, switch(json!({"addresses": "192.0.2.1, 192.0.2.50-192.0.2.52"})));
+        world
+    }
+
+    fn configure(&mut self, data: Value) {
+        self.write(&Write::Update(Object::from_value(Kind::ConfigMap, switch(data)).unwrap(), Part::Main));
+    }
+
+    fn annotated(&mut self, namespace: &str, name: &str, annotations: Value, spec: Value) {
+        let metadata = json!({"namespace": namespace, "name": name, "annotations": annotations});
+        self.create(Kind::Service, json!({"metadata": metadata, "spec": spec}));
+    }
+}
+
+fn requesting(address: &str, port: u16) -> Value {
+    json!({"type": "LoadBalancer", "loadBalancerIP": address, "ports": [{"port": port}]})
+}
+
+#[test]
+fn services_on_one_port_get_their_own_addresses_until_the_pool_is_exhausted() {
+    let mut world = World::with_pool();
+    let names = ["a", "b", "c", "d"];
+    for name in names {
+        world.service("tenant", name, balancer(443));
+    }
+    assert_eq!(names.map(|name| world.state(name)), [POOL[0], POOL[1], POOL[2], "PoolExhausted"]);
+    assert_eq!(pool_address(world.get("b")), POOL[1].parse().ok());
+    world.delete(Kind::Service, "tenant", "a");
+    assert_eq!(["b", "c", "d"].map(|name| world.state(name)), [POOL[1], POOL[2], POOL[0]]);
+}
+
+#[test]
+fn a_service_gets_the_address_that_it_requests_if_the_pool_has_it() {
+    let mut world = World::with_pool();
+    world.service("tenant", "field", requesting(POOL[2], 80));
+    let dual_stack = json!({"lbipam.cilium.io/ips": "2001:db8::5, 192.0.2.51"});
+    world.annotated("tenant", "annotation", dual_stack, balancer(80));
+    world.service("tenant", "router", requesting("192.0.2.254", 80));
+    world.service("tenant", "node", requesting(NODE, 80));
+    let states = ["field", "annotation", "router", "node"].map(|name| world.state(name));
+    assert_eq!(states, [POOL[2], POOL[1], "AddressNotInPool", NODE]);
+    assert!(warning(&world, &world.get("annotation").key()).unwrap().contains("only gets one IPv4 address"));
+    assert_eq!(warning(&world, &world.get("field").key()), None);
+}
+
+#[test]
+fn services_share_an_address_only_by_agreement_and_on_different_ports() {
+    let mut world = World::with_pool();
+    let key = json!({"metallb.io/allow-shared-ip": "dns"});
+    world.annotated("unconfined", "first", key.clone(), requesting(POOL[1], 53));
+    world.service("tenant", "intruder", requesting(POOL[1], 80));
+    world.annotated("tenant", "invited", key.clone(), requesting(POOL[1], 81));
+    world.annotated("unconfined", "clash", key.clone(), requesting(POOL[1], 53));
+    world.annotated("unconfined", "automatic", key.clone(), balancer(82));
+    let mut local = requesting(POOL[1], 83);
+    local["externalTrafficPolicy"] = json!("Local");
+    world.annotated("unconfined", "local", key, local);
+    let states = ["first", "intruder", "invited", "clash", "automatic", "local"].map(|name| world.state(name));
+    assert_eq!(states, [POOL[1], "AddressInUse", POOL[1], "PortInUse", POOL[1], "AddressInUse"]);
+
+    world.service("tenant", "one", requesting(POOL[2], 80));
+    world.service("tenant", "two", requesting(POOL[2], 81));
+    assert_eq!([world.state("one"), world.state("two")], [POOL[2]; 2]);
+}
+
+#[test]
+fn the_gateway_and_compose_ports_stay_on_the_nodes_unless_they_request_an_address() {
+    let mut world = World::with_pool();
+    world.start_gateway();
+    let labels = json!({steersman_domain::compose::PROJECT_LABEL: "shop"});
+    let metadata = json!({"namespace": "unconfined", "name": "published", "labels": labels});
+    world.create(Kind::Service, json!({"metadata": metadata, "spec": balancer(8080)}));
+    world.service("tenant", "web", balancer(80));
+    let names = [INGRESS_SERVICE, "published", "web"];
+    assert_eq!(names.map(|name| world.state(name)), [NODE, NODE, POOL[0]]);
+
+    world.configure(json!({"addresses": POOL.join(","), "ingressAddress": POOL[0]}));
+    assert_eq!(names.map(|name| world.state(name)), [POOL[0], NODE, POOL[1]]);
+    for typo in [json!({"addresses": POOL.join(","), "ingressAddress": "192.0.2.99"}), json!({"adresses": POOL[0]})] {
+        let object = Object::from_value(Kind::ConfigMap, switch(typo.clone())).unwrap();
+        assert!(crate::network::services::balancer_settings_problem(&object).is_some());
+        world.configure(typo);
+        assert_eq!(names.map(|name| world.state(name)), [POOL[0], NODE, POOL[1]]);
+    }
+}
+
+#[test]
+fn addresses_survive_a_typo_in_the_settings_but_not_their_removal() {
+    let mut world = World::with_pool();
+    world.service("tenant", "web", balancer(80));
+    world.configure(json!({"addresses": "192.0.2.50-60"}));
+    assert_eq!(world.state("web"), POOL[0]);
+    world.configure(json!({"addresses": POOL[0], "autoAssign": "false"}));
+    world.service("tenant", "later", balancer(81));
+    assert_eq!([world.state("web"), world.state("later")], [POOL[0], NODE]);
+    world.configure(json!({"addresses": POOL[0], "enabled": "false"}));
+    assert_eq!(world.state("web"), "LoadBalancerDisabled");
+    world.configure(json!({"addresses": POOL[0]}));
+    world.delete(Kind::ConfigMap, "kube-system", "steersman-load-balancer");
+    assert_eq!([world.state("web"), world.state("later")], [NODE; 2]);
+    assert!(world.get("web").status.conditions.is_empty() && world.get("later").status.conditions.is_empty());
+}
+
+#[test]
+fn the_gateway_has_its_nodes_as_endpoints_while_another_load_balancer_is_in_charge() {
+    let mut world = World::new();
+    world.start_gateway();
+    let nodes = |world: &World| {
+        let slices = world.cluster.snapshot.slices_of("kube-system", INGRESS_SERVICE);
+        let endpoints = slices.inspect(|slice| assert!(slice.ports.is_empty())).flat_map(|slice| &slice.endpoints);
+        Vec::from_iter(endpoints.filter_map(|endpoint| endpoint.node_name.clone()))
+    };
+    assert!(nodes(&world).is_empty());
+    world.create(Kind::ConfigMap, switch(json!({"enabled": "false"})));
+    world.create(Kind::Node, node("b", "192.0.2.2"));
+    assert_eq!(nodes(&world), ["a", "b"]);
+    world.delete(Kind::ConfigMap, "kube-system", "steersman-load-balancer");
+    assert!(nodes(&world).is_empty());
+}

@@ -3,6 +3,7 @@
 use super::Tracer;
 use crate::gateway::entry::ServiceRef;
 use crate::gateway::{BROWSER_PORT, LISTENING};
+use crate::network::services::ANNOUNCED;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use steersman_domain::Service;
 use steersman_domain::container_network::LOW_PORT_OFFSET;
@@ -63,6 +64,9 @@ impl Tracer<'_> {
         if let Some(ports) = listening(service) {
             let ports: Vec<String> = ports.iter().map(u16::to_string).collect();
             self.step(true, "Listening", format!("{LISTENING}{}", ports.join(", ")));
+        } else if let Some(announced) = condition(conditions, ANNOUNCED).filter(|announced| announced.is_true()) {
+            // A node only announces an address on which it listens.
+            self.step(true, "Listening", announced.message.to_string());
         }
     }
 

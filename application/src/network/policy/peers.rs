@@ -191,7 +191,9 @@ impl PeerSlice {
 
     /// Returns a slice with this content in place of its own.
     pub(crate) fn written_to(&self, mut slice: EndpointSlice) -> EndpointSlice {
-        let labels = [(MANAGED_BY, MANAGER), (NAMESPACE_LABEL, &self.namespace), (QUERY_LABEL, &self.query)];
+        // MetalLB logs an error for every slice without a Service name. With its dot, this one cannot match a Service.
+        let service = (crate::snapshot::SERVICE_NAME, "policy.peers");
+        let labels = [(MANAGED_BY, MANAGER), service, (NAMESPACE_LABEL, &self.namespace), (QUERY_LABEL, &self.query)];
         let meta = slice.meta_mut();
         meta.namespace = SLICE_NAMESPACE.into();
         meta.labels = labels.into_iter().map(|(key, value)| (key, value.into())).collect::<Map<Str>>();

@@ -1,9 +1,11 @@
 //! The addresses at which hosts serve Services to other machines, of both IP versions.
 
+use serde::Deserialize;
 use serde_json::value::to_raw_value;
 use serde_json::{Value, json};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use steersman_domain::meta::condition;
+use steersman_domain::views::decode;
 use steersman_domain::{Node, Service};
 
 /// On a node: a comma-separated list of addresses on which it serves load balancers, in addition to its `InternalIP`.
@@ -52,17 +54,54 @@ pub(crate) fn annotation_problem(node: &Node) -> Option<String> {
     ))
 }
 
-/// Returns the addresses in `status.loadBalancer.ingress`.
-pub fn balancer_addresses(service: &Service) -> Vec<IpAddr> {
-    let text = service.status.extra.get("loadBalancer").unwrap_or("null");
-    let status: Value = serde_json::from_str(text).unwrap_or_default();
-    let points = status["ingress"].as_array().into_iter().flatten();
-    points.filter_map(|point| point["ip"].as_str()?.parse().ok()).collect()
+/// An entry of `status.loadBalancer.ingress`.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct IngressPoint {
+    ip: String,
+    ip_mode: String,
 }
 
-/// Replaces `status.loadBalancer.ingress`.
-pub(crate) fn set_balancer_addresses(service: &mut Service, addresses: &[IpAddr]) {
-    let points: Vec<Value> = addresses.iter().map(|ip| json!({"ip": ip.to_string(), "ipMode": "Proxy"})).collect();
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct BalancerStatus {
+    ingress: Vec<IngressPoint>,
+}
+
+fn ingress_points(service: &Service) -> Vec<IngressPoint> {
+    let text = service.status.extra.get("loadBalancer").unwrap_or("null");
+    let status: Value = serde_json::from_str(text).unwrap_or_default();
+    decode::<BalancerStatus>(&status).ingress
+}
+
+/// Returns whether a load balancer has given the Service an address or a hostname.
+pub(crate) fn has_ingress_points(service: &Service) -> bool {
+    !ingress_points(service).is_empty()
+}
+
+/// Returns the addresses in `status.loadBalancer.ingress`.
+pub fn balancer_addresses(service: &Service) -> Vec<IpAddr> {
+    ingress_points(service).iter().filter_map(|point| point.ip.parse().ok()).collect()
+}
+
+/// Returns the addresses whose packets reach the nodes with their destination unchanged (`ipMode: VIP`). Controllers such
+/// as MetalLB and kube-vip only announce an address, and rely on the nodes to serve it.
+pub fn announced_addresses(service: &Service) -> Vec<Ipv4Addr> {
+    if !service.is_load_balancer() {
+        return Vec::new();
+    }
+    let announced = ingress_points(service).into_iter().filter(|point| point.ip_mode != "Proxy");
+    announced
+        .filter_map(|point| match parse(&point.ip)? {
+            IpAddr::V4(address) => Some(address),
+            IpAddr::V6(_) => None,
+        })
+        .collect()
+}
+
+/// Replaces `status.loadBalancer.ingress`. `mode` is the `ipMode` of each entry.
+pub(crate) fn set_balancer_addresses(service: &mut Service, addresses: &[IpAddr], mode: &str) {
+    let points: Vec<Value> = addresses.iter().map(|ip| json!({"ip": ip.to_string(), "ipMode": mode})).collect();
     match to_raw_value(&json!({"ingress": points})) {
         Ok(status) if !addresses.is_empty() => service.status.extra.insert("loadBalancer", status),
         _ => service.status.extra.remove("loadBalancer"),
@@ -80,6 +119,18 @@ mod tests {
 
     fn node(list: &str) -> Node {
         serde_json::from_value(json!({"metadata": {"annotations": {FURTHER_ADDRESSES: list}}})).unwrap()
+    }
+
+    #[test]
+    fn only_lan_addresses_that_are_not_proxied_count_as_announced() {
+        let ingress = json!([{"ip": "192.0.2.50"}, {"ip": "192.0.2.51", "ipMode": "VIP"}, {"ip": "192.0.2.52", "ipMode": "Proxy"},
+            {"ip": "127.64.0.1"}, {"ip": "0.0.0.0"}, {"ip": "2001:db8::5"}, {"hostname": "lb.example"}]);
+        let announced = |kind: &str| {
+            let service = json!({"spec": {"type": kind}, "status": {"loadBalancer": {"ingress": ingress}}});
+            announced_addresses(&serde_json::from_value(service).unwrap())
+        };
+        assert_eq!(announced("LoadBalancer"), [Ipv4Addr::new(192, 0, 2, 50), Ipv4Addr::new(192, 0, 2, 51)]);
+        assert!(announced("ClusterIP").is_empty());
     }
 
     #[test]

@@ -1,10 +1,17 @@
 //! The rules for Services that servers and hosts share: their addresses on the hosts, their size, and their DNS.
 
 mod addresses;
+mod announcement;
+mod balancer_settings;
+pub mod election;
 mod size;
 
-pub use addresses::{FURTHER_ADDRESSES, balancer_addresses, further_addresses, yields_to_gateway};
-pub(crate) use addresses::{PENDING, PORT_OF_GATEWAY, annotation_problem, set_balancer_addresses};
+pub use addresses::{FURTHER_ADDRESSES, announced_addresses, balancer_addresses, further_addresses, yields_to_gateway};
+pub(crate) use addresses::{PENDING, PORT_OF_GATEWAY, annotation_problem, has_ingress_points, set_balancer_addresses};
+pub(crate) use announcement::waiting;
+pub use announcement::{ANNOUNCED, Standing, announcement_report, pool_address, serves_load_balancers};
+pub use balancer_settings::balancer_settings_problem;
+pub(crate) use balancer_settings::{BALANCER_SETTINGS, BalancerSettings};
 pub use size::endpoint_limit;
 
 /// The namespace and the name of the ConfigMap with own names and forwarders, which the DNS server of each host follows.

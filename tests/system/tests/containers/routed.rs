@@ -1,7 +1,9 @@
 //! The routed network, on hosts that are network namespaces.
 
 mod addresses;
+mod announced;
 mod outside;
+mod pool;
 
 use crate::network::{check_cluster_network, check_egress, pod_ip, server, service};
 use crate::{TIMEOUT, apply, catalog, get_until, has, pod, shell, shell_until, start};

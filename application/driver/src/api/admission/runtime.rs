@@ -6,6 +6,7 @@
 //! given to its functions (see `ApiBuilder::function_images`).
 
 use crate::api::Api;
+use steersman_application::network::services::balancer_settings_problem;
 use steersman_domain::validate::{advice, deprecations, tolerated_in};
 use steersman_domain::{Container, Object, PodSpec, Shared, Str};
 
@@ -52,6 +53,7 @@ impl Api {
     fn lint(&self, object: &Object) -> Vec<String> {
         let mut warnings = advice(object);
         warnings.extend(deprecations(self.kubernetes_version(), object));
+        warnings.extend(balancer_settings_problem(object));
         if let Some((path, spec)) = object.pod_spec() {
             let class = &spec.runtime_class_name;
             let runtime = if class.is_empty() { self.runtime_of(spec) } else { class.clone() };

@@ -27,7 +27,7 @@ fn request(hosts: &Hosts, address: &str) -> String {
 }
 
 #[track_caller]
-fn responds(hosts: &Hosts, address: &str, holds: impl Fn(&str) -> bool) {
+pub(super) fn responds(hosts: &Hosts, address: &str, holds: impl Fn(&str) -> bool) {
     eventually(TIMEOUT, address, || {
         let response = request(hosts, address);
         if holds(&response) { Ok(()) } else { Err(response) }
