@@ -19,6 +19,7 @@ use super::manifest::{Config, MAX_DOCUMENT_BYTES, Manifest, RunConfig};
 use crate::process::LogArchive;
 use crate::process::helper::{Helper, HelperError, HelperTask};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read as _};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
@@ -47,6 +48,9 @@ pub(super) struct Record {
     pub(super) manifest: Manifest,
     #[serde(default)]
     pub(super) origin: ImageOrigin,
+    /// For a sent image, the bytes by which an unpacked layer exceeds its archive, by digest.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) overhead: BTreeMap<String, u64>,
 }
 
 impl Record {
@@ -60,7 +64,12 @@ impl Record {
         let size_bytes = manifest.layers.iter().fold(0_u64, |sum, layer| sum.saturating_add(layer.size));
         let name = reference.to_string().into();
         let id = manifest.config.digest.as_str().into();
-        Record { image: Image { name, id, digest: digest.into(), size_bytes, is_loaded }, manifest, origin }
+        Record {
+            image: Image { name, id, digest: digest.into(), size_bytes, is_loaded },
+            manifest,
+            origin,
+            overhead: BTreeMap::new(),
+        }
     }
 }
 
@@ -251,6 +260,11 @@ impl Disk {
 
     /// Unpacks a blob, unless the layer is present.
     pub(super) fn unpack(&self, digest: &str, diff_id: &str) -> Result<(), ImageError> {
+        self.unpack_within(digest, diff_id, None)
+    }
+
+    /// Like [`Disk::unpack`], but fails as soon as the layer needs more than `max_bytes`.
+    pub(super) fn unpack_within(&self, digest: &str, diff_id: &str, max_bytes: Option<u64>) -> Result<(), ImageError> {
         if self.has_layer(diff_id) {
             return Ok(());
         }
@@ -259,7 +273,7 @@ impl Disk {
             _ => self.failed(error),
         })?;
         let scratch = self.scratch();
-        let unpacked = self.unpack_to(&scratch, blob, diff_id).map_err(|error| match error {
+        let unpacked = self.unpack_to(&scratch, blob, diff_id, max_bytes).map_err(|error| match error {
             HelperError::Invalid(reason) => ImageError::Invalid(format!("invalid layer {digest}: {reason}")),
             HelperError::NoSpace(reason) => ImageError::NoSpace(format!("cannot unpack layer {digest}: {reason}")),
             HelperError::Failed(reason) => ImageError::Unavailable(format!("cannot unpack layer {digest}: {reason}")),
@@ -270,11 +284,17 @@ impl Disk {
         installed
     }
 
-    fn unpack_to(&self, directory: &Path, blob: File, diff_id: &str) -> Result<(), HelperError> {
+    fn unpack_to(
+        &self,
+        directory: &Path,
+        blob: File,
+        diff_id: &str,
+        max_bytes: Option<u64>,
+    ) -> Result<(), HelperError> {
         let into = directory.join(LAYER_CONTENT);
         fs::create_dir_all(&into)?;
         fs::set_permissions(&into, fs::Permissions::from_mode(0o755))?;
-        self.helper.run(&HelperTask::Unpack { into, diff_id: diff_id.to_owned() }, Some(blob))?;
+        self.helper.run(&HelperTask::Unpack { into, diff_id: diff_id.to_owned(), max_bytes }, Some(blob))?;
         fs::write(directory.join(OWNERS), self.helper.ids().to_string())?;
         Ok(fs::write(directory.join(BOOT), &self.boot_id)?)
     }

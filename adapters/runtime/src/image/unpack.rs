@@ -23,7 +23,7 @@ const RESERVED_BYTES: u64 = 64 << 20;
 /// Bytes that may be written between two checks of the free space.
 const CHECK_INTERVAL_BYTES: u64 = 8 << 20;
 /// Space that an entry takes beside its content.
-const ENTRY_BYTES: u64 = 4096;
+pub(super) const ENTRY_BYTES: u64 = 4096;
 /// Symbolic links that are followed in one path, as in Linux.
 const MAX_LINKS: usize = 40;
 
@@ -49,15 +49,22 @@ pub(super) fn check_space(directory: &Path, bytes: u64) -> io::Result<()> {
     Err(io::Error::new(io::ErrorKind::StorageFull, message))
 }
 
-/// Makes a directory the root of this process, and unpacks a layer there.
-pub(crate) fn unpack(blob: impl Read, into: &Path, diff_id: &str, is_in_user_namespace: bool) -> io::Result<()> {
+/// Makes a directory the root of this process, and unpacks a layer there. It stops once the layer needs more than
+/// `max_bytes`.
+pub(crate) fn unpack(
+    blob: impl Read,
+    into: &Path,
+    diff_id: &str,
+    max_bytes: Option<u64>,
+    is_in_user_namespace: bool,
+) -> io::Result<()> {
     let implied_list = File::create(into.with_file_name(IMPLIED_LIST))?;
     let early_list = File::create(into.with_file_name(EARLY_LIST))?;
     rustix::process::chroot(into)?;
     std::env::set_current_dir("/")?;
     rustix::process::umask(Mode::from_raw_mode(0o022));
     let mut content = BufReader::with_capacity(BUFFER_BYTES, Hashed::new(decompress(blob)?));
-    let mut layer = Layer { is_in_user_namespace, ..Layer::default() };
+    let mut layer = Layer { is_in_user_namespace, bytes_left: max_bytes, ..Layer::default() };
     for_each_entry(&mut content, |entry| layer.add(entry))?;
     // The digest covers the padding after the last entry, too.
     io::copy(&mut content, &mut io::sink())?;
@@ -81,6 +88,7 @@ fn write_list(mut file: File, paths: &BTreeSet<PathBuf>) -> io::Result<()> {
 struct Layer {
     is_in_user_namespace: bool,
     unchecked_bytes: u64,
+    bytes_left: Option<u64>,
     /// Set last, since new entries change them.
     directory_times: Vec<(PathBuf, Timespec)>,
     /// The directory of the last entry, which is known to exist: as it was named, and without links.
@@ -154,6 +162,14 @@ impl Layer {
     }
 
     fn reserve(&mut self, bytes: u64) -> io::Result<()> {
+        if let Some(left) = &mut self.bytes_left {
+            *left = left.checked_sub(bytes.max(ENTRY_BYTES)).ok_or_else(|| {
+                invalid(
+                    "the unpacked layer exceeds the namespace's image quota, in which each file and directory counts as at \
+                     least 4 KiB",
+                )
+            })?;
+        }
         self.unchecked_bytes = self.unchecked_bytes.saturating_add(bytes).saturating_add(ENTRY_BYTES);
         if self.unchecked_bytes >= CHECK_INTERVAL_BYTES {
             check_space(Path::new("/"), bytes)?;

@@ -2,15 +2,19 @@
 //!
 //! A blob waits in `uploads/NAMESPACE/DIGEST-SIZE` until its image is complete. The file reserves its size in the quota
 //! from the start. It enters the blobs that all images share only after its digest has been verified.
+//!
+//! A layer with many small files takes more space unpacked than as an archive. That overhead counts too, but is only known
+//! once the image is complete.
 
 use super::collection::{MAX_PARTIAL_AGE, make_room, sweep, with_obstacle};
 use super::compression::BUFFER_BYTES;
 use super::copies::{describe, record_of};
 use super::digest::Hashed;
-use super::disk::{BLOBS, Disk, NAMES, Record, file_name};
+use super::disk::{BLOBS, Disk, LAYER_CONTENT, LAYERS, NAMES, Record, file_name};
 use super::lock::FileLock;
-use super::unpack::check_space;
-use std::collections::BTreeSet;
+use super::unpack::{ENTRY_BYTES, check_space};
+use crate::tree_size;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufReader};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _};
@@ -21,6 +25,8 @@ use steersman_domain::sent_images::{MissingBlob, UploadError, owner};
 use steersman_domain::{ImageReference, is_digest};
 
 const UPLOADS: &str = "uploads";
+/// The quota with which each namespace last began an upload.
+const QUOTAS: &str = "upload-quotas";
 /// Maximum number of unfinished blobs of a namespace, since a tiny one takes no quota: four images with the most layers.
 const MAX_WAITING_BLOBS: usize = 1028;
 /// Maximum number of names of a namespace. A further name takes no quota, but every list has it.
@@ -61,6 +67,55 @@ impl<'a> Waiting<'a> {
         blobs.filter(|blob| self.disk.path(BLOBS, &blob.digest).exists()).map(|blob| entry_name(&blob)).collect()
     }
 
+    /// Returns the overhead of the namespace's layers, by digest.
+    fn overhead(&self) -> Result<BTreeMap<String, u64>, ImageError> {
+        Ok(self.records()?.into_iter().flat_map(|record| record.overhead).collect())
+    }
+
+    fn quota_file(&self) -> PathBuf {
+        self.disk.root.join(QUOTAS).join(self.namespace)
+    }
+
+    fn remember_quota(&self, quota: u64) -> Result<(), ImageError> {
+        let created = fs::create_dir_all(self.disk.root.join(QUOTAS));
+        created.and_then(|()| fs::write(self.quota_file(), quota.to_string())).map_err(|error| self.disk.failed(error))
+    }
+
+    /// Unpacks an image's layers within the quota, and returns their overhead. `before` and `after` are the namespace's
+    /// blobs without and with the image.
+    fn unpack(
+        &self,
+        record: &Record,
+        before: &BTreeSet<String>,
+        after: &BTreeSet<String>,
+    ) -> Result<BTreeMap<String, u64>, UploadError> {
+        // The file is missing if an earlier release began the upload.
+        let quota = fs::read_to_string(self.quota_file()).ok().and_then(|text| text.parse().ok()).unwrap_or(u64::MAX);
+        let known = self.overhead()?;
+        let used = total_size(before) + known.values().sum::<u64>();
+        let mut needed = total_size(after - before);
+        let mut overhead = BTreeMap::new();
+        for layer in &record.manifest.layers {
+            let digest = &layer.digest;
+            if before.iter().any(|entry| entry.starts_with(file_name(digest))) || overhead.contains_key(digest) {
+                self.disk.unpack(digest, digest)?;
+                overhead.extend(known.get(digest).map(|bytes| (digest.clone(), *bytes)));
+                continue;
+            }
+            let left = quota.saturating_sub(used + needed);
+            self.disk.unpack_within(digest, digest, Some(left.saturating_add(layer.size)))?;
+            let content = self.disk.path(LAYERS, digest).join(LAYER_CONTENT);
+            let size = tree_size::measure(&content, None, Some(&self.disk.helper));
+            let bytes = size.bytes.max(size.inodes * ENTRY_BYTES).saturating_sub(layer.size);
+            needed += bytes;
+            if bytes > left {
+                return Err(UploadError::Quota { needed, used, quota });
+            }
+            overhead.insert(digest.clone(), bytes);
+        }
+        Ok(overhead)
+    }
+
     fn entries(&self) -> Result<BTreeSet<String>, ImageError> {
         let entries = fs::read_dir(&self.directory).map_err(|error| self.disk.failed(error))?;
         Ok(entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned()).collect())
@@ -70,7 +125,7 @@ impl<'a> Waiting<'a> {
     fn check_quota(&self, owned: &BTreeSet<String>, wanted: &BTreeSet<String>, quota: u64) -> Result<(), UploadError> {
         let others = &self.entries()? - wanted;
         let needed = total_size(wanted);
-        let used = total_size(owned | &others);
+        let used = total_size(owned | &others).saturating_add(self.overhead()?.values().sum());
         if needed > 0 && used.saturating_add(needed) > quota {
             return Err(UploadError::Quota { needed, used, quota });
         }
@@ -139,6 +194,7 @@ pub(super) fn begin(
         }
         waiting.check_quota(&owned, &wanted, quota)?;
     }
+    waiting.remember_quota(quota)?;
     // A layer is stored as it was sent, and once more unpacked.
     let space = total_size(&wanted).saturating_mul(2);
     if check_space(&disk.root, space).is_err() {
@@ -205,7 +261,7 @@ pub(super) fn finish(disk: &Disk, image: &HeldImage) -> Result<(), UploadError> 
 }
 
 fn add(disk: &Disk, image: &HeldImage) -> Result<(), UploadError> {
-    let record = record_of(image)?;
+    let mut record = record_of(image)?;
     let name = record.image.name.parse::<ImageReference>().map_err(|error| UploadError::Refused(error.to_string()))?;
     let waiting = Waiting::lock(disk, owner(&name).unwrap_or_default())?;
     let _protected = disk.protect()?;
@@ -219,7 +275,8 @@ fn add(disk: &Disk, image: &HeldImage) -> Result<(), UploadError> {
         }
         Some(_) | None => {}
     }
-    let mut owned = waiting.owned()?;
+    let before = waiting.owned()?;
+    let mut owned = before.clone();
     for blob in &image.blobs {
         if owned.insert(entry_name(blob)?) {
             waiting.accept(blob)?;
@@ -232,7 +289,7 @@ fn add(disk: &Disk, image: &HeldImage) -> Result<(), UploadError> {
         let reason = format!("the image configuration expects layer {diff_id}, but {} was sent", layer.digest);
         return Err(UploadError::Refused(reason));
     }
-    disk.unpack_all(&record.manifest)?;
+    record.overhead = waiting.unpack(&record, &before, &owned)?;
     disk.put_record(&record)?;
     // No registry has the image, so it must outlast a crash. The unpacked layers can be made again.
     for path in [disk.root.join(BLOBS), disk.record_path(&record.image.name), disk.root.join(NAMES)] {

@@ -15,7 +15,12 @@ use std::process::{Command, Stdio};
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum HelperTask {
     /// Unpacks the layer on standard input.
-    Unpack { into: PathBuf, diff_id: String },
+    Unpack {
+        into: PathBuf,
+        diff_id: String,
+        #[serde(default)]
+        max_bytes: Option<u64>,
+    },
     /// Removes a directory tree.
     Remove(PathBuf),
     /// Returns the size of a directory tree.

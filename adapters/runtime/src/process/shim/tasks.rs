@@ -25,15 +25,18 @@ fn perform(task: HelperTask) -> Result<Option<TreeSize>, HelperError> {
     IdMap::detect().enter()?;
     let done = match task {
         HelperTask::Measure(path) => return Ok(Some(tree_size::of_tree(&path, None).0)),
-        HelperTask::Unpack { into, diff_id } => unpack(io::stdin().lock(), &into, &diff_id, is_in_user_namespace())
-            .map_err(|error| match error.kind() {
+        HelperTask::Unpack { into, diff_id, max_bytes } => {
+            unpack(io::stdin().lock(), &into, &diff_id, max_bytes, is_in_user_namespace()).map_err(|error| match error
+                .kind()
+            {
                 io::ErrorKind::StorageFull
                 | io::ErrorKind::QuotaExceeded
                 | io::ErrorKind::ReadOnlyFilesystem
                 | io::ErrorKind::PermissionDenied
                 | io::ErrorKind::Unsupported => error.into(),
                 _ => HelperError::Invalid(error.to_string()),
-            }),
+            })
+        }
         HelperTask::Remove(path) => Ok(remove_tree(&path)?),
         HelperTask::SetGroup { path, group, is_writable } => Ok(fs_group::apply(&path, group, is_writable)?),
         HelperTask::SetUser { path, user } => Ok(std::os::unix::fs::lchown(path, Some(user), None)?),

@@ -94,3 +94,22 @@ async fn an_unfinished_upload_takes_quota_until_it_counts_as_abandoned() {
     store.collect_garbage().await.unwrap();
     assert_eq!(waiting().count(), 0);
 }
+
+#[tokio::test]
+async fn unpacked_files_and_their_directories_count_towards_the_quota() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path(), |_| {});
+    // Each file implies 20 directories, which take 80 KiB.
+    let nested = |files: u32| {
+        let add = |layer: Layer, number| layer.file(&format!("{number}/{}file", "d/".repeat(19)), "");
+        Image::default().with((0..files).fold(Layer::new(), add))
+    };
+    has(&send(&store, "shop", &nested(50)).await.unwrap_err().to_string(), "exceeds the namespace's image quota");
+    assert!(store.list().await.unwrap().is_empty());
+
+    send(&store, "shop", &nested(8)).await.unwrap();
+    let half = [ImageBlob::new(&digest(b"half"), QUOTA / 2)];
+    assert!(
+        matches!(store.begin("shop", &half, QUOTA).await, Err(UploadError::Quota { used, .. }) if used > QUOTA / 2)
+    );
+}
