@@ -18,7 +18,7 @@ pub(super) fn of_pod(pod: &Path, helper: Option<&Helper>) -> DiskUsage {
     for container in entries(&pod.join(layout::CONTAINERS)) {
         let roots = entries(&container.path()).map(|attempt| attempt.path().join(layout::ROOT));
         let kept = entries(&layout::kept_dir(pod).join(container.file_name())).map(|image| image.path());
-        let roots = roots.chain(kept).map(|root| root.join(layout::CHANGES));
+        let roots = roots.chain(kept).flat_map(|root| [layout::CHANGES, layout::DECLARED].map(|part| root.join(part)));
         let roots = roots.chain([pod.join(layout::WORK).join(container.file_name())]);
         usage.roots.push((name(&container), roots.map(|root| measure(&root, None)).sum()));
         usage.logs.push((name(&container), measure(&container.path(), Some(layout::ROOT))));

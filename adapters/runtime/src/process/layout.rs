@@ -52,6 +52,8 @@ pub(super) const MNT: &str = "mnt";
 pub(super) const KEPT: &str = "kept";
 /// The upper directory of an overlay.
 pub(super) const CHANGES: &str = "changes";
+/// Beside it, the directories for the `VOLUME` entries of the image.
+pub(super) const DECLARED: &str = "declared";
 
 /// Returns the directory of the files that the containers of a pod keep.
 pub(super) fn kept_dir(pod: &Path) -> PathBuf {

@@ -1,6 +1,6 @@
-//! Volumes of the type `image`.
+//! Volumes of the type `image`, and the volumes that an image declares.
 
-use crate::catalog::registry;
+use crate::catalog::{busybox, registry};
 use crate::image::{Image, Layer};
 use crate::{apply, cluster, has, pod, shell, start, try_shell, waiting_message};
 use serde_json::{Value, json};
@@ -47,4 +47,17 @@ fn images_are_mounted_read_only_and_outlive_their_names() {
     let output = remove.output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     assert_eq!(shell(&k, "holder", "cat /data/word"), "held");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_volume_that_the_image_declares_exists_and_can_hold_an_overlay() {
+    let (_up, k) = cluster();
+    let layer = Layer::new().directory("owned", 0o700, 70).file("filled/file", "kept");
+    let volumes = json!({"Volumes": {"/missing": {}, "/owned": {}, "/filled": {}}});
+    let image = registry().push("declared:1", &busybox().with(layer).running(volumes));
+    start(&k, &[pod("nested", json!({}), json!({"image": image, "securityContext": {"privileged": true}}))]);
+    assert_eq!(shell(&k, "nested", "echo $(stat -c '%u %a' /missing /owned) $(cat /filled/file)"), "0 755 70 700 kept");
+    let mount = "mount -t overlay -o lowerdir=/filled,upperdir=upper,workdir=work overlay root";
+    assert_eq!(shell(&k, "nested", &format!("cd /missing; mkdir upper work root; {mount}; cat root/file")), "kept");
 }

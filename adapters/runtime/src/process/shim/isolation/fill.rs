@@ -46,6 +46,11 @@ pub(super) fn fill(in_image: &OwnedFd, volume: &OwnedFd) -> io::Result<()> {
     Ok(rustix::fs::unlinkat(&volume, MARKER, AtFlags::empty())?)
 }
 
+/// Returns whether a directory has no files. It may be opened with `O_PATH`.
+pub(super) fn is_empty(directory: &OwnedFd) -> io::Result<bool> {
+    Ok(!has_files(&open_directory(directory, c".")?)?)
+}
+
 fn open_directory(parent: impl AsFd, name: &CStr) -> rustix::io::Result<OwnedFd> {
     rustix::fs::openat(parent, name, OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())
 }

@@ -19,7 +19,7 @@ use std::fmt::Display;
 use std::fs;
 use std::io;
 use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use steersman_domain::ports::MountPropagation;
 
 /// The file beside kept changes which says that the implied directories have their attributes.
@@ -58,16 +58,12 @@ pub(super) fn enter(plan: &RootPlan<'_>) -> Result<(), Failure> {
         }
     }
     fill_volumes(&root, launch)?;
+    let declared = declared_volumes(&root, plan)?;
     step("/proc", kernel_mounts::proc(&root, image.is_privileged, plan.has_own_pids))?;
     step("/sys", kernel_mounts::sys(&root, image.is_privileged))?;
     step("/dev", kernel_mounts::dev(&root, image.is_privileged, plan.shared_memory))?;
-    for path in image.volumes.iter().filter(|_| launch.read_only_root) {
-        // A volume that the image declares gets a mount of its own, so that it stays writable in a read-only root.
-        let kept = root.ensure(path, true).map_err(io::Error::from);
-        step(
-            path.display(),
-            kept.and_then(|dir| tree::attach_to(tree::copy(&dir, "", MountAttrFlags::empty())?, dir)),
-        )?;
+    for (path, volume) in declared {
+        step(path.display(), root.attach(volume, path))?;
     }
     let mut read_only = volumes(&root, plan, bidirectional)?;
     // Devices come after the volumes. Charts often mount the same path as a `hostPath`, which allows no device.
@@ -104,6 +100,44 @@ fn fill_volumes(root: &Tree, launch: &Launch) -> Result<(), Failure> {
         })?;
     }
     Ok(())
+}
+
+/// Returns a mount for each `VOLUME` of the image that the pod does not mount itself, parents first.
+///
+/// An empty or missing one gets a new host directory, as in containerd. That can hold another overlay, which Docker in
+/// Docker needs. One with files stays in the overlay, so that a start never waits for a copy. All of them stay writable in
+/// a read-only root.
+fn declared_volumes<'a>(root: &Tree, plan: &RootPlan<'a>) -> Result<BTreeMap<&'a Path, OwnedFd>, Failure> {
+    let attributes = if plan.image.is_privileged { MountAttrFlags::empty() } else { MountAttrFlags::MOUNT_ATTR_NODEV };
+    let mut mounts = BTreeMap::new();
+    for (number, path) in plan.image.volumes.iter().enumerate() {
+        // Such paths have their own mounts, and images that declare them expect the host's.
+        let is_special = ["/dev", "/proc", "/sys"].iter().any(|special| path.starts_with(special));
+        if is_special || path.parent().is_none() || path.components().any(|part| part == Component::ParentDir) {
+            continue;
+        }
+        let Ok(in_image) = root.ensure(path, true) else { continue };
+        if !tree::is_directory(&in_image).unwrap_or(false) {
+            continue;
+        }
+        let source = if plan.image.kept.is_none() && step(path.display(), fill::is_empty(&in_image))? {
+            filled_directory(&plan.directory.join(layout::DECLARED).join(number.to_string()), &in_image)
+        } else if plan.launch.read_only_root {
+            Ok(in_image)
+        } else {
+            continue;
+        };
+        let mount = source.and_then(|source| tree::copy(source, "", attributes));
+        mounts.insert(path.as_path(), step(path.display(), mount)?);
+    }
+    Ok(mounts)
+}
+
+/// Creates a directory with the owner and mode of one in the image.
+fn filled_directory(path: &Path, in_image: &OwnedFd) -> io::Result<OwnedFd> {
+    fs::create_dir_all(path)?;
+    let directory = fs::File::open(path)?.into();
+    fill::fill(in_image, &directory).map(|()| directory)
 }
 
 /// Returns copies of the volumes whose mounts reach the host, by their targets. Call it before [`stop_propagation`],
