@@ -1,8 +1,9 @@
-//! A client for unary gRPC calls, each on a connection of its own. Source: gRPC over HTTP/2.
+//! A client for unary and server-streaming gRPC calls, each on a connection of its own. Source: gRPC over HTTP/2.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, Request, header};
 use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -10,6 +11,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 const PREFIX_BYTES: usize = 5;
 /// Maximum size of a response, in bytes. Those of probes and of CSI drivers are far smaller.
 const MAX_RESPONSE_BYTES: usize = 64 << 10;
+/// Maximum size of one message in a stream. This is gRPC's default.
+const MAX_STREAMED_BYTES: usize = 4 << 20;
 
 /// A failed call.
 #[derive(Debug, thiserror::Error)]
@@ -45,6 +48,70 @@ pub async fn call<S>(stream: S, uri: &str, message: &[u8]) -> Result<Bytes, Grpc
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
+    let read = |body| async {
+        let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await.map_err(failed)?;
+        if let Some(trailers) = body.trailers() {
+            check_status(trailers)?;
+        }
+        unframed(&body.to_bytes())
+    };
+    exchange(stream, uri, message, read).await
+}
+
+/// Like [`call`], but passes each message of the response to `receive`, until the server ends the stream.
+///
+/// # Errors
+/// See [`GrpcError`].
+pub async fn call_streaming<S>(
+    stream: S,
+    uri: &str,
+    message: &[u8],
+    mut receive: impl FnMut(Bytes) -> Result<(), GrpcError>,
+) -> Result<(), GrpcError>
+where
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+{
+    let read = |mut body: Incoming| async move {
+        let mut buffer = BytesMut::new();
+        while let Some(frame) = body.frame().await {
+            let frame = frame.map_err(failed)?;
+            if let Some(trailers) = frame.trailers_ref() {
+                check_status(trailers)?;
+            }
+            buffer.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
+            while let Some(message) = take_message(&mut buffer)? {
+                receive(message)?;
+            }
+        }
+        Ok(())
+    };
+    exchange(stream, uri, message, read).await
+}
+
+/// Removes the first message from a buffer, once it is complete.
+fn take_message(buffer: &mut BytesMut) -> Result<Option<Bytes>, GrpcError> {
+    let Some([_, length @ ..]) = buffer.first_chunk::<PREFIX_BYTES>() else { return Ok(None) };
+    let length = u32::from_be_bytes(*length) as usize;
+    if length > MAX_STREAMED_BYTES {
+        return Err(failed("a message in the response exceeds 4 MiB"));
+    }
+    if buffer.len() < PREFIX_BYTES + length {
+        return Ok(None);
+    }
+    unframed(&buffer.split_to(PREFIX_BYTES + length).freeze()).map(Some)
+}
+
+/// Sends a request, and passes the body of a successful response to `read`.
+async fn exchange<S, T, F>(
+    stream: S,
+    uri: &str,
+    message: &[u8],
+    read: impl FnOnce(Incoming) -> F,
+) -> Result<T, GrpcError>
+where
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    F: Future<Output = Result<T, GrpcError>>,
+{
     let handshake = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await;
     let (mut sender, connection) = handshake.map_err(GrpcError::Handshake)?;
     let request = Request::post(uri)
@@ -60,11 +127,7 @@ where
             return Err(failed(format!("HTTP status {}", head.status.as_u16())));
         }
         check_status(&head.headers)?;
-        let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await.map_err(failed)?;
-        if let Some(trailers) = body.trailers() {
-            check_status(trailers)?;
-        }
-        unframed(&body.to_bytes())
+        read(body).await
     };
     tokio::select! {
         biased;
@@ -104,6 +167,18 @@ fn check_status(headers: &HeaderMap) -> Result<(), GrpcError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_stream_is_split_into_messages_wherever_its_chunks_end() {
+        let mut buffer = BytesMut::new();
+        let mut messages = Vec::new();
+        for byte in [framed(b"ab"), framed(b""), framed(b"c")].concat() {
+            buffer.extend([byte]);
+            messages.extend(take_message(&mut buffer).unwrap());
+        }
+        assert_eq!(messages, ["ab", "", "c"]);
+        assert!(take_message(&mut BytesMut::from(&[0, 1, 0, 0, 0][..])).is_err());
+    }
 
     #[test]
     fn a_response_is_exactly_one_uncompressed_message() {

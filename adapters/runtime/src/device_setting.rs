@@ -85,7 +85,7 @@ impl FromStr for DeviceSetting {
     }
 }
 
-fn check_name(name: &str) -> Result<(), InvalidDeviceSetting> {
+pub(crate) fn check_name(name: &str) -> Result<(), InvalidDeviceSetting> {
     if name.contains('/') && !name.contains("kubernetes.io/") && names::qualified_name(name).is_ok() {
         return Ok(());
     }

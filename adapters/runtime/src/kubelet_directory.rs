@@ -1,6 +1,7 @@
-//! The directory in which a node meets its CSI drivers, which know it as `/var/lib/kubelet`.
+//! The directory in which a node meets its CSI drivers and device plugins, which know it as `/var/lib/kubelet`.
 //!
 //! ```text
+//! NODE/kubelet/device-plugins     the sockets of device plugins, and the one with which they register
 //! NODE/kubelet/plugins_registry   the sockets by which drivers register
 //! NODE/kubelet/plugins            the sockets of drivers, and staged volumes
 //! NODE/kubelet/pods               the volumes that drivers publish for pods
@@ -11,10 +12,15 @@
 //! [`KubeletDirectory::PATH`], and [`KubeletDirectory::on_host`] translates them for the node's own use. For
 //! drivers that enter the host, the first node that runs a driver makes that path a link to its directory, unless it exists.
 
-use std::fs::DirBuilder;
+use std::fs::{DirBuilder, File};
 use std::io;
+use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
+use tokio::net::UnixStream;
+
+/// The longest path that fits into the address of a socket on every system.
+const MAX_ADDRESS_BYTES: usize = 103;
 
 /// The `/var/lib/kubelet` of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +39,8 @@ impl KubeletDirectory {
     pub const PLUGINS: &str = "plugins";
     /// The subdirectory with the volumes that drivers publish for pods.
     pub const PODS: &str = "pods";
-    pub(crate) const PARTS: [&str; 3] = [Self::REGISTRY, Self::PLUGINS, Self::PODS];
+    pub(crate) const DEVICE_PLUGINS: &str = "device-plugins";
+    pub(crate) const PARTS: [&str; 4] = [Self::DEVICE_PLUGINS, Self::REGISTRY, Self::PLUGINS, Self::PODS];
 
     /// Opens the directory in the data directory of a node, and creates what is missing.
     ///
@@ -58,6 +65,23 @@ impl KubeletDirectory {
         let below = path.strip_prefix(Self::PATH).ok()?;
         Some(self.root.components().chain(below.components()).collect())
     }
+}
+
+/// Returns a path to a socket that fits into a socket address. It may only be valid while the returned directory is open.
+pub(crate) fn short_path(socket: &Path) -> io::Result<(PathBuf, Option<File>)> {
+    match (socket.parent(), socket.file_name()) {
+        (Some(directory), Some(name)) if socket.as_os_str().len() > MAX_ADDRESS_BYTES => {
+            let directory = File::open(directory)?;
+            Ok((Path::new("/proc/self/fd").join(directory.as_raw_fd().to_string()).join(name), Some(directory)))
+        }
+        _ => Ok((socket.to_owned(), None)),
+    }
+}
+
+/// Connects to a socket, however long its path is.
+pub(crate) async fn connect(socket: &Path) -> io::Result<UnixStream> {
+    let (path, _directory) = short_path(socket)?;
+    UnixStream::connect(path).await
 }
 
 #[cfg(test)]

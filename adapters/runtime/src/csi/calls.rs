@@ -1,34 +1,18 @@
 //! The calls of a plugin and of its driver, on their Unix sockets.
 
 use super::wire::{self, Empty};
+use crate::kubelet_directory::connect;
 use percent_encoding::percent_decode_str;
 use prost::Message;
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io;
-use std::os::fd::AsRawFd as _;
 use std::path::Path;
 use steersman_domain::csi::{Capability, Driver, DriverError, MountRequest, Publication};
 use steersman_domain::ports::{Supply, VolumeUsage, is_directory_name};
 use steersman_domain::{Map, Str};
 use steersman_network::grpc::{self, GrpcError};
-use tokio::net::UnixStream;
 
 const REGISTRATION: &str = "pluginregistration.Registration";
 const NODE: &str = "csi.v1.Node";
-/// The longest path that fits into the address of a socket on every system.
-const MAX_ADDRESS_BYTES: usize = 103;
-
-async fn connect(socket: &Path) -> io::Result<UnixStream> {
-    match (socket.parent(), socket.file_name()) {
-        (Some(directory), Some(name)) if socket.as_os_str().len() > MAX_ADDRESS_BYTES => {
-            let directory = File::open(directory)?;
-            let short = Path::new("/proc/self/fd").join(directory.as_raw_fd().to_string()).join(name);
-            UnixStream::connect(short).await
-        }
-        _ => UnixStream::connect(socket).await,
-    }
-}
 
 async fn call<R: Message + Default>(
     socket: &Path,

@@ -39,7 +39,7 @@ pub(super) fn missing_device(node: &Node, resource: &str) -> Option<Finding> {
     let finding =
         Finding::error(&node.key(), "DeviceMissing", format!("the node lacks a device for {resource}: {problem}"));
     Some(finding.remedy(
-        "Plug the device in, or fix `--devices` on that node. The device becomes available within one heartbeat.",
+        "Plug the device in, or fix `--devices` or the device plugin on that node. The device becomes available within one heartbeat.",
     ))
 }
 

@@ -17,6 +17,7 @@ mod configuration;
 mod copies;
 mod csi;
 mod develop;
+mod device_plugins;
 mod devices;
 mod draining;
 mod fields;

@@ -10,6 +10,7 @@ use crate::process::id_map::is_in_user_namespace;
 use crate::process::wire::Launch;
 use crate::process::{layout, record};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::ports::{DEVICES_CONDITION, Runtime as _, RuntimeError, RuntimeEvent};
@@ -41,14 +42,22 @@ impl Assignment {
 
 /// Returns the devices that the host has now.
 pub(super) async fn inventory(inner: &Inner) -> Inventory {
-    if inner.node.devices.is_empty() {
-        return Inventory::default();
+    let mut inventory = Inventory::default();
+    if !inner.node.devices.is_empty() {
+        let settings = inner.node.devices.clone();
+        inventory = tokio::task::spawn_blocking(move || Inventory::read(&settings)).await.unwrap_or_default();
     }
-    let settings = inner.node.devices.clone();
-    tokio::task::spawn_blocking(move || Inventory::read(&settings)).await.unwrap_or_default()
+    if let Some(plugins) = &inner.plugins {
+        // Only a node agent asks for the inventory. Other users of the runtime must not take over the socket.
+        if let Err(error) = plugins.listen() {
+            tracing::debug!(%error, "cannot listen for device plugins");
+        }
+        plugins.add_to(&mut inventory);
+    }
+    inventory
 }
 
-/// Returns the condition of a node with devices in its settings.
+/// Returns the condition of a node that offers devices.
 pub(super) async fn node_condition(inner: &Inner) -> Option<Condition> {
     let Inventory { amounts, problems, .. } = inventory(inner).await;
     if amounts.is_empty() {
@@ -60,11 +69,12 @@ pub(super) async fn node_condition(inner: &Inner) -> Option<Condition> {
     })
 }
 
-/// Adds the devices that a container requests to its launch. Resources that are not in the settings are only counted.
+/// Adds the devices that a container requests to its launch. Other extended resources are only counted.
 pub(super) async fn add(
     inner: &Arc<Inner>,
     pod: &Arc<Pod>,
     requests: &[(Str, i64)],
+    own_env: &[(String, String)],
     launch: &mut Launch,
 ) -> Result<(), RuntimeError> {
     if requests.is_empty() || launch.image.is_none() {
@@ -82,12 +92,14 @@ pub(super) async fn add(
         let requests = requests.to_vec();
         move || assign(&inner, &pod, &requests, assignment)
     });
-    let mut edits = assigned.await.map_err(|error| RuntimeError::Unavailable(error.to_string()))??;
+    let (mut edits, shares) = assigned.await.map_err(|error| RuntimeError::Unavailable(error.to_string()))??;
+    let mut of_plugins = allocate(inner, &shares).await?;
+    // As in Kubernetes, a plugin's variables override those of the image, but not those of the pod.
+    of_plugins.yield_to(own_env);
+    edits.merge(of_plugins);
     if !edits.skipped.is_empty() {
-        let message = format!(
-            "Starting the container without these unsupported parts of a CDI file: {}",
-            edits.skipped.join(", ")
-        );
+        let message =
+            format!("Starting the container without these unsupported device settings: {}", edits.skipped.join(", "));
         warn(inner, pod, &launch.name, "DeviceEditsSkipped", message);
     }
     // The groups of the host do not exist in a user namespace.
@@ -98,10 +110,36 @@ pub(super) async fn add(
     Ok(())
 }
 
-/// Fills an assignment and records it. Returns the edits of its devices. Blocks.
-fn assign(inner: &Inner, pod: &Pod, requests: &[(Str, i64)], mut assignment: Assignment) -> Result<Edits, DeviceError> {
+/// Returns the edits of the shares that belong to device plugins.
+async fn allocate(inner: &Inner, shares: &[Share]) -> Result<Edits, DeviceError> {
+    let mut edits = Edits::default();
+    let Some(plugins) = &inner.plugins else { return Ok(edits) };
+    let mut by_resource = BTreeMap::<&Str, Vec<String>>::new();
+    for share in shares.iter().filter(|share| plugins.has(&share.resource)) {
+        by_resource.entry(&share.resource).or_default().extend(share.plugin_id().map(str::to_owned));
+    }
+    for (resource, ids) in by_resource {
+        edits.merge(plugins.allocate(resource, ids).await?);
+    }
+    let linking = tokio::task::spawn_blocking(move || {
+        edits.link_libraries();
+        edits
+    });
+    linking.await.map_err(|error| DeviceError::Record(error.into()))
+}
+
+/// Fills an assignment and records it. Returns its shares, and the edits of those that need no plugin. Blocks.
+fn assign(
+    inner: &Inner,
+    pod: &Pod,
+    requests: &[(Str, i64)],
+    mut assignment: Assignment,
+) -> Result<(Edits, Vec<Share>), DeviceError> {
     let _only_one = inner.assigning.lock();
-    let inventory = Inventory::read(&inner.node.devices);
+    let mut inventory = Inventory::read(&inner.node.devices);
+    if let Some(plugins) = &inner.plugins {
+        plugins.add_to(&mut inventory);
+    }
     let mut of_pod = read(pod)?;
     let earlier = of_pod.extract_if(.., |other| other.container == assignment.container);
     let before: Vec<Share> = earlier.flat_map(|earlier| earlier.shares).collect();
@@ -110,7 +148,7 @@ fn assign(inner: &Inner, pod: &Pod, requests: &[(Str, i64)], mut assignment: Ass
     }
     let offered: Vec<_> = requests.iter().filter(|(resource, _)| inventory.amounts.contains_key(resource)).collect();
     if offered.is_empty() {
-        return Ok(Edits::default());
+        return Ok(Default::default());
     }
     // The scheduler counts the devices of init containers and of the others only once, since they run in turn.
     of_pod.retain(|other| if assignment.is_init { other.is_running(pod) } else { !other.is_init });
@@ -128,9 +166,10 @@ fn assign(inner: &Inner, pod: &Pod, requests: &[(Str, i64)], mut assignment: Ass
     }
     edits.link_libraries();
     assignment.files.clone_from(&edits.seen);
+    let shares = assignment.shares.clone();
     of_pod.push(assignment);
     record::write_json(&pod.dir.join(layout::DEVICES), &of_pod, true).map_err(DeviceError::Record)?;
-    Ok(edits)
+    Ok((edits, shares))
 }
 
 fn shares_of_other_pods(inner: &Inner, pod: &Pod) -> Result<Vec<Share>, DeviceError> {

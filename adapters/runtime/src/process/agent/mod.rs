@@ -31,6 +31,7 @@ mod volumes;
 use super::address::AddressPool;
 use super::cgroup::{self, Detected};
 use super::config::{NodeConfig, OpenError, ProcessConfig};
+use super::devices::Plugins;
 use super::identity::Privileges;
 use super::layout;
 use crate::image::LocalImages;
@@ -75,6 +76,8 @@ struct Inner {
     addresses: Mutex<AddressPool>,
     /// Locked while a container gets its devices.
     assigning: Mutex<()>,
+    /// Set if containers run in images.
+    plugins: Option<Arc<Plugins>>,
     subscribers: Mutex<Vec<mpsc::UnboundedSender<RuntimeEvent>>>,
     /// Set if containers run in images.
     images: Option<LocalImages>,
@@ -127,7 +130,11 @@ impl ProcessRuntime {
                 images.take_space_from(logs);
             }
         }
+        let configured = node.devices.iter().map(|setting| setting.resource.clone()).collect();
+        let node_dir = node.data_dir.as_deref().unwrap_or(&config.data_dir);
+        let plugins = images.is_some().then(|| Plugins::open(node_dir, configured));
         let inner = Arc::new(Inner {
+            plugins,
             addresses: Mutex::new(AddressPool::new(last)),
             _roots: cgroup::Roots::hold(&detected.cgroups),
             detected,

@@ -193,7 +193,7 @@ impl Runtime for ProcessRuntime {
         };
         launch::add_binary_variables(&pod, options, &mut launch)?;
         block_volumes::add(&self.inner, &pod, &options.volume_devices, &mut launch)?;
-        devices::add(&self.inner, &pod, &options.devices, &mut launch).await?;
+        devices::add(&self.inner, &pod, &options.devices, &spec.env, &mut launch).await?;
         if let Some(logs) = &self.inner.node.logs {
             let directory = pod.dir.clone();
             let next = RunId { uid: spec.pod.clone(), container: spec.name.clone(), attempt: spec.attempt };

@@ -78,9 +78,9 @@ pub(super) struct CdiDevice {
     own: ContainerEdits,
 }
 
-/// Returns the devices of a kind, each under only one of its names. A damaged file may be that of another vendor, so
-/// it is an error only if there is no device.
-pub(super) fn devices_of(kind: &str, directories: &[&Path]) -> Result<Vec<CdiDevice>, DeviceError> {
+/// Returns the devices of a kind under all their names. A damaged file may be that of another vendor, so it is an error
+/// only if there is no device.
+fn entries_of(kind: &str, directories: &[&Path]) -> Result<Vec<CdiDevice>, DeviceError> {
     let mut devices: Vec<CdiDevice> = Vec::new();
     let mut failure = DeviceError::UnknownKind(kind.to_owned());
     for path in directories.iter().flat_map(|directory| spec_files(directory)) {
@@ -95,6 +95,19 @@ pub(super) fn devices_of(kind: &str, directories: &[&Path]) -> Result<Vec<CdiDev
             Err(error) => failure = error,
         }
     }
+    if devices.is_empty() { Err(failure) } else { Ok(devices) }
+}
+
+/// Returns the device with a qualified name, such as `nvidia.com/gpu=0`.
+pub(super) fn device_named(qualified: &str, directories: &[&Path]) -> Result<CdiDevice, DeviceError> {
+    let unknown = || DeviceError::UnknownCdiDevice(qualified.to_owned());
+    let (kind, name) = qualified.split_once('=').ok_or_else(unknown)?;
+    entries_of(kind, directories)?.into_iter().find(|device| device.name == name).ok_or_else(unknown)
+}
+
+/// Returns the devices of a kind, each under only one of its names.
+pub(super) fn devices_of(kind: &str, directories: &[&Path]) -> Result<Vec<CdiDevice>, DeviceError> {
+    let mut devices = entries_of(kind, directories)?;
     if devices.iter().any(|device| device.name != ALL) {
         devices.retain(|device| device.name != ALL);
     }
@@ -104,7 +117,7 @@ pub(super) fn devices_of(kind: &str, directories: &[&Path]) -> Result<Vec<CdiDev
         let nodes: BTreeSet<PathBuf> = device.own.device_nodes.iter().map(|node| node.file().source).collect();
         nodes.is_empty() || known.insert(nodes)
     });
-    if devices.is_empty() { Err(failure) } else { Ok(devices) }
+    Ok(devices)
 }
 
 fn spec_files(directory: &Path) -> BTreeSet<PathBuf> {

@@ -23,7 +23,7 @@ pub(in crate::process) struct Edits {
     pub(in crate::process) groups: Vec<u32>,
     /// Directories of the container in which the dynamic linker must find the mounted libraries.
     pub(super) library_folders: Vec<PathBuf>,
-    /// The parts of a CDI file that are not applied, in words.
+    /// The parts of a CDI file or a plugin's response that are not applied, in words.
     pub(in crate::process) skipped: Vec<String>,
 }
 
@@ -54,6 +54,11 @@ impl Edits {
         extend_distinct(&mut self.groups, other.groups);
         extend_distinct(&mut self.library_folders, other.library_folders);
         extend_distinct(&mut self.skipped, other.skipped);
+    }
+
+    /// Removes the variables that a container sets itself.
+    pub(in crate::process) fn yield_to(&mut self, env: &[(String, String)]) {
+        self.env.retain(|(name, _)| env.iter().all(|(own, _)| own != name));
     }
 
     /// Adds the links that take the place of a run of `ldconfig` in the container. Blocks.

@@ -21,6 +21,10 @@ pub(in crate::process) enum DeviceError {
          Devices"
     )]
     NoneFree { resource: Str, amount: i64 },
+    #[error("no CDI file defines the device {0}")]
+    UnknownCdiDevice(String),
+    #[error("the device plugin for {resource} failed: {reason}")]
+    Plugin { resource: Str, reason: String },
     #[error("the node no longer offers {0}: add it to --devices, or recreate the pod")]
     Withdrawn(Str),
     #[error("cannot record the devices of a pod: {0}")]

@@ -70,6 +70,16 @@ impl Inventory {
         }
     }
 
+    /// Adds the healthy devices of a plugin. Their edits are not known until the plugin allocates them.
+    pub(super) fn add_plugin(&mut self, resource: &Str, ids: &[&str]) {
+        self.amounts.insert(resource.clone(), ids.len() as i64);
+        for id in ids {
+            // IDs are only unique within a resource.
+            let device = format!("{resource}#{id}");
+            self.offers.push(Offer { resource: resource.clone(), count: 1, device, edits: Edits::default() });
+        }
+    }
+
     fn report(&mut self, setting: &DeviceSetting, error: &DeviceError) {
         self.problems.push(format!("{}: {error}", setting.resource));
     }

@@ -15,6 +15,13 @@ pub(in crate::process) struct Share {
     millionths: i64,
 }
 
+impl Share {
+    /// Returns the ID by which a device plugin knows the device.
+    pub(in crate::process) fn plugin_id(&self) -> Option<&str> {
+        self.device.strip_prefix(self.resource.as_str())?.strip_prefix('#')
+    }
+}
+
 /// Returns the shares for an amount of a resource, or `None` if too little is free beside those that are `taken`.
 ///
 /// An amount up to the count of a device lies on one device. That is the one that the container had `before`, or else
@@ -28,7 +35,7 @@ pub(in crate::process) fn choose(
 ) -> Option<Vec<Share>> {
     let mut candidates: Vec<&Offer> = offers.iter().filter(|offer| offer.resource == resource).collect();
     // The sort is stable, so equal devices are used in the order of the settings.
-    candidates.sort_by_key(|offer| (load(offer, before) == 0, -load(offer, taken)));
+    candidates.sort_by_cached_key(|offer| (load(offer, before) == 0, -load(offer, taken)));
     let mut shares = Vec::new();
     let mut left = amount;
     while left > 0 {
