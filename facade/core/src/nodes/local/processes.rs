@@ -25,6 +25,8 @@ use steersman_runtime::{
 };
 use tokio::sync::watch;
 
+const CONTROL_PLANE_LABEL: &str = "node-role.kubernetes.io/control-plane";
+
 /// Default limit of processes and threads per container: more than most programs need, and far less
 /// than would stall a machine.
 const DEFAULT_MAX_PIDS: u32 = 4096;
@@ -126,6 +128,8 @@ impl NodePorts {
         if let Some(dir) = settings.program_name.as_ref().and_then(|name| link_program(data_dir, &config.shim, name)) {
             config.path_prefix = Some(dir);
         }
+        // Existing nodes don't get the label, because pods that avoid servers would have to leave them.
+        let is_new_server = settings.is_in_server && share.index == 0 && !config.data_dir.exists();
         let volumes = config.data_dir.join("volumes");
         let scratch = config.data_dir.join("functions");
         let mailboxes = config.data_dir.join("mailboxes");
@@ -152,6 +156,9 @@ impl NodePorts {
         agent.pids_limit = settings.pod_max_pids.unwrap_or(DEFAULT_MAX_PIDS).min(HIGHEST_MAX_PIDS).into();
         if settings.is_in_server && containers.is_some() {
             agent.labels.insert(TRUST_LABEL, TRUSTED.into());
+        }
+        if is_new_server {
+            agent.labels.insert(CONTROL_PLANE_LABEL, "true".into());
         }
         let traffic: Arc<dyn TrafficDrain> = match &self.proxy {
             Some((pods, _)) => pods.clone(),
