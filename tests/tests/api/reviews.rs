@@ -27,6 +27,14 @@ fn on(verb: &str, group: &str, resource: &str, name: &str) -> Value {
 }
 
 #[tokio::test]
+async fn an_access_review_can_include_the_subresource_in_the_resource() {
+    let env = TestEnv::new().await;
+    assert!(can_i(&env, "node-token", on("update", "", "services/status", "web")).await.0);
+    assert!(!can_i(&env, "node-token", on("update", "", "services", "web")).await.0);
+    assert!(!can_i(&env, "eve-token", on("update", "", "services/status", "web")).await.0);
+}
+
+#[tokio::test]
 async fn an_access_review_matches_the_real_request() {
     let env = TestEnv::new().await;
     env.node("n1", 1000).await;

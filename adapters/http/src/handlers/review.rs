@@ -129,11 +129,16 @@ impl Call<'_> {
             }
             (attrs, _) => {
                 let get = |field: &str| attrs[field].as_str().unwrap_or_default();
+                // Kubernetes matches rules against `resource/subresource` as one string, so clients may send it that way.
+                let (resource, subresource) = match get("resource").split_once('/') {
+                    Some(parts) if get("subresource").is_empty() => parts,
+                    _ => (get("resource"), get("subresource")),
+                };
                 let attrs = Attributes {
                     verb: get("verb"),
                     group: get("group"),
-                    resource: get("resource"),
-                    subresource: get("subresource"),
+                    resource,
+                    subresource,
                     namespace: get("namespace"),
                     name: get("name"),
                     fields: fields(&attrs["fieldSelector"]),
