@@ -30,24 +30,23 @@ pub(super) fn check_budget(view: &View<'_>, budget: &PodDisruptionBudget) -> Vec
         // The budget would allow an eviction if all pods were healthy, so the cause lies with the pods.
         return check_each(view, pods);
     }
-    vec![allows_no_eviction(view, budget, &pods)]
+    Vec::from_iter(allows_no_eviction(view, budget, &pods))
 }
 
 /// Reports a budget that requires all of its pods. That becomes an error once it holds up the drain of a node.
-fn allows_no_eviction(view: &View<'_>, budget: &PodDisruptionBudget, pods: &[&Pod]) -> Finding {
+fn allows_no_eviction(view: &View<'_>, budget: &PodDisruptionBudget, pods: &[&Pod]) -> Option<Finding> {
     let key = budget.key();
     let mut nodes = pods.iter().filter_map(|pod| view.get::<Node>("", &pod.spec.node_name));
     let drained = nodes.find(|node| node.spec.unschedulable);
+    // An operator may protect a database's primary this way, and move that role once the node is cordoned.
+    if drained.is_none() && budget.metadata.controller().is_some() && !view.is_subject(&key) {
+        return None;
+    }
     let effect = match drained {
         Some(node) => format!("the drain of node {} cannot finish", node.metadata.name),
         None => "no node that runs one of these pods can be drained".to_owned(),
     };
-    Finding::error(
-        &key,
-        "EvictionBlocked",
-        format!("the budget does not allow any of its pods to be unavailable, so {effect}"),
-    )
-    .warning_if(drained.is_none())
-    .remedy("Run more replicas, or let the budget allow one unavailable pod.")
-    .suspect(&key)
+    let cause = format!("the budget does not allow any of its pods to be unavailable, so {effect}");
+    let finding = Finding::error(&key, "EvictionBlocked", cause).warning_if(drained.is_none());
+    Some(finding.remedy("Run more replicas, or let the budget allow one unavailable pod.").suspect(&key))
 }

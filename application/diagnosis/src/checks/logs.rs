@@ -1,7 +1,7 @@
 //! Follows the failures in the log of a container to their causes.
 
 use super::observed::{self, Observed};
-use super::{access, compose_projects, connections, explanations};
+use super::{access, compose_projects, connections, explanations, served};
 use crate::finding::{Finding, ObjectRef, named};
 use crate::logs::lines::{last_lines, telling_line};
 use crate::logs::{Digest, Failure, FailureState, Weight};
@@ -61,7 +61,8 @@ pub(super) fn logged_failures(view: &View<'_>, container: Observed<'_>) -> Vec<F
     let mut noted = None;
     let failures = digest.failures.iter().filter(|failure| failure.weight != Weight::Suspicious);
     let failures = failures.filter(|failure| !access::is_granted_by_now(view, &failure.line));
-    let states = Vec::from_iter(failures.map(|failure| (failure, state_of(view, container, digest, failure))));
+    let mut states = Vec::from_iter(failures.map(|failure| (failure, state_of(view, container, digest, failure))));
+    overrule_by_traffic(view, pod, &mut states);
     let works = states.iter().all(|(_, failure_state)| *failure_state != FailureState::Failing);
     for (failure, failure_state) in states {
         // The objects may show why something is missing, but the program has always done without it.
@@ -96,6 +97,20 @@ pub(super) fn logged_failures(view: &View<'_>, container: Observed<'_>) -> Vec<F
         note(view, container, failure, failure_state);
     }
     findings
+}
+
+/// A site that succeeds as often as usual is healthy, however noisy its log is. Failed requests in an access log still
+/// count, since the gateway does not see requests from inside the cluster.
+fn overrule_by_traffic(view: &View<'_>, pod: &Pod, states: &mut [(&Failure, FailureState)]) {
+    let mut failing = Vec::from_iter(states.iter_mut().filter(|(_, state)| *state == FailureState::Failing));
+    let has_failed_requests =
+        failing.iter().any(|(failure, _)| matches!(failure.weight, Weight::Request | Weight::Rejection));
+    if failing.is_empty() || has_failed_requests || !served::serves_as_usual(view, pod) {
+        return;
+    }
+    for (_, state) in &mut failing {
+        *state = FailureState::Mixed;
+    }
 }
 
 /// Returns a failure's state, taking into account the requests logged with it and the workload's history.

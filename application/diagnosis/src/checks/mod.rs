@@ -68,6 +68,7 @@ mod restarts;
 mod routes;
 mod scaling;
 mod selectors;
+mod served;
 mod servers;
 mod services;
 mod settings;

@@ -106,6 +106,8 @@ pub(super) fn check_network_policy(view: &View<'_>, object: &Object) -> Vec<Find
     let mut findings = Vec::new();
     if let Some(selector) = &spec.pod_selector
         && let Some(unmatched) = selectors::unmatched(view, key.object_namespace(), &selector.match_labels)
+        // Installers ship policies for optional components, so this only counts if the selector looks mistyped.
+        && (unmatched.near_miss.is_some() || view.is_subject(&key))
     {
         findings.push(selector_mismatch(&key, "it", &unmatched));
     }

@@ -130,6 +130,10 @@ fn missing_governing_service(view: &View<'_>, set: &StatefulSet) -> Option<Findi
         return None;
     }
     let key = set.key();
+    // Many charts name a Service that they never create. That only matters if something looks up a pod's name.
+    if set.status.ready_replicas >= set.replicas() && !view.is_subject(&key) {
+        return None;
+    }
     let service = Key::new(Kind::Service, &key.namespace, &set.spec.service_name);
     let missing = view.missing(&service, &format!("the DNS names of the pods of {} need it", named(&key)))?;
     Some(missing.into_warning().suspect(&key))
