@@ -94,6 +94,11 @@ fn variables_in(
 ) -> Result<Variables, LoadError> {
     let mut sources: Vec<Source> =
         input.env_files.iter().map(|file| Source::required(join(&input.directory, file))).collect();
+    // A named environment must not pick up the files that a developer's shell selects.
+    if sources.is_empty() && input.variant.is_none() {
+        let listed = non_empty(&input.environment, "COMPOSE_ENV_FILES").into_iter().flat_map(|list| list.split(','));
+        sources.extend(listed.map(|file| Source::required(join(&input.directory, file.trim()))));
+    }
     if sources.is_empty() {
         let mut default = Source::dot_env(directory);
         if let Some(variant) = &input.variant {

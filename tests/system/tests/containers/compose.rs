@@ -6,6 +6,7 @@ mod findings;
 mod ports;
 mod project;
 mod releases;
+mod scripts;
 mod updates;
 
 use crate::image::Layer;

@@ -4,9 +4,10 @@ use super::report;
 use super::target::{Found, IfStopped, ProjectFlags};
 use crate::client::Discovery;
 use crate::out;
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use clap::{Args, ValueEnum};
 use std::collections::BTreeSet;
+use steersman_domain::Str;
 use steersman_projects::api::wait_gone;
 use steersman_projects::apply::ApplyOptions;
 use steersman_projects::apply::project::{CLAIM, LiveObject, images};
@@ -44,19 +45,24 @@ enum RemovedImages {
 }
 
 /// The objects that go with some services.
-#[derive(Clone, Copy)]
-struct Scope {
+struct Scope<'a> {
     /// True for the volumes of those services alone.
     own_volumes: bool,
     /// True for the objects that services share, other than volumes.
     shared_objects: bool,
-    /// True for the volumes that services share, and for those of services that were removed before.
-    shared_volumes: bool,
+    /// Selects among the other volumes: the named ones, and those of services that stay or were removed before.
+    other_volumes: &'a (dyn Fn(&LiveObject) -> bool + Sync),
+}
+
+/// Returns the names of the claims that a service mounts.
+fn claims_of(service: &Service) -> impl Iterator<Item = Str> {
+    service.template.spec.volumes.iter().filter_map(|volume| volume.claim_of(""))
 }
 
 impl Down {
     pub(super) async fn run(self, flags: &ProjectFlags, store: &dyn NodeImages) -> anyhow::Result<()> {
         let effect = match self.volumes {
+            true if !self.services.is_empty() => "`down -v` deletes these services and all the data in their volumes",
             true => "`down -v` deletes its services and all the data in their volumes",
             false => "`down` removes its services",
         };
@@ -73,46 +79,72 @@ impl Down {
             if self.services.is_empty() && !is_written && (self.remove_orphans || is_ended_run) {
                 services.push(service);
             } else {
-                staying.push(service.key.as_str());
+                staying.push(service);
             }
         }
         let is_whole = self.services.is_empty() && staying.is_empty();
-        let scope =
-            Scope { own_volumes: self.volumes, shared_objects: is_whole, shared_volumes: self.volumes && is_whole };
-        remove(project, &services, self.timeout, scope).await?;
+        let mounted: BTreeSet<Str> = services.iter().flat_map(|service| claims_of(service)).collect();
+        let in_use: BTreeSet<Str> = staying.iter().flat_map(|service| claims_of(service)).collect();
+        let is_deleted = |claim: &LiveObject| {
+            let is_wanted = self.volumes && (self.services.is_empty() || mounted.contains(claim.name()));
+            let has_owner = staying.iter().any(|service| claim.service() == Some(service.name()));
+            is_wanted && !has_owner && !in_use.contains(claim.name())
+        };
+        let scope = Scope { own_volumes: self.volumes, shared_objects: is_whole, other_volumes: &is_deleted };
+        let mut kept = remove(project, &services, self.timeout, scope).await?;
         if let Some(which) = self.rmi {
             remove_images(&found, &self.services, which, store).await?;
         }
         images::prune(project, store, &BTreeSet::new()).await;
-        if self.services.is_empty() && !is_whole {
-            let names = staying.join(", ");
-            let remedy = "enable its profile with --profile, or add --remove-orphans";
-            ensure!(!self.volumes, "the named volumes were kept because the project still has {names}: {remedy}");
+        kept.retain(|name| {
+            self.volumes && in_use.contains(name) && (self.services.is_empty() || mounted.contains(name))
+        });
+        self.report_rest(&staying, &kept)
+    }
+
+    /// Reports the services that stay, and fails if they keep volumes that `--volumes` should have deleted.
+    fn report_rest(&self, staying: &[&Service], kept: &[Str]) -> anyhow::Result<()> {
+        let keys = |services: &mut dyn Iterator<Item = &&Service>| {
+            Vec::from_iter(services.map(|it| it.key.as_str())).join(", ")
+        };
+        let remedy = match self.services.is_empty() {
+            true => "enable its profile with --profile, or add --remove-orphans",
+            false => "add its name to the command",
+        };
+        if !kept.is_empty() {
+            let users = keys(&mut staying.iter().filter(|service| claims_of(service).any(|name| kept.contains(&name))));
+            bail!(
+                "these volumes were kept because they are in use by {users}: {}. To remove a service, {remedy}",
+                kept.join(", ")
+            );
+        }
+        if self.services.is_empty() && !staying.is_empty() {
+            let names = keys(&mut staying.iter());
             out::eprintln(format!("Warning: the project still has {names}: to remove a remaining service, {remedy}"));
         }
         Ok(())
     }
 }
 
-/// Stops services in order, deletes their objects, and waits until those are gone.
+/// Stops services in order, deletes their objects, and waits until those are gone. Returns the named volumes that remain.
 async fn remove(
     project: &Project,
     services: &[&Service],
     grace_seconds: Option<u32>,
-    scope: Scope,
-) -> anyhow::Result<()> {
+    scope: Scope<'_>,
+) -> anyhow::Result<Vec<Str>> {
     match project.stop(services, grace_seconds, |_| {}).await {
         // The deletion ends the containers of such a node too.
         Err(error) if !error.is::<NotStopped>() => return Err(error),
         Ok(()) | Err(_) => {}
     }
     let names: BTreeSet<&str> = services.iter().map(|service| service.name()).collect();
-    let (mut objects, _) = LiveObject::list(project, &Discovery::load(&project.api).await?).await?;
-    objects.retain(|object| {
+    let (objects, _) = LiveObject::list(project, &Discovery::load(&project.api).await?).await?;
+    let (objects, rest): (Vec<_>, Vec<_>) = objects.into_iter().partition(|object| {
         match (object.service().is_some_and(|name| names.contains(name)), object.kind() == CLAIM) {
             (true, true) => scope.own_volumes,
             (true, false) => true,
-            (false, true) => scope.shared_volumes,
+            (false, true) => (scope.other_volumes)(object),
             (false, false) => scope.shared_objects,
         }
     });
@@ -128,7 +160,8 @@ async fn remove(
     for claim in objects.iter().filter(|object| object.kind() == CLAIM) {
         out::eprintln(format!(" Volume {}  Removed", claim.name()));
     }
-    Ok(())
+    let named = rest.iter().filter(|object| object.kind() == CLAIM && object.service().is_none());
+    Ok(named.map(|claim| claim.name().into()).collect())
 }
 
 /// Removes the container of a `run`.
@@ -198,8 +231,8 @@ impl Rm {
         if !self.force && !confirm(&services)? {
             return Ok(());
         }
-        let scope = Scope { own_volumes: self.volumes, shared_objects: false, shared_volumes: false };
-        remove(&found.project, &services, None, scope).await
+        let scope = Scope { own_volumes: self.volumes, shared_objects: false, other_volumes: &|_| false };
+        remove(&found.project, &services, None, scope).await.map(drop)
     }
 }
 

@@ -91,6 +91,9 @@ pub(super) struct Build {
     /// Also build images for the services' dependencies
     #[arg(long)]
     with_dependencies: bool,
+    /// Docker Compose accepts these for compatibility, and ignores them too.
+    #[arg(long = "force-rm", aliases = ["parallel", "compress", "no-rm"], hide = true, action = clap::ArgAction::Count)]
+    _obsolete: u8,
 }
 
 impl Build {

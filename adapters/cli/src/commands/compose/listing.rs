@@ -17,6 +17,7 @@ use steersman_projects::project::{Project, list};
 
 /// The characters of a command that the table shows.
 const COMMAND_CHARS: usize = 20;
+const STATES: [&str; 4] = ["created", "running", "restarting", "exited"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Format {
@@ -170,8 +171,11 @@ pub(super) struct Ps {
     #[arg(short, long)]
     all: bool,
     /// Show only containers in this state; can be repeated
-    #[arg(long, value_name = "STATE", value_parser = ["created", "running", "restarting", "exited"])]
+    #[arg(long, value_name = "STATE", value_parser = STATES)]
     status: Vec<String>,
+    /// The same as --status, written as `status=STATE`
+    #[arg(long, value_name = "FILTER", value_parser = parse_filter)]
+    filter: Vec<String>,
     /// Output format. JSON output is one object per line
     #[arg(long, value_enum, default_value_t = Format::Table)]
     format: Format,
@@ -183,8 +187,14 @@ pub(super) struct Ps {
     services: bool,
 }
 
+fn parse_filter(text: &str) -> Result<String, String> {
+    let state = text.strip_prefix("status=").filter(|state| STATES.contains(state));
+    state.map(str::to_owned).ok_or_else(|| format!("write status=STATE, with one of {}", STATES.join(", ")))
+}
+
 impl Ps {
-    pub(super) async fn run(self, flags: &ProjectFlags) -> anyhow::Result<()> {
+    pub(super) async fn run(mut self, flags: &ProjectFlags) -> anyhow::Result<()> {
+        self.status.append(&mut self.filter);
         let mut containers = Vec::new();
         if let Some(found) = flags.find(&self.names, IfStopped::Fail).await? {
             let published = found.project.list().await?;

@@ -31,9 +31,33 @@ use target::ProjectFlags;
 pub struct Compose {
     #[command(flatten)]
     project: ProjectFlags,
+    #[command(flatten)]
+    _presentation: PresentationFlags,
+    /// Show the version
+    #[arg(short = 'v', long = "version")]
+    shows_version: bool,
     #[command(subcommand)]
-    verb: Verb,
+    verb: Option<Verb>,
 }
+
+/// Docker Compose flags that scripts pass, and that cannot change the result here. The output is always plain text,
+/// `deploy` always applies, and Steersman decides how many operations run in parallel.
+#[derive(Debug, Args)]
+struct PresentationFlags {
+    #[arg(long = "ansi", hide = true, value_parser = ["never", "always", "auto"])]
+    _ansi: Option<String>,
+    #[arg(long = "no-ansi", hide = true)]
+    _no_ansi: bool,
+    #[arg(long = "progress", hide = true, global = true, value_parser = ["auto", "tty", "plain", "quiet"])]
+    _progress: Option<String>,
+    #[arg(long = "compatibility", hide = true)]
+    _compatibility: bool,
+    #[arg(long = "parallel", hide = true, allow_negative_numbers = true)]
+    _parallel: Option<i32>,
+}
+
+/// The Docker Compose release that `steer compose` is tested against. Scripts check for 2.0 or later.
+const COMPOSE_VERSION: &str = "5.5.1";
 
 #[derive(Debug, Subcommand)]
 enum Verb {
@@ -78,7 +102,7 @@ enum Verb {
     Watch(up::Watch),
     /// Show the version
     Version {
-        /// Print only the version number
+        /// Print only the number of the Docker Compose version that these commands match
         #[arg(long)]
         short: bool,
     },
@@ -92,7 +116,7 @@ impl Compose {
 
     /// Returns whether the verb changes nothing in the cluster.
     pub fn only_reads(&self) -> bool {
-        matches!(self.verb, Verb::Ps(_) | Verb::Ls(_) | Verb::Logs(_) | Verb::Config(_) | Verb::Port(_))
+        matches!(self.verb, None | Some(Verb::Ps(_) | Verb::Ls(_) | Verb::Logs(_) | Verb::Config(_) | Verb::Port(_)))
     }
 }
 
@@ -102,7 +126,16 @@ impl Compose {
 /// When the files are not valid, the cluster refuses a request, or a service does not do what the verb asks of it.
 pub async fn run(compose: Compose, images: &dyn NodeImages) -> anyhow::Result<ExitCode> {
     let flags = &compose.project;
-    match compose.verb {
+    let verb = match compose.verb {
+        _ if compose.shows_version => Verb::Version { short: false },
+        Some(verb) => verb,
+        // Scripts detect Compose by running it without arguments.
+        None => {
+            let help = Compose::augment_args(clap::Command::new("steer compose")).about(None::<&str>).render_help();
+            return out::print(help.to_string()).map(|()| ExitCode::SUCCESS);
+        }
+    };
+    match verb {
         Verb::Up(up) => return Box::pin(up.run(flags, images)).await,
         Verb::Exec(exec) => return Box::pin(exec.run(flags)).await,
         Verb::Run(run) => return Box::pin(run.run(flags, images)).await,
@@ -122,8 +155,11 @@ pub async fn run(compose: Compose, images: &dyn NodeImages) -> anyhow::Result<Ex
         Verb::Port(port) => Box::pin(port.run(flags)).await,
         Verb::Scale(scale) => Box::pin(scale.run(flags, images)).await,
         Verb::Watch(watch) => Box::pin(watch.run(flags, images)).await,
-        Verb::Version { short: true } => out::println(env!("CARGO_PKG_VERSION")),
-        Verb::Version { short: false } => out::println(concat!("steer compose version ", env!("CARGO_PKG_VERSION"))),
+        Verb::Version { short: true } => out::println(COMPOSE_VERSION),
+        Verb::Version { short: false } => out::println(format!(
+            "steer compose version {} (Steersman, compatible with Docker Compose version v{COMPOSE_VERSION})",
+            env!("CARGO_PKG_VERSION")
+        )),
     }?;
     Ok(ExitCode::SUCCESS)
 }

@@ -19,10 +19,7 @@ const VERBS: [(&str, &str); 10] = [
 ];
 
 /// The first word of a row lists the flags.
-const FLAGS: [(&str, &str); 13] = [
-    ("--ansi --no-ansi --progress --menu", "the output is plain text: omit the flag"),
-    ("--compatibility", "`deploy` takes effect without it: omit the flag"),
-    ("--parallel", "pulls always run in parallel, and builds run one at a time: omit the flag"),
+const FLAGS: [(&str, &str); 9] = [
     ("--dry-run", "`steer apply -f . --dry-run` shows what would change"),
     ("--no-start", "run `steer compose up -d`, and then `steer compose stop`"),
     ("-V --renew-anon-volumes", "run `steer compose rm -fsv SERVICE` first"),
@@ -34,7 +31,6 @@ const FLAGS: [(&str, &str); 13] = [
     ("--privileged --cap-add --cap-drop", "set `privileged`, `cap_add` or `cap_drop` in the file"),
     ("--use-aliases", "a `run` container has no network aliases: start the service with `steer compose up -d SERVICE`"),
     ("--until", "add --timestamps, and filter the lines"),
-    ("--filter", "use --status, or --format json"),
     ("--push", "push the image with the tool that built it, such as `docker push`"),
 ];
 

@@ -36,7 +36,7 @@ pub(super) struct ProjectFlags {
     /// Enable the services in this profile; can be repeated. Default: $COMPOSE_PROFILES
     #[arg(long = "profile", value_name = "NAME")]
     profiles: Vec<String>,
-    /// File to read variables from; can be repeated. Default: `.env` next to the Compose file
+    /// File to read variables from; can be repeated. Default: $COMPOSE_ENV_FILES, or `.env` next to the Compose file
     #[arg(long = "env-file", value_name = "FILE")]
     env_files: Vec<PathBuf>,
     #[command(flatten)]
@@ -91,11 +91,10 @@ impl ProjectFlags {
                 input.files.push(current.join(file));
             }
         }
-        // A `.env` may name the files.
         let is_chosen = !self.files.is_empty()
             || self.project_directory.is_some()
             || input.environment.contains_key("COMPOSE_FILE");
-        if !is_chosen && compose_files(host, &current).is_empty() && !current.join(".env").is_file() {
+        if !is_chosen && compose_files(host, &current).is_empty() && !env_file_names_files(&current) {
             let parent = current.ancestors().find(|directory| !compose_files(host, directory).is_empty());
             input.directory = parent.map_or(current.clone(), Path::to_owned);
         }
@@ -240,6 +239,14 @@ impl ProjectFlags {
         // A service is left to its manager.
         Ok((!local::is_running(&data_dir) && !local::is_of_service(&data_dir)).then_some(data_dir))
     }
+}
+
+/// Returns whether a directory's `.env` selects Compose files. Otherwise, it probably belongs to a part of the project,
+/// such as its backend.
+fn env_file_names_files(directory: &Path) -> bool {
+    // Without its NUL bytes, a UTF-16 file reads as ASCII.
+    let text = String::from_utf8_lossy(&std::fs::read(directory.join(".env")).unwrap_or_default()).replace('\0', "");
+    text.lines().any(|line| line.contains("COMPOSE_FILE") && !line.trim_start().starts_with('#'))
 }
 
 /// Starts the cluster in the background, as it last ran. Returns whether it is new, and so offers the devices.

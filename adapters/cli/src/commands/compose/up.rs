@@ -19,7 +19,7 @@ use steersman_projects::apply::project::{self, Applied, Orphans, ReconcileOption
 use steersman_projects::images::{Builds, build_images};
 use steersman_projects::ports::NodeImages;
 use steersman_projects::project::Project;
-use steersman_projects::project::services::{Service, status_of};
+use steersman_projects::project::services::{Service, is_running, status_of};
 use steersman_projects::project::stage::Stage;
 use steersman_projects::project::waiting::Until;
 use steersman_projects::sources::Compose;
@@ -163,6 +163,9 @@ pub(super) struct Up {
     /// Has no effect, because the output is never colored
     #[arg(long = "no-color")]
     _no_color: bool,
+    /// Has no effect, because there is no interactive menu
+    #[arg(long = "menu", hide = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    _menu: Option<bool>,
     #[command(flatten)]
     attached: Attached,
 }
@@ -247,20 +250,36 @@ impl Up {
             }
             return Ok(ExitCode::SUCCESS);
         }
+        let mut output = self.attached.output(&project, &applied, began);
         let aborted = tokio::select! {
             biased;
             signalled = interrupted() => signalled.map(|()| None)?,
-            ended = self.attend(&project, &applied, &services, began) => match ended? {
+            ended = self.attend(&project, &applied, &services, &mut output) => match ended? {
                 Some(code) => Some(code),
                 None => return Ok(ExitCode::SUCCESS),
             },
         };
-        stop(&project, &services, self.timeout).await?;
+        let stopping = self.to_stop(&applied, services);
+        stop(&project, &stopping, self.timeout).await?;
+        for service in project.services().await?.iter().filter(|service| stopping.contains(&service.key)) {
+            output.report_exits(service).await?;
+        }
         match (aborted, &self.attached.exit_code_from) {
             (None, _) => Ok(ExitCode::from(INTERRUPTED)),
             (Some(code), None) => Ok(exit_code(code)),
             (Some(_), Some(key)) => code_of(&project, key).await.map(exit_code),
         }
+    }
+
+    /// Returns the services that stop with this command. Dependencies that were already running may have other users.
+    fn to_stop(&self, applied: &Applied, mut services: BTreeSet<String>) -> BTreeSet<String> {
+        for service in applied.before.iter().filter(|service| service.pods.iter().any(is_running)) {
+            let is_named = self.services.is_empty() || self.services.contains(&service.key);
+            if !is_named && self.attached.exit_code_from.as_ref() != Some(&service.key) {
+                services.remove(&service.key);
+            }
+        }
+        services
     }
 
     /// Starts the services, and reports each.
@@ -286,14 +305,8 @@ impl Up {
         project: &Project,
         applied: &Applied,
         services: &BTreeSet<String>,
-        began: jiff::Timestamp,
+        output: &mut Output<'_>,
     ) -> anyhow::Result<Option<i32>> {
-        let prefix = if self.attached.no_log_prefix { Prefix::None } else { Prefix::Container };
-        let selection =
-            Selection { since: Some(began.to_string()), tail: None, timestamps: self.attached.timestamps, prefix };
-        let mut logs = Logs::new(project, selection);
-        let mut reported: BTreeSet<Str> =
-            applied.before.iter().flat_map(Service::all_pods).filter_map(ended_id).cloned().collect();
         let mut changes = project.changes();
         let starting = self.start_services(project, applied);
         tokio::pin!(starting);
@@ -304,24 +317,15 @@ impl Up {
             // As in Docker, named services hide the output of their dependencies.
             let is_shown = |service: &&Service| self.services.is_empty() || self.services.contains(&service.key);
             let shown: Vec<&Service> = own.iter().copied().filter(is_shown).collect();
-            logs.follow(&shown)?;
+            output.logs.follow(&shown)?;
             for service in &own {
-                for (pod, number) in service.pods.iter().zip(1..) {
-                    let (Stage::Exited(code) | Stage::Restarting(code) | Stage::Stopped(Some(code))) = Stage::of(pod)
-                    else {
-                        continue;
-                    };
-                    if ended_id(pod).is_some_and(|id| reported.insert(id.clone())) {
-                        logs.finish_one(pod).await?;
-                        out::println(format!("{} exited with code {code}", project_logs::label(service, number)))?;
-                        if self.attached.aborts_after(service, code) {
-                            return Ok(Some(code));
-                        }
-                    }
+                let codes = output.report_exits(service).await?;
+                if let Some(code) = codes.into_iter().find(|code| self.attached.aborts_after(service, *code)) {
+                    return Ok(Some(code));
                 }
             }
             if has_started && shown.iter().flat_map(|service| &service.pods).all(|pod| Stage::of(pod).is_at_rest()) {
-                return logs.finish().await.map(|()| None);
+                return output.logs.finish().await.map(|()| None);
             }
             tokio::select! {
                 biased;
@@ -329,6 +333,31 @@ impl Up {
                 () = changes.wait(project_logs::POLL_INTERVAL) => {}
             }
         }
+    }
+}
+
+/// What an `up` in the foreground prints. It outlasts a Ctrl-C, since containers keep writing while they stop.
+struct Output<'a> {
+    logs: Logs<'a>,
+    /// The containers whose exit has been printed.
+    reported: BTreeSet<Str>,
+}
+
+impl Output<'_> {
+    /// Prints the last lines and the exit code of each container that has newly exited, and returns those codes.
+    async fn report_exits(&mut self, service: &Service) -> anyhow::Result<Vec<i32>> {
+        let mut codes = Vec::new();
+        for (pod, number) in service.pods.iter().zip(1..) {
+            let (Stage::Exited(code) | Stage::Restarting(code) | Stage::Stopped(Some(code))) = Stage::of(pod) else {
+                continue;
+            };
+            if ended_id(pod).is_some_and(|id| self.reported.insert(id.clone())) {
+                self.logs.finish_one(pod).await?;
+                out::println(format!("{} exited with code {code}", project_logs::label(service, number)))?;
+                codes.push(code);
+            }
+        }
+        Ok(codes)
     }
 }
 
@@ -342,6 +371,13 @@ fn ended_id(pod: &Pod) -> Option<&Str> {
 }
 
 impl Attached {
+    fn output<'a>(&self, project: &'a Project, applied: &Applied, began: jiff::Timestamp) -> Output<'a> {
+        let prefix = if self.no_log_prefix { Prefix::None } else { Prefix::Container };
+        let selection = Selection { since: Some(began.to_string()), tail: None, timestamps: self.timestamps, prefix };
+        let reported = applied.before.iter().flat_map(Service::all_pods).filter_map(ended_id).cloned().collect();
+        Output { logs: Logs::new(project, selection), reported }
+    }
+
     fn aborts_after(&self, service: &Service, code: i32) -> bool {
         match &self.exit_code_from {
             // Others wait for the success of a Job.
