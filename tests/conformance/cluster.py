@@ -131,6 +131,25 @@ def stop(process: subprocess.Popen[bytes]) -> None:
         process.kill()
 
 
+class Daemon:
+    """A server or an agent, which can be stopped and started again with the same command."""
+
+    def __init__(self, host: Host, ready: str, *words: Word) -> None:
+        self.host = host
+        self.ready = ready
+        self.words = words
+        self.restarts = 0
+        self.process = host.start_until(ready, "steer", *words)
+
+    def stop(self, how: signal.Signals) -> None:
+        self.process.send_signal(how)
+        self.process.wait(TIMEOUT)
+
+    def start_again(self) -> None:
+        self.restarts += 1
+        self.process = self.host.start_until(self.ready, f"steer-{self.restarts}", *self.words)
+
+
 class Cluster:
     """`steer up` with two nodes, or with one and an agent on a second host."""
 
@@ -165,25 +184,38 @@ class Cluster:
         data = self.first.directory / "data"
         self.kubeconfig = data / "kubeconfig"
         self.first.environment["KUBECONFIG"] = str(self.kubeconfig)
-        self.first.start_until(
+        server = Daemon(
+            self.first,
             "ready: ",
-            "steer",
             *(() if root else self.first.drop_root()),
             *(steer, "up", "--config=/dev/null", f"--data-dir={data}", f"--nodes={3 - hosts}", "--dashboard=off"),
             "--runtimes=container,process,task,test-handler=container",
             *("--listen=0.0.0.0:6443", f"--advertise-address={ADDRESSES[0]}", network, *flags),
         )
+        self.daemons = [server]
         if hosts == 2:
             token = self.first.run(steer, "token", "create").strip()
-            second.start_until(
+            agent = Daemon(
+                second,
                 "joined as",
-                "steer",
                 *(() if root else second.drop_root()),
                 *(steer, "agent", "--config=/dev/null", f"--data-dir={second.directory / 'data'}"),
                 "--node-runtimes=container,process,test-handler=container",
                 *(f"--server=https://{ADDRESSES[0]}:6443", f"--token={token}", network, *flags),
             )
+            self.daemons.append(agent)
+        self.wait_for_nodes()
+
+    def wait_for_nodes(self) -> None:
         wait(lambda: self.first.run("kubectl", "get", "nodes").count(" Ready ") == 2, "the nodes are not ready")
+
+    def restart(self, how: signal.Signals) -> None:
+        """Restarts `steer` on every host. Containers keep running after SIGKILL, and are restarted after SIGTERM."""
+        for daemon in reversed(self.daemons):
+            daemon.stop(how)
+        for daemon in self.daemons:
+            daemon.start_again()
+        self.wait_for_nodes()
 
 
 class SimulatedCluster:

@@ -5,6 +5,7 @@
 // The output of a task runner goes to standard output.
 #![allow(clippy::print_stdout)]
 
+mod addons;
 mod applications;
 mod arch;
 mod backups;

@@ -1,9 +1,10 @@
 //! The tasks, and the three groups of further ones. A task of a group also runs by its name alone.
 
 use crate::{
-    applications, backups, bench, beside_docker, binaries, clients, compare, compose_applications, compose_config,
-    conformance, controller_runtime, copies, develop, dist, failures, fuzz, gateway, guides, kubernetes, layers, life,
-    moves, outside, pictures, qualify, reference, released, s3, schema, semver, simulate, site, soak, test, verify, vm,
+    addons, applications, backups, bench, beside_docker, binaries, clients, compare, compose_applications,
+    compose_config, conformance, controller_runtime, copies, develop, dist, failures, fuzz, gateway, guides,
+    kubernetes, layers, life, moves, outside, pictures, qualify, reference, released, s3, schema, semver, simulate,
+    site, soak, test, verify, vm,
 };
 use anyhow::{Result, bail, ensure};
 use std::fmt::Write as _;
@@ -180,6 +181,12 @@ const SUITES: &[Task] = &[
         options: "[--only NAME]...",
         about: "as root, run Traefik, Prometheus, Alertmanager, etcd, SeaweedFS and JupyterHub on two hosts",
         run: applications::applications,
+    },
+    Task {
+        name: "addons",
+        options: "[--only NAME]...",
+        about: "as root, run Argo CD and a device plugin on two hosts, before and after restarts of `steer`",
+        run: addons::addons,
     },
     Task {
         name: "layers",
