@@ -7,7 +7,7 @@ use crate::image::Layer;
 use crate::registry::{Registry, Response};
 use crate::{TIMEOUT, cluster, has};
 use serde_json::{Value, json};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use steersman_tests::kubectl::Running;
 use steersman_tests::process::{Signal, signal, write_script};
 use steersman_tests::steer::{SteerUp, binary};
@@ -94,10 +94,11 @@ fn a_release_waits_for_a_registry_that_throttles_it() {
     let (up, _) = cluster();
     let registry = Registry::start();
     let image = registry.push("app:1", &busybox());
-    let was_throttled = AtomicBool::new(false);
-    // Any other failed pull ends a release after 20 seconds.
+    let layer = crate::image::digest(&busybox().blobs[0]);
+    let downloads = AtomicUsize::new(0);
+    // `deploy` tries the pull first, and then leaves it to the node. Any other failed pull ends a release after 20 seconds.
     registry.filter(move |request, response| {
-        if request.path.contains("/blobs/") && !was_throttled.swap(true, Ordering::Relaxed) {
+        if request.path.ends_with(&layer) && downloads.fetch_add(1, Ordering::Relaxed) < 2 {
             return Response::error(429, "rate exceeded").header("retry-after: 23");
         }
         response
