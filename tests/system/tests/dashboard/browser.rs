@@ -89,7 +89,7 @@ impl Browser {
         }
         assert!(head.starts_with(b"HTTP/1.1 101"), "{}", String::from_utf8_lossy(&head));
         let socket = WebSocketStream::from_raw_socket(stream, Role::Client, None).await;
-        let mut page = Page { socket, session: Value::Null, sent: 0, errors: Vec::new() };
+        let mut page = Page { socket, session: Value::Null, sent: 0, errors: Vec::new(), has_lost_script: false };
         let context = page.call("Target.createBrowserContext", json!({})).await["browserContextId"].take();
         let target = page.call("Target.createTarget", json!({"url": "about:blank", "browserContextId": context})).await;
         let target = json!({"targetId": target["targetId"], "flatten": true});
@@ -110,6 +110,8 @@ impl Drop for Browser {
     }
 }
 
+const NETWORK_CHANGED: &str = "net::ERR_NETWORK_CHANGED";
+
 /// A page of the browser.
 pub(crate) struct Page {
     socket: WebSocketStream<TcpStream>,
@@ -117,6 +119,8 @@ pub(crate) struct Page {
     sent: u64,
     /// Script errors and warnings of the browser.
     pub(crate) errors: Vec<String>,
+    /// Whether Chromium has cancelled a script's download because the host's network changed.
+    has_lost_script: bool,
 }
 
 impl Page {
@@ -142,6 +146,9 @@ impl Page {
                 Some("Log.entryAdded") if answer["params"]["entry"]["source"] != "network" => {
                     let entry = &answer["params"]["entry"];
                     self.errors.push(format!("{} {} {}", entry["level"], entry["text"], entry["url"]));
+                }
+                Some("Network.loadingFailed") if answer["params"]["errorText"] == NETWORK_CHANGED => {
+                    self.has_lost_script |= answer["params"]["type"] == "Script";
                 }
                 _ => {}
             }
@@ -210,9 +217,14 @@ impl Page {
         found.as_bool().expect("the page is loaded")
     }
 
-    /// Loads a URL.
+    /// Loads a URL. Chromium cancels all requests when another test's cluster adds a network device, so this retries.
     pub(crate) async fn open(&mut self, url: &str) {
-        self.call("Page.navigate", json!({"url": url})).await;
+        while self.call("Page.navigate", json!({"url": url})).await["errorText"] == NETWORK_CHANGED {}
+        self.until("document.readyState === 'complete'").await;
+        while std::mem::take(&mut self.has_lost_script) {
+            self.eval("void (window.isStale = true, location.reload())").await;
+            self.until("!window.isStale && document.readyState === 'complete'").await;
+        }
     }
 
     /// Opens another page of the dashboard.
