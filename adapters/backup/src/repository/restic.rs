@@ -149,6 +149,16 @@ impl Session {
         self.ask("unlock", &[]).await.map(drop)
     }
 
+    /// Returns whether another process holds a lock, or a crashed one has left a lock that cannot be removed yet.
+    pub(super) async fn has_lock(&self) -> Result<bool, BackupRepositoryError> {
+        let is_listed = async || Ok(!self.ask("list", &["--no-lock", "locks"]).await?.trim_ascii().is_empty());
+        if !is_listed().await? {
+            return Ok(false);
+        }
+        self.unlock().await?;
+        is_listed().await
+    }
+
     /// Removes snapshots, and then the data that no snapshot needs.
     pub(super) async fn remove(&self, snapshots: &[&str]) -> Result<(), BackupRepositoryError> {
         if snapshots.is_empty() {

@@ -13,6 +13,7 @@ use crate::{blocking, objects_of};
 use async_trait::async_trait;
 use std::path::PathBuf;
 use std::sync::Arc;
+use steersman_application::backups::changes;
 use steersman_application::backups::{Refusal, emptied, selection};
 use steersman_domain::backups::{
     ArchiveReader, ArchiveWriter, BackupStore, DataPart, Report, RepositoryBackup, StoreFailure, VolumeCopy,
@@ -129,6 +130,11 @@ impl BackupStore for ResticStore {
         now: Time,
         is_thorough: bool,
     ) -> Result<(), StoreFailure> {
+        // Waiting for a crashed server's lock would hold up the backup after the next release. That backup retries this.
+        let can_wait = !is_thorough && backups.iter().all(|backup| backup.series == changes::SERIES);
+        if can_wait && self.session.has_lock().await? {
+            return Ok(());
+        }
         let catalog = Catalog::new(self.session.snapshots().await?);
         let unneeded = catalog.unneeded(cluster, backups, now);
         if is_thorough || !unneeded.is_empty() {
