@@ -293,6 +293,9 @@ class Life:
 
     def restore_namespace(self) -> None:
         self.good()
+        # If the release's own backup were still running, it would lose its volume and be reported as incomplete.
+        released_at = self.checks.finish_time(max(self.expected.releases))
+        eventually(lambda: self.checks.has_backup_since(released_at))
         backup = self.save_to_repository()
         client = self.team.laptop
         client.steer("delete", "namespace", NAMESPACE)
