@@ -10,7 +10,7 @@ use steersman::domain::{Key, Kind, VOLUMES_DIRECTORY};
 use steersman_cli::out;
 use steersman_driver::node_agent::LEASE_NAMESPACE;
 
-/// Gives a data directory without nodes those of the saved server, or says what to set. Returns the name that the
+/// Copies the saved server's node names to a data directory that has none, or says what to set. Returns the name that the
 /// next start needs as `--node-name`, if there is only one candidate.
 pub(super) fn keep(state: &StateFile, data_dir: &Path) -> anyhow::Result<Option<String>> {
     let has_entries = |name: &str| std::fs::read_dir(data_dir.join(name)).is_ok_and(|mut all| all.next().is_some());
