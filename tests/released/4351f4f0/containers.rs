@@ -8,7 +8,7 @@ mod subset;
 use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use steersman_tests::netns::Hosts;
 use steersman_tests::steer::{Options, SteerUp, binary};
@@ -22,6 +22,15 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The content of the project's volume. The image has another page at that path.
 const PAGE: &str = "kept-by-the-claim";
+
+/// Runs a test on its own host, one test at a time. All copies of the data have the same pod UIDs, and the hosts share one
+/// cgroup tree, so a cluster that cleans up a pod would kill another cluster's copy of it.
+fn alone(tag: &str, test: impl FnOnce() + Send) {
+    static TURN: Mutex<()> = Mutex::new(());
+    // A poisoned lock still comes with its guard.
+    let _turn = TURN.lock();
+    Hosts::new(tag).on(0, test);
+}
 
 /// Prepares a command of `steer` in the folder `data`.
 fn steer(up: &SteerUp, line: &str) -> Command {
@@ -47,7 +56,7 @@ fn wait_for_page(trusted: &Path, url: &str, text: &str) {
 #[test]
 #[ignore = "needs root"]
 fn the_project_runs_and_returns_to_its_first_release() {
-    Hosts::new("stored-releases").on(0, || {
+    alone("stored-releases", || {
         let released = unpacked("raft-store");
         let up = opened(unpacked("raft-store"), &[]);
         let kubectl = up.kubectl();
@@ -71,7 +80,7 @@ fn the_project_runs_and_returns_to_its_first_release() {
 #[test]
 #[ignore = "needs root"]
 fn the_repository_restores_the_cluster() {
-    Hosts::new("stored-backup").on(0, || {
+    alone("stored-backup", || {
         let released = unpacked("raft-store");
         let backups = extract("repository", &[]);
         let data = Arc::new(tempfile::tempdir().expect("a temporary folder"));
@@ -117,7 +126,7 @@ fn has_metric(exposition: &str, line: &str) -> bool {
 #[test]
 #[ignore = "needs root"]
 fn json_and_metrics_of_running_projects_stay() {
-    Hosts::new("stored-answers").on(0, || {
+    alone("stored-answers", || {
         let released = unpacked("raft-store");
         let up = opened(unpacked("raft-store"), &[]);
         let kubectl = up.kubectl();
