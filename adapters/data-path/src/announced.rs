@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use steersman_application::network::services::{announced_addresses, further_addresses};
+use steersman_application::network::services::{further_addresses, intercepted_addresses};
 use steersman_domain::{Node, Protocol, Service, Str};
 use steersman_network::proxy::{self, PortState, Proxy, ServiceKey};
 use steersman_network::router::InterceptedPort;
@@ -18,7 +18,7 @@ pub(crate) struct AnnouncedAddresses {
 
 impl AnnouncedAddresses {
     pub(crate) fn set_service(&mut self, key: &ServiceKey, service: Option<&Service>) {
-        let addresses = service.map(announced_addresses).unwrap_or_default();
+        let addresses = service.map(intercepted_addresses).unwrap_or_default();
         if addresses.is_empty() {
             self.by_service.remove(key);
         } else {

@@ -18,8 +18,9 @@ use super::{Moment, Note, Outcome, Reconciler};
 use crate::client::{Part, Write};
 use crate::gateway::{ADDRESSES, SERVICE_LABEL};
 use crate::network::services::{
-    ANNOUNCED, BALANCER_SETTINGS, BalancerSettings, FURTHER_ADDRESSES, PENDING, annotation_problem,
-    announced_addresses, balancer_addresses, has_ingress_points, pool_address, set_balancer_addresses, waiting,
+    ANNOUNCED, BALANCER_SETTINGS, BalancerSettings, EXTERNAL_IPS_SERVED, FURTHER_ADDRESSES, PENDING,
+    annotation_problem, announced_addresses, balancer_addresses, has_ingress_points, pool_address,
+    set_balancer_addresses, waiting,
 };
 use crate::snapshot::Snapshot;
 use hosts::{Hosts, Member};
@@ -125,7 +126,10 @@ impl Reconciler for LoadBalancers {
                 Some(address) => ports.check_external(service).and(address).map(Assignment::Pool),
                 None => decide(service, &hosts, &mut ports),
             };
-            report(service, decision, now.time, &mut outcome);
+            // A node intercepts its own traffic to these addresses too, so a tenant could take over any LAN address.
+            let serves_external_ips =
+                !settings.is_enabled && !service.spec.external_ips().is_empty() && !ports.is_of_tenant(service);
+            report(service, decision, serves_external_ips, now.time, &mut outcome);
             outcome.writes.extend(gateway_slices::plan(snapshot, service, !settings.is_enabled));
         }
         outcome
@@ -157,6 +161,7 @@ fn is_handled(service: &Service) -> bool {
     service.is_balanced_by_hosts()
         || is_pending(service)
         || condition(&service.status.conditions, ANNOUNCED).is_some()
+        || condition(&service.status.conditions, EXTERNAL_IPS_SERVED).is_some()
         || !service.spec.external_ips().is_empty()
 }
 
@@ -187,13 +192,31 @@ fn ignored_request(service: &Service, snapshot: &Snapshot) -> Option<String> {
         return Some(format!("{source} lists several addresses, but a Service only gets one IPv4 address: {first}"));
     }
     let is_of_node = request.address().is_some_and(|ip| Hosts::of(snapshot).known.contains_key(&IpAddr::V4(ip)));
-    if !settings.is_enabled || is_of_node {
+    if is_of_node { None } else { without_pool(&request, &settings) }
+}
+
+fn without_pool(request: &Request, settings: &BalancerSettings) -> Option<String> {
+    if !settings.is_enabled || settings.has_pool() {
         return None;
     }
     Some(format!(
-        "{source} has no effect, because the cluster has no address pool: set addresses in the ConfigMap \
-         kube-system/steersman-load-balancer"
+        "{} has no effect, because the cluster has no address pool: set addresses in the ConfigMap \
+         kube-system/steersman-load-balancer",
+        request.source
     ))
+}
+
+/// Returns the key of the ConfigMap that [`request_warning`] needs, if a Service requests an address.
+#[doc(hidden)]
+pub fn settings_for_request(service: &Service) -> Option<Key> {
+    let (namespace, name) = BALANCER_SETTINGS;
+    Request::of(service).map(|_| Key::new(Kind::ConfigMap, namespace, name))
+}
+
+/// Returns the warning for a client that requests an address from a cluster without a pool.
+#[doc(hidden)]
+pub fn request_warning(service: &Service, settings: Option<&ConfigMap>) -> Option<String> {
+    without_pool(&Request::of(service)?, &BalancerSettings::of(settings))
 }
 
 /// Decides for a Service while this load balancer is off. Only the addresses that it assigned earlier are removed.
@@ -255,10 +278,24 @@ fn set_addresses(service: &mut Service, assignment: &Assignment, now: Time) {
 }
 
 /// Writes the status of a service if it changes.
-fn report(service: &Service, decision: Result<Assignment, Obstacle>, now: Time, outcome: &mut Outcome) {
+fn report(
+    service: &Service,
+    decision: Result<Assignment, Obstacle>,
+    serves_external_ips: bool,
+    now: Time,
+    outcome: &mut Outcome,
+) {
     let mut changed = service.clone();
     set_addresses(&mut changed, decision.as_ref().unwrap_or(&Assignment::Nodes(Vec::new())), now);
     let conditions = &mut changed.status.conditions;
+    if serves_external_ips {
+        set_condition(
+            conditions,
+            Condition::new(EXTERNAL_IPS_SERVED, true, "LoadBalancerDisabled", "", now.truncated()),
+        );
+    } else {
+        conditions.retain(|condition| condition.kind != EXTERNAL_IPS_SERVED);
+    }
     match &decision {
         Ok(_) => conditions.retain(|condition| condition.kind != PENDING),
         Err(Obstacle { reason, message }) => {

@@ -11,8 +11,9 @@ use crate::status::Failure;
 use serde_json::{Map, Value};
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client as _, DeleteOptions, Selection, WriteOptions};
+use steersman_application::controllers::load_balancer::{request_warning, settings_for_request};
 use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;
-use steersman_domain::{Key, Kind, Object, Revision, Stored, Taint};
+use steersman_domain::{ConfigMap, Key, Kind, Object, Revision, Service, Stored, Taint};
 use steersman_driver::api::{Api, FieldTracker, TrackedUpdate, merge_string_data};
 use steersman_kubernetes::admission::Operation;
 
@@ -145,6 +146,14 @@ impl WriteRequest<'_> {
             // The write has happened, so it cannot fail any more.
             self.warnings.extend(warnings.unwrap_or_else(|error| vec![format!("cannot check Pod Security: {error}")]));
         }
+        if let Some(service) = written.as_ref().ok().and_then(|new| new.typed::<Service>())
+            && !self.api().is_strict()
+            && let Some(key) = settings_for_request(service)
+        {
+            let settings = self.api().get_local(&key).await.ok();
+            let settings = settings.as_ref().and_then(|stored| stored.typed::<ConfigMap>());
+            self.warnings.extend(request_warning(service, settings.map(Arc::as_ref)));
+        }
         if let Ok(new) = &written
             && self.warns_of_sets()
         {
@@ -193,7 +202,7 @@ impl WriteRequest<'_> {
             };
             return Ok(updated.map(with_revision));
         }
-        let may_warn = Api::has_pod_security(&key) || self.warns_of_sets();
+        let may_warn = Api::has_pod_security(&key) || key.kind == Kind::Service || self.warns_of_sets();
         if !may_warn || !matches!(self.address.subresource.as_str(), "" | "ephemeralcontainers") {
             return self.update_reviewed(object, tracker).await;
         }

@@ -94,7 +94,7 @@ impl<'a> Ports<'a> {
         all
     }
 
-    fn is_of_tenant(&self, service: &Service) -> bool {
+    pub(super) fn is_of_tenant(&self, service: &Service) -> bool {
         self.tenants.contains(service.metadata.namespace.as_str())
     }
 

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::net::{IpAddr, Ipv4Addr};
 use steersman_domain::meta::condition;
 use steersman_domain::views::decode;
-use steersman_domain::{Node, Service};
+use steersman_domain::{Condition, Node, Service};
 
 /// On a node: a comma-separated list of addresses on which it serves load balancers, in addition to its `InternalIP`.
 pub const FURTHER_ADDRESSES: &str = "steersman.io/external-addresses";
@@ -17,6 +17,9 @@ const MAX_FURTHER_ADDRESSES: usize = 8;
 pub(crate) const PENDING: &str = "LoadBalancerPending";
 /// The reason of that condition for a Service whose `externalIPs` would take a port from the gateway.
 pub(crate) const PORT_OF_GATEWAY: &str = "PortOfGateway";
+
+/// The condition on a Service whose `externalIPs` every node serves, even a node that does not have those addresses.
+pub(crate) const EXTERNAL_IPS_SERVED: &str = "ExternalIPsServed";
 
 fn entries(node: &Node) -> impl Iterator<Item = &str> {
     let list = node.metadata.annotations.get(FURTHER_ADDRESSES).map_or("", |list| list.as_str());
@@ -97,6 +100,20 @@ pub fn announced_addresses(service: &Service) -> Vec<Ipv4Addr> {
             IpAddr::V6(_) => None,
         })
         .collect()
+}
+
+/// Returns the addresses that every node serves when packets for them arrive: the [`announced_addresses`], and the
+/// `externalIPs` if the load balancer controller has allowed that.
+pub fn intercepted_addresses(service: &Service) -> Vec<Ipv4Addr> {
+    let mut addresses = announced_addresses(service);
+    if condition(&service.status.conditions, EXTERNAL_IPS_SERVED).is_some_and(Condition::is_true) {
+        for entry in service.spec.external_ips() {
+            if let Some(IpAddr::V4(address)) = parse(&entry) {
+                addresses.push(address);
+            }
+        }
+    }
+    addresses
 }
 
 /// Replaces `status.loadBalancer.ingress`. `mode` is the `ipMode` of each entry.

@@ -6,8 +6,13 @@ mod balancer_settings;
 pub mod election;
 mod size;
 
-pub use addresses::{FURTHER_ADDRESSES, announced_addresses, balancer_addresses, further_addresses, yields_to_gateway};
-pub(crate) use addresses::{PENDING, PORT_OF_GATEWAY, annotation_problem, has_ingress_points, set_balancer_addresses};
+pub(crate) use addresses::{
+    EXTERNAL_IPS_SERVED, PENDING, PORT_OF_GATEWAY, annotation_problem, has_ingress_points, set_balancer_addresses,
+};
+pub use addresses::{
+    FURTHER_ADDRESSES, announced_addresses, balancer_addresses, further_addresses, intercepted_addresses,
+    yields_to_gateway,
+};
 pub(crate) use announcement::waiting;
 pub use announcement::{ANNOUNCED, Standing, announcement_report, pool_address, serves_load_balancers};
 pub use balancer_settings::balancer_settings_problem;

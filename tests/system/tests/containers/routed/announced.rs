@@ -56,6 +56,11 @@ fn nodes_serve_the_addresses_that_another_controller_announces() {
     hosts.on(0, || {
         let (mut up, options) = start_cluster(&hosts);
         let k = up.kubectl();
+        let early = with_spec(balancer("early", json!({"port": 81})), json!({"loadBalancerIP": FIRST}));
+        let manifest = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&manifest, early.to_string()).unwrap();
+        let warned = k.run(&["create", "--dry-run=server", "-f", manifest.path().to_str().unwrap()]);
+        crate::has(&warned.stderr, "loadBalancerIP has no effect, because the cluster has no address pool");
         k.ok(&["create", "configmap", "steersman-load-balancer", "-n", "kube-system", "--from-literal=enabled=false"]);
         let web = |name| balancer(name, json!({"port": 80}));
         start(&k, &[server("one", 0), server("two", 0), pod("client", json!({}), json!({})), web("one"), web("two")]);
@@ -76,6 +81,7 @@ fn nodes_serve_the_addresses_that_another_controller_announces() {
         ip(&["address", "add", &format!("{SECOND}/32"), "dev", "cable"]);
         serves(&hosts, SECOND, "two");
         check_udp(&hosts, &k);
+        check_external_ips(&hosts, &k);
 
         // Network managers delete the rules that they don't know.
         ip(&["rule", "delete", "to", FIRST, "ipproto", "tcp"]);
@@ -89,6 +95,19 @@ fn nodes_serve_the_addresses_that_another_controller_announces() {
         k.ok(&["delete", "services", "two", "dns"]);
         until(TIMEOUT, "the rules are gone", || !rules().contains("10.214.7."), rules);
     });
+}
+
+/// Checks that a node serves an entry of `externalIPs` that it does not have, but not in a tenant's namespace.
+fn check_external_ips(hosts: &Hosts, k: &Kubectl) {
+    const EXTERNAL: &str = "10.214.7.52";
+    let spec = json!({"selector": service("one", json!([]))["spec"]["selector"], "externalIPs": [EXTERNAL]});
+    apply(k, &[with_spec(service("external", json!([{"port": 80}])), spec)]);
+    announce(hosts, EXTERNAL);
+    serves(hosts, EXTERNAL, "one");
+    k.ok(&["label", "namespace", "default", "pod-security.kubernetes.io/enforce=baseline"]);
+    until(TIMEOUT, "a tenant's address is left alone", || !rules().contains(EXTERNAL), rules);
+    k.ok(&["delete", "service", "external"]);
+    k.ok(&["label", "namespace", "default", "pod-security.kubernetes.io/enforce-"]);
 }
 
 /// Checks that a reply comes from the announced address. The Service's endpoint is a socket on the client's host.
