@@ -6,11 +6,15 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any
 
 import images
+from addon_cloudnative_pg import POSTGRES_IMAGE, CloudNativePg, operator_files, postgres_files
+from addon_metallb import MetalLb
+from addon_objects import Manifest, attempt, manifest, read
+from addon_state_metrics import StateMetrics
 from applications import MANIFESTS, NODES, eventually, expect, kubectl, ready_pods, spread_pods
 from cluster import ADDRESSES, REGISTRY, Cluster, prepare
 from enclosure import enclose
@@ -20,34 +24,42 @@ from oci import Entry, Registry, layer
 RESTARTS = {"crash": signal.SIGKILL, "shutdown": signal.SIGTERM}
 DEVICE = "example.com/stick"
 
-Manifest = dict[str, Any]
 
-
-def write_images(root: Path, directory: Path) -> None:
-    """Writes the images. `root` has Debian's packages, and `PATH` has the add-ons."""
-    contents: dict[str, dict[str, Entry]] = {
-        "argocd": images.static_programs("argocd") | images.programs(root, "usr/bin/git"),
-        "busybox": {},
-        "device-plugin": images.static_programs("generic-device-plugin"),
-        "redis": images.programs(root, "usr/bin/redis-server=usr/bin/redis-check-rdb"),
+def write_images(root: Path, directory: Path, addons: list[str]) -> None:
+    """Writes the images for some add-ons. `root` has Debian's packages, and `PATH` has the add-ons."""
+    contents: dict[str, Callable[[], dict[str, dict[str, Entry]]]] = {
+        "argocd": lambda: {
+            "argocd:test": images.static_programs("argocd") | images.programs(root, "usr/bin/git"),
+            "redis:test": images.programs(root, "usr/bin/redis-server=usr/bin/redis-check-rdb"),
+        },
+        "cloudnative-pg": lambda: {"cloudnative-pg:test": operator_files(), POSTGRES_IMAGE: postgres_files(root)},
+        "devices": lambda: {"device-plugin:test": images.static_programs("generic-device-plugin")},
+        "metallb": lambda: {"metallb:test": images.static_programs("controller", "speaker")},
+        "state-metrics": lambda: {"state-metrics:test": images.static_programs("kube-state-metrics")},
     }
     base = images.base_layer(root)
-    for name, files in contents.items():
-        Registry(directory).add(f"{name}:test", [base, layer(files, compressed=False)])
-
-
-def read(cluster: Cluster, *words: str) -> Any:
-    """Returns the result of `kubectl get`, or an empty dictionary if the object does not exist."""
-    return json.loads(kubectl(cluster, "get", *words, "--ignore-not-found", "--output=json") or "{}")
+    Registry(directory).add("busybox:test", [base])
+    for addon in addons:
+        for name, files in contents[addon]().items():
+            Registry(directory).add(name, [base, layer(files, compressed=False)])
 
 
 def expect_no_findings(cluster: Cluster, steer: Path) -> None:
     def findings() -> str:
-        command = cluster.first.command(steer, "why", "--all-namespaces")
-        result = subprocess.run(command, env=cluster.first.environment, capture_output=True, text=True, check=False)
-        return "" if result.stdout.startswith("No problems found") else result.stdout + result.stderr
+        output = attempt(cluster.first, steer, "why", "--all-namespaces")
+        return "" if output.startswith("No problems found") else output
 
     eventually("findings of `steer why`", findings, "")
+
+
+def expect_valid_openapi(cluster: Cluster) -> None:
+    """Checks that apimachinery can parse `/openapi/v2`, and finds Deployments and every custom kind in it."""
+    kinds = ["Deployment.v1.apps"]
+    for item in read(cluster, "customresourcedefinitions").get("items", []):
+        spec = item["spec"]
+        kinds += (f"{spec['names']['kind']}.{version['name']}.{spec['group']}" for version in spec["versions"])
+    # The program is built from `informer/openapi`, and prints nothing unless it fails.
+    eventually("OpenAPI errors", lambda: attempt(cluster.first, "openapi", cluster.kubeconfig, *kinds), "")
 
 
 class GitServer:
@@ -74,10 +86,6 @@ class GitServer:
         self.git("add", "--all")
         self.git("commit", "--quiet", "--message=Update the shop")
         return self.git("rev-parse", "HEAD")
-
-
-def manifest(version: str, kind: str, name: str, **fields: object) -> Manifest:
-    return {"apiVersion": version, "kind": kind, "metadata": {"name": name}, **fields}
 
 
 def settings(name: str, value: str) -> Manifest:
@@ -229,16 +237,25 @@ class DevicePlugin:
         return [one["reason"] for one in conditions if one["type"] == "PodScheduled" and one["status"] == "False"]
 
 
-# Each add-on has a manifest of the same name.
-ADDONS: dict[str, type[ArgoCd | DevicePlugin]] = {"argocd": ArgoCd, "devices": DevicePlugin}
+# Each add-on has a manifest of the same name, which is applied after its class has prepared the cluster.
+ADDONS: dict[str, type[ArgoCd | CloudNativePg | DevicePlugin | MetalLb | StateMetrics]] = {
+    "argocd": ArgoCd,
+    "cloudnative-pg": CloudNativePg,
+    "devices": DevicePlugin,
+    "metallb": MetalLb,
+    "state-metrics": StateMetrics,
+}
 
 
 def passes(cluster: Cluster, name: str, steer: Path) -> bool:
     """Installs an add-on, checks it before and after each kind of restart, and prints the result."""
     start = time.monotonic()
     try:
-        kubectl(cluster, "apply", f"--filename={MANIFESTS / name}.yaml")
+        expect_valid_openapi(cluster)
         addon = ADDONS[name](cluster)
+        for file in ("openapi", name):
+            kubectl(cluster, "apply", f"--filename={MANIFESTS / file}.yaml")
+        expect_valid_openapi(cluster)
         addon.check()
         expect_no_findings(cluster, steer)
         for restart, how in RESTARTS.items():
@@ -246,11 +263,11 @@ def passes(cluster: Cluster, name: str, steer: Path) -> bool:
             addon.check_after(restart)
             expect_no_findings(cluster, steer)
     except (AssertionError, RuntimeError, TimeoutError, subprocess.SubprocessError) as error:
-        print(f"{name:8} failed: {error}", flush=True)
+        print(f"{name:14} failed: {error}", flush=True)
         dump = ("cluster-info", "dump", "--all-namespaces", f"--output-directory={cluster.directory / 'dump'}")
         cluster.first.start("dump", "kubectl", *dump).wait()
         return False
-    print(f"{name:8} passed in {time.monotonic() - start:.0f} s: {addon.SUMMARY}", flush=True)
+    print(f"{name:14} passed in {time.monotonic() - start:.0f} s: {addon.SUMMARY}", flush=True)
     return True
 
 
@@ -268,12 +285,13 @@ def main() -> None:
     options = arguments()
     prepare(options.output)
     registry = options.output / "registry"
-    write_images(options.tools / "sysroot", registry)
+    names = list(dict.fromkeys(options.only or ADDONS))
+    write_images(options.tools / "sysroot", registry, names)
     print(f"-- running the add-ons; logs are in {options.output}", flush=True)
     # If a check fails after a simulated crash, nothing else would stop the containers.
     enclose()
     results = []
-    for name in dict.fromkeys(options.only or ADDONS):
+    for name in names:
         # Each add-on gets its own cluster, so that `steer why` does not report another add-on's failure.
         with ExitStack() as stack:
             cluster = Cluster(stack, options.output / name, options, registry)

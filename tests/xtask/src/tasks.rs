@@ -185,7 +185,7 @@ const SUITES: &[Task] = &[
     Task {
         name: "addons",
         options: "[--only NAME]...",
-        about: "as root, run Argo CD and a device plugin on two hosts, before and after restarts of `steer`",
+        about: "as root, run Argo CD, CloudNativePG and other add-ons on two hosts, before and after restarts of `steer`",
         run: addons::addons,
     },
     Task {
