@@ -9,7 +9,7 @@ mod stop_order;
 use crate::{Kind, ObjectMeta, Pod, Str, Volume};
 pub use image_pin::{ImagePin, pinned_name, pinning_namespace, repinned_name};
 pub use lines::{LINES, Lines};
-pub use run::{RunRequest, is_stopped};
+pub use run::{RunRequest, has_released_ports, is_paused, is_stopped, stops_with_node};
 use serde::Deserialize;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 pub use stop_order::{first_to_stop, needed_services, stop_turns};
@@ -131,6 +131,17 @@ pub const KEEP_CONTAINERS: &str = "steersman.io/keep-containers";
 ///
 /// See [`RunRequest`].
 pub const RUN: &str = "steersman.io/run";
+
+/// On a pod, with the value `true`: if its node shuts down or reboots, its containers stay stopped until a user starts
+/// them. `steer compose` sets this for services without `restart`.
+pub const STOPS_WITH_NODE: &str = "steersman.io/stops-with-node";
+
+/// On a pod whose container has stopped or exited permanently: its host ports are free for others to use. The server
+/// sets and removes this annotation.
+pub const PORTS_RELEASED: &str = "steersman.io/ports-released";
+
+/// On a pod: the ID of the container that `steer compose pause` has frozen.
+pub const PAUSED: &str = "steersman.io/paused";
 
 /// On a pod, with the value `true`: a container's output and exit status are held for up to a minute until a client
 /// attaches, so that the client receives everything.

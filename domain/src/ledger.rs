@@ -3,6 +3,7 @@
 //! the objects it counts, with a precondition on its revision. This module contains the arithmetic;
 //! the callers decide when to write.
 
+use crate::compose::has_released_ports;
 use crate::entity::Omit;
 use crate::{Container, Map, NodeLedger, Pod, Quantity, Str};
 use serde::{Deserialize, Serialize};
@@ -142,8 +143,11 @@ pub fn counts(pod: &Pod) -> bool {
 }
 
 /// Returns the host ports of a pod in ledger format: `PROTOCOL/IP/PORT`, with `0.0.0.0` as the
-/// wildcard.
+/// wildcard. A stopped pod that has released its ports has none.
 pub fn host_port_keys(pod: &Pod) -> Vec<Str> {
+    if pod.host_ports().next().is_none() || has_released_ports(pod) {
+        return Vec::new();
+    }
     pod.host_ports()
         .map(|(p, port)| {
             let ip = if p.host_ip.is_empty() { "0.0.0.0" } else { &p.host_ip };

@@ -24,6 +24,8 @@ pub mod certificates;
 mod cidr;
 #[doc(hidden)]
 pub mod compose;
+#[doc(hidden)]
+pub mod container_action;
 pub mod container_network;
 pub mod cron;
 #[doc(hidden)]

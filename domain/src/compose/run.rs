@@ -1,7 +1,7 @@
 //! The requests that `steer compose stop` and `start` send to a pod's node.
 
-use super::RUN;
-use crate::Pod;
+use super::{PAUSED, PORTS_RELEASED, RUN, STOPPED, STOPS_WITH_NODE};
+use crate::{ContainerStatus, Pod};
 use std::fmt;
 
 /// The value of [`RUN`].
@@ -49,5 +49,33 @@ impl fmt::Display for RunRequest {
 
 /// Returns whether a pod's containers should stay stopped.
 pub fn is_stopped(pod: &Pod) -> bool {
-    matches!(RunRequest::of(pod), Some(RunRequest::Stop { .. }))
+    let requested_attempt = match RunRequest::of(pod) {
+        Some(RunRequest::Stop { .. }) => return true,
+        Some(RunRequest::Start { attempt }) => attempt,
+        None => 0,
+    };
+    let mut containers = pod.status.container_statuses.iter();
+    stops_with_node(pod) && containers.any(|status| has_stopped_with_node(status, requested_attempt))
+}
+
+fn has_stopped_with_node(status: &ContainerStatus, requested_attempt: u32) -> bool {
+    const REASONS: [&str; 3] = ["AgentStopped", "ContainerStatusUnknown", STOPPED];
+    let is_start_pending = i64::from(status.restart_count.0) < i64::from(requested_attempt);
+    !is_start_pending && status.state.terminated.as_ref().is_some_and(|end| REASONS.contains(&end.reason.as_str()))
+}
+
+/// Returns whether a pod asks for [`STOPS_WITH_NODE`].
+pub fn stops_with_node(pod: &Pod) -> bool {
+    pod.metadata.annotations.get(STOPS_WITH_NODE).is_some_and(|value| value == "true")
+}
+
+/// Returns whether a pod is marked with [`PORTS_RELEASED`].
+pub fn has_released_ports(pod: &Pod) -> bool {
+    pod.metadata.annotations.contains_key(PORTS_RELEASED)
+}
+
+/// Returns whether a pod's running container is [`PAUSED`].
+pub fn is_paused(pod: &Pod) -> bool {
+    let Some(id) = pod.metadata.annotations.get(PAUSED) else { return false };
+    pod.status.container_statuses.iter().any(|status| status.state.running.is_some() && status.container_id == *id)
 }

@@ -4,7 +4,7 @@ use super::path::{Errors, Path};
 use crate::compose::{
     ALIASES, ANONYMOUS_VOLUMES, AWAIT_ATTACH, CONTAINER_NAMES, CheckTimings, DEPENDS_ON, DOMAIN_NAME, Dependency,
     EXTRA_HOSTS, FILL_VOLUMES, HEALTH_CHECK, KEEP_CONTAINERS, NETWORKS, RESTART, RUN, RestartLimit, RunRequest,
-    STABLE_ADDRESS, can_be_filled, extra_host, is_host_name, items,
+    STABLE_ADDRESS, STOPS_WITH_NODE, can_be_filled, extra_host, is_host_name, items,
 };
 use crate::{ObjectMeta, PodSpec, RestartPolicy, Service};
 
@@ -35,7 +35,7 @@ pub(super) fn pod(metadata: &ObjectMeta, spec: &PodSpec, path: &Path<'_>, errors
         }
     }
     host_name(metadata, DOMAIN_NAME, path, errors);
-    for key in [ANONYMOUS_VOLUMES, AWAIT_ATTACH, KEEP_CONTAINERS] {
+    for key in [ANONYMOUS_VOLUMES, AWAIT_ATTACH, KEEP_CONTAINERS, STOPS_WITH_NODE] {
         if let Some(value) = metadata.annotations.get(key) {
             errors.one_of(&path.key(key), value, &["false", "true"]);
         }

@@ -13,6 +13,7 @@
 //!
 //! The runtime does not decide on pulls, expand variables or restart containers. Its callers do.
 
+mod accounts;
 mod address;
 mod agent;
 mod cgroup;
@@ -41,6 +42,7 @@ mod pid1;
 mod record;
 mod router;
 mod shim;
+mod signal_names;
 mod sys;
 mod usage;
 mod wire;

@@ -158,6 +158,9 @@ pub(super) struct ContainerState {
     /// The same for the requests `Pause` and `Resume`.
     #[serde(default)]
     pub(super) is_pausable: bool,
+    /// The same for the request `Act`.
+    #[serde(default)]
+    pub(super) has_actions: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) exit: Option<ExitRecord>,
 }

@@ -15,8 +15,9 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 use steersman_domain::Str;
+use steersman_domain::container_action::ActionRequest;
 use steersman_domain::ports::{
-    ContainerStdio, ExitRecord, Limits, MountPropagation, RuntimeError, StreamTarget, TerminationMessage,
+    ContainerStdio, ExitRecord, Limits, MountPropagation, RuntimeError, StdioOptions, StreamTarget, TerminationMessage,
 };
 
 /// The protocol version.
@@ -83,6 +84,9 @@ pub(super) enum Request {
     /// The only request of a connection, without `Hello`. The responses are `StreamOpened` and later
     /// `StreamEnded`. Closing the connection ends the stream.
     OpenStream(StreamTarget),
+    /// Performs an action on a container. A command with standard streams works like `OpenStream`. For any other action,
+    /// the response is `Executed`.
+    Act(Box<ActionRequest>, StdioOptions),
     /// Ends every container, then the shim.
     Shutdown,
 }

@@ -1,29 +1,23 @@
 //! Converts the spec of a container and its image to a launch request for the shim.
 
-use super::accounts::{self, Account};
 use super::launch::{DEFAULT_PATH, container_id, distinct_variables, mount_point, refuse, volume_mount};
 use super::low_ports::remap_api_port;
 use super::pod::Pod;
 use super::{Inner, anonymous_volumes, log_mounts, lookup};
 use crate::image::LocalImages;
 use crate::image::manifest::RunConfig;
+use crate::process::accounts::{self, Account};
 use crate::process::id_map::IdMap;
 use crate::process::identity::{self, Credentials};
 use crate::process::layout;
 use crate::process::record::VolumeFile;
+use crate::process::signal_names::signal;
 use crate::process::wire::{ImageRoot, ImageVolume, Launch, MountPoint};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use steersman_domain::compose::STOP_SIGNAL;
 use steersman_domain::ports::{ContainerSpec, ImageStore as _, RuntimeError, StartOptions};
 use steersman_domain::{Map, Str};
-
-/// Names of the signals from 1 on, without `SIG`.
-const SIGNALS: [&str; 31] = [
-    "HUP", "INT", "QUIT", "ILL", "TRAP", "ABRT", "BUS", "FPE", "KILL", "USR1", "SEGV", "USR2", "PIPE", "ALRM", "TERM",
-    "STKFLT", "CHLD", "CONT", "STOP", "TSTP", "TTIN", "TTOU", "URG", "XCPU", "XFSZ", "VTALRM", "PROF", "WINCH", "IO",
-    "PWR", "SYS",
-];
 
 /// Returns the image that the caller has provided, or else the one with the container's name.
 async fn image_id(images: &LocalImages, spec: &ContainerSpec, options: &StartOptions) -> Result<Str, RuntimeError> {
@@ -251,24 +245,9 @@ fn stop_signal(annotations: &Map<Str>, of_image: Option<&str>) -> Result<Option<
     }
 }
 
-/// Returns the number of a signal such as `SIGQUIT`, `3` or `SIGRTMIN+3`.
-fn signal(text: &str) -> Option<i32> {
-    let name = text.to_ascii_uppercase();
-    let name = name.strip_prefix("SIG").unwrap_or(&name);
-    let real_time = || Some(34 + i32::from(name.strip_prefix("RTMIN+")?.parse::<u8>().ok()?));
-    let named = || (1..).zip(SIGNALS).find(|(_, known)| *known == name).map(|(number, _)| number);
-    name.parse().ok().or_else(named).or_else(real_time).filter(|number| (1..=64).contains(number))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn stop_signals_are_read_in_all_spellings() {
-        let found = ["SIGQUIT", "int", "15", "SIGWINCH", "SIGRTMIN+3", "", "SIGFLY", "0"].map(signal);
-        assert_eq!(found, [Some(3), Some(2), Some(15), Some(28), Some(37), None, None, None]);
-    }
 
     #[test]
     fn the_stop_signal_of_a_pod_precedes_that_of_its_image() {

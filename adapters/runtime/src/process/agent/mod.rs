@@ -1,7 +1,6 @@
 //! The agent's side of the process runtime: addresses, volumes, limits and the connections to the
 //! shims.
 
-mod accounts;
 mod anonymous_volumes;
 mod block_volumes;
 mod conditions;

@@ -13,6 +13,7 @@ use std::mem::MaybeUninit;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_domain::container_action::ActionRequest;
 use steersman_domain::ports::{
     PodStream, RuntimeError, StdioOptions, StreamInput, StreamOutput, StreamReceiver, StreamSender, StreamTarget,
 };
@@ -33,17 +34,30 @@ fn lost(error: impl std::fmt::Display) -> RuntimeError {
 
 /// Opens an exec or attach stream.
 pub(super) async fn open(pod: &Pod, target: &StreamTarget, stdio: StdioOptions) -> Result<PodStream, RuntimeError> {
-    let name = target.container().cloned().unwrap_or_default();
-    if pod.container(&name).is_none_or(|container| container.exit.is_some()) {
+    let action = ActionRequest::of(target);
+    let name = action.as_ref().map(|it| &it.container).or(target.container()).cloned().unwrap_or_default();
+    let Some(container) = pod.container(&name).filter(|container| container.exit.is_none()) else {
         return Err(RuntimeError::NotFound(format!("running container {name}")));
-    }
+    };
+    let request = match action {
+        Some(action) if container.has_actions => Request::Act(Box::new(action), stdio),
+        Some(_) => {
+            let message = "the pod was started by an earlier version of steer that cannot do this: recreate the pod";
+            return Err(RuntimeError::Refused(message.to_owned()));
+        }
+        None => Request::OpenStream(target.clone()),
+    };
     let mut socket = connect_socket(&pod.dir).await.map_err(lost)?;
-    socket.write_all(&wire::encode(1, Request::OpenStream(target.clone())).map_err(lost)?).await.map_err(lost)?;
+    socket.write_all(&wire::encode(1, request).map_err(lost)?).await.map_err(lost)?;
     let mut buffer = Vec::new();
     let mut descriptors = Vec::new();
     let ends = loop {
         match wire::decode::<Reply>(&mut buffer).map_err(lost)?.map(|frame| frame.body) {
             Some(Reply::StreamOpened(ends)) => break ends,
+            Some(Reply::Executed { exit_code, output }) => {
+                let output = Finished { output: Some(output.into()), exit_code };
+                return Ok(PodStream { input: Box::new(NoInput), output: Box::new(output) });
+            }
             Some(Reply::Failed(failure)) => return Err(failure.into()),
             Some(other) => return Err(unexpected(&other)),
             None => {}
@@ -67,6 +81,27 @@ pub(super) async fn open(pod: &Pod, target: &StreamTarget, stdio: StdioOptions) 
     }
     let output = Output { socket, buffer, stdout, stderr, stdio, detached, exit: None };
     Ok(PodStream { input: Box::new(input), output: Box::new(output) })
+}
+
+/// The result of an action that has already finished.
+struct Finished {
+    output: Option<Bytes>,
+    exit_code: i32,
+}
+
+#[async_trait]
+impl StreamReceiver for Finished {
+    async fn next(&mut self) -> Result<StreamOutput, RuntimeError> {
+        let output = self.output.take().filter(|output| !output.is_empty());
+        Ok(output.map_or(StreamOutput::End(self.exit_code), StreamOutput::Data))
+    }
+}
+
+struct NoInput;
+
+#[async_trait]
+impl StreamSender for NoInput {
+    async fn send(&mut self, _: StreamInput) {}
 }
 
 /// Appends the available bytes and descriptors. Returns the number of bytes, 0 at the end.

@@ -3,35 +3,46 @@
 
 use super::connection::ResponseTarget;
 use super::launch::{self, Process, Program};
-use super::running::RunningCommand;
+use super::running::{Running, RunningCommand};
 use super::state::Shim;
 use super::stdio::StdioKind;
 use super::tree;
 use crate::process::layout;
 use crate::process::log_format::Stream;
-use crate::process::wire::{Failure, Reply};
+use crate::process::wire::{Failure, Launch, Reply};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::time::{Duration, Instant};
 
 impl Shim {
-    /// Starts a process beside a running container.
+    /// Returns a running container, with the ID of its first process.
+    pub(super) fn running(&self, name: &str) -> Result<(u32, &Running), Failure> {
+        let container = self.containers.get(name).ok_or_else(|| Failure::NotFound(format!("container {name}")))?;
+        let running =
+            container.running.as_ref().ok_or_else(|| Failure::NotFound(format!("running container {name}")))?;
+        Ok((container.state.pid, running))
+    }
+
+    /// Starts a process beside a running container. `changed` replaces the container's settings.
     pub(super) fn start_beside(
         &mut self,
         name: &str,
         command: &[String],
+        changed: Option<&Launch>,
         stdio: StdioKind,
     ) -> Result<Process, Failure> {
-        let container = self.containers.get(name).ok_or_else(|| Failure::NotFound(format!("container {name}")))?;
-        let running =
-            container.running.as_ref().ok_or_else(|| Failure::NotFound(format!("running container {name}")))?;
+        let (pid, running) = self.running(name)?;
+        // The process would freeze before its `exec`, and the shim would wait for it forever.
+        if running.freezer.is_some() {
+            return Err(Failure::Refused(format!("container {name} is paused: unpause it first")));
+        }
         let failed = |e: std::io::Error| Failure::Unavailable(format!("container {name}: command: {e}"));
-        let entry = self.entry_beside(container.state.pid)?;
+        let entry = self.entry_beside(pid)?;
         let has_namespace = entry.is_none() && (!running.launch.mounts.is_empty() || running.launch.read_only_root);
-        let namespace = format!("/proc/{}/ns/mnt", container.state.pid);
+        let namespace = format!("/proc/{pid}/ns/mnt");
         let program = Program {
-            launch: &running.launch,
+            launch: changed.unwrap_or(&running.launch),
             command,
             work_dir: self.dir.join(layout::WORK).join(name),
             scratch: self.dir.join(layout::MNT),
@@ -55,7 +66,13 @@ impl Shim {
         command: Vec<String>,
         timeout: Duration,
     ) -> Result<(), Failure> {
-        let started = self.start_beside(name, &command, StdioKind::default())?;
+        let started = self.start_beside(name, &command, None, StdioKind::default())?;
+        self.track_command(started, waiter, timeout);
+        Ok(())
+    }
+
+    /// Reads the output of a command until it ends, and then responds to `waiter`.
+    pub(super) fn track_command(&mut self, started: Process, waiter: ResponseTarget, timeout: Duration) {
         let id = self.next_id();
         let command = RunningCommand {
             pid: started.pid,
@@ -66,7 +83,6 @@ impl Shim {
             output: Vec::new(),
         };
         self.commands.insert(id, command);
-        Ok(())
     }
 
     /// Handles the exit of a child that is not a container: a command, or an orphan.

@@ -7,7 +7,7 @@ use super::connection::ResponseTarget;
 use super::launch::{self, Program};
 use super::log_writer::LogWriter;
 use super::running::{Container, MainExit, Running};
-use super::session::attached_to;
+use super::session::{attached_to, is_held_up};
 use super::state::Shim;
 use super::stdio::StdioKind;
 use super::{termination, tree};
@@ -132,6 +132,7 @@ impl Shim {
             order,
             is_resizable: true,
             is_pausable: true,
+            has_actions: true,
             exit: None,
         };
         if let Some(binds) = started.binds {
@@ -152,6 +153,7 @@ impl Shim {
             // Without its record, the container could not be adopted.
             deadline: written.is_err().then(Instant::now),
             main_exit: None,
+            freezer: None,
         };
         self.containers
             .insert(state.name.clone(), Container { state: state.clone(), running: Some(Box::new(running)) });
@@ -199,6 +201,8 @@ impl Shim {
         }
         let Some(running) = &mut container.running else { return };
         running.waiters.push(waiter);
+        // A paused process could not handle its stop signal.
+        running.freezer = None;
         let first = running.waiters.len() == 1;
         if first && !grace.is_zero() && running.main_exit.is_none() {
             running.request_stop(pid);
@@ -292,6 +296,18 @@ impl Shim {
             end.check_interval = CHECKS.after(end.check_interval);
             return;
         }
+        // The pod may be removed as soon as its exit is known, so an attached client must get all of the output first.
+        for stream in [Stream::Out, Stream::Err] {
+            while running.read_output(stream, &mut self.sessions) {}
+        }
+        if let Some(end) = &mut running.main_exit
+            && is_held_up(&self.sessions, name)
+            && !due(running.deadline)
+        {
+            end.next_check = now + end.check_interval;
+            end.check_interval = CHECKS.after(end.check_interval);
+            return;
+        }
         self.finish(name);
     }
 
@@ -307,9 +323,6 @@ impl Shim {
     fn finish(&mut self, name: &str) {
         let Some(container) = self.containers.get_mut(name) else { return };
         let Some(mut running) = container.running.take() else { return };
-        for stream in [Stream::Out, Stream::Err] {
-            while running.read_output(stream, &mut self.sessions) {}
-        }
         attached_to(&mut self.sessions, name).for_each(|attachment| attachment.is_complete = true);
         running.log.finish();
         let Some(end) = running.main_exit else { return };

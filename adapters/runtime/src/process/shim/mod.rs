@@ -3,6 +3,7 @@
 //! It has a single thread, so that it can fork and set up children with ordinary code. One `poll`
 //! waits for everything: its socket, its children, their output, and their binds.
 
+mod actions;
 mod binds;
 mod commands;
 mod connection;
@@ -17,6 +18,7 @@ mod mounts;
 mod network;
 mod pause;
 mod probe;
+mod processes;
 mod reports;
 mod router;
 mod running;

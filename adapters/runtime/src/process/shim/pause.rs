@@ -43,7 +43,7 @@ impl Pause {
     /// Returns whether a request must wait for the end of a pause. A new container would write to the volumes. A new
     /// command would freeze before its `exec`, and the shim would wait for that without watching its deadline.
     pub(super) fn delays(request: &Request) -> bool {
-        matches!(request, Request::Start(_) | Request::Exec { .. } | Request::OpenStream(_))
+        matches!(request, Request::Start(_) | Request::Exec { .. } | Request::OpenStream(_) | Request::Act(..))
     }
 
     /// Returns true once, when all containers stand still.

@@ -3,7 +3,7 @@
 use super::connection::ResponseTarget;
 use super::log_writer::LogWriter;
 use super::session::{Sessions, attached_to};
-use crate::process::cgroup::Group;
+use crate::process::cgroup::{Freezer, Group};
 use crate::process::log_format::Stream;
 use crate::process::record::ContainerState;
 use crate::process::sys::signals;
@@ -42,6 +42,8 @@ pub(super) struct Running {
     pub(super) deadline: Option<Instant>,
     /// Set when the first process has exited.
     pub(super) main_exit: Option<MainExit>,
+    /// Set while a user has paused the container. Dropping it thaws the container.
+    pub(super) freezer: Option<Freezer>,
 }
 
 /// The exit of the first process, while others are left.

@@ -279,7 +279,12 @@ impl Shim {
                 }
             }
             Request::OpenStream(target) => {
-                if let Err(failure) = self.open_stream(waiter, target) {
+                if let Err(failure) = self.open_stream(waiter, target, None) {
+                    self.fail(waiter, failure);
+                }
+            }
+            Request::Act(request, stdio) => {
+                if let Err(failure) = self.act(waiter, *request, stdio) {
                     self.fail(waiter, failure);
                 }
             }
@@ -296,7 +301,9 @@ impl Shim {
     fn begin_pause(&mut self, waiter: ResponseTarget, limit: Duration) {
         self.end_pause();
         let running = self.containers.values().filter_map(|container| container.running.as_ref());
-        match Pause::begin(waiter, running.map(|running| &running.group), limit) {
+        // The end of this pause must not thaw a container that a user has paused.
+        let unfrozen = running.filter(|running| running.freezer.is_none());
+        match Pause::begin(waiter, unfrozen.map(|running| &running.group), limit) {
             Ok(pause) => self.pause = Some(pause),
             Err(failure) => self.fail(waiter, failure),
         }

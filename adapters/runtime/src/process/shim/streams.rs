@@ -5,7 +5,7 @@ use super::connection::ResponseTarget;
 use super::session::{Attachment, Session, SessionKind};
 use super::state::Shim;
 use super::stdio::StdioKind;
-use crate::process::wire::{Failure, Reply, StreamEnds};
+use crate::process::wire::{Failure, Launch, Reply, StreamEnds};
 use std::io;
 use std::os::fd::OwnedFd;
 use std::time::Instant;
@@ -25,14 +25,22 @@ struct Opened {
 
 impl Shim {
     /// Opens a session on a connection.
-    pub(super) fn open_stream(&mut self, waiter: ResponseTarget, target: StreamTarget) -> Result<(), Failure> {
+    /// For a command, `changed` replaces the container's settings.
+    pub(super) fn open_stream(
+        &mut self,
+        waiter: ResponseTarget,
+        target: StreamTarget,
+        changed: Option<&Launch>,
+    ) -> Result<(), Failure> {
         if self.sessions.len() >= MAX_SESSIONS || self.sessions.contains_key(&waiter.connection) {
             return Err(Failure::Refused(format!(
                 "the pod has reached the limit of {MAX_SESSIONS} exec and attach sessions: close some and retry"
             )));
         }
         let (opened, container) = match target {
-            StreamTarget::Exec { container, command, stdio } => (self.exec(&container, &command, stdio)?, container),
+            StreamTarget::Exec { container, command, stdio } => {
+                (self.exec(&container, &command, changed, stdio)?, container)
+            }
             StreamTarget::Attach { container, stdio } => (self.attach(&container, stdio)?, container),
             StreamTarget::Port(_) => return Err(Failure::Refused("the shim does not connect to ports".to_owned())),
         };
@@ -46,8 +54,15 @@ impl Shim {
         Ok(())
     }
 
-    fn exec(&mut self, name: &str, command: &[String], stdio: StdioOptions) -> Result<Opened, Failure> {
-        let process = self.start_beside(name, command, StdioKind { stdin: stdio.stdin, terminal: stdio.terminal })?;
+    fn exec(
+        &mut self,
+        name: &str,
+        command: &[String],
+        changed: Option<&Launch>,
+        stdio: StdioOptions,
+    ) -> Result<Opened, Failure> {
+        let process =
+            self.start_beside(name, command, changed, StdioKind { stdin: stdio.stdin, terminal: stdio.terminal })?;
         let ends = StreamEnds {
             has_stderr: stdio.terminal.is_none(),
             accepts_data: stdio.stdin,

@@ -119,6 +119,11 @@ pub(super) fn account(
     Ok(Account { user: uid, group: gid, groups: all_groups, home: home.to_owned() })
 }
 
+/// Returns the name of a user, if there is one.
+pub(super) fn user_name(uid: u32, passwd: &str) -> Option<&str> {
+    user_entries(passwd).find(|entry| entry.uid == Some(uid)).map(|entry| entry.name)
+}
+
 /// Returns the ID of a user that is given by number or by name.
 fn user_id(user: &str, passwd: &str) -> Result<u32, UnknownName> {
     if let Ok(uid) = user.parse() {
@@ -169,9 +174,10 @@ fn find_in_layers<'a>(layers: &'a [PathBuf], path: &Path) -> Option<(&'a Path, O
     None
 }
 
+/// A running container could have replaced the file with a pipe since its type was checked.
 fn read_text(layer: &Path, path: &Path) -> String {
     let mut bytes = Vec::new();
-    if let Ok(file) = open_in_layer(layer, path, OFlags::RDONLY) {
+    if let Ok(file) = open_in_layer(layer, path, OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY) {
         let _unreadable = File::from(file).take(MAX_FILE_BYTES).read_to_end(&mut bytes);
     }
     String::from_utf8_lossy(&bytes).into_owned()
