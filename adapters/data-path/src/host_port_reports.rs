@@ -7,6 +7,7 @@ use super::ports_bound::PortsBound;
 use super::specs::host_ports;
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Part, Selection, WriteOptions, only};
+use steersman_domain::compose::has_released_ports;
 use steersman_domain::meta::set_condition;
 use steersman_domain::ports::Scope;
 use steersman_domain::selector::{FieldRequirement, FieldSelector};
@@ -34,7 +35,7 @@ impl Network {
     }
 
     async fn write_host_ports(&mut self, key: &Key) -> Result<(), ApiError> {
-        let Some(pod) = self.local_pod(key).await? else { return Ok(()) };
+        let Some(pod) = self.local_pod(key).await?.filter(|pod| !has_released_ports(pod)) else { return Ok(()) };
         let Ok(address) = pod.status.pod_ip.parse() else { return Ok(()) };
         let specs = host_ports(&pod, address, true, self.cluster_cidr);
         let ports = Vec::from_iter(specs.map(|(spec, _)| self.proxy.ports(&spec.key)));

@@ -16,7 +16,7 @@ use steersman_application::client::{ApiError, Client, Selection};
 use steersman_application::network::link::link_condition;
 use steersman_application::network::policy::Policies;
 use steersman_application::network::trial::{Outcome, Trial};
-use steersman_domain::compose::PROJECT_LABEL;
+use steersman_domain::compose::{PROJECT_LABEL, has_released_ports};
 use steersman_domain::container_network::{ClusterCidr, NO_HOST_LOOPBACK, range_of};
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::network_policy::{Isolation, POD_NETWORK};
@@ -183,7 +183,7 @@ impl LocalPods {
             let is_running = *exists && !pod.is_terminal();
             let takes_all = self.routing.as_ref().is_ok_and(|routing| routing.router.serves_host());
             for (spec, exposure) in host_ports(pod, address, takes_all, self.cluster_cidr) {
-                match is_running {
+                match is_running && !has_released_ports(pod) {
                     true => drop(self.proxy.apply_on(&spec, &exposure)),
                     false => drop(self.proxy.remove(&spec.key)),
                 }

@@ -7,7 +7,7 @@ use super::roles::Role;
 use std::time::Duration;
 use steersman_domain::compose::{
     DEPENDENCIES_MET, DEPENDENTS_STOPPING, DEPENDS_ON, HAS_DEPENDENTS, HEALTH_CHECK, RestartLimit, RunRequest,
-    WAITING_FOR_DEPENDENCY, is_stopped,
+    WAITING_FOR_DEPENDENCY, is_stopped, stops_with_node,
 };
 use steersman_domain::meta::condition;
 use steersman_domain::{Container, Pod};
@@ -81,6 +81,9 @@ pub(super) fn stays_ended(pod: &Pod, role: Role, run: &ContainerRun) -> bool {
         return true;
     }
     let is_interrupted = end.reason == INTERRUPTED || end.reason == STATUS_UNKNOWN;
+    if is_interrupted && stops_with_node(pod) {
+        return true;
+    }
     // As in Docker, the limit counts anew after a start by hand.
     let restarts = run.restarts().saturating_sub(requested_attempt(pod).unwrap_or(0));
     !is_interrupted && RestartLimit::of(pod).is_some_and(|limit| !limit.allows(end.exit_code.0, restarts))

@@ -4,6 +4,8 @@
 //! limits and their wording.
 
 mod obstacle;
+#[doc(hidden)]
+pub mod stage;
 mod status;
 mod workload;
 

@@ -1,6 +1,8 @@
 //! The limits of a pod's cgroup, and the size of its memory volumes. Source of the rules: the kubelet's
 //! `ResourceConfigForPod` and `calculateEmptyDirMemorySize`.
 
+use steersman_domain::compose::PROJECT_LABEL;
+use steersman_domain::container_network::NO_HOST_LOOPBACK;
 use steersman_domain::ledger::Resources;
 use steersman_domain::ports::Limits;
 use steersman_domain::{Container, Pod, Quantity};
@@ -8,11 +10,18 @@ use steersman_domain::{Container, Pod, Quantity};
 /// Returns the weight and the limits of a whole pod.
 pub fn pod_limits(pod: &Pod) -> Limits {
     Limits {
-        cpu_request_milli: pod.desired_requests().cpu_milli,
+        cpu_request_milli: pod.desired_requests().cpu_milli.max(min_cpu_weight(pod)),
         cpu_limit_milli: total_limit(pod, "cpu", Quantity::milli),
         memory_limit_bytes: total_limit(pod, "memory", Quantity::value),
         pids_limit: 0,
     }
+}
+
+/// Returns a pod's lowest CPU weight, in millicores. Docker gives each container the weight of one core, whereas a pod
+/// without a request gets almost nothing on a busy node. A tenant's pods get only what their quota has paid for.
+fn min_cpu_weight(pod: &Pod) -> i64 {
+    let is_confined = pod.metadata.annotations.contains_key(NO_HOST_LOOPBACK);
+    if pod.metadata.labels.contains_key(PROJECT_LABEL) && !is_confined { 1000 } else { 0 }
 }
 
 /// Returns the limit of all containers that run together, with the overhead of the runtime. It is 0, which is no
@@ -78,5 +87,15 @@ mod tests {
             let pod = pod(json!({"containers": [limited("1", memory)]}));
             assert_eq!(memory_volume_size(&pod, size_limit, &node), expected, "{memory}, {size_limit}");
         }
+    }
+
+    #[test]
+    fn a_compose_service_has_the_weight_of_a_core_unless_it_belongs_to_a_tenant() {
+        let mut pod = Pod::default();
+        assert_eq!(pod_limits(&pod).cpu_request_milli, 0);
+        pod.metadata.labels.insert(PROJECT_LABEL, "shop".into());
+        assert_eq!(pod_limits(&pod).cpu_request_milli, 1000);
+        pod.metadata.annotations.insert(NO_HOST_LOOPBACK, "true".into());
+        assert_eq!(pod_limits(&pod).cpu_request_milli, 0);
     }
 }

@@ -77,11 +77,15 @@ impl Call<'_> {
         };
         let flag = |name| self.query.flag(name).ok().filter(|is_set| *is_set);
         let ports: Vec<u16> = all("ports").collect::<Vec<_>>().join(",").split(',').flat_map(str::parse).collect();
+        let command = match self.action()? {
+            Some(action) => action.command_line(),
+            None => all("command").collect(),
+        };
         let object = match address.subresource.as_str() {
             "proxy" => json!({"path": format!("/{path}")}),
             "portforward" => json!({"ports": ports}),
             _ => json!({"stdin": flag("stdin"), "stdout": flag("stdout"), "stderr": flag("stderr"), "tty": flag("tty"),
-                "container": self.query.get("container"), "command": all("command").collect::<Vec<_>>()}),
+                "container": self.query.get("container"), "command": command}),
         };
         self.write(address, &options).admit_connect(object).await
     }

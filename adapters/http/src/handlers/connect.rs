@@ -14,7 +14,7 @@ use std::sync::Arc;
 use steersman_apiserver::address::Address;
 use steersman_apiserver::status::Failure;
 use steersman_application::client::{ApiError, Client as _};
-use steersman_domain::ports::{PodStream, StdioOptions, StreamRequest, TerminalSize};
+use steersman_domain::ports::{PodStream, StdioOptions, StreamRequest, StreamTarget, TerminalSize};
 use steersman_domain::{Key, Pod};
 use steersman_driver::api::streams::container_of;
 
@@ -39,7 +39,7 @@ impl Call<'_> {
     }
 
     /// Runs a command in a container, or attaches to its main process.
-    pub(crate) async fn exec_or_attach(&self, address: &Address) -> Result<Response<Body>, Failure> {
+    pub(crate) async fn exec_or_attach(mut self, address: &Address) -> Result<Response<Body>, Failure> {
         self.check_streams_allowed()?;
         let pod = self.pod(&address.partial_key()).await?;
         let container = container_of(&pod, self.query.get("container"))?;
@@ -54,12 +54,19 @@ impl Call<'_> {
         if !(stdio.stdin || stdio.stdout || stdio.stderr) {
             return Err(Failure::bad_request("you must specify at least 1 of stdin, stdout, stderr"));
         }
-        let words = (address.subresource == "exec").then(|| self.query.all("command").map(String::from).collect());
-        if words.as_ref().is_some_and(|words: &Vec<String>| words.first().is_none_or(String::is_empty)) {
-            return Err(Failure::bad_request("you must specify at least one command for the container"));
-        }
+        let target = match self.action()? {
+            _ if address.subresource != "exec" => StreamTarget::Attach { container, stdio },
+            Some(action) => Box::pin(self.authorize_action(address, &pod, container, action)).await?.target(stdio),
+            None => {
+                let command: Vec<String> = self.query.all("command").map(String::from).collect();
+                if command.first().is_none_or(String::is_empty) {
+                    return Err(Failure::bad_request("you must specify at least one command for the container"));
+                }
+                StreamTarget::Exec { container, command, stdio }
+            }
+        };
         let upgrade = Upgrade::of(self.headers, self.extensions)?;
-        let command = Command { dialer, container, words, stdio };
+        let command = Command { dialer, target, stdio };
         let stopping = self.service.stopping();
         Ok(match upgrade.transport {
             Transport::Spdy => {

@@ -1,6 +1,7 @@
 //! Request handlers, one file per endpoint, verb or subresource.
 //! [`routing`](crate::routing) has their paths.
 
+mod actions;
 mod admit;
 pub(crate) mod agents;
 mod apply;

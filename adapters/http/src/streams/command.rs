@@ -9,7 +9,6 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Duration;
-use steersman_domain::Str;
 use steersman_domain::ports::{PodStream, StdioOptions, StreamInput, StreamOutput, StreamTarget, TerminalSize};
 use tokio::sync::mpsc;
 
@@ -34,9 +33,8 @@ const MAX_EARLY_MESSAGES: usize = 16;
 #[derive(Debug)]
 pub(crate) struct Command {
     pub(crate) dialer: Dialer,
-    pub(crate) container: Str,
-    /// Program and arguments; `None` attaches to the main process.
-    pub(crate) words: Option<Vec<String>>,
+    pub(crate) target: StreamTarget,
+    /// The target's standard streams. The terminal's size arrives later.
     pub(crate) stdio: StdioOptions,
 }
 
@@ -110,7 +108,7 @@ impl Command {
         outgoing: &mpsc::Sender<Bytes>,
         encode: impl Fn(u8, &[u8]) -> Bytes,
     ) -> Option<Outcome> {
-        let Command { dialer, container, words, mut stdio } = self;
+        let Command { dialer, mut target, mut stdio } = self;
         let mut first = None;
         if let Some(terminal) = &mut stdio.terminal {
             match tokio::time::timeout(FIRST_SIZE_TIMEOUT, messages.recv()).await {
@@ -118,10 +116,9 @@ impl Command {
                 other => first = other.ok().flatten(),
             }
         }
-        let target = match words {
-            Some(command) => StreamTarget::Exec { container, command, stdio },
-            None => StreamTarget::Attach { container, stdio },
-        };
+        if let StreamTarget::Exec { stdio: sent, .. } | StreamTarget::Attach { stdio: sent, .. } = &mut target {
+            *sent = stdio;
+        }
         let PodStream { mut input, mut output } = match dialer.open(target).await {
             Ok(stream) => stream,
             Err(error) => return Some(Err(error.to_string())),

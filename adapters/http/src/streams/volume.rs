@@ -9,7 +9,7 @@ use crate::wire::body::Body;
 use http::Response;
 use steersman_apiserver::status::Failure;
 use steersman_application::client::{ApiError, Client as _};
-use steersman_domain::ports::{PodStream, StdioOptions};
+use steersman_domain::ports::{PodStream, StdioOptions, StreamTarget};
 use steersman_domain::{Key, Kind, PersistentVolume, Str};
 use steersman_driver::api::saves::{FilesCommand, SaveVolumes};
 use steersman_driver::api::streams::{VolumeCommand as _, VolumeTransfer};
@@ -36,10 +36,10 @@ impl Call<'_> {
         if !matches!(serde_json::from_str(command), Ok(FilesCommand::Measure(_) | FilesCommand::Save(_))) {
             return Err(Failure::bad_request("this server does not support the requested volume file command"));
         }
-        let words = Some(vec![FilesCommand::VERB.to_owned(), command.to_owned()]);
+        let words = vec![FilesCommand::VERB.to_owned(), command.to_owned()];
         let stdio = StdioOptions { stdout: true, stderr: true, ..StdioOptions::default() };
         let dialer = Dialer::for_node(self.service, &node.into());
-        self.upgrade_to(Command { dialer, container: Str::default(), words, stdio })
+        self.upgrade_to(dialer, words, stdio)
     }
 
     /// Runs a command on the node of a volume.
@@ -53,10 +53,12 @@ impl Call<'_> {
         let stored = self.api().get(&Key::cluster(Kind::PersistentVolume, name)).await?;
         let volume = stored.typed::<PersistentVolume>().ok_or_else(Failure::no_such_path)?;
         let dialer = Dialer::for_volume(self.service, volume)?;
-        self.upgrade_to(Command { dialer, container: Str::default(), words: Some(words), stdio })
+        self.upgrade_to(dialer, words, stdio)
     }
 
-    fn upgrade_to(&self, command: Command) -> Result<Response<Body>, Failure> {
+    fn upgrade_to(&self, dialer: Dialer, words: Vec<String>, stdio: StdioOptions) -> Result<Response<Body>, Failure> {
+        let target = StreamTarget::Exec { container: Str::default(), command: words, stdio };
+        let command = Command { dialer, target, stdio };
         let upgrade = Upgrade::of(self.headers, self.extensions)?;
         let protocol = upgrade.negotiate(&[V5])?;
         Ok(upgrade

@@ -138,6 +138,16 @@ impl WriteRequest<'_> {
         Ok(self.with_warnings(created, None).await)
     }
 
+    /// Checks whether admission would accept an object, regardless of its name. Nothing is stored.
+    pub async fn check_create(&mut self, mut object: Object) -> Result<(), Failure> {
+        let request = Request { name: &object.meta().name, ..self.request(Operation::Create) };
+        if let Some(mut review) = self.start_review(request).await? {
+            object = Box::pin(self.review_create(&mut review, object, WriteContext::Alone)).await??;
+        }
+        self.try_admitted(object).await??;
+        Ok(())
+    }
+
     /// Adds the warnings that depend on the written object and on its predecessor.
     async fn with_warnings(&mut self, written: Written, old: Option<Arc<Stored>>) -> Written {
         if let Some(new) = written.as_ref().ok().filter(|new| Api::has_pod_security(&new.key)) {

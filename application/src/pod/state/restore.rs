@@ -7,6 +7,7 @@ use crate::pod::container_run::{ContainerPhase, ContainerRun, ProbeStates, Runni
 use crate::pod::exits::{INTERRUPTED, STATUS_UNKNOWN, container_id, terminated, unknown_exit};
 use crate::pod::roles::{Role, all_containers, starts_once};
 use crate::pod::step::{Progress, TerminationCause};
+use steersman_domain::compose::stops_with_node;
 use steersman_domain::ports::{ContainerRecord, SandboxRecord};
 use steersman_domain::{Container, ContainerStateTerminated, ContainerStatus, Pod, Time};
 
@@ -104,7 +105,7 @@ fn from_status(pod: &Pod, role: Role, status: &ContainerStatus, now: Time) -> Co
         last: status.last_state.terminated.clone(),
         ..ContainerRun::new()
     };
-    let may_restart = may_restart(pod, role);
+    let may_restart = may_restart(pod, role) && !(role == Role::Main && stops_with_node(pod));
     if let Some(running) = &status.state.running {
         let message = "the container no longer existed when the agent restarted";
         let mut run = exited(unknown_exit(message, running.started_at, &status.container_id, now));

@@ -3,7 +3,8 @@
 use super::machine::Machine;
 use crate::pod::{Observation, PodRuntimeState};
 use steersman_domain::compose::{
-    DEPENDENCIES_MET, DEPENDS_ON, HEALTH_CHECK, KEEP_CONTAINERS, RESTART, RUN, STOPPED, WAITING_FOR_DEPENDENCY,
+    DEPENDENCIES_MET, DEPENDS_ON, HEALTH_CHECK, KEEP_CONTAINERS, RESTART, RUN, STOPPED, STOPS_WITH_NODE,
+    WAITING_FOR_DEPENDENCY, is_stopped,
 };
 use steersman_domain::meta::condition;
 use steersman_domain::{Condition, PodPhase, ProbeKind};
@@ -119,4 +120,24 @@ fn a_requested_start_waits_for_no_dependency() {
     assert!(machine.sandbox_ready().is_empty());
     machine.pod.metadata.annotations.insert(RUN, "start:0".into());
     assert_eq!(machine.steps(), ["start a 0"]);
+}
+
+#[test]
+fn a_container_that_stops_with_its_node_waits_for_a_start_after_a_reboot() {
+    let mut machine = machine(RESTART, "no");
+    for annotation in [KEEP_CONTAINERS, STOPS_WITH_NODE] {
+        machine.pod.metadata.annotations.insert(annotation, "true".into());
+    }
+    machine.sandbox_ready();
+    machine.started("a", 0);
+    for _reboot in 0..2 {
+        machine.pod.status = machine.status().clone();
+        machine.state = PodRuntimeState::restore(&machine.pod, None, machine.now);
+        assert!(machine.sandbox_ready().is_empty());
+        machine.pod.status = machine.status().clone();
+        assert!(is_stopped(&machine.pod));
+    }
+    machine.pod.metadata.annotations.insert(RUN, "start:1".into());
+    assert!(!is_stopped(&machine.pod));
+    assert_eq!(machine.steps(), ["start a 1"]);
 }

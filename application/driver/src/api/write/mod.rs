@@ -11,6 +11,7 @@ pub(crate) mod delete;
 pub(crate) mod disruption;
 pub(crate) mod evict;
 pub(crate) mod field_tracker;
+mod host_ports;
 pub(crate) mod idempotency;
 pub(crate) mod keys;
 pub(crate) mod ledger;

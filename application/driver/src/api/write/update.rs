@@ -117,7 +117,7 @@ impl WriteBatch<'_> {
         }
         let ledger = match (&mut new, &old.object) {
             (Object::Pod(new), Object::Pod(old)) if new.is_terminal() => self.release_pod(old).await?,
-            (Object::Pod(new), Object::Pod(old)) => self.recount_pod(new, old).await?,
+            (Object::Pod(new), Object::Pod(old)) => self.update_node_ledger(new, old, part).await?,
             (Object::Service(new), Object::Service(old)) if part == Part::Main => {
                 self.reallocate(Arc::make_mut(new), old).await?
             }

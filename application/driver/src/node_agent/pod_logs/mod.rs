@@ -1,6 +1,8 @@
 //! The logs that outlive their pods. The runtimes keep the files. The agent records whose they are, since the runtimes
 //! see no objects, and answers the requests of servers.
 
+mod kept;
+
 use super::core::Core;
 use crate::api::logs::runs::{RunCommand, RunRequest};
 use crate::replies;

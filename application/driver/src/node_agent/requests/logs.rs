@@ -1,6 +1,7 @@
 //! Reads the logs of the node's pods.
 
 use crate::node_agent::core::{Core, PodView};
+use crate::node_agent::features::Features;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
@@ -8,11 +9,12 @@ use steersman_domain::ports::{LogQuery, LogStream, RuntimeError};
 use steersman_domain::{ContainerStatus, Key, Pod, Str, Uid};
 
 pub(super) async fn open(
-    core: &Arc<Core>,
+    features: &Features,
     node: &str,
     pod: &Key,
     query: LogQuery,
 ) -> Result<Box<dyn LogStream>, ApiError> {
+    let core = &features.core;
     let not_found = || ApiError::NotFound(pod.clone());
     let view = core.registry.view(&query.pod).ok_or_else(not_found)?;
     let runtime = match view.handler.map(|h| core.runtimes.get(h)) {
@@ -33,7 +35,14 @@ pub(super) async fn open(
     let attempt = status.restart_count.0;
     let remaining = query.limit_bytes;
     let uid = query.pod.clone();
-    match runtime.logs(query).await {
+    let opened = runtime.logs(query.clone()).await;
+    if matches!(opened, Err(RuntimeError::NotFound(_)))
+        && let Some(ended) = query.attempt.or_else(|| ended_attempt(status))
+        && let Some(log) = features.pod_logs.open_kept(pod, &query, ended).await
+    {
+        return Ok(log);
+    }
+    match opened {
         Ok(log) if follow => {
             Ok(Box::new(FollowedLog { log, remaining, core: Arc::clone(core), pod: uid, container, attempt }))
         }
@@ -57,6 +66,11 @@ pub(super) async fn open(
             Err(ApiError::Unavailable(format!("node {node} failed to read the log: {message}")))
         }
     }
+}
+
+/// Returns the number of a container's latest attempt, if that has ended.
+fn ended_attempt(status: &ContainerStatus) -> Option<u32> {
+    if status.state.running.is_some() { None } else { u32::try_from(status.restart_count.0).ok() }
 }
 
 /// Maximum time that a followed log waits for the container's exit to appear in the API.

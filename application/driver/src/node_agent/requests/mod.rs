@@ -34,7 +34,7 @@ impl std::fmt::Debug for AgentLogs {
 #[async_trait::async_trait]
 impl LogSource for AgentLogs {
     async fn logs(&self, node: &str, pod: &Key, query: LogQuery) -> Result<Box<dyn LogStream>, ApiError> {
-        logs::open(&self.features.core, node, pod, query).await
+        logs::open(&self.features, node, pod, query).await
     }
 
     async fn open_stream(&self, _node: &str, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {

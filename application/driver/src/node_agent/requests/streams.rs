@@ -11,6 +11,7 @@ use crate::node_agent::network::trials;
 use crate::replies;
 use steersman_application::client::ApiError;
 use steersman_application::image_sharing::ImageCommand;
+use steersman_domain::container_action::ActionRequest;
 use steersman_domain::ports::{PodStream, RuntimeError, StreamRequest};
 use steersman_domain::{Key, Kind};
 
@@ -41,7 +42,8 @@ pub(super) async fn open(features: &Features, pod: &Key, request: &StreamRequest
         return images::supply::open(&*store?, command).await;
     }
     let not_running = || {
-        ApiError::BadRequest(match request.target.container() {
+        let of_action = ActionRequest::of(&request.target).map(|action| action.container);
+        ApiError::BadRequest(match of_action.as_ref().or(request.target.container()) {
             Some(container) => format!("container {container:?} in pod {:?} is not running", pod.name),
             None => format!("pod {:?} is not running", pod.name),
         })

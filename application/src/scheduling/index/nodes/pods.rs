@@ -10,6 +10,7 @@ use crate::scheduling::index::terms::Terms;
 use crate::scheduling::runtime_classes::RuntimeClasses;
 use std::hint::black_box;
 use std::sync::Arc;
+use steersman_domain::compose::has_released_ports;
 use steersman_domain::{Gang, Key, Pod, Resource as _, Revision, Str, ledger};
 
 /// Returns whether the slot holds the pod of this name.
@@ -64,6 +65,7 @@ impl Nodes {
             && bound.pod.metadata.is_deleting() == pod.metadata.is_deleting()
             && controller(&bound.pod) == controller(pod)
             && bound.pod.has_same_requests(pod)
+            && has_released_ports(&bound.pod) == has_released_ports(pod)
         {
             bound.pod = pod.clone();
             self.infos[bound.node as usize].clear_victim_candidates();
