@@ -26,6 +26,7 @@ pub mod releases;
 pub mod rollout;
 pub mod scale;
 pub mod secrets;
+pub mod shims;
 pub mod token;
 pub mod top;
 pub mod version;

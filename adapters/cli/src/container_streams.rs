@@ -1,10 +1,11 @@
 //! Connects to the standard streams of a command in a container, through `exec` or `attach`.
 
+pub(crate) mod actions;
 mod captured;
 
 use crate::client::{ApiClient, ApiRequest, ChannelReceiver, ChannelSender};
 use anyhow::{Context as _, bail};
-pub(crate) use captured::{Captured, Tail, first_container, run_captured};
+pub(crate) use captured::{Captured, Tail, capture, exec_request, first_container, run_captured};
 use rustix::termios::{self, OptionalActions, Termios};
 use serde_json::{Value, json};
 use std::io::{Read as _, Write as _};
@@ -53,7 +54,7 @@ pub(crate) async fn connect(api: &ApiClient, call: ApiRequest, streams: Streams)
         .query("stderr", (!has_terminal).to_string())
         .query("tty", has_terminal.to_string());
     let (sender, receiver) = api.channels(&call, "v5.channel.k8s.io").await?;
-    let _raw = has_terminal.then(RawMode::enter).transpose().context("cannot configure the terminal")?;
+    let _raw = (has_terminal && has_input).then(RawMode::enter).transpose().context("cannot configure the terminal")?;
     if has_input {
         tokio::spawn(send_input(sender, has_terminal));
     }

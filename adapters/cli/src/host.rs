@@ -1,6 +1,6 @@
 //! Implements the ports of [`steersman_projects`] for this machine: its clock, files, image builders and terminal.
 
-mod builder;
+pub(crate) mod builder;
 mod commit;
 mod credentials;
 mod fingerprint;

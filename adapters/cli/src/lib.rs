@@ -39,7 +39,9 @@ mod project_logs;
 pub mod rollout_offer;
 mod servers;
 pub mod settings;
+mod shim_files;
 pub mod table;
+mod template;
 
 use std::pin::Pin;
 

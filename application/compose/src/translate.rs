@@ -40,6 +40,7 @@ pub use pull_secret::{PULL_SECRET_KEY, pull_secret_name};
 use relations::Relations;
 use report::Report;
 pub use report::{Problem, Refusal};
+pub use shared::{VOLUME_NAME, claim_manifest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use steersman_domain::Namespace;
@@ -99,7 +100,7 @@ pub fn translate(project: &Project, options: &Options, files: &dyn Files) -> Res
     let mut report = Report::default();
     other_keys::report(project, &mut report);
 
-    let mut objects = shared::claims(project, &mut report);
+    let mut objects = shared::claims(project, options.edition, &mut report);
     let file_objects = shared::file_objects(project, files, &mut report);
     let context = ProjectContext {
         project,

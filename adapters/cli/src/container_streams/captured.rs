@@ -50,15 +50,25 @@ pub(crate) async fn run_captured(
     path: &str,
     pod: &Pod,
     command: Vec<String>,
+    input: impl Read,
+    output: impl Write,
+) -> anyhow::Result<Captured> {
+    capture(api, exec_request(path, pod).queries("command", command), input, output).await
+}
+
+/// Returns the request for an `exec` in the first container of the pod at `path`, without a command.
+pub(crate) fn exec_request(path: &str, pod: &Pod) -> ApiRequest {
+    ApiRequest::get(format!("{path}/exec")).query("container", first_container(pod))
+}
+
+/// Runs an `exec` request.
+pub(crate) async fn capture(
+    api: &ApiClient,
+    call: ApiRequest,
     mut input: impl Read,
     mut output: impl Write,
 ) -> anyhow::Result<Captured> {
-    let call = ApiRequest::get(format!("{path}/exec"))
-        .query("container", first_container(pod))
-        .query("stdin", "true")
-        .query("stdout", "true")
-        .query("stderr", "true")
-        .queries("command", command);
+    let call = call.query("stdin", "true").query("stdout", "true").query("stderr", "true");
     let (mut sender, mut receiver) = api.channels(&call, "v5.channel.k8s.io").await?;
     let sending = async {
         let mut chunk = vec![0; CHUNK_BYTES];

@@ -3,12 +3,12 @@
 mod origin;
 
 use crate::out;
+use crate::shim_files::find_other_program;
 use anyhow::{Context as _, bail, ensure};
 use origin::inspect;
 use std::ffi::OsStr;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use steersman_compose::image_name;
 use steersman_compose::model::{Build, Project};
 use steersman_domain::ImageReference;
@@ -27,7 +27,7 @@ const SHORT_NAMES: &str = "If a short name does not resolve, write the registry 
 
 /// An installed builder.
 #[derive(Debug)]
-pub(super) struct Builder {
+pub(crate) struct Builder {
     /// One of [`NAMES`].
     name: &'static str,
     program: PathBuf,
@@ -35,14 +35,14 @@ pub(super) struct Builder {
 
 impl Builder {
     /// Returns the builder that the variable names, or else the first that is installed.
-    pub(super) fn find() -> anyhow::Result<Option<Self>> {
+    pub(crate) fn find() -> anyhow::Result<Option<Self>> {
         let path = std::env::var_os("PATH").unwrap_or_default();
         Self::find_in(&path, &std::env::var(CHOICE).unwrap_or_default())
     }
 
     fn find_in(path: &OsStr, choice: &str) -> anyhow::Result<Option<Self>> {
         for name in NAMES.into_iter().filter(|name| choice.is_empty() || choice == *name) {
-            if let Some(program) = std::env::split_paths(path).map(|dir| dir.join(name)).find(|it| is_program(it)) {
+            if let Some(program) = find_other_program(path, name) {
                 return Ok(Some(Builder { name, program }));
             }
         }
@@ -51,6 +51,26 @@ impl Builder {
             "{CHOICE} is {choice:?}: set it to docker, podman or buildah, and make sure that program is in PATH"
         );
         Ok(None)
+    }
+
+    /// Runs a build with the arguments of `docker build`, and returns its exit status.
+    pub(crate) fn build_with(&self, arguments: &[String]) -> anyhow::Result<ExitStatus> {
+        let mut command = self.command();
+        command.arg("build").stdin(Stdio::inherit()).env("BUILDAH_FORMAT", "docker");
+        if self.name == "buildah" {
+            command.arg("--layers");
+        }
+        let mut arguments = arguments.iter();
+        while let Some(argument) = arguments.next() {
+            // The other builders always keep their result, and have only one kind of progress output.
+            match argument.as_str() {
+                _ if self.name == "docker" => _ = command.arg(argument),
+                "--progress" => _ = arguments.next(),
+                flag if flag == "--load" || flag.starts_with("--progress=") => {}
+                _ => _ = command.arg(argument),
+            }
+        }
+        command.status().with_context(|| format!("cannot run {}", self.program.display()))
     }
 
     /// Returns the command that writes the result of a build to its standard output, as an archive.
@@ -97,7 +117,7 @@ impl Builder {
         if !build.cache_to.is_empty() {
             let place = build.keys.of("cache_to");
             out::eprintln(format!(
-                "note: {place}: cache_to has no effect: to export a build cache, use `docker compose build`"
+                "note: {place}: cache_to has no effect: to export a build cache, use Docker's own `docker compose build`"
             ));
         }
         add_secrets(&mut command, project, build)?;
@@ -192,10 +212,6 @@ fn with_tag(name: &str) -> String {
     if has_tag { name.to_owned() } else { format!("{name}:latest") }
 }
 
-fn is_program(file: &Path) -> bool {
-    file.metadata().is_ok_and(|meta| meta.is_file() && meta.permissions().mode() & 0o111 != 0)
-}
-
 /// Returns the platform to build for: that of this host if it is listed, else the first.
 fn platform_for_host(platforms: &[String]) -> Option<&str> {
     let host = if cfg!(target_arch = "aarch64") { "linux/arm64" } else { "linux/amd64" };
@@ -278,6 +294,7 @@ fn add_secrets(command: &mut Command, project: &Project, build: &Build) -> anyho
 mod tests {
     use super::*;
     use std::collections::BTreeMap;
+    use std::os::unix::fs::PermissionsExt as _;
     use steersman_compose::{Input, load};
 
     const PROJECT: &str = r#"

@@ -2,7 +2,7 @@
 
 use super::object::named;
 use super::report::Report;
-use super::{NamedVolume, Object, names};
+use super::{Edition, NamedVolume, Object, names};
 use crate::Files;
 use crate::model::{FileMount, FileObject, Place, Project, Service, Volume};
 use base64::Engine as _;
@@ -68,6 +68,17 @@ pub(super) fn claim(place: &Place, name: &str) -> Object {
     Object::new(place, &claim)
 }
 
+/// On a claim: the volume's name in Docker, unless that is the project name and the claim name joined by an underscore.
+pub const VOLUME_NAME: &str = "steersman.io/volume-name";
+
+/// Returns the claim for an `external` volume with this name.
+#[must_use]
+pub fn claim_manifest(volume: &str) -> serde_json::Value {
+    let mut object = claim(&Place::default(), &names::dns_label(volume));
+    object.annotate(VOLUME_NAME, volume);
+    object.manifest
+}
+
 /// Returns the volumes whose claims are named by the key `name`.
 pub(super) fn named_volumes(project: &Project) -> Vec<NamedVolume> {
     let mut found = Vec::new();
@@ -80,7 +91,7 @@ pub(super) fn named_volumes(project: &Project) -> Vec<NamedVolume> {
 }
 
 /// Returns the claims of the named volumes.
-pub(super) fn claims(project: &Project, report: &mut Report) -> Vec<Object> {
+pub(super) fn claims(project: &Project, edition: Edition, report: &mut Report) -> Vec<Object> {
     let mut claims = Vec::new();
     for (key, volume) in &project.volumes {
         let place = &volume.keys.place;
@@ -88,11 +99,16 @@ pub(super) fn claims(project: &Project, report: &mut Report) -> Vec<Object> {
             Backing::Claim(name) if volume.external => report.warn(
                 volume.keys.of("external"),
                 format!(
-                    "Docker volumes are not accessible: create the claim {name} in the namespace, or remove `external`"
+                    "Docker volumes are not accessible: if the claim {name} is not in the namespace yet, run `steer docker \
+                     volume create {}` in this directory",
+                    volume.name
                 ),
             ),
             Backing::Claim(name) => {
                 let mut object = claim(place, &name);
+                if edition == Edition::Second && volume.name != format!("{}_{name}", project.name) {
+                    object.annotate(VOLUME_NAME, &volume.name);
+                }
                 object.add_labels(&volume.labels, volume.keys.of("labels"), report);
                 claims.push(object);
             }

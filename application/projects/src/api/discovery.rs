@@ -107,6 +107,19 @@ impl Discovery {
         Ok(discovery)
     }
 
+    /// Reads only the group versions that a Compose project's objects use, which takes far fewer requests.
+    ///
+    /// # Errors
+    /// As [`Discovery::load`].
+    pub async fn load_for_projects(api: &ApiClient) -> anyhow::Result<Self> {
+        let mut discovery = Self::default();
+        for group in ["", "apps", "batch", "networking.k8s.io"] {
+            let path = if group.is_empty() { "/api/v1".to_owned() } else { format!("/apis/{group}/v1") };
+            discovery.add(group, "v1", &api.json(ApiRequest::get(path)).await?);
+        }
+        Ok(discovery)
+    }
+
     /// Adds the resource types from one group version's discovery document.
     pub fn add(&mut self, group: &str, version: &str, list: &Value) {
         for entry in list["resources"].as_array().into_iter().flatten() {

@@ -146,6 +146,18 @@ impl Applier<'_> {
     }
 }
 
+/// Returns whether applying a manifest would leave an object from a list as it is.
+pub(super) fn is_unchanged(manifest: &Value, listed: &Value) -> bool {
+    // The items of a list may lack these fields.
+    let mut current = listed.clone();
+    for field in ["apiVersion", "kind"] {
+        current[field] = manifest[field].clone();
+    }
+    let type_id = schema().of_kind(Gvk::of(manifest));
+    with_last_applied(manifest)
+        .is_ok_and(|modified| three_way::patch(&last_applied(&current), &modified, &current, type_id).is_empty())
+}
+
 /// Sets the namespace of the object and returns it.
 fn choose_namespace(object: &mut Value, requested: Option<&str>, default: &str) -> anyhow::Result<String> {
     let declared = object["metadata"]["namespace"].as_str().filter(|declared| !declared.is_empty());

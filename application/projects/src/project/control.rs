@@ -2,14 +2,14 @@
 
 use super::services::{Service, status_of};
 use super::stage::Stage;
-use super::{Project, path_of};
-use crate::api::{ApiRequest, LAST_APPLIED, MERGE_PATCH};
-use anyhow::Context as _;
+use super::{Project, path_of, ports};
+use crate::api::{ApiRequest, LAST_APPLIED, MERGE_PATCH, has_status};
+use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use steersman_application::pod::grace;
-use steersman_domain::compose::{RUN, RunRequest, stop_turns};
+use steersman_domain::compose::{PAUSED, RUN, RunRequest, SERVICE_LABEL, stop_turns};
 use steersman_domain::{Kind, ObjectMeta, Pod, Uid};
 
 /// The time beyond the grace period in which a node has to report a stop.
@@ -28,19 +28,26 @@ pub struct NotStopped(Vec<String>);
 
 impl Project {
     /// Asks the node of a pod for something. A pod that has been replaced meanwhile is left alone.
-    async fn request(&self, pod: &Pod, request: RunRequest) -> anyhow::Result<()> {
-        self.set_request(pod, Some(&request.to_string())).await
+    pub(super) async fn request(&self, pod: &Pod, request: RunRequest) -> anyhow::Result<()> {
+        self.annotate(pod, RUN, Some(&request.to_string())).await
     }
 
     /// Cancels a stop that a pod's node has not carried out, so that it does not take effect when the node comes back or
     /// is upgraded.
     pub async fn withdraw_stop(&self, pod: &Pod) -> anyhow::Result<()> {
         let is_pending = matches!(RunRequest::of(pod), Some(RunRequest::Stop { .. })) && !has_stopped(pod);
-        if is_pending { self.set_request(pod, None).await } else { Ok(()) }
+        if is_pending { self.annotate(pod, RUN, None).await } else { Ok(()) }
     }
 
-    async fn set_request(&self, pod: &Pod, request: Option<&str>) -> anyhow::Result<()> {
-        let patch = json!({"metadata": {"uid": pod.metadata.uid, "annotations": {RUN: request}}});
+    /// Records whether a pod's running container is paused. The record does not apply to the pod's next container.
+    pub async fn record_pause(&self, pod: &Pod, is_paused: bool) -> anyhow::Result<()> {
+        let id = if is_paused { status_of(pod).map(|status| status.container_id.as_str()) } else { None };
+        self.annotate(pod, PAUSED, id).await
+    }
+
+    /// Sets or removes an annotation, unless the pod has been replaced meanwhile.
+    pub(super) async fn annotate(&self, pod: &Pod, key: &str, value: Option<&str>) -> anyhow::Result<()> {
+        let patch = json!({"metadata": {"uid": pod.metadata.uid, "annotations": {key: value}}});
         let patched = self.api.json(ApiRequest::patch(self.pod_path(pod), MERGE_PATCH, &patch).idempotent()).await;
         let Err(error) = patched else { return Ok(()) };
         // An admission policy refuses with the same codes as the check of the UID.
@@ -57,7 +64,12 @@ impl Project {
             let has_run = status.state.terminated.is_some() || status.last_state.terminated.is_some();
             u32::try_from(status.restart_count.0).unwrap_or(0) + u32::from(has_run)
         });
-        self.request(pod, RunRequest::Start { attempt }).await
+        let Err(error) = self.request(pod, RunRequest::Start { attempt }).await else { return Ok(()) };
+        let service = pod.metadata.labels.get(SERVICE_LABEL).unwrap_or(&pod.metadata.name);
+        match ports::conflict(self, pod).await {
+            Some(conflict) if has_status(&error, 403) => bail!("service {service} cannot start: {conflict}"),
+            Some(_) | None => Err(error),
+        }
     }
 
     /// Replaces a Job that has ended by one from the same manifest.
@@ -141,7 +153,7 @@ fn has_stopped(pod: &Pod) -> bool {
 }
 
 /// Returns services in the groups in which they stop.
-fn turns<'a>(services: &[&'a Service]) -> Vec<Vec<&'a Service>> {
+pub(super) fn turns<'a>(services: &[&'a Service]) -> Vec<Vec<&'a Service>> {
     let templates: Vec<&ObjectMeta> = services.iter().map(|service| &service.template.metadata).collect();
     stop_turns(&templates).into_iter().map(|turn| turn.into_iter().map(|index| services[index]).collect()).collect()
 }

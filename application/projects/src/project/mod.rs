@@ -2,11 +2,16 @@
 //!
 //! A [`Project`] reads the workloads and pods as `services`. `stage` says how far each has come, `control` stops and
 //! starts containers, `waiting` follows a start to its end, and `ports` reads the reports on published ports.
+//! `containers` and `volumes` find the objects of all projects by their Docker names.
 
+pub mod containers;
 pub mod control;
-pub(crate) mod ports;
+pub mod created;
+mod migrations;
+mod node_stops;
+pub mod ports;
 pub mod services;
-pub mod stage;
+pub mod volumes;
 pub mod waiting;
 
 use crate::api::{ApiClient, ApiRequest, has_status};
@@ -17,6 +22,7 @@ use serde::de::DeserializeOwned;
 use services::{Service, Workloads};
 use std::sync::Arc;
 use std::time::Duration;
+pub use steersman_application::rollout::stage;
 use steersman_compose::{PROJECT_LABEL, project_label};
 use steersman_domain::{Kind, Pod, Resource};
 use tokio::sync::Notify;
@@ -91,6 +97,11 @@ impl Project {
             context.push_str(&format!("; to use your kubeconfig's namespace, add --namespace {own}"));
         }
         error.context(context)
+    }
+
+    /// Returns the path of a service's workload.
+    fn workload_path(&self, service: &Service) -> String {
+        format!("{}/{}", path_of(service.kind, Some(&self.namespace)), service.name())
     }
 
     pub fn pod_path(&self, pod: &Pod) -> String {

@@ -1,9 +1,16 @@
 //! The reports of hosts on the published ports of a project. A pod is ready also while another program has its port,
 //! so only the condition `PortsBound` shows that a port is served.
 
+use super::stage::Stage;
+use super::{Project, list};
 use crate::host::Host;
+use crate::shell::shell_quote;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use steersman_compose::{PROJECT_LABEL, SERVICE_LABEL, namespace_of};
+use steersman_domain::compose::{PORTS_RELEASED, has_released_ports, is_stopped};
+use steersman_domain::container_network::LOW_PORT_OFFSET;
+use steersman_domain::ledger::{counts, host_port_conflict, host_port_keys};
 use steersman_domain::meta::condition;
 use steersman_domain::{Condition, Pod, Protocol, Service};
 
@@ -11,6 +18,63 @@ const PORTS_BOUND: &str = "PortsBound";
 /// The longest wait for a report, which takes milliseconds on an idle host. Simulated nodes never report, and hosts of
 /// earlier releases report only the ports that they cannot open.
 pub(crate) const REPORT_TIME: Duration = Duration::from_secs(10);
+
+/// A host without root serves a port below this one at a higher number.
+pub(crate) const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
+
+/// Returns the port at which a host serves a published port, given the conditions of its pod or Service.
+pub fn served_port(conditions: &[Condition], published: u16) -> u16 {
+    let is_remapped = condition(conditions, PORTS_BOUND).is_some_and(|bound| bound.reason == "PortRemapped");
+    if is_remapped && published < FIRST_UNPRIVILEGED_PORT { published + LOW_PORT_OFFSET } else { published }
+}
+
+/// Tells the user about each published port of a pod that its host serves at another number.
+pub(crate) fn note_remapped(host: &Host, service: &str, pod: &Pod) {
+    for published in pod.host_ports().filter_map(|(_, number)| u16::try_from(number).ok()) {
+        let served = served_port(&pod.status.conditions, published);
+        if served != published {
+            host.note(format!(
+                "note: service {service} is published at port {served}, because only root can use port {published}"
+            ));
+        }
+    }
+}
+
+/// Returns whether a pod cannot be scheduled because one of its host ports is in use.
+pub(super) fn is_port_taken(pod: &Pod) -> bool {
+    matches!(Stage::of(pod), Stage::Unscheduled(cause) if cause.contains("free ports"))
+}
+
+/// Describes the container of another project that is using one of a pod's host ports. Returns nothing if there is none,
+/// or if the user may not list all projects.
+pub(super) async fn conflict(project: &Project, pod: &Pod) -> Option<String> {
+    let mut wanting = pod.clone();
+    wanting.metadata.annotations.remove(PORTS_RELEASED);
+    let wanted = host_port_keys(&wanting);
+    for other in list::<Pod>(&project.api, None, PROJECT_LABEL).await.ok()? {
+        let labels = &other.metadata.labels;
+        let name = labels.get(PROJECT_LABEL)?;
+        let namespace = &other.metadata.namespace;
+        let is_own = *namespace == project.namespace && pod.metadata.labels.get(PROJECT_LABEL) == Some(name);
+        let is_elsewhere = !pod.spec.node_name.is_empty() && pod.spec.node_name != other.spec.node_name;
+        if is_own || is_elsewhere || !counts(&other) || other.metadata.is_deleting() || is_stopped(&other) {
+            continue;
+        }
+        let taken = host_port_keys(&other);
+        let Some(port) = wanted.iter().find(|port| host_port_conflict(&taken, port)) else { continue };
+        let port = port.rsplit('/').next().unwrap_or_default();
+        let service = labels.get(SERVICE_LABEL)?;
+        let mut flags = format!("-p {}", shell_quote(name));
+        if *namespace != namespace_of(name) {
+            flags = format!("{flags} --namespace {namespace}");
+        }
+        return Some(format!(
+            "port {port} is already published by service {service} of project {name}: stop that project with `steer \
+             compose {flags} stop`, or publish another port in `ports`"
+        ));
+    }
+    None
+}
 
 /// Returns the report of a port that a host cannot open. A port that is served at another number is not blocked.
 pub(crate) fn blocked(conditions: &[Condition]) -> Option<&Condition> {
@@ -21,7 +85,7 @@ pub(crate) fn blocked(conditions: &[Condition]) -> Option<&Condition> {
 pub(crate) fn is_pod_unreported(pod: &Pod) -> bool {
     let is_forwarded = !pod.spec.host_network() && pod.host_ports().any(|(port, _)| port.protocol != Protocol::Sctp);
     let is_live = !pod.status.pod_ip.is_empty() && !pod.is_terminal() && !pod.metadata.is_deleting();
-    is_forwarded && is_live && condition(&pod.status.conditions, PORTS_BOUND).is_none()
+    is_forwarded && is_live && !has_released_ports(pod) && condition(&pod.status.conditions, PORTS_BOUND).is_none()
 }
 
 /// Returns whether no host has reported yet on the ports that a Service has now.

@@ -3,11 +3,12 @@
 use super::list;
 use crate::api::ApiClient;
 use std::collections::BTreeMap;
+pub use steersman_application::rollout::stage::status_of;
 use steersman_application::rollout::{RolloutState, RolloutStatus};
 use steersman_compose::{CONTAINER_NAME, ONE_OFF, SERVICE_KEY, SERVICE_LABEL};
 use steersman_domain::{
-    Container, ContainerStatus, Deployment, Job, Kind, ObjectMeta, Pod, PodTemplateSpec, REVISION_HASH, ReplicaSet,
-    Shared, StatefulSet, Str, Uid,
+    Container, Deployment, Job, Kind, ObjectMeta, Pod, PodTemplateSpec, REVISION_HASH, ReplicaSet, Shared, StatefulSet,
+    Str, Uid,
 };
 
 /// The objects from which the services of a project are read.
@@ -166,14 +167,24 @@ impl Service {
         self.pods.iter().chain(self.former_pods.iter().filter(|pod| pod.is_active()))
     }
 
+    /// Returns the service with only one of its pods, or with none if that pod is gone.
+    pub fn narrowed_to(&self, pod: &Uid) -> Self {
+        let pods: Vec<Pod> = self.all_pods().filter(|own| own.metadata.uid == *pod).cloned().collect();
+        Service {
+            key: self.key.clone(),
+            kind: self.kind,
+            metadata: self.metadata.clone(),
+            template: Shared::clone(&self.template),
+            replicas: pods.len(),
+            pods,
+            former_pods: Vec::new(),
+            outcome: self.outcome.clone(),
+        }
+    }
+
     pub fn all_pods(&self) -> impl Iterator<Item = &Pod> {
         self.pods.iter().chain(&self.former_pods)
     }
-}
-
-/// Returns the status of the container of a service's pod, once its node has written one.
-pub fn status_of(pod: &Pod) -> Option<&ContainerStatus> {
-    pod.status.container_statuses.first()
 }
 
 pub fn is_running(pod: &Pod) -> bool {

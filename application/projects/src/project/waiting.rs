@@ -11,7 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use steersman_application::rollout::{Obstacle, ObstacleKind};
 use steersman_compose::HEALTHY_WITHIN;
-use steersman_domain::compose::{Awaited, DEPENDENCY_FAILED, DEPENDS_ON, Dependency, WAITING_FOR_DEPENDENCY, items};
+use steersman_domain::compose::{
+    Awaited, DEPENDENCY_FAILED, DEPENDS_ON, Dependency, RunRequest, WAITING_FOR_DEPENDENCY, is_paused, items,
+};
 use steersman_domain::{Key, Kind, Pod, Uid};
 
 /// The longest wait between two looks. Only pods and Jobs are watched.
@@ -89,12 +91,15 @@ impl Wait {
             let own: Vec<&Service> =
                 self.services.iter().filter_map(|name| by_name.get(name.as_str()).copied()).collect();
             let has_started_some = self.start_due(project, &own, &by_name).await?;
+            if self.awaits_start() {
+                project.mark_node_stops(&own).await?;
+                Box::pin(check_conflicts(project, &own)).await?;
+            }
             let pending = self.pending(&own, &by_name, &mut durations);
             if !has_started_some {
                 match &pending {
                     Ok(pending) if pending.is_empty() => {
-                        let unreported = own.iter().filter(|it| it.pods.iter().any(|pod| self.awaits_report(pod)));
-                        unreported.for_each(|service| ports::note_unreported(host, &service.key));
+                        own.iter().for_each(|service| self.note_ports(host, service));
                         return Ok(all);
                     }
                     Ok(_) => {}
@@ -103,6 +108,12 @@ impl Wait {
                     Err(Failure { service, cause }) => {
                         if self.until != Until::Ready {
                             reporter.print(&project.api, &[key_of(service)]).await;
+                        }
+                        // As in Docker, a container does not run without its published ports.
+                        if self.awaits_start()
+                            && service.pods.iter().any(|pod| ports::blocked(&pod.status.conditions).is_some())
+                        {
+                            Box::pin(project.stop(&[*service], None, |_| {})).await?;
                         }
                         bail!("service {} {cause}", service.key);
                     }
@@ -169,9 +180,24 @@ impl Wait {
         has_run && !self.resting.contains(&pod.metadata.uid)
     }
 
+    /// Returns whether this wait belongs to a `steer compose` command, which lasts until the containers have started.
+    fn awaits_start(&self) -> bool {
+        matches!(self.until, Until::Started | Until::StartedAndReady)
+    }
+
+    fn note_ports(&self, host: &Host, service: &Service) {
+        if service.pods.iter().any(|pod| self.awaits_report(pod)) {
+            ports::note_unreported(host, &service.key);
+        } else if let Some(pod) = service.pods.first()
+            && self.awaits_start()
+        {
+            ports::note_remapped(host, &service.key, pod);
+        }
+    }
+
     /// Returns whether the start of a pod is in doubt, since its host has not reported on its published ports.
     fn awaits_report(&self, pod: &Pod) -> bool {
-        matches!(self.until, Until::Started | Until::StartedAndReady) && ports::is_pod_unreported(pod)
+        self.awaits_start() && ports::is_pod_unreported(pod)
     }
 
     /// Returns the services that are not far enough yet.
@@ -222,10 +248,8 @@ impl Wait {
     fn check_start<'a>(&self, service: &'a Service, durations: &mut Durations) -> Result<(), Failure<'a>> {
         let failure = |cause: &str| Err(Failure { service, cause: format!("cannot start: {cause}") });
         // An earlier pod of the service frees its port by itself, but the pod of another service does not.
-        let lacks_port =
-            |pod: &&Pod| matches!(Stage::of(pod), Stage::Unscheduled(cause) if cause.contains("free ports"));
         if service.former_pods.is_empty()
-            && service.pods.iter().filter(lacks_port).any(|pod| durations.of(pod) > SCHEDULING_TIME)
+            && service.pods.iter().any(|pod| ports::is_port_taken(pod) && durations.of(pod) > SCHEDULING_TIME)
         {
             return failure("another container is using its published port: publish another one in `ports`");
         }
@@ -237,6 +261,9 @@ impl Wait {
             return failure(&pod.status.message);
         }
         for pod in service.pods.iter().filter(|pod| !self.resting.contains(&pod.metadata.uid)) {
+            if is_paused(pod) {
+                return failure("it is paused: run `steer compose unpause`");
+            }
             if let Some(report) = ports::blocked(&pod.status.conditions) {
                 return failure(&report.message);
             }
@@ -281,6 +308,20 @@ impl Wait {
             Some(Ok(())) | None => Ok(()),
         }
     }
+}
+
+/// Fails if another project is using a service's published port.
+async fn check_conflicts(project: &Project, services: &[&Service]) -> anyhow::Result<()> {
+    for service in services {
+        for pod in service.pods.iter().filter(|pod| ports::is_port_taken(pod)) {
+            if let Some(conflict) = ports::conflict(project, pod).await {
+                // The container would otherwise start by itself, whenever the other project stops.
+                project.request(pod, RunRequest::Stop { grace_seconds: None }).await?;
+                bail!("service {} cannot start: {conflict}", service.key);
+            }
+        }
+    }
+    Ok(())
 }
 
 /// A service that cannot get as far as a wait demands.

@@ -40,7 +40,7 @@ pub(super) fn machine_parts(options: &ClusterBuilder) -> u16 {
 pub(super) fn node_ports(cluster: &Cluster, core: &Core, options: &ClusterBuilder) -> NodePorts {
     let spawner = TokioSpawner::new(tokio::runtime::Handle::current());
     NodePorts {
-        start_turns: None,
+        start_turns: options.start_turns.clone(),
         client: core.client(),
         clock: core.clock.clone(),
         entropy: core.entropy.clone(),

@@ -11,8 +11,8 @@ use clap::{Parser, Subcommand};
 use clap_complete::Shell;
 use steersman_cli::commands::{
     access, apply, authority, cluster, compose, convert, dashboard, delete, deploy, describe, environment, events,
-    exec, get, kubeconfig, logs, message, node, past, port_forward, releases, rollout, scale, secrets, token, top,
-    version, volume, why,
+    exec, get, kubeconfig, logs, message, node, past, port_forward, releases, rollout, scale, secrets, shims, token,
+    top, version, volume, why,
 };
 use steersman_cli::{example, mcp};
 use steersman_earlier::{demo, kclone, kube9};
@@ -74,6 +74,11 @@ pub(crate) enum Command {
     Maintenance(Box<steersman_cli::commands::maintenance::Maintenance>),
     /// Run the Compose project in this folder, with the same commands as `docker compose`
     Compose(Box<compose::Compose>),
+    /// Run the common `docker` commands on the containers and volumes of Compose projects
+    Docker(Box<compose::docker::Docker>),
+    /// Install or remove `docker` and `docker-compose` commands that run Steersman
+    #[command(subcommand)]
+    Shims(shims::Shims),
     /// Convert a Compose file to manifests and print them
     Convert(convert::Convert),
     /// Show objects
@@ -188,6 +193,7 @@ impl Command {
     pub(crate) fn announces_changes(&self) -> bool {
         match self {
             Command::Compose(compose) => !compose.only_reads(),
+            Command::Docker(docker) => !docker.only_reads(),
             Command::Up(_) | Command::Server(_) | Command::Agent(_) | Command::Restart(_) | Command::Down(_) => false,
             other => !other.only_reads(),
         }

@@ -109,8 +109,6 @@ fn explain_compose(args: &[&str]) -> Option<String> {
             unknown(ContextKind::InvalidSubcommand).map(|verb| (verb, way_for_verb(verb)))?
         }
         ErrorKind::UnknownArgument => unknown(ContextKind::InvalidArg).map(|flag| (flag, way_for_flag(flag)))?,
-        ErrorKind::InvalidValue => unknown(ContextKind::InvalidValue)
-            .map(|value| (value, value.contains("{{").then_some("use --format json instead of a template")))?,
         _ => return None,
     };
     Some(format!("steer compose has no `{word}`: {}", way?))
@@ -173,8 +171,8 @@ mod tests {
             let args: Vec<&str> = typed.split(' ').collect();
             assert_eq!(as_compose(&args), Some(format!("steer compose {expected}")));
         }
-        assert!(explain_compose(&["compose", "top"]).unwrap().contains("`steer top pods"));
-        assert!(explain_compose(&["compose", "up", "--no-start"]).unwrap().contains("`steer compose stop`"));
+        assert!(explain_compose(&["compose", "stats"]).unwrap().contains("`steer top pods"));
+        assert!(explain_compose(&["compose", "up", "--dry-run"]).unwrap().contains("`steer apply -f . --dry-run`"));
     }
 
     #[test]

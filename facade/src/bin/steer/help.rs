@@ -16,6 +16,8 @@ const COMMANDS: [(&str, &[&str]); 7] = [
             "environment add production me.kubeconfig",
             "maintenance on --message Upgrading",
             "compose up -d",
+            "docker exec -it shop-db-1 psql",
+            "shims install",
             "convert -f compose.yaml",
             "get pods -o wide",
             "describe deploy/web",

@@ -25,7 +25,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use steersman_cli::commands::{
     access, apply, authority, cluster, compose, convert, delete, deploy, describe, environment, events, exec, get,
-    kubeconfig, logs, message, node, past, port_forward, releases, rollout, scale, secrets, token, top, version,
+    kubeconfig, logs, message, node, past, port_forward, releases, rollout, scale, secrets, shims, token, top, version,
     volume, why,
 };
 use steersman_cli::errors::{is_broken_pipe, print_once};
@@ -59,7 +59,7 @@ fn run_line(line: Vec<OsString>) -> anyhow::Result<ExitCode> {
     if line.get(1).is_some_and(|first| first == steersman::NETWORK_ARGUMENT) {
         return server::network::run().map(|()| ExitCode::SUCCESS);
     }
-    let mut line = kclone::expand_alias(line);
+    let mut line = compose::docker::expand_aliases(kclone::expand_alias(line));
     if line.first().is_some_and(|program| Path::new(program).ends_with("kubectl-why")) {
         // A plugin reads the cluster that kubectl reads, also on a machine with a cluster of its own.
         client::prefer_kubectl_config();
@@ -136,11 +136,11 @@ fn run(command: Command, start: Option<config::Start>) -> anyhow::Result<ExitCod
         Command::Man(options) => manual::run(&options, help::arrange(Cli::command())),
         Command::Completion { shell } => out::print(cli::completion(shell)),
         Command::Apply(apply) => {
-            let images = NodeStore::OfCluster(apply.client().clone());
+            let images = NodeStore::of_cluster(apply.client().clone());
             run_client(apply::run(*apply, &images))
         }
         Command::Deploy(args) => {
-            let images = NodeStore::OfCluster(args.client().clone());
+            let images = NodeStore::of_cluster(args.client().clone());
             run_client(deploy::run(*args, &images))
         }
         Command::Releases(args) => run_client(releases::run(*args)),
@@ -148,9 +148,14 @@ fn run(command: Command, start: Option<config::Start>) -> anyhow::Result<ExitCod
         Command::Environment(args) => run_client(environment::run(args)),
         Command::Maintenance(args) => run_client(steersman_cli::commands::maintenance::run(*args)),
         Command::Compose(args) => {
-            let images = NodeStore::OfCluster(args.client().clone());
+            let images = NodeStore::of_cluster(args.client().clone());
             return run_client(compose::run(*args, &images));
         }
+        Command::Docker(args) => {
+            let images = NodeStore::of_cluster(client::ClientFlags::default());
+            return run_client(compose::docker::run(*args, &images));
+        }
+        Command::Shims(args) => shims::run(args),
         Command::Convert(args) => convert::run(&args),
         Command::Get(get) => run_client(get::run(*get)),
         Command::Describe(describe) => run_client(describe::run(*describe)),

@@ -1,12 +1,15 @@
 //! A small application from its Compose file. `cargo xtask suite compose-applications` runs larger ones.
 
+mod actions;
 mod days;
+mod docker;
 mod environments;
 mod findings;
 mod ports;
 mod project;
 mod releases;
 mod scripts;
+mod stopped;
 mod updates;
 
 use crate::image::Layer;

@@ -1,13 +1,14 @@
 //! `compose cp`: copies files with the `tar` of a running container, as `kubectl cp` does.
 
 use super::target::ProjectFlags;
-use crate::container_streams::{Captured, run_captured};
+use crate::container_streams::{Captured, actions, capture, exec_request};
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek as _, Write};
 use std::path::{Path, PathBuf};
 use steersman_domain::Pod;
+use steersman_domain::container_action::{Action, Command};
 use steersman_projects::project::Project;
 
 #[derive(Debug, Args)]
@@ -42,13 +43,22 @@ fn split(path: &str) -> (&str, &str) {
 struct Container<'a> {
     project: &'a Project,
     pod: &'a Pod,
+    /// False to run the commands as the container's own user.
+    is_root: bool,
 }
 
 impl Container<'_> {
     async fn run(&self, command: &[&str], input: impl Read, output: impl Write) -> anyhow::Result<Captured> {
-        let command = command.iter().map(|word| (*word).to_owned()).collect();
-        let ran =
-            run_captured(&self.project.api, &self.project.pod_path(self.pod), self.pod, command, input, output).await;
+        let Container { project, pod, .. } = self;
+        let mut settings = Command::default();
+        settings.words = command.iter().map(|word| (*word).to_owned()).collect();
+        let call = if self.is_root {
+            settings.user = Some("0".to_owned());
+            actions::request(project, pod, &Action::Run(settings))
+        } else {
+            exec_request(&project.pod_path(pod), pod).queries("command", settings.words)
+        };
+        let ran = capture(&project.api, call, input, output).await;
         ran.context("the container must have the `tar` and `test` programs")
     }
 
@@ -114,29 +124,57 @@ fn merge(from: &Path, to: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-impl Copy {
-    pub(super) async fn run(self, flags: &ProjectFlags) -> anyhow::Result<()> {
+/// A copy between this machine and a container. `owner` is the service or container whose name is before the colon.
+pub(super) struct Transfer<'a> {
+    pub(super) owner: &'a str,
+    path: String,
+    local: &'a str,
+    is_upload: bool,
+}
+
+impl<'a> Transfer<'a> {
+    pub(super) fn parse(source: &'a str, destination: &'a str) -> anyhow::Result<Self> {
         ensure!(
-            self.source != "-" && self.destination != "-",
+            source != "-" && destination != "-",
             "cp does not accept archives: pipe the archive through `steer compose exec -T SERVICE tar …`"
         );
+        let ((owner, path), local, is_upload) = match (in_service(source), in_service(destination)) {
+            (Some(remote), None) => (remote, destination, false),
+            (None, Some(remote)) => (remote, source, true),
+            _ => bail!("exactly one of the two paths has to be in a container: write it as NAME:PATH"),
+        };
         // As in Docker, a path in a container begins at its root.
-        let absolute = |path: &str| format!("/{}", path.trim_start_matches('/'));
-        match (in_service(&self.source), in_service(&self.destination)) {
-            (Some((service, path)), None) => {
-                let found = flags.find_service(service).await?;
-                let container = Container { project: &found.project, pod: found.running_pods(service, self.index)?[0] };
-                container.fetch(&absolute(path), Path::new(&self.destination)).await
-            }
-            (None, Some((service, path))) => {
-                let found = flags.find_service(service).await?;
-                for pod in found.running_pods(service, self.index)? {
-                    Container { project: &found.project, pod }.send(&self.source, &absolute(path)).await?;
+        Ok(Transfer { owner, path: format!("/{}", path.trim_start_matches('/')), local, is_upload })
+    }
+
+    /// Copies to all pods, or from the first one.
+    pub(super) async fn run(&self, project: &Project, pods: &[&Pod]) -> anyhow::Result<()> {
+        for pod in pods.iter().take(if self.is_upload { pods.len() } else { 1 }) {
+            match self.copy(Container { project, pod, is_root: false }).await {
+                // Docker always copies as root. Here, the user may not be allowed to do that.
+                Err(error) if error.to_string().contains("Permission denied") => {
+                    self.copy(Container { project, pod, is_root: true }).await.or(Err(error))?;
                 }
-                Ok(())
+                result => result?,
             }
-            _ => bail!("exactly one of the two paths has to be in a service: write it as SERVICE:PATH"),
         }
+        Ok(())
+    }
+
+    async fn copy(&self, container: Container<'_>) -> anyhow::Result<()> {
+        if self.is_upload {
+            container.send(self.local, &self.path).await
+        } else {
+            container.fetch(&self.path, Path::new(self.local)).await
+        }
+    }
+}
+
+impl Copy {
+    pub(super) async fn run(self, flags: &ProjectFlags) -> anyhow::Result<()> {
+        let transfer = Transfer::parse(&self.source, &self.destination)?;
+        let found = flags.find_service(transfer.owner).await?;
+        transfer.run(&found.project, &found.running_pods(transfer.owner, self.index)?).await
     }
 }
 

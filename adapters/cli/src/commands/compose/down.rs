@@ -7,6 +7,7 @@ use crate::out;
 use anyhow::{Context as _, bail, ensure};
 use clap::{Args, ValueEnum};
 use std::collections::BTreeSet;
+use steersman_compose::object_name;
 use steersman_domain::Str;
 use steersman_projects::api::wait_gone;
 use steersman_projects::apply::ApplyOptions;
@@ -139,7 +140,7 @@ async fn remove(
         Ok(()) | Err(_) => {}
     }
     let names: BTreeSet<&str> = services.iter().map(|service| service.name()).collect();
-    let (objects, _) = LiveObject::list(project, &Discovery::load(&project.api).await?).await?;
+    let (objects, _) = LiveObject::list(project, &Discovery::load_for_projects(&project.api).await?).await?;
     let (objects, rest): (Vec<_>, Vec<_>) = objects.into_iter().partition(|object| {
         match (object.service().is_some_and(|name| names.contains(name)), object.kind() == CLAIM) {
             (true, true) => scope.own_volumes,
@@ -164,9 +165,19 @@ async fn remove(
     Ok(named.map(|claim| claim.name().into()).collect())
 }
 
+/// Removes services along with their anonymous volumes, so that they start again with the files of their images.
+pub(super) async fn remove_with_own_volumes(project: &Project, keys: &[&String]) -> anyhow::Result<()> {
+    let all = project.services().await?;
+    let services: Vec<&Service> = all.iter().filter(|service| keys.contains(&&service.key)).collect();
+    // `down` keeps a service's anonymous volumes.
+    let is_own = |claim: &LiveObject| keys.iter().any(|key| claim.service() == Some(&object_name(key)));
+    let scope = Scope { own_volumes: true, shared_objects: false, other_volumes: &is_own };
+    remove(project, &services, None, scope).await.map(drop)
+}
+
 /// Removes the container of a `run`.
 pub(super) async fn remove_one_off(project: &Project, service: &Service) -> anyhow::Result<()> {
-    let (objects, _) = LiveObject::list(project, &Discovery::load(&project.api).await?).await?;
+    let (objects, _) = LiveObject::list(project, &Discovery::load_for_projects(&project.api).await?).await?;
     for object in objects.iter().filter(|object| object.service() == Some(service.name())) {
         object.remove(&project.api, "Foreground", ApplyOptions::QUIET).await?;
         wait_gone(&project.api, &object.address, Some(object.metadata.uid.as_str())).await?;
@@ -215,9 +226,11 @@ impl Rm {
         let Some(found) = flags.find(&self.services, IfStopped::Start).await? else { return Ok(()) };
         let mut services = found.select(&self.services);
         let is_named = |key: &str| self.services.is_empty() || self.services.iter().any(|name| name == key);
-        services.extend(found.services.iter().filter(|service| service.one_off_of().is_some_and(is_named)));
+        // A one-off container may have been selected by its own name already.
+        let others = found.services.iter().filter(|service| !self.services.contains(&service.key));
+        services.extend(others.filter(|service| service.one_off_of().is_some_and(is_named)));
         let is_at_rest = |service: &&Service| {
-            (service.outcome.is_some() || service.pods.len() >= service.replicas)
+            (service.outcome.is_some() || service.is_only_created() || service.pods.len() >= service.replicas)
                 && service.staying_pods().all(|pod| Stage::of(pod).is_at_rest())
         };
         services.retain(|service| self.stop || is_at_rest(service));

@@ -1,23 +1,15 @@
-//! `compose exec`. The API runs a command only as the container is, so a small script provides the other flags.
+//! `compose exec`.
 
+use super::exec_script;
 use super::target::ProjectFlags;
-use crate::container_streams::{Streams, connect};
-use crate::local::shell_quote;
+use crate::container_streams::{Streams, actions, connect, exec_request};
+use crate::errors;
 use clap::Args;
 use std::io::IsTerminal as _;
 use std::process::ExitCode;
-
-/// Runs the shell command in `$1` as the user in `$0`, which may be a number.
-const AS_USER: &str = r#"case $0 in "$(id -u)" | "$(id -un 2>/dev/null)") exec sh -c "$1" ;; esac
-[ "$(id -u)" = 0 ] || { echo "--user needs a container that runs as root: use steer compose run --user" >&2; exit 126; }
-user=
-while IFS=: read -r name _ id _; do case $0 in "$name" | "$id") user=$name ;; esac; done </etc/passwd
-[ "$user" ] || { echo "the image has no user $0: use steer compose run --user" >&2; exit 126; }
-exec su -m -s /bin/sh -c "$1" "$user""#;
-
-/// Starts its arguments, and does not wait for them.
-const IN_BACKGROUND: &str = r#"command -v "$1" >/dev/null || { echo "$1: not found" >&2; exit 1; }
-"$@" </dev/null >/dev/null 2>&1 &"#;
+use steersman_domain::Pod;
+use steersman_domain::container_action::{Action, Command};
+use steersman_projects::project::Project;
 
 /// The flags for the standard streams of a command.
 #[derive(Debug, Args)]
@@ -41,37 +33,35 @@ impl StreamFlags {
     }
 }
 
+/// How a command's settings differ from its container's.
 #[derive(Debug, Args)]
-pub(super) struct Exec {
+pub(super) struct CommandFlags {
     /// Run the command in the background
     #[arg(short, long)]
-    detach: bool,
+    pub(super) detach: bool,
     /// Set an environment variable for the command; can be repeated
     #[arg(short, long = "env", value_name = "NAME[=VALUE]")]
-    environment: Vec<String>,
-    /// Index of the container, if the service has more than one
-    #[arg(long, value_name = "N")]
-    index: Option<usize>,
-    /// Run as this user, who must exist in the image. Switching users requires a container that runs as root and has
-    /// `su`
-    #[arg(short, long, value_name = "USER", value_parser = parse_user)]
+    pub(super) environment: Vec<String>,
+    /// Run as this user. The user and the group can be names or numbers
+    #[arg(short, long, value_name = "USER[:GROUP]")]
     user: Option<String>,
     /// Working directory for the command
     #[arg(short, long, value_name = "DIR")]
     workdir: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Exec {
+    #[command(flatten)]
+    command: CommandFlags,
+    /// Index of the container, if the service has more than one
+    #[arg(long, value_name = "N")]
+    index: Option<usize>,
     #[command(flatten)]
     streams: StreamFlags,
     /// Service name, followed by the command and its arguments
     #[arg(value_names = ["SERVICE", "COMMAND"], required = true, num_args = 2.., trailing_var_arg = true)]
     words: Vec<String>,
-}
-
-fn parse_user(text: &str) -> Result<String, &'static str> {
-    match text.split_once(':') {
-        None => Ok(text.to_owned()),
-        Some((user, group)) if user == group => Ok(user.to_owned()),
-        Some(_) => Err("the command runs with its user's groups: specify only the user"),
-    }
 }
 
 /// Returns `NAME=VALUE`. A name alone takes the value that it has here, and stands for nothing without one.
@@ -103,36 +93,56 @@ pub(super) fn service_and_command(words: &[String]) -> (&str, &[String]) {
 
 impl Exec {
     pub(super) async fn run(self, flags: &ProjectFlags) -> anyhow::Result<ExitCode> {
-        check_variables("exec", &self.environment)?;
-        let (service, command) = service_and_command(&self.words);
+        check_variables("exec", &self.command.environment)?;
+        let (service, words) = service_and_command(&self.words);
         let found = flags.find_service(service).await?;
         let pod = found.running_pods(service, self.index)?[0];
-        let streams = if self.detach { Streams::default() } else { self.streams.streams() };
-        let call = crate::client::ApiRequest::get(format!("{}/exec", found.project.pod_path(pod)));
-        let call = call.query("container", crate::container_streams::first_container(pod));
-        connect(&found.project.api, call.queries("command", self.command(command)), streams).await
+        let result = self.command.run(&found.project, pod, words, self.streams.streams()).await;
+        // Scripts written for `steer compose` expect 1.
+        if flags.is_shim { self.command.with_docker_codes(result) } else { result }
+    }
+}
+
+impl CommandFlags {
+    /// Runs a command in a pod's container, and returns its exit code.
+    pub(super) async fn run(
+        &self,
+        project: &Project,
+        pod: &Pod,
+        words: &[String],
+        streams: Streams,
+    ) -> anyhow::Result<ExitCode> {
+        let mut command = Command::default();
+        command.user = self.user.clone().filter(|user| !user.is_empty());
+        command.variables = self.environment.iter().filter_map(|written| assignment(written)).collect();
+        command.working_dir = self.workdir.clone().filter(|directory| !directory.is_empty());
+        command.is_detached = self.detach;
+        let has_settings = command != Command::default();
+        command.words = words.to_vec();
+        let call = if has_settings && actions::are_supported(project, pod).await {
+            actions::request(project, pod, &Action::Run(command))
+        } else {
+            exec_request(&project.pod_path(pod), pod).queries("command", exec_script::wrap(&command)?)
+        };
+        let streams = if self.detach { Streams::default() } else { streams };
+        connect(&project.api, call, streams).await
     }
 
-    /// Returns a command with the programs around it that the flags need.
-    fn command(&self, command: &[String]) -> Vec<String> {
-        let with = |prefix: &[&str], command: Vec<String>| {
-            [prefix.iter().map(|word| (*word).to_owned()).collect(), command].concat()
-        };
-        let mut command = command.to_vec();
-        if self.detach {
-            command = with(&["sh", "-c", IN_BACKGROUND, "sh"], command);
-        }
-        let variables: Vec<String> = self.environment.iter().filter_map(|written| assignment(written)).collect();
-        if !variables.is_empty() {
-            command = with(&["env", "--"], [variables, command].concat());
-        }
-        if let Some(directory) = &self.workdir {
-            command = with(&["sh", "-c", r#"cd "$0" && exec "$@""#, directory], command);
-        }
-        if let Some(user) = &self.user {
-            let words: Vec<String> = command.iter().map(|word| shell_quote(word)).collect();
-            command = with(&["sh", "-c", AS_USER, user], vec![format!("exec {}", words.join(" "))]);
-        }
-        command
+    /// Prints the error of a program that could not start, and returns Docker's exit code for it.
+    pub(super) fn with_docker_codes(&self, result: anyhow::Result<ExitCode>) -> anyhow::Result<ExitCode> {
+        result.or_else(|error| match failed_start_code(&error) {
+            Some(code) if !self.detach => {
+                errors::print_once(&error);
+                Ok(ExitCode::from(code))
+            }
+            Some(_) | None => Err(error),
+        })
     }
+}
+
+/// Returns the exit code that Docker and shells use for a program that is missing or cannot run. The protocol has no
+/// code for that, only the runtime's message.
+pub(super) fn failed_start_code(error: &anyhow::Error) -> Option<u8> {
+    let message = error.to_string();
+    message.contains("exec: \"").then(|| if message.contains("no such file or directory") { 127 } else { 126 })
 }

@@ -2,11 +2,13 @@
 
 use super::report;
 use super::target::{Found, IfStopped, ProjectFlags};
-use crate::container_streams::run_captured;
+use crate::client::has_status;
+use crate::container_streams::{actions, run_captured};
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use std::collections::BTreeSet;
 use steersman_domain::compose::{DEPENDS_ON, Dependency, items, keeps_containers};
+use steersman_domain::container_action::Action;
 use steersman_domain::{Kind, Pod};
 use steersman_projects::project::Project;
 use steersman_projects::project::services::{Service, is_running};
@@ -104,7 +106,11 @@ async fn start(project: &Project, names: BTreeSet<String>, until: Until) -> anyh
     services.retain(|service| names.contains(service.name()));
     let mut resting = BTreeSet::new();
     let mut started = BTreeSet::new();
+    project.start_created(&Vec::from_iter(&services)).await?;
     for service in &services {
+        if service.is_only_created() {
+            started.insert(service.name());
+        }
         if service.kind == Kind::Job && service.outcome.is_some() {
             project.run_again(service).await?;
             started.insert(service.name());
@@ -161,7 +167,7 @@ pub(super) struct Kill {
     /// Services to signal. Default: all
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
-    /// Signal to send to each container's main process. Signals other than SIGKILL require `sh` in the image
+    /// Signal to send to each container's main process
     #[arg(short, long, default_value = "SIGKILL")]
     signal: String,
 }
@@ -191,6 +197,13 @@ impl Kill {
 }
 
 async fn send(project: &Project, pod: &Pod, signal: &str) -> anyhow::Result<()> {
+    if actions::are_supported(project, pod).await {
+        match actions::perform(project, pod, &Action::Signal(signal.to_owned())).await {
+            Err(error) if has_status(&error, 403) => {}
+            result => return result.map(drop),
+        }
+    }
+    // An earlier release started this pod, or the user may only run commands in it.
     if pod.spec.share_process_namespace() || pod.spec.host_pid() {
         bail!(
             "the service sets `init` or `pid`, so its main process is not PID 1: use `steer compose exec SERVICE kill \

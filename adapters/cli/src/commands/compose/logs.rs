@@ -1,6 +1,6 @@
 //! `compose logs`.
 
-use super::target::{IfStopped, ProjectFlags};
+use super::target::{Found, IfStopped, ProjectFlags};
 use crate::project_logs::{self, Prefix, Selection};
 use clap::Args;
 use steersman_projects::project::services::Service;
@@ -11,6 +11,19 @@ pub(super) struct Logs {
     /// Services to show logs for. Default: all
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
+    #[command(flatten)]
+    flags: LogFlags,
+    /// Do not prefix each line with the container's name
+    #[arg(long)]
+    no_log_prefix: bool,
+    /// Has no effect, because the output is never colored
+    #[arg(long = "no-color")]
+    _no_color: bool,
+}
+
+/// The lines to show.
+#[derive(Debug, Args)]
+pub(super) struct LogFlags {
     /// Stream new lines until the containers exit
     #[arg(short, long)]
     follow: bool,
@@ -23,12 +36,6 @@ pub(super) struct Logs {
     /// Prefix each line with a timestamp
     #[arg(short, long)]
     timestamps: bool,
-    /// Do not prefix each line with the container's name
-    #[arg(long)]
-    no_log_prefix: bool,
-    /// Has no effect, because the output is never colored
-    #[arg(long = "no-color")]
-    _no_color: bool,
 }
 
 /// A number of lines. `None` stands for all.
@@ -54,22 +61,32 @@ fn parse_since(text: &str) -> Result<jiff::Timestamp, &'static str> {
 
 impl Logs {
     pub(super) async fn run(self, flags: &ProjectFlags) -> anyhow::Result<()> {
-        let Some(mut found) = flags.find(&self.services, IfStopped::Fail).await? else { return Ok(()) };
-        let project = found.project.clone();
+        let Some(found) = flags.find(&self.services, IfStopped::Fail).await? else { return Ok(()) };
         let prefix = if self.no_log_prefix { Prefix::None } else { Prefix::Container };
+        self.flags.show(found, prefix, |found| found.select(&self.services).into_iter().cloned().collect()).await
+    }
+}
+
+impl LogFlags {
+    /// Prints the logs of the services that `select` picks from the project's current state.
+    pub(super) async fn show(
+        &self,
+        mut found: Found,
+        prefix: Prefix,
+        select: impl Fn(&Found) -> Vec<Service>,
+    ) -> anyhow::Result<()> {
+        let project = found.project.clone();
         let since = self.since.map(|time| time.to_string());
-        let mut logs = project_logs::Logs::new(
-            &project,
-            Selection { since, tail: self.tail.0, timestamps: self.timestamps, prefix },
-        );
+        let selection = Selection { since, tail: self.tail.0, timestamps: self.timestamps, prefix };
+        let mut logs = project_logs::Logs::new(&project, selection);
         if !self.follow {
-            return logs.print(&found.select(&self.services)).await;
+            return logs.print(&Vec::from_iter(&select(&found))).await;
         }
         let mut changes = project.changes();
         loop {
-            let services = found.select(&self.services);
-            logs.follow(&services)?;
-            if services.iter().all(|service| has_ended(service)) {
+            let services = select(&found);
+            logs.follow(&Vec::from_iter(&services))?;
+            if services.iter().all(has_ended) {
                 return logs.finish().await;
             }
             changes.wait(project_logs::POLL_INTERVAL).await;
@@ -79,6 +96,6 @@ impl Logs {
 }
 
 fn has_ended(service: &Service) -> bool {
-    let is_complete = service.outcome.is_some() || service.pods.len() >= service.replicas;
+    let is_complete = service.outcome.is_some() || service.is_only_created() || service.pods.len() >= service.replicas;
     is_complete && service.all_pods().all(|pod| pod.is_terminal() || Stage::of(pod).is_at_rest())
 }

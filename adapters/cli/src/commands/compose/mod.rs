@@ -1,18 +1,24 @@
 //! `steer compose`: the verbs of Docker Compose, for the project of the folder (ADR 0060).
 //!
 //! `target` finds the project and its cluster. `up` and `run` are an apply with other choices. The other verbs read and
-//! control the `Project` in the cluster, and need only its name.
+//! control the `Project` in the cluster, and need only its name. `docker` has the other commands of the `docker` shim.
 
 mod config;
 mod copy;
+pub mod docker;
 mod down;
 mod exec;
+mod exec_script;
+mod format;
 mod images;
 mod lifecycle;
 mod listing;
 mod logs;
+mod one_off;
 mod other_ways;
+mod processes;
 mod run;
+mod summary;
 mod target;
 mod up;
 
@@ -63,6 +69,8 @@ const COMPOSE_VERSION: &str = "5.5.1";
 enum Verb {
     /// Create or update services and start them. Starts a cluster in the background if none is running
     Up(up::Up),
+    /// Create services without starting them. Images are pulled or built, and volumes are created
+    Create(up::Create),
     /// Stop and remove the project's services. Volumes are kept
     Down(down::Down),
     /// Stop services. The files in their containers are kept
@@ -71,6 +79,12 @@ enum Verb {
     Start(lifecycle::Start),
     /// Restart services, without applying changes to the Compose file
     Restart(lifecycle::Restart),
+    /// Freeze all processes in the services' containers
+    Pause(processes::Selected),
+    /// Resume paused containers
+    Unpause(processes::Selected),
+    /// List the processes in the services' containers
+    Top(processes::Selected),
     /// List the project's containers
     Ps(listing::Ps),
     /// List the projects in the cluster
@@ -105,6 +119,9 @@ enum Verb {
         /// Print only the number of the Docker Compose version that these commands match
         #[arg(long)]
         short: bool,
+        /// Output format
+        #[arg(short, long, default_value = "pretty", value_parser = ["pretty", "json"])]
+        format: String,
     },
 }
 
@@ -116,7 +133,10 @@ impl Compose {
 
     /// Returns whether the verb changes nothing in the cluster.
     pub fn only_reads(&self) -> bool {
-        matches!(self.verb, None | Some(Verb::Ps(_) | Verb::Ls(_) | Verb::Logs(_) | Verb::Config(_) | Verb::Port(_)))
+        matches!(
+            self.verb,
+            None | Some(Verb::Ps(_) | Verb::Top(_) | Verb::Ls(_) | Verb::Logs(_) | Verb::Config(_) | Verb::Port(_))
+        )
     }
 }
 
@@ -127,7 +147,7 @@ impl Compose {
 pub async fn run(compose: Compose, images: &dyn NodeImages) -> anyhow::Result<ExitCode> {
     let flags = &compose.project;
     let verb = match compose.verb {
-        _ if compose.shows_version => Verb::Version { short: false },
+        _ if compose.shows_version => Verb::Version { short: false, format: String::new() },
         Some(verb) => verb,
         // Scripts detect Compose by running it without arguments.
         None => {
@@ -140,6 +160,10 @@ pub async fn run(compose: Compose, images: &dyn NodeImages) -> anyhow::Result<Ex
         Verb::Exec(exec) => return Box::pin(exec.run(flags)).await,
         Verb::Run(run) => return Box::pin(run.run(flags, images)).await,
         Verb::Down(down) => Box::pin(down.run(flags, images)).await,
+        Verb::Create(create) => Box::pin(create.run(flags, images)).await,
+        Verb::Pause(selected) => Box::pin(selected.set_paused(flags, true)).await,
+        Verb::Unpause(selected) => Box::pin(selected.set_paused(flags, false)).await,
+        Verb::Top(selected) => Box::pin(selected.top(flags)).await,
         Verb::Stop(stop) => Box::pin(stop.run(flags)).await,
         Verb::Start(start) => Box::pin(start.run(flags)).await,
         Verb::Restart(restart) => Box::pin(restart.run(flags)).await,
@@ -155,13 +179,22 @@ pub async fn run(compose: Compose, images: &dyn NodeImages) -> anyhow::Result<Ex
         Verb::Port(port) => Box::pin(port.run(flags)).await,
         Verb::Scale(scale) => Box::pin(scale.run(flags, images)).await,
         Verb::Watch(watch) => Box::pin(watch.run(flags, images)).await,
-        Verb::Version { short: true } => out::println(COMPOSE_VERSION),
-        Verb::Version { short: false } => out::println(format!(
-            "steer compose version {} (Steersman, compatible with Docker Compose version v{COMPOSE_VERSION})",
-            env!("CARGO_PKG_VERSION")
-        )),
+        Verb::Version { short, format } => out::println(version(short, &format, flags.is_shim)),
     }?;
     Ok(ExitCode::SUCCESS)
+}
+
+fn version(is_short: bool, format: &str, is_shim: bool) -> String {
+    let own = env!("CARGO_PKG_VERSION");
+    match format {
+        _ if is_short => COMPOSE_VERSION.to_owned(),
+        "json" => format!(r#"{{"version":"v{COMPOSE_VERSION}"}}"#),
+        // Scripts take the fourth word, or the first number.
+        _ if is_shim => format!("Docker Compose version v{COMPOSE_VERSION} (Steersman {own})"),
+        _ => format!(
+            "steer compose version {own} (Steersman, compatible with Docker Compose version v{COMPOSE_VERSION})"
+        ),
+    }
 }
 
 /// Reports what has happened to the containers of a service, on standard error as Docker does.

@@ -1,28 +1,24 @@
 //! The verbs and flags of Docker Compose that `steer compose` lacks, each with the nearest way.
 
 /// The first word of a row lists the verbs.
-const VERBS: [(&str, &str); 10] = [
+const VERBS: [(&str, &str); 8] = [
     ("attach", "`steer compose logs -f SERVICE` shows the output, and `steer compose exec SERVICE sh` opens a shell"),
-    ("create", "`steer compose up -d` creates and starts the containers, and `steer compose stop` stops them"),
     ("events", "`steer events -n PROJECT --watch` follows the events"),
     (
         "images",
         "`steer compose config --images` lists the project's images, and `steer image list` lists the images on the \
          node",
     ),
-    ("pause unpause", "`steer compose stop` and `start` keep the files of a container"),
     ("push publish", "push the image with the tool that built it, such as `docker push`"),
-    ("stats top", "`steer top pods -n PROJECT` shows the usage, and `steer compose exec SERVICE ps` the processes"),
+    ("stats", "`steer top pods -n PROJECT` shows the usage"),
     ("wait", "`steer compose up --exit-code-from SERVICE` waits for a service to exit"),
-    ("volumes", "`steer get pvc -n PROJECT` lists the volumes"),
+    ("volumes", "`steer docker volume ls` lists the volumes"),
     ("bridge", "`steer convert` prints the manifests"),
 ];
 
 /// The first word of a row lists the flags.
-const FLAGS: [(&str, &str); 9] = [
+const FLAGS: [(&str, &str); 7] = [
     ("--dry-run", "`steer apply -f . --dry-run` shows what would change"),
-    ("--no-start", "run `steer compose up -d`, and then `steer compose stop`"),
-    ("-V --renew-anon-volumes", "run `steer compose rm -fsv SERVICE` first"),
     ("--always-recreate-deps", "list the dependencies explicitly, with --force-recreate"),
     (
         "--attach --no-attach --attach-dependencies",

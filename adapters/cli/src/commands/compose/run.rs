@@ -1,35 +1,26 @@
 //! `compose run`: a further container of a service, as a Job.
 
-use super::down::remove_one_off;
 use super::exec::{StreamFlags, assignment, check_variables, service_and_command};
+use super::one_off::{OneOff, check_name_is_free, generated_name, volume_argument};
 use super::target::ProjectFlags;
 use super::up::StartFlags;
-use super::{INTERRUPTED, exit_code, interrupted};
-use crate::client::ApiRequest;
-use crate::container_streams::{Streams, connect, first_container};
+use crate::container_streams::Streams;
 use crate::out;
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
-use futures_util::future::try_join;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::process::ExitCode;
-use std::time::Duration;
 use steersman_compose::{OneOffCommand, object_name, one_off, split_command};
 use steersman_domain::compose::AWAIT_ATTACH;
 use steersman_projects::apply::ApplyOptions;
 use steersman_projects::apply::project;
 use steersman_projects::ports::NodeImages;
 use steersman_projects::project::Project;
-use steersman_projects::project::services::{Service, is_running};
-use steersman_projects::project::stage::Stage;
 use steersman_projects::project::waiting::{Until, Wait};
 use steersman_projects::releases::one_off::ReleasedProject;
 use steersman_projects::sources::Compose;
 use steersman_projects::watchdog::OnStall;
-
-/// The longest wait between two looks at the container, should the watch of its pod fail.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Args)]
 pub(super) struct Run {
@@ -76,29 +67,16 @@ impl Run {
     pub(super) async fn run(self, flags: &ProjectFlags, images: &dyn NodeImages) -> anyhow::Result<ExitCode> {
         check_variables("run", &self.environment)?;
         let (key, _) = service_and_command(&self.words);
-        let name = match &self.name {
-            Some(name) => name.clone(),
-            None => format!("{key}-run-{:08x}", getrandom::u32().map_err(|error| anyhow::anyhow!("{error}"))?),
-        };
+        let name = self.name.clone().map_or_else(|| generated_name(key), Ok)?;
         let streams = if self.detach { Streams::default() } else { self.streams.streams() };
         let (project, started) = match flags.released(key).await? {
             Some(released) => Box::pin(self.create_in_release(released, key, &name, streams)).await?,
             None => Box::pin(self.create_from_files(flags, key, &name, streams, images)).await?,
         };
 
-        let mut attending = Box::pin(self.attend(&project, started, &name, streams));
-        let ended = tokio::select! {
-            biased;
-            _ = interrupted() => stop(&project, &name, attending).await,
-            ended = &mut attending => ended.map(Some),
-        };
-        // A container that has not started must not start later, when its user has gone.
-        if (self.rm || !matches!(ended, Ok(Some(_))))
-            && let Ok(service) = find(&project, &name).await
-        {
-            remove_one_off(&project, &service).await?;
-        }
-        Ok(ended?.map_or(ExitCode::from(INTERRUPTED), exit_code))
+        OneOff { project, name, streams, is_detached: self.detach, is_removed: self.rm, prints_id: false }
+            .run(started)
+            .await
     }
 
     /// Applies the container and its dependencies from the local files. Returns the wait for its start.
@@ -224,74 +202,18 @@ impl Run {
         service["ports"] = self.publish.iter().map(literal).collect();
         let mut mounts = Vec::new();
         for mount in &self.volumes {
-            match mount.split_once(':') {
-                Some((source, rest)) if source.starts_with('.') => {
-                    mounts.push(literal(&format!("{}:{rest}", std::path::absolute(source)?.display())));
-                }
-                Some((source, _)) if !source.starts_with(['/', '~']) => {
-                    file["volumes"][source] = json!({});
-                    mounts.push(literal(mount));
-                }
-                Some(_) | None => mounts.push(literal(mount)),
+            let (mount, volume) = volume_argument(mount)?;
+            if let Some(volume) = volume {
+                file["volumes"][volume] = json!({});
             }
+            mounts.push(literal(&mount));
         }
         service["volumes"] = mounts.into();
         file["services"][key] = service;
         Ok(file)
     }
-
-    /// Starts the container after its dependencies, connects it to the standard streams, and returns its exit code.
-    async fn attend(&self, project: &Project, started: Wait, name: &str, streams: Streams) -> anyhow::Result<i32> {
-        started.run(project).await?;
-        let service = find(project, name).await?;
-        if self.detach {
-            return out::println(project.container_name(&service, 1)).map(|()| 0);
-        }
-        let pod = service.pods.first().context("the container has no pod")?;
-        let call =
-            ApiRequest::get(format!("{}/attach", project.pod_path(pod))).query("container", first_container(pod));
-        let mut changes = project.changes();
-        connect(&project.api, call, streams).await.context("cannot forward the container's output")?;
-        loop {
-            match find(project, name).await?.pods.first().map(Stage::of) {
-                Some(Stage::Exited(code) | Stage::Stopped(Some(code))) => return Ok(code),
-                Some(Stage::Running { .. } | Stage::Created) => changes.wait(POLL_INTERVAL).await,
-                _ => bail!("the container stopped without an exit code: see `steer why -n {}`", project.namespace),
-            }
-        }
-    }
-}
-
-/// Stops the container while `attending` passes on its last output, and returns its exit code. There is none if it has
-/// not started, or after a further signal.
-async fn stop(
-    project: &Project,
-    name: &str,
-    attending: impl Future<Output = anyhow::Result<i32>>,
-) -> anyhow::Result<Option<i32>> {
-    let service = find(project, name).await?;
-    if !service.pods.iter().any(is_running) {
-        return Ok(None);
-    }
-    let services = [&service];
-    tokio::select! {
-        biased;
-        signalled = interrupted() => signalled.map(|()| None),
-        ended = try_join(project.stop(&services, None, |_| {}), attending) => ended.map(|((), code)| Some(code)),
-    }
-}
-
-async fn check_name_is_free(project: &Project, name: &str) -> anyhow::Result<()> {
-    let is_taken = project.services().await?.iter().any(|service| service.name() == object_name(name));
-    ensure!(!is_taken, "the project already has a container {name}: remove it with `steer compose rm` once it exits");
-    Ok(())
 }
 
 fn is_from_flags(place: &steersman_compose::model::Place) -> bool {
     place.file.ends_with("command line")
-}
-
-async fn find(project: &Project, name: &str) -> anyhow::Result<Service> {
-    let found = project.services().await?.into_iter().find(|service| service.name() == object_name(name));
-    found.with_context(|| format!("the container {name} was removed"))
 }

@@ -21,7 +21,7 @@ use steersman_projects::sources::{Compose, ProjectFiles, compose_files, file_nam
 const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
 
 /// The flags before the verb.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(super) struct ProjectFlags {
     /// Compose file, or `-` for standard input. Later files override earlier ones. Default: the Compose file in the
     /// current directory or the nearest parent that has one
@@ -46,6 +46,12 @@ pub(super) struct ProjectFlags {
     namespace: Option<String>,
     #[command(flatten)]
     released: ReleasedFlag,
+    /// Set by the shims. Their callers expect Docker's container IDs, and an engine that is always running.
+    #[arg(long = "as-docker", hide = true)]
+    pub(super) is_shim: bool,
+    /// True if `piped_file` was made from the flags of `docker run`.
+    #[arg(skip)]
+    is_generated: bool,
     #[arg(skip)]
     piped_file: OnceLock<Vec<u8>>,
 }
@@ -70,6 +76,24 @@ pub(super) struct Found {
 }
 
 impl ProjectFlags {
+    /// Returns the flags for a command of the `docker` shim.
+    pub(super) fn of_shim() -> Self {
+        ProjectFlags { is_shim: true, ..Self::default() }
+    }
+
+    /// Returns flags that select a project, with a Compose file that exists only in memory.
+    pub(super) fn of_file(project: &Project, file: Vec<u8>) -> Self {
+        ProjectFlags {
+            files: vec!["-".into()],
+            is_generated: true,
+            piped_file: file.into(),
+            project_name: Some(project.name.clone()),
+            namespace: (project.namespace != namespace_of(&project.name)).then(|| project.namespace.clone()),
+            env_files: vec!["/dev/null".into()],
+            ..Self::of_shim()
+        }
+    }
+
     /// Returns the input of the loader, and the files that it reads. The profiles of `services` are active too.
     pub(super) fn input(&self, services: &[String]) -> anyhow::Result<(Input, ProjectFiles)> {
         let current = std::env::current_dir().context("cannot find the current directory")?;
@@ -84,7 +108,7 @@ impl ProjectFlags {
         input.environment.extend(self.project_name.clone().map(|name| (PROJECT_NAME.to_owned(), name)));
         for file in &self.files {
             if file == Path::new("-") {
-                let path = current.join("standard input");
+                let path = current.join(if self.is_generated { "command line" } else { "standard input" });
                 disk.provide(&path, self.standard_input()?);
                 input.files.push(path);
             } else {
@@ -217,10 +241,13 @@ impl ProjectFlags {
         if let Some(data_dir) = self.stopped_cluster()? {
             match (if_stopped, data_dir.join("kubeconfig").exists()) {
                 (IfStopped::Start | IfStopped::Fail, false) => return Ok(None),
-                (IfStopped::Fail, true) => {
-                    bail!("the cluster in {} is not running: `steer compose up -d` starts it", data_dir.display());
+                (IfStopped::Fail, true) if !self.is_shim => {
+                    bail!(
+                        "the cluster in {} is not running: `steer compose up -d` or `steer restart` starts it",
+                        data_dir.display()
+                    );
                 }
-                (IfStopped::Create | IfStopped::Start, _) => has_devices |= start_cluster(&data_dir, devices).await?,
+                _ => has_devices |= start_cluster(&data_dir, devices).await?,
             }
         }
         if !has_devices {

@@ -1,5 +1,6 @@
 //! `compose up`, `scale` and `watch`: an apply that waits for the start of its services.
 
+use super::down::remove_with_own_volumes;
 use super::target::ProjectFlags;
 use super::{INTERRUPTED, exit_code, interrupted, report};
 use crate::develop::{Watcher, watch};
@@ -151,6 +152,12 @@ pub(super) struct Up {
     /// Leave existing containers as they are
     #[arg(long)]
     no_recreate: bool,
+    /// Recreate containers, and replace their anonymous volumes with new ones
+    #[arg(short = 'V', long, conflicts_with = "no_recreate")]
+    renew_anon_volumes: bool,
+    /// Create the services, but do not start them
+    #[arg(long, conflicts_with_all = ["wait", "watch", "Attached"])]
+    no_start: bool,
     /// Number of containers for a service, overriding the Compose file; can be repeated
     #[arg(long, value_name = "SERVICE=N", value_parser = parse_scale)]
     scale: Vec<(String, u32)>,
@@ -220,16 +227,12 @@ impl Up {
             self.start.build(&mut compose, &services, images).await?;
             None
         };
-        let mut intent = self.start.intent(&compose, &services);
-        if self.force_recreate {
-            let named =
-                if self.services.is_empty() { Vec::from_iter(&services) } else { Vec::from_iter(&self.services) };
-            intent.recreate = Recreate::Also(named.into_iter().map(|key| object_name(key)).collect());
-        } else if self.no_recreate {
-            intent.recreate = Recreate::Missing;
-        }
+        let intent = self.prepare(&project, &compose, &services).await?;
         let began = jiff::Timestamp::now();
         let applied = project::apply(&project, &mut compose, images, ApplyOptions::QUIET, &intent).await?;
+        if self.no_start {
+            return report_created(&project, &services).await.map(|()| ExitCode::SUCCESS);
+        }
         if self.detach || self.wait || watcher.is_some() {
             if self.timeout.is_some() {
                 out::eprintln(
@@ -269,6 +272,27 @@ impl Up {
             (Some(code), None) => Ok(exit_code(code)),
             (Some(_), Some(key)) => code_of(&project, key).await.map(exit_code),
         }
+    }
+
+    /// Returns the options for the apply, and removes the anonymous volumes that it should renew.
+    async fn prepare(
+        &self,
+        project: &Project,
+        compose: &Compose,
+        services: &BTreeSet<String>,
+    ) -> anyhow::Result<ReconcileOptions> {
+        let mut intent = self.start.intent(compose, services);
+        intent.only_creates = self.no_start;
+        let named = if self.services.is_empty() { Vec::from_iter(services) } else { Vec::from_iter(&self.services) };
+        if self.renew_anon_volumes {
+            remove_with_own_volumes(project, &named).await?;
+        }
+        if self.force_recreate {
+            intent.recreate = Recreate::Also(named.into_iter().map(|key| object_name(key)).collect());
+        } else if self.no_recreate {
+            intent.recreate = Recreate::Missing;
+        }
+        Ok(intent)
     }
 
     /// Returns the services that stop with this command. Dependencies that were already running may have other users.
@@ -334,6 +358,13 @@ impl Up {
             }
         }
     }
+}
+
+async fn report_created(project: &Project, keys: &BTreeSet<String>) -> anyhow::Result<()> {
+    for service in project.services().await?.iter().filter(|it| it.is_only_created() && keys.contains(&it.key)) {
+        out::eprintln(format!(" Container {}  Created", project.container_name(service, 1)));
+    }
+    Ok(())
 }
 
 /// What an `up` in the foreground prints. It outlasts a Ctrl-C, since containers keep writing while they stop.
@@ -426,6 +457,32 @@ impl Scale {
         let services = self.scale.iter().map(|(name, _)| name.clone()).collect();
         let start = StartFlags { no_deps: self.no_deps, ..StartFlags::default() };
         Up { services, detach: true, start, scale: self.scale, ..Up::default() }.run(flags, images).await.map(drop)
+    }
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Create {
+    /// Services to create, along with their dependencies. Default: all
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+    #[command(flatten)]
+    start: StartFlags,
+    /// Recreate containers even if nothing has changed
+    #[arg(long, conflicts_with = "no_recreate")]
+    force_recreate: bool,
+    /// Leave existing containers as they are
+    #[arg(long)]
+    no_recreate: bool,
+    /// Number of containers for a service, overriding the Compose file; can be repeated
+    #[arg(long, value_name = "SERVICE=N", value_parser = parse_scale)]
+    scale: Vec<(String, u32)>,
+}
+
+impl Create {
+    pub(super) async fn run(self, flags: &ProjectFlags, images: &dyn NodeImages) -> anyhow::Result<()> {
+        let Create { services, start, force_recreate, no_recreate, scale } = self;
+        let up = Up { services, start, force_recreate, no_recreate, scale, no_start: true, ..Up::default() };
+        up.run(flags, images).await.map(drop)
     }
 }
 

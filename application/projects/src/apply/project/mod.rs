@@ -12,11 +12,13 @@ mod mounted_files;
 mod notes;
 pub(crate) mod ports;
 
-use super::{ApplyOptions, apply_known};
+use super::{ApplyOptions, applier, apply_known, last_applied};
 use crate::api::{ApiRequest, Discovery, has_status, wait_gone};
+use crate::files::Document;
 use crate::local_node::local_node;
 use crate::ports::NodeImages;
 use crate::project::Project;
+use crate::project::created::{self, CREATED};
 use crate::project::services::Service;
 use crate::project::stage::Stage;
 use crate::project::waiting::{Until, Wait};
@@ -25,10 +27,12 @@ use crate::watchdog::OnStall;
 use actions::PlannedAction;
 pub use existing::{CLAIM, FILES, LiveObject};
 use images::Pull;
+use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use steersman_application::releases::Reference;
 use steersman_compose::{EDITION, Edition, Object};
+use steersman_domain::compose::STOPS_WITH_NODE;
 use steersman_domain::{Kind, Uid};
 
 /// The choices in which `steer compose` differs from `steer apply`. The default is the latter.
@@ -44,6 +48,10 @@ pub struct ReconcileOptions {
     /// True if the small files of read-only bind mounts go to the cluster even from a machine with a node. A machine
     /// without a node then gets a refusal for any other bind mount, in place of a warning.
     pub always_carries_files: bool,
+    /// True if new and changed services wait for `steer compose start`.
+    pub only_creates: bool,
+    /// True to leave the volumes, networks and secrets that services share as they are, even if they are missing.
+    pub skips_shared: bool,
 }
 
 /// What happens to the services that the files no longer have.
@@ -109,7 +117,7 @@ pub(super) async fn apply_and_resume(
     if !applied.resting.is_empty() {
         applied.wait(Until::Resumed).run(project).await?;
     }
-    Ok(())
+    project.clear_node_stops(&applied.before).await
 }
 
 /// Applies the project, and prints each result and the published ports.
@@ -121,7 +129,7 @@ pub async fn apply(
     intent: &ReconcileOptions,
 ) -> anyhow::Result<Applied> {
     let api = &project.api;
-    let discovery = Discovery::load(api).await?;
+    let discovery = Discovery::load_for_projects(api).await?;
     let Prepared { existing, before, with_new_files } =
         prepare(project, compose, &discovery, images, options, intent).await?;
     cause::record(compose, &existing).await;
@@ -148,6 +156,15 @@ pub async fn apply(
             documents.retain(|document| !replaced.is(&document.object));
         }
     }
+    if intent.only_creates {
+        hold_changed(&mut documents, &existing, &with_action(&[PlannedAction::Replace]));
+    }
+    if options.is_quiet {
+        // This saves a request for each object that has just been listed.
+        let kept: BTreeMap<_, _> =
+            with_action(&[PlannedAction::Keep]).into_iter().map(|it| ((it.kind(), it.name()), &it.object)).collect();
+        documents.retain(|document| !is_listed_unchanged(&document.object, &kept));
+    }
     apply_known(api, &discovery, &documents, options).await?;
     for object in with_action(&[PlannedAction::DeleteLast]) {
         object.remove(api, "Background", options).await?;
@@ -167,6 +184,29 @@ pub async fn apply(
     let is_second_edition = compose.options.edition == Edition::Second;
     let resting = resting(&before, &services, &with_new_files, is_second_edition, intent);
     Ok(Applied { before, services, resting })
+}
+
+/// Returns whether applying a manifest would not change its object. `listed` has the objects by kind and name.
+fn is_listed_unchanged(manifest: &Value, listed: &BTreeMap<(&str, &str), &Value>) -> bool {
+    let key = manifest["kind"].as_str().zip(manifest["metadata"]["name"].as_str());
+    key.and_then(|key| listed.get(&key)).is_some_and(|current| applier::is_unchanged(manifest, current))
+}
+
+/// Keeps the workloads that would get new pods from creating them.
+fn hold_changed(documents: &mut [Document], existing: &[LiveObject], replaced: &[&LiveObject]) {
+    for manifest in documents.iter_mut().map(|document| &mut document.object) {
+        if !manifest["spec"]["template"].is_object() || manifest["spec"]["replicas"] == 0 {
+            continue;
+        }
+        let is_unchanged = existing.iter().any(|object| {
+            object.is(manifest)
+                && !object.metadata.annotations.contains_key(CREATED)
+                && last_applied(&object.object)["spec"]["template"] == manifest["spec"]["template"]
+        });
+        if !is_unchanged || replaced.iter().any(|object| object.is(manifest)) {
+            created::hold(manifest);
+        }
+    }
 }
 
 /// The state of a project before its apply.
@@ -200,6 +240,12 @@ async fn prepare(
     images::resolve(compose, &before, images, intent, options.dry_run).await?;
     compose.translate()?;
     existing::record_files(compose);
+    // A project that an apply, a release or an earlier version created keeps coming back after a reboot.
+    if intent.is_up && (before.is_empty() || before.iter().any(Service::stops_with_node)) {
+        for workload in compose.translation.objects.iter_mut().filter(|object| object.is_workload()) {
+            workload.annotate(STOPS_WITH_NODE, "true");
+        }
+    }
     let with_new_files = mounted_files::record(compose, &before, &existing);
     notes::before_apply(project, compose, &before, images, intent).await;
     Ok(Prepared { existing, before, with_new_files })
@@ -220,6 +266,7 @@ pub async fn plan(
     let with_action = |wanted: &[PlannedAction]| actions::select(&existing, &actions, wanted);
     notes::of_leftovers(compose, &with_action(&[PlannedAction::Unused]), &with_action(&[PlannedAction::Orphan]));
     resume(project, compose, &before, &with_new_files).await;
+    project.clear_node_stops(&before).await?;
     let removed = with_action(&[PlannedAction::DeleteFirst, PlannedAction::DeleteLast]).into_iter();
     Ok(removed.map(|object| Reference { kind: object.kind().to_owned(), name: object.name().to_owned() }).collect())
 }
@@ -276,8 +323,13 @@ fn edition(existing: &[LiveObject], services: &[Service], intent: &ReconcileOpti
 fn is_applied(object: &Object, before: &[Service], intent: &ReconcileOptions) -> bool {
     let is_kept = intent.recreate == Recreate::Missing
         && object.is_workload()
-        && before.iter().any(|service| service.name() == object.name() && service.kind != Kind::Job);
-    intent.selects(object.service()) && !is_kept
+        && before.iter().any(|service| {
+            service.name() == object.name()
+                && service.kind != Kind::Job
+                && (intent.only_creates || !service.is_only_created())
+        });
+    let is_skipped = intent.skips_shared && object.service().is_none() && object.kind() != "Namespace";
+    intent.selects(object.service()) && !is_kept && !is_skipped
 }
 
 /// Removes objects, and waits until their pods have ended.

@@ -11,12 +11,10 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 use steersman_compose::{PublishedPort, SERVICE_LABEL, object_name};
+use steersman_domain::container_network::LOW_PORT_OFFSET;
 use steersman_domain::meta::condition;
 use steersman_domain::{Condition, ObjectMeta, Pod, Service, Time};
 
-/// A host without root serves a port below this one at a higher number, with that offset.
-const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
-const LOW_PORT_OFFSET: u16 = 10_000;
 /// The published ports that get a line each. A range may have thousands.
 const MAX_PORT_LINES: usize = 100;
 /// The pause between two looks at the reports of the hosts.
@@ -138,7 +136,7 @@ fn port_line(host: &Host, port: &PublishedPort, is_local: bool, namespace: &str)
     };
     let line = format!("service/{service}: port {target}/{protocol} is published at {place}");
     match port.host_port {
-        Some(number @ ..FIRST_UNPRIVILEGED_PORT) if !host.workspace.is_root() => {
+        Some(number @ ..ports::FIRST_UNPRIVILEGED_PORT) if !host.workspace.is_root() => {
             format!("{line}, or at port {} if the cluster runs without root", number + LOW_PORT_OFFSET)
         }
         Some(_) | None => line,

@@ -34,6 +34,14 @@ impl ClusterBuilder {
         self
     }
 
+    /// Makes each node in this process wait for a permit before it starts or adopts any pods.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn start_turns(mut self, turns: Option<std::sync::Arc<tokio::sync::Semaphore>>) -> Self {
+        self.start_turns = turns;
+        self
+    }
+
     /// Adds nodes that a provisioner creates and keeps running.
     ///
     /// If a node's agent exits or stops sending heartbeats, the node is restarted and adopts its pods. After several

@@ -5,6 +5,7 @@ use anyhow::Context as _;
 use std::io::Read;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use steersman::domain::ImageReference;
 use steersman::domain::ports::{Image, ImageDetails, ImageStore as _, PullRequest};
 use steersman::{ImageSettings, LocalImages};
@@ -30,16 +31,27 @@ pub(crate) enum NodeStore {
     /// The store of the cluster which this process runs.
     Own { data_dir: PathBuf, settings: Box<ImageSettings> },
     /// The store of the cluster which the flags select.
-    OfCluster(ClientFlags),
+    /// Reading its settings is slow, so the result is kept. A failure is not, since the cluster may yet be started.
+    OfCluster { flags: ClientFlags, found: Box<OnceLock<(PathBuf, ImageSettings)>> },
 }
 
 impl NodeStore {
+    pub(crate) fn of_cluster(flags: ClientFlags) -> Self {
+        NodeStore::OfCluster { flags, found: Box::default() }
+    }
+
     fn open(&self) -> anyhow::Result<LocalImages> {
         match self {
             NodeStore::Own { data_dir, settings } => open(data_dir, ImageSettings::clone(settings)),
-            NodeStore::OfCluster(flags) => {
+            NodeStore::OfCluster { flags, found } => {
+                if let Some((data_dir, settings)) = found.get() {
+                    return open(data_dir, settings.clone());
+                }
                 let data_dir = node_dir_of(flags)?;
-                open(&data_dir, ImageFlags::default().or_configured(&data_dir)?.settings()?)
+                let settings = ImageFlags::default().or_configured(&data_dir)?.settings()?;
+                let store = open(&data_dir, settings.clone())?;
+                found.get_or_init(|| (data_dir, settings));
+                Ok(store)
             }
         }
     }
@@ -53,17 +65,17 @@ impl NodeImages for NodeStore {
             data_dir.metadata().is_ok_and(|metadata| metadata.uid() == rustix::process::geteuid().as_raw())
         };
         match self {
-            NodeStore::OfCluster(flags) if !node_dir_of(flags).is_ok_and(is_own) => false,
-            NodeStore::OfCluster(_) | NodeStore::Own { .. } => self.open().is_ok(),
+            NodeStore::OfCluster { flags, .. } if !node_dir_of(flags).is_ok_and(is_own) => false,
+            NodeStore::OfCluster { .. } | NodeStore::Own { .. } => self.open().is_ok(),
         }
     }
 
     fn remote_store(&self, namespace: &str) -> Option<Box<dyn NodeImages>> {
         match self {
-            NodeStore::OfCluster(flags) if self.open().is_err() => {
+            NodeStore::OfCluster { flags, .. } if self.open().is_err() => {
                 Some(Box::new(RemoteImages::new(flags.clone(), namespace, spool_archive)))
             }
-            NodeStore::OfCluster(_) | NodeStore::Own { .. } => None,
+            NodeStore::OfCluster { .. } | NodeStore::Own { .. } => None,
         }
     }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod background;
 mod folder;
+mod pod_gate;
 mod running;
 
 use crate::config::Start;
@@ -16,6 +17,7 @@ use crate::server::settings::{MAX_PODS, METRICS_SOURCES, POD_MAX_PIDS, Serve, Se
 use crate::server::sysctl_flags::SysctlFlags;
 use anyhow::Context as _;
 use clap::Args;
+use pod_gate::PodGate;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use steersman::domain::Time;
@@ -27,6 +29,7 @@ use steersman_cli::{check, local, out};
 use steersman_projects::addresses::print_addresses;
 use steersman_projects::apply::ApplyOptions;
 use steersman_projects::follow::{self, FollowOptions, Source, progress};
+use steersman_projects::project::Project;
 use steersman_projects::sources::Sources;
 use steersman_projects::watchdog::OnStall;
 use steersman_serving::stop::{self, PodShutdown};
@@ -255,7 +258,9 @@ pub(crate) fn run_up(mut options: UpOptions, mut start: Option<Start>) -> anyhow
             prepared = folder::prepare(&mut sources, &images, options.watch, need) => prepared?,
         };
         let (in_process, provisioned) = options.nodes;
+        let gate = PodGate::new(&sources);
         let builder = builder
+            .start_turns(gate.turns())
             .pod_max_pids(options.pod_max_pids)
             .log_retention(options.pod_logs.retention())
             .network(options.network.settings())
@@ -295,7 +300,7 @@ pub(crate) fn run_up(mut options: UpOptions, mut start: Option<Start>) -> anyhow
                 (result, if is_removed { PodShutdown::Terminate } else { options.pods })
             }
             // Pods that survived a crash must not end because of an error in a manifest.
-            Err(error) = apply_and_follow(&cluster, &mut sources, watcher, &options, began) => {
+            Err(error) = apply_and_follow(&cluster, &mut sources, watcher, &options, began, &gate) => {
                 (Err(error), if has_leftovers { PodShutdown::Leave } else { options.pods })
             }
         };
@@ -333,7 +338,9 @@ async fn apply_and_follow(
     watcher: Option<Watcher>,
     options: &UpOptions,
     started: Time,
+    gate: &PodGate,
 ) -> anyhow::Result<()> {
+    gate.start_timer();
     let flags = ClientFlags { kubeconfig: cluster.kubeconfig_path().map(Into::into), ..ClientFlags::default() };
     let api = Api::new(&flags)?;
     if options.runtimes.iter().any(|name| name.ends_with("container")) {
@@ -354,6 +361,13 @@ async fn apply_and_follow(
         }
         let applied =
             ignore_closed_output(steersman_projects::apply(&api, sources, None, &images, ApplyOptions::PLAIN).await);
+        if let Some(compose) = &sources.compose
+            && gate.is_closed()
+        {
+            // The pods must start even if this fails.
+            drop(Project::of(&api, compose).wait_for_blocked_pods().await);
+            gate.open();
+        }
         if let Err(error) = applied {
             if options.strict {
                 return Err(error);

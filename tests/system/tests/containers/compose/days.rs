@@ -64,7 +64,7 @@ fn the_commands_reach_the_containers_of_a_service() {
     assert_eq!(project.read("back"), "copied");
 
     has(&project.error("compose cp my_web:/version missing/"), "directory missing/ does not exist");
-    has(&project.error("compose exec --detach my_web nothing"), "nothing: not found");
+    has(&project.error("compose exec --detach my_web nothing"), "\"nothing\": no such file");
 
     project.ok("compose kill -s USR1");
     let ended = || project.ok("compose ps --all");

@@ -21,6 +21,11 @@ impl Project {
         project
     }
 
+    /// Makes the following commands use another kubeconfig.
+    pub(super) fn use_kubeconfig(&mut self, kubeconfig: &Path) {
+        kubeconfig.clone_into(&mut self.kubeconfig);
+    }
+
     pub(super) fn path(&self) -> &Path {
         self.folder.path()
     }

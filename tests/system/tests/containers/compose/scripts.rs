@@ -72,3 +72,23 @@ fn scripts_can_detect_compose_and_select_its_files() {
     has(&images("backend", ""), "busybox:root");
     has(&images("", "backend/.env,other.env"), "busybox:other");
 }
+
+#[test]
+#[ignore = "needs root"]
+fn a_slow_reader_gets_all_the_output_of_run() {
+    /// More than all the buffers between the container and the reader hold.
+    const BYTES: usize = 24 << 20;
+    let (up, _) = cluster();
+    let project = Project::new(&up, SHOP);
+    let mut command = project.command(&format!("compose run --rm --no-deps web head -c {BYTES} /dev/zero"));
+    let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut output = child.stdout.take().unwrap();
+    let mut buffer = vec![0; 16 << 10];
+    let mut total = 0;
+    while let length @ 1.. = output.read(&mut buffer).unwrap() {
+        total += length;
+        // The buffers are therefore full when the container exits.
+        std::thread::sleep(std::time::Duration::from_millis(1));
+    }
+    assert_eq!((total, child.wait().unwrap().code()), (BYTES, Some(0)));
+}

@@ -33,7 +33,7 @@ pub(super) fn apply(options: UpOptions, folder: Folder) -> anyhow::Result<()> {
     }
     steersman_cli::run_client(async {
         let api = Api::new(&flags)?;
-        let images = NodeStore::OfCluster(flags);
+        let images = NodeStore::of_cluster(flags);
         steersman_projects::build(&mut sources, &images).await?;
         steersman_projects::apply(&api, &mut sources, None, &images, ApplyOptions::PLAIN).await?;
         print_addresses(&api, &sources.documents(), &api.namespace).await?;

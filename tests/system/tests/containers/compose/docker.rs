@@ -1,0 +1,92 @@
+//! The `docker` and `docker-compose` shims, as a project's scripts call them.
+
+use super::project::Project;
+use crate::{cluster, has};
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
+use steersman_tests::steer::SteerUp;
+
+const SHOP: &str = r#"
+name: shop
+services:
+  db:
+    image: busybox:1
+    command: sh -c 'echo open; exec sleep 600'
+    stop_grace_period: 0s
+    labels: {tier: data}
+    volumes: [db_data:/data]
+volumes: {db_data: {}}
+"#;
+
+/// Runs a script that finds only the shims in its `PATH`, and returns its output.
+#[track_caller]
+fn script(up: &SteerUp, project: &Project, text: &str) -> String {
+    let mut shell = Command::new("/bin/sh");
+    shell.env_clear().env("PATH", project.path()).env("KUBECONFIG", up.kubeconfig()).current_dir(project.path());
+    let output = shell.args(["-ec", text]).output().unwrap();
+    assert!(output.status.success(), "{text}: {output:?}");
+    String::from_utf8(output.stdout).unwrap().trim_end().to_owned()
+}
+
+#[test]
+#[ignore = "needs root"]
+fn scripts_reach_a_projects_containers_and_volumes_by_their_docker_names() {
+    let (up, _) = cluster();
+    let project = Project::new(&up, SHOP);
+    project.ok("shims install --dir .");
+    let run = |text: &str| script(&up, &project, text);
+    run("docker info; docker version; docker-compose up -d");
+    assert_eq!(run("docker ps --filter label=tier=data --format '{{.Names}} {{.State}}'"), "shop-db-1 running");
+    assert_eq!(run("docker ps -q --filter name=^web"), "");
+    let described = "docker inspect -f '{{.Name}} {{range .Mounts}}{{.Name}}{{end}}' $(docker compose ps -q db)";
+    assert_eq!(run(described), "/shop-db-1 shop_db_data");
+    assert_eq!(run("echo row | docker exec -i shop-db-1 tee /data/table"), "row");
+    run("docker cp shop-db-1:/data/table copy");
+    assert_eq!(project.read("copy"), "row\n");
+    assert_eq!(run("until [ \"$(docker logs shop-db-1)\" ]; do :; done; docker logs shop-db-1"), "open");
+
+    assert_eq!(
+        run("docker run --rm -v shop_db_data:/from -e A='$B' busybox:1 sh -c 'cat /from/table; echo $A'"),
+        "row\n$B"
+    );
+    assert_eq!(run("docker run --rm --volumes-from shop-db-1:ro busybox:1 cat /data/table"), "row");
+    assert_eq!(run("docker run --rm busybox:1 sh -c 'exit 7' || echo $?"), "7");
+    assert_eq!(run("docker ps -a --format '{{.Names}}'"), "shop-db-1");
+    has(&project.error("docker volume rm shop_db_data"), "in use by shop-db-1");
+    assert_eq!(
+        run("docker compose down; docker volume rm $(docker volume ls -q); docker volume ls -q"),
+        "shop_db_data"
+    );
+    has(&project.error("docker pull busybox"), "steer image pull");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn an_external_volume_outlasts_its_project() {
+    let (up, _) = cluster();
+    let project = Project::new(&up, &SHOP.replace("{db_data: {}}", "{db_data: {external: true}}"));
+    project.ok("docker volume create db_data");
+    project.ok("compose run --rm db touch /data/kept");
+    project.ok("compose down --volumes");
+    assert_eq!(project.ok("docker run --rm -v db_data:/data busybox:1 ls /data"), "kept");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn the_shims_never_replace_or_hide_docker() {
+    let (up, _) = cluster();
+    let project = Project::new(&up, SHOP);
+    project.write("docker", "#!/bin/sh\n");
+    std::fs::set_permissions(project.path().join("docker"), std::fs::Permissions::from_mode(0o755)).unwrap();
+    has(&project.error("shims install --dir bin"), "steer shims install --plugin");
+    assert!(!project.path().join("bin").exists());
+
+    project.ok("shims install --plugin");
+    let plugin = "./.docker/cli-plugins/docker-compose";
+    has(&script(&up, &project, &format!("{plugin} docker-cli-plugin-metadata")), r#""Vendor":"Steersman""#);
+    assert_eq!(script(&up, &project, &format!("{plugin} compose config --services")), "db");
+    project.ok("shims uninstall --dir .");
+    project.ok("shims uninstall --dir .docker/cli-plugins");
+    assert!(!project.path().join(plugin).exists());
+    assert_eq!(project.read("docker"), "#!/bin/sh\n");
+}
