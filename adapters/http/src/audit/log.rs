@@ -1,5 +1,6 @@
 //! The settings of an audit log, and the open log.
 
+use super::event::Event;
 use super::file::RotatingFile;
 use super::policy::Policy;
 use std::io::{self, Write as _};
@@ -88,8 +89,8 @@ pub struct AuditLog {
 
 impl AuditLog {
     /// Appends an event. A full disk loses events, and does not stop the API.
-    pub(super) fn write(&self, event: &serde_json::Value) {
-        let line = format!("{event}\n");
+    pub(super) fn write(&self, event: &Event<'_>) {
+        let line = serde_json::to_string(event).expect("an event has only text keys") + "\n";
         let result = match &self.file {
             Some(file) => file.lock().unwrap_or_else(PoisonError::into_inner).append(line.as_bytes()),
             None => io::stdout().write_all(line.as_bytes()),

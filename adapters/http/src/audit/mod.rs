@@ -3,6 +3,7 @@
 //! Events are written before the response is sent, without a buffer that a crash could lose. The
 //! bodies of Secrets, of tokens and of Steersman's own endpoints are never written.
 
+mod event;
 mod file;
 mod log;
 mod policy;

@@ -1,6 +1,7 @@
 //! The events of one request. The last one is written when the record is dropped, so a client
 //! cannot avoid it by closing the connection.
 
+use super::event::{Event, Exchange, ResponseStatus};
 use super::log::AuditLog;
 use super::policy::{Level, Selection, Stage, Target};
 use crate::wire::body::Body;
@@ -10,7 +11,7 @@ use http::request::Parts;
 use http::{HeaderValue, Method, Response, header};
 use http_body_util::BodyDataStream;
 use hyper::body::Body as _;
-use serde_json::{Value, json};
+use serde_json::{Map, Value};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use steersman_apiserver::access::attributes::is_stream;
@@ -30,12 +31,10 @@ const MAX_TEXT_CHARS: usize = 4096;
 pub(crate) struct Record {
     log: Arc<AuditLog>,
     clock: Arc<dyn Clock>,
-    verb: String,
-    target: Option<Target>,
     path: String,
     /// Set once the user is known.
     selection: Option<Selection>,
-    event: Value,
+    exchange: Exchange,
 }
 
 fn shortened(text: &str) -> String {
@@ -46,36 +45,41 @@ impl Record {
     /// Starts the record of a request. `target` is `None` for a path that is not a resource.
     pub(crate) fn new(log: Arc<AuditLog>, api: &Api, parts: &Parts, verb: String, target: Option<Target>) -> Self {
         let uri = parts.uri.path_and_query().map_or("/", |uri| uri.as_str());
-        let mut event = json!({"kind": "Event", "apiVersion": "audit.k8s.io/v1", "auditID": api.entropy().uid(),
-            "requestURI": shortened(uri), "verb": verb, "user": {}, "requestReceivedTimestamp": MicroTime(api.now())});
-        if let Some(source) = parts.extensions.get::<SocketAddr>() {
-            event["sourceIPs"] = json!([source.ip().to_canonical()]);
-        }
-        if let Some(agent) = parts.headers.get(header::USER_AGENT) {
-            event["userAgent"] = json!(shortened(&String::from_utf8_lossy(agent.as_bytes())));
-        }
-        let path = parts.uri.path().to_owned();
-        Record { log, clock: api.clock().clone(), verb, target, path, selection: None, event }
+        let source = parts.extensions.get::<SocketAddr>();
+        let agent = parts.headers.get(header::USER_AGENT);
+        let exchange = Exchange {
+            id: api.entropy().uid(),
+            uri: shortened(uri),
+            verb,
+            user: Value::Object(Map::new()),
+            source_ips: Vec::from_iter(source.map(|source| source.ip().to_canonical())),
+            user_agent: agent.map(|agent| shortened(&String::from_utf8_lossy(agent.as_bytes()))),
+            target,
+            request_received_timestamp: MicroTime(api.now()),
+            ..Exchange::default()
+        };
+        Record { log, clock: api.clock().clone(), path: parts.uri.path().to_owned(), selection: None, exchange }
     }
 
     /// Applies the policy to the authenticated user.
     pub(crate) fn authenticated(&mut self, identity: &Identity) {
-        self.event["user"] = identity.info();
+        self.exchange.user = identity.info();
         self.select(identity);
         self.write(Stage::RequestReceived);
     }
 
     pub(crate) fn impersonates(&mut self, identity: &Identity) {
-        self.event["impersonatedUser"] = identity.info();
+        self.exchange.impersonated_user = Some(identity.info());
     }
 
     pub(crate) fn annotate(&mut self, key: &str, value: &str) {
-        self.event["annotations"][key] = shortened(value).into();
+        self.exchange.annotations.insert(key.to_owned(), shortened(value));
     }
 
     fn select(&mut self, identity: &Identity) {
         let user = identity.user.authenticated();
-        let mut selection = self.log.policy.select(&user, &self.verb, self.target.as_ref(), &self.path);
+        let mut selection =
+            self.log.policy.select(&user, &self.exchange.verb, self.exchange.target.as_ref(), &self.path);
         if !self.has_loggable_bodies() {
             selection.level = selection.level.min(Level::Metadata);
         }
@@ -88,7 +92,7 @@ impl Record {
 
     /// Returns false for bodies that hold credentials, and for those of streams and messages.
     fn has_loggable_bodies(&self) -> bool {
-        self.target.as_ref().is_some_and(|Target { api_group, resource, subresource, .. }| {
+        self.exchange.target.as_ref().is_some_and(|Target { api_group, resource, subresource, .. }| {
             !matches!(api_group.as_str(), "authentication.k8s.io" | "steersman.io")
                 && !matches!((api_group.as_str(), resource.as_str()), ("", "secrets"))
                 && subresource != "token"
@@ -99,34 +103,36 @@ impl Record {
     /// Records the body of a request, and returns it for the handler. It also has the name of an
     /// object to create.
     pub(crate) async fn read_body(&mut self, method: &Method, body: Body) -> Result<Body, Failure> {
-        let is_unnamed = self.verb == "create" && self.target.as_ref().is_some_and(|target| target.name.is_empty());
-        let is_own = self.target.as_ref().is_some_and(|target| target.api_group == "steersman.io");
+        let is_unnamed = self.exchange.verb == "create"
+            && self.exchange.target.as_ref().is_some_and(|target| target.name.is_empty());
+        let is_own = self.exchange.target.as_ref().is_some_and(|target| target.api_group == "steersman.io");
         let needed = if is_unnamed && !is_own { Level::Metadata } else { Level::Request };
         if self.level() < needed || matches!(*method, Method::GET | Method::HEAD) {
             return Ok(body);
         }
         let bytes = body.read().await?;
         let Some(object) = parse(&bytes) else { return Ok(Body::whole(bytes)) };
-        if let (true, Some(target)) = (is_unnamed, &mut self.target) {
+        if let (true, Some(target)) = (is_unnamed, &mut self.exchange.target) {
             target.name = shortened(object["metadata"]["name"].as_str().unwrap_or_default());
         }
         if self.level() >= Level::Request {
-            self.set_object("requestObject", object);
+            self.exchange.request_object = self.loggable(object);
         }
         Ok(Body::whole(bytes))
     }
 
-    fn set_object(&mut self, field: &str, mut object: Value) {
+    /// Returns a body as an event may have it.
+    fn loggable(&self, mut object: Value) -> Option<Value> {
         // A misdirected request can hold a Secret.
         if object["kind"] == "Secret" {
-            return;
+            return None;
         }
         if self.selection.as_ref().is_some_and(|selection| selection.omit_managed_fields)
             && let Some(Value::Object(metadata)) = object.get_mut("metadata")
         {
             metadata.remove("managedFields");
         }
-        self.event[field] = object;
+        Some(object)
     }
 
     /// Records the result of a request, and returns its response.
@@ -134,24 +140,24 @@ impl Record {
         if self.selection.is_none() {
             self.select(&Identity::anonymous());
         }
-        let mut status = json!({"metadata": {}});
+        let mut status = ResponseStatus::default();
         let (mut parts, mut body) = result
             .unwrap_or_else(|failure| {
-                status = json!({"metadata": {}, "status": "Failure", "reason": failure.reason});
+                let code = failure.code.as_u16();
                 // Other messages can quote values of the body.
-                if self.has_loggable_bodies() || matches!(failure.code.as_u16(), 401 | 403 | 404 | 429) {
-                    status["message"] = json!(shortened(&failure.message));
-                }
+                let is_loggable = self.has_loggable_bodies() || matches!(code, 401 | 403 | 404 | 429);
+                let message = is_loggable.then(|| shortened(&failure.message));
+                status = ResponseStatus::failure(code, Some(failure.reason.to_string()), message);
                 failure_response(&failure)
             })
             .into_parts();
-        status["code"] = json!(parts.status.as_u16());
-        self.event["responseStatus"] = status;
-        if let Some(id) = self.event["auditID"].as_str().and_then(|id| HeaderValue::from_str(id).ok()) {
+        status.code = parts.status.as_u16();
+        self.exchange.response_status = Some(status);
+        if let Ok(id) = HeaderValue::from_str(self.exchange.id.as_str()) {
             parts.headers.insert("audit-id", id);
         }
-        let subresource = self.target.as_ref().map_or("", |target| target.subresource.as_str());
-        let is_open = self.verb == "watch" || subresource == "log";
+        let subresource = self.exchange.target.as_ref().map_or("", |target| target.subresource.as_str());
+        let is_open = self.exchange.verb == "watch" || subresource == "log";
         if parts.status.as_u16() == 101 || is_open && parts.status.is_success() {
             self.write(Stage::ResponseStarted);
         }
@@ -162,33 +168,32 @@ impl Record {
             }));
         } else if self.level() == Level::RequestResponse && body.size_hint().exact().is_some() {
             let bytes = body.collect_all().await.unwrap_or_default();
-            parse(&bytes).into_iter().for_each(|object| self.set_object("responseObject", object));
+            self.exchange.response_object = parse(&bytes).and_then(|object| self.loggable(object));
             body = Body::whole(bytes);
         }
         Response::from_parts(parts, body)
     }
 
-    fn write(&mut self, stage: Stage) {
+    fn write(&self, stage: Stage) {
         let Some(selection) = &self.selection else { return };
         if selection.level == Level::None || selection.omit_stages.contains(&stage) {
             return;
         }
-        self.event["level"] = json!(selection.level);
-        self.event["stage"] = json!(stage);
-        self.event["stageTimestamp"] = json!(MicroTime(self.clock.now()));
-        if let Some(target) = &self.target {
-            self.event["objectRef"] = json!(target);
-        }
-        self.log.write(&self.event);
+        self.log.write(&Event {
+            api_version: "audit.k8s.io/v1",
+            level: selection.level,
+            stage,
+            stage_timestamp: MicroTime(self.clock.now()),
+            exchange: &self.exchange,
+        });
     }
 }
 
 impl Drop for Record {
     fn drop(&mut self) {
-        if self.event["responseStatus"].is_null() {
+        if self.exchange.response_status.is_none() {
             let message = "the client closed the request: the outcome of a write is unknown";
-            self.event["responseStatus"] =
-                json!({"metadata": {}, "status": "Failure", "message": message, "code": 499});
+            self.exchange.response_status = Some(ResponseStatus::failure(499, None, Some(message.to_owned())));
         }
         self.write(Stage::ResponseComplete);
     }
