@@ -30,18 +30,3 @@ pub(crate) fn hang_after(annotations: &Map<Str>) -> Result<Option<Duration>, Run
 pub(crate) fn mailbox_capacity(annotations: &Map<Str>) -> Result<usize, RuntimeError> {
     Ok(number(annotations, MAILBOX, MAX_CAPACITY)?.unwrap_or(DEFAULT_CAPACITY))
 }
-
-/// Returns the Levenshtein distance of two strings.
-pub(crate) fn distance(a: &str, b: &str) -> usize {
-    let mut row: Vec<usize> = (0..=b.chars().count()).collect();
-    for (i, x) in a.chars().enumerate() {
-        let mut before = row[0];
-        row[0] = i + 1;
-        for (j, y) in b.chars().enumerate() {
-            let changed = before + usize::from(x != y);
-            before = row[j + 1];
-            row[j + 1] = changed.min(row[j] + 1).min(before + 1);
-        }
-    }
-    row.last().copied().unwrap_or(0)
-}

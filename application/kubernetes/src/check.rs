@@ -256,23 +256,7 @@ fn nearest<'a>(name: &str, candidates: impl Iterator<Item = &'a str>) -> Option<
         return None;
     }
     let allowed = if name.len() < 4 { 1 } else { 2 };
-    candidates.map(|k| (distance(name, k), k)).filter(|(d, _)| *d <= allowed).min().map(|(_, k)| k)
-}
-
-/// Returns the edit distance (insertions, deletions, replacements) between two words.
-fn distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, ca) in a.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, cb) in b.iter().enumerate() {
-            let replaced = diagonal + usize::from(ca != *cb);
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
+    candidates.map(|k| (strsim::levenshtein(name, k), k)).filter(|(d, _)| *d <= allowed).min().map(|(_, k)| k)
 }
 
 /// Current path of a traversal, such as `spec.ports[0].name`.
@@ -456,6 +440,5 @@ mod tests {
     fn similar_names_are_suggested() {
         assert_eq!(nearest("contaners", ["containers", "volumes"].into_iter()), Some("containers"));
         assert_eq!(nearest("zzz", ["containers", "volumes"].into_iter()), None);
-        assert_eq!(distance("kitten", "sitting"), 3);
     }
 }

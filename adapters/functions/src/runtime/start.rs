@@ -6,7 +6,7 @@ use super::super::log::Log;
 use super::super::message::Message;
 use super::super::registry::Prepared;
 use super::super::run::{self, RunResult, Setting, StartAsync, StartBlocking};
-use super::super::settings::{distance, hang_after, mailbox_capacity};
+use super::super::settings::{hang_after, mailbox_capacity};
 use super::super::state::{Container, Sandbox};
 use super::{Inner, TaskRuntime, unknown_pod};
 use std::sync::{Arc, Weak};
@@ -112,8 +112,8 @@ impl TaskRuntime {
         if names.is_empty() {
             return format!("unknown function {name:?}: this program has no functions");
         }
-        let is_similar = |known: &&String| distance(known, name) <= 1 + name.len() / 4;
-        match names.iter().filter(is_similar).min_by_key(|known| distance(known, name)) {
+        let is_similar = |known: &&String| strsim::levenshtein(known, name) <= 1 + name.len() / 4;
+        match names.iter().filter(is_similar).min_by_key(|known| strsim::levenshtein(known, name)) {
             Some(near) => format!("unknown function {name:?}: did you mean {near:?}?"),
             None => format!("unknown function {name:?}: the registered functions are {}", names.join(", ")),
         }

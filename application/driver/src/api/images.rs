@@ -7,9 +7,9 @@
 use super::Api;
 use super::read::page::PageQuery;
 use crate::replies;
-use std::future::poll_fn;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::task::Poll;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client as _, Selection};
 use steersman_application::image_sharing::{
@@ -153,24 +153,13 @@ impl Api {
             let trusted = suppliers.trusted_nodes().iter().map(|node| &**node);
             asked.extend(trusted.filter(|node| node.status.node_info.architecture != *architecture));
         }
-        let mut pending = Vec::new();
+        let pending = FuturesUnordered::new();
         for node in asked {
             let limit = if search == Search::All && !is_trusted(node) { STAND_IN_TIMEOUT } else { OFFER_TIMEOUT };
-            pending.push(Box::pin(self.offer_within(limit, node, command)));
+            pending.push(self.offer_within(limit, node, command));
         }
-        let mut offers = Vec::new();
-        poll_fn(|context| {
-            pending.retain_mut(|asking| match asking.as_mut().poll(context) {
-                Poll::Ready(offer) => {
-                    offers.extend(offer);
-                    false
-                }
-                Poll::Pending => true,
-            });
-            if pending.is_empty() { Poll::Ready(()) } else { Poll::Pending }
-        })
-        .await;
-        Ok(offers)
+        let offers: Vec<_> = pending.collect().await;
+        Ok(offers.into_iter().flatten().collect())
     }
 
     /// Returns the offer of a node. A node without the image refuses, and so does one of an earlier release.
@@ -200,6 +189,8 @@ impl Api {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::future::poll_fn;
+    use std::task::Poll;
 
     #[tokio::test]
     async fn a_busy_server_refuses_optional_blobs_and_lets_the_others_wait() {

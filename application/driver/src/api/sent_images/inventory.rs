@@ -2,10 +2,9 @@
 
 use super::command::{Reply, SentCommand, WORK_TIMEOUT, read_reply, unreachable, within};
 use crate::api::Api;
+use futures_util::future::join_all;
 use std::collections::BTreeMap;
-use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::Poll;
 use steersman_application::image_sharing::{ImageCommand, is_trusted};
 use steersman_domain::ports::{HeldImage, ImageBlob, StreamInput, StreamOutput};
 use steersman_domain::sent_images::{MissingBlob, UploadError, namespace_secret};
@@ -34,21 +33,6 @@ pub(super) struct ImageInventory<'a> {
     pub(super) nodes: Vec<NodeInventory>,
     /// The errors for the nodes that did not reply.
     pub(super) failures: Vec<UploadError>,
-}
-
-/// Runs futures at the same time, and returns their results in order.
-pub(super) async fn join_all<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
-    let mut slots: Vec<_> = futures.into_iter().map(|future| (Box::pin(future), None)).collect();
-    poll_fn(|context| {
-        for (future, result) in slots.iter_mut().filter(|(_, result)| result.is_none()) {
-            if let Poll::Ready(output) = future.as_mut().poll(context) {
-                *result = Some(output);
-            }
-        }
-        if slots.iter().all(|(_, result)| result.is_some()) { Poll::Ready(()) } else { Poll::Pending }
-    })
-    .await;
-    slots.into_iter().filter_map(|(_, result)| result).collect()
 }
 
 impl<'a> ImageInventory<'a> {

@@ -3,8 +3,9 @@
 
 use super::NamespaceImages;
 use super::command::{Reply, SentCommand};
-use super::inventory::{ImageInventory, join_all};
+use super::inventory::ImageInventory;
 use crate::api::Api;
+use futures_util::future::join_all;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
