@@ -1,12 +1,12 @@
 //! A recorded change of an object, and its text.
 
 use crate::finding::{named, one_line, shortened};
-use crate::hiding::{Mask, confidential_part, is_confidential};
+use crate::hiding::{Mask, confidential_part, is_confidential, outline};
 use crate::view::BYTES_PER_STEP;
 use serde::Deserialize;
 use serde_json::Value;
 use steersman_domain::compose::{IMAGE_ID, IMAGE_SOURCE};
-use steersman_domain::{Key, Time};
+use steersman_domain::{Key, Kind, Time};
 
 /// The number of characters that a description shows of a value.
 const MAX_VALUE: usize = 60;
@@ -89,17 +89,9 @@ impl Edit {
         field.to.is_null() && !self.intended().any(|other| other.subject() == field.subject() && !other.to.is_null())
     }
 
-    /// Describes the edit by one of its fields, and the number of the others.
-    pub(crate) fn describe(&self, key: &Key, field: &Field, others: usize) -> String {
-        let object = named(key);
-        let what = if field.is_new_build() {
-            format!("the image of {object} was replaced")
-        } else {
-            format!("{} of {object} {}", field.path, field.describe(&Mask::new(self.passwords())))
-        };
-        let more = if others == 0 { String::new() } else { format!(" (and {others} more)") };
-        let cause = self.cause().map(|cause| format!(" ({})", shortened(one_line(cause), MAX_CAUSE)));
-        format!("{what}{more}{}", cause.unwrap_or_default())
+    /// Returns the mask for the values of the edit's fields.
+    pub(crate) fn mask(&self) -> Mask {
+        Mask::new(self.passwords())
     }
 
     /// Returns the passwords before and after the edit. A command or a probe often changes with them.
@@ -112,8 +104,10 @@ impl Edit {
         values
     }
 
-    fn cause(&self) -> Option<&str> {
-        self.differences.iter().find(|field| field.annotation() == Some(CHANGE_CAUSE))?.to.as_str()
+    /// Returns the cause that the author has given, such as a commit.
+    pub(crate) fn cause(&self) -> Option<String> {
+        let cause = self.differences.iter().find(|field| field.annotation() == Some(CHANGE_CAUSE))?.to.as_str()?;
+        Some(shortened(one_line(cause), MAX_CAUSE))
     }
 }
 
@@ -138,6 +132,21 @@ fn add_confidential<'v>(name: &str, value: &'v Value, values: &mut Vec<&'v str>)
             }
         }
         _ => {}
+    }
+}
+
+/// Returns the value at a path with an [`outline`] in place of each command of a probe or a hook.
+fn with_outlined_commands(path: &str, value: &Value) -> Value {
+    match value {
+        Value::Array(words) if path.ends_with("exec.command") => {
+            outline(&Vec::from_iter(words.iter().filter_map(Value::as_str))).into()
+        }
+        Value::Array(items) => items.iter().map(|item| with_outlined_commands("", item)).collect(),
+        Value::Object(fields) => {
+            let parent = path.rsplit('.').next().unwrap_or_default();
+            fields.iter().map(|(name, it)| (name, with_outlined_commands(&format!("{parent}.{name}"), it))).collect()
+        }
+        other => other.clone(),
     }
 }
 
@@ -191,15 +200,24 @@ impl Field {
         }
     }
 
+    /// Returns a sentence such as `spec.replicas of deployment/web was set to 3`. Without a mask, it has no values.
+    pub(crate) fn sentence(&self, key: &Key, mask: Option<&Mask>) -> String {
+        if self.is_new_build() {
+            return format!("the image of {} was replaced", named(key));
+        }
+        let is_secret = key.kind == Kind::Secret && !self.path.starts_with("metadata");
+        format!("{} of {} {}", self.path, named(key), self.describe(if is_secret { None } else { mask }))
+    }
+
     /// Says what has happened to the field, such as `was set to 3`.
-    fn describe(&self, mask: &Mask) -> String {
+    fn describe(&self, mask: Option<&Mask>) -> String {
         let is_hidden = self.to.is_string() && is_confidential(self.name());
         if self.to.is_null() {
             return "was removed".to_owned();
         }
-        if is_hidden {
+        let (Some(mask), false) = (mask, is_hidden) else {
             return if self.from.is_null() { "was set" } else { "was changed" }.to_owned();
-        }
+        };
         let [from, to] = self.shown_values(mask);
         if self.from.is_null() {
             format!("was set to {to}")
@@ -220,7 +238,7 @@ impl Field {
             }
             (from, to) => [from, to].map(|value| match value {
                 Value::String(text) => Value::from(mask.apply_to_settings(text)).to_string(),
-                other => mask.apply(&other.to_string()),
+                other => mask.apply(&with_outlined_commands(&self.path, other).to_string()),
             }),
         };
         // Long values, such as scripts, are shown from shortly before their first difference.
@@ -237,7 +255,7 @@ mod tests {
     use serde_json::json;
 
     fn described(path: &str, from: &str, to: &str) -> String {
-        Field { path: path.into(), from: from.into(), to: to.into() }.describe(&Mask::default())
+        Field { path: path.into(), from: from.into(), to: to.into() }.describe(Some(&Mask::default()))
     }
 
     #[test]
@@ -252,7 +270,7 @@ mod tests {
         ]}))
         .expect("an edit");
         for field in &edit.differences {
-            assert_eq!(field.describe(&Mask::new(edit.passwords())), "was changed", "{}", field.path);
+            assert_eq!(field.describe(Some(&edit.mask())), "was changed", "{}", field.path);
         }
         assert_eq!(described("env[TOKEN].valueFrom.secretKeyRef.key", "a", "b"), r#"was changed from "a" to "b""#);
     }
@@ -263,6 +281,20 @@ mod tests {
         assert_eq!(described("data.url", "postgres://app:a@db", "postgres://app:b@db"), "was changed");
         assert_eq!(described("data[app.yaml]", "port: 1\ntoken: a\n", "port: 1\ntoken: b\n"), "was changed");
         assert_eq!(described("data[app.yaml]", "token: |\n  a\n", "token: |\n  b\n"), "was changed");
+    }
+
+    #[test]
+    fn the_arguments_of_a_probe_are_not_shown() {
+        let probe = |password: &str| json!({"exec": {"command": ["redis-cli", "-a", password]}});
+        let added = Field { path: "readinessProbe".into(), from: Value::Null, to: probe("sesame") };
+        assert_eq!(added.describe(Some(&Mask::default())), r#"was set to {"exec":{"command":"redis-cli …"}}"#);
+        let [before, after] = ["sesame-1", "sesame-2"].map(|it| json!({"readinessProbe": probe(it)}));
+        let differences = steersman_kubernetes::differences(&before, &after);
+        assert!(!differences.is_empty());
+        for difference in differences {
+            let field = Field { path: difference.path, from: difference.from, to: difference.to };
+            assert_eq!(field.describe(Some(&Mask::default())), "was changed", "{}", field.path);
+        }
     }
 
     #[test]

@@ -181,8 +181,9 @@ fn run_checks(scene: &Scene, subject: &Subject) -> Round {
         view.on_account_of(&payer, || {
             changes::add_change(&view, finding);
             compose::reword(&view, finding);
-            view.hide_values(finding);
+            view.hide_values(&payer, finding);
         });
+        finding.choose_headline();
     }
     checks::mark_expected(&view, &mut findings);
     let [pending, notes] = [checks::pending_rollouts(&view), view.notes()]

@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use steersman_domain::{Pod, Secret};
+use steersman_domain::{Container, Pod, Secret};
 
 /// The text in place of a hidden value.
 pub const HIDDEN: &str = "***";
@@ -95,19 +95,68 @@ pub fn secret_values(secret: &Secret) -> Vec<(String, String)> {
     values
 }
 
-/// Returns the part of a variable or a key that is confidential: by its name all of it, or else the password of a URL.
+/// Returns the part of a variable or a key that is confidential: by its name all of it, or else the password of a
+/// connection string.
 pub(crate) fn confidential_part<'v>(name: &str, value: &'v str) -> Option<&'v str> {
     if is_confidential(name) {
         return Some(value);
     }
     // A reference to a variable has no value itself.
-    url_password(value).map(|password| &value[password]).filter(|password| !password.starts_with('$'))
+    let password = url_password(value).map(|password| &value[password]).or_else(|| password_of_login(value));
+    password.filter(|password| !password.starts_with('$'))
 }
 
-/// Returns the confidential parts of the values that a pod's spec gives to its variables.
+/// Returns the password of a connection string without a scheme, such as `root:PASSWORD@tcp(db:3306)/shop`.
+fn password_of_login(value: &str) -> Option<&str> {
+    let (login, host) = value.rsplit_once('@')?;
+    let (user, password) = login.split_once(':')?;
+    // Mail addresses and the digests of images have the same form.
+    let is_other = user == "mailto" || host.starts_with("sha256:") || password.starts_with("//");
+    (!is_other && user.chars().all(is_name_letter) && !value.contains(char::is_whitespace)).then_some(password)
+}
+
+/// Returns the confidential parts of the values that a pod's spec gives to its variables and to its programs' flags.
 pub fn confidential_variables(pod: &Pod) -> impl Iterator<Item = &str> {
-    let variables = pod.spec.init_containers.iter().chain(&pod.spec.containers).flat_map(|container| &container.env);
-    variables.filter_map(|variable| confidential_part(&variable.name, &variable.value))
+    pod.spec.init_containers.iter().chain(&pod.spec.containers).flat_map(|container| {
+        let variables = container.env.iter().filter_map(|it| confidential_part(&it.name, &it.value));
+        variables.chain(confidential_flags(container))
+    })
+}
+
+/// Returns the values of flags such as `--requirepass VALUE` and `--password=VALUE`, also within a shell script.
+fn confidential_flags(container: &Container) -> Vec<&str> {
+    let mut words = container.command.iter().chain(&container.args).flat_map(|it| it.split_whitespace()).peekable();
+    let mut values = Vec::new();
+    while let Some(word) = words.next() {
+        let (flag, value) = word.split_once('=').unwrap_or((word, words.peek().copied().unwrap_or_default()));
+        let value = value.trim_matches(['"', '\'', ';']);
+        // The next word may be another flag, a file or a reference to a variable.
+        if flag.starts_with("--") && !value.starts_with(['-', '/', '$']) && is_confidential(flag) {
+            values.push(value);
+        }
+    }
+    values
+}
+
+/// Returns the command of a probe or a hook with only its program, its URLs and its paths, such as
+/// `curl … http://localhost/`. Any other argument may be a password that a template has filled in.
+pub(crate) fn outline(command: &[impl AsRef<str>]) -> String {
+    let command = match command {
+        [shell, flag, script @ ..] if shell.as_ref().ends_with("sh") && flag.as_ref() == "-c" => script,
+        _ => command,
+    };
+    let words = command.iter().flat_map(|it| it.as_ref().split_whitespace()).map(|it| it.trim_matches(['"', '\'']));
+    // A script may begin with variables for its program.
+    let mut words = words.skip_while(|word| word.contains('='));
+    let mut shown = Vec::from_iter(words.next());
+    shown.extend(words.map(|word| if is_location(word) { word } else { "…" }));
+    shown.dedup();
+    shown.join(" ")
+}
+
+/// Returns whether an argument is a URL or a plain path. Unlike base64 text, such a path has no capital letters.
+fn is_location(word: &str) -> bool {
+    word.contains("://") || (word.starts_with('/') && !word.contains(char::is_uppercase))
 }
 
 /// Hides known values in texts. Every mask also hides the passwords of URLs, and values after confidential names.
@@ -400,6 +449,29 @@ mod tests {
             "no ***@db, certificates"
         );
         assert_eq!(mask.except(|value| value == "shop").apply("shop"), "shop");
+    }
+
+    #[test]
+    fn a_health_check_is_shown_without_its_arguments() {
+        for (command, expected) in [
+            (&["redis-cli", "-a", "sesame", "ping"][..], "redis-cli …"),
+            (
+                &["/bin/sh", "-c", "curl -u elastic:sesame 'http://localhost:9200/' || exit 1"],
+                "curl … http://localhost:9200/ …",
+            ),
+            (&["sh", "-c", "MYSQL_PWD=sesame mysqladmin -psesame ping"], "mysqladmin …"),
+            (&["test", "-f", "/tmp/ready"], "test … /tmp/ready"),
+        ] {
+            assert_eq!(outline(command), expected);
+        }
+    }
+
+    #[test]
+    fn a_connection_string_needs_no_scheme() {
+        assert_eq!(confidential_part("DSN", "root:s@same@tcp(db:3306)/shop"), Some("s@same"));
+        for value in ["mailto:ann@example.com", "nginx:1.27@sha256:abc", "ann@example.com", "http://web:80/a@b"] {
+            assert_eq!(confidential_part("DSN", value), None, "{value}");
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@ mod unmatched;
 
 pub(crate) use error_rate::{ErrorRate, Failures, LASTING, error_rate_of};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use steersman_application::gateway::{ServiceRef, Source};
 use steersman_domain::Time;
@@ -38,6 +38,9 @@ pub struct RouteTraffic {
     pub requests: u64,
     /// The number of those with a status 5xx, from a pod or from the gateway itself.
     pub failures: u64,
+    /// The same requests by the `NAMESPACE/NAME` of their Service. Gateways of earlier releases do not report them.
+    #[serde(default, rename = "requestsByService", skip_serializing_if = "BTreeMap::is_empty")]
+    pub requests_by_service: BTreeMap<String, u64>,
     /// The past of the backends with recent failures. Servers of earlier releases do not report it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failing: Vec<Backend>,

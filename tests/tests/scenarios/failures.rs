@@ -287,12 +287,12 @@ fn steps(yaml: &str) -> Vec<(&'static str, Value, Value)> {
     serde_json::from_value::<Vec<Value>>(list).expect("a list").into_iter().map(split).collect()
 }
 
-fn simulation() -> Simulation {
+pub(crate) fn simulation() -> Simulation {
     Simulation::builder().order(Order::Arrival).nodes(2, size(2, 4)).start().expect("it starts")
 }
 
 /// Returns the diagnosis of a case's subject, and how that of the whole cluster differs.
-async fn play(cluster: &SimulatedCluster, yaml: &str) -> String {
+pub(crate) async fn play(cluster: &SimulatedCluster, yaml: &str) -> String {
     let mut seen: Option<Seen> = None;
     for (verb, argument, mut fields) in steps(yaml) {
         if matches!(verb, "apply" | "workload" | "delete" | "lose" | "run") {
@@ -380,6 +380,8 @@ fn each_failure_of_the_catalogue_is_named() {
             } else {
                 text.starts_with(['E', 'W'])
             };
+            // Every password in the catalogue that must stay hidden contains this word.
+            assert!(!text.contains("sesame"), "{} shows a password:\n{text}", case.directive);
             if !is_right {
                 unexplained.push(case.directive.clone());
             }
@@ -401,8 +403,7 @@ fn an_object_that_is_set_aside_is_named_while_it_is_too_large() {
     };
     let report = |yaml: String| simulation().run(async |cluster| play(cluster, &yaml).await).expect("it runs");
     let text = report(case(1001, "ObjectTooLarge"));
-    let cause =
-        "Error deployment/web: the object is too large, so controllers ignore it: metadata.finalizers: it has 1001";
+    let cause = "Error deployment/web: the object is too large, so controllers ignore it\n  Detail:  metadata.finalizers: it has 1001";
     assert!(text.starts_with(cause) && !text.contains("Only"), "{text}");
     assert_eq!(report(case(1000, "ObjectTooLarge")), "", "it was corrected");
     assert_eq!(report(case(1001, "Other")), "", "Kubernetes has no such limit");

@@ -19,6 +19,7 @@ mod fixture;
 mod functions;
 mod garbage;
 mod gateway;
+mod generated_changes;
 mod history;
 mod intended;
 mod jobs;

@@ -33,24 +33,33 @@ export function unplaced(message, world, pod) {
 const CRASHES = /^(Crashed|Killed|Completed|OOMKilled|CommandFailed|ExecFormat|NotReady|InitRunning|\w+Probe)$/;
 const is = (object, kind, ns, name) => object.kind === kind && object.namespace === (ns ?? '') && object.name === name;
 
-function ofFinding(world, {severity, reason, object, cause, change, remedy, affected, evidence, since, place}) {
+function ofFinding(world, finding) {
+  const {severity, reason, object, cause, headline, detail, log, change, fields = [], remedy, affected, evidence, since, place} = finding;
   const {kind, namespace, name} = object;
   const objects = [object, ...affected];
   const pod = objects.find(({kind}) => kind === 'Pod');
   const workload = world.workloads.find(it => is(object, it.kind, it.ns, it.name));
   const placed = workload?.pods.filter(({state}) => state !== 'waits').length;
   const isPending = /^a (pod|container) fits on no node/.test(cause);
+  // If no field is singled out, the change names only the object, and its likeliest field comes first.
+  const isOfTemplate = /^(spec\.template|(\S+: )?the image of)/.test(change.includes(' of ') ? change : (fields[0] ?? ''));
   return {
     state: severity === 'Warning' ? 'starts' : isPending ? 'waits' : 'fails',
-    title: `${place ?? `${kind} ${name}`}: ${cause}`,
+    title: `${place ?? `${kind} ${name}`}: ${headline ?? cause}`,
     text: remedy,
-    notes: [sentence(evidence.find(line => line.startsWith('the rollout'))), change && `Change: ${change}.`].filter(Boolean),
+    notes: [
+      detail && `Detail: ${detail}`,
+      log && `Log: ${log}`,
+      sentence(evidence.find(line => line.startsWith('the rollout'))),
+      change && `Change: ${change}.`,
+    ].filter(Boolean),
+    fields,
     evidence,
     objects,
     since: since ? Date.parse(since) : undefined,
     href: pageOf(object),
     help: [
-      kind === 'Deployment' && workload?.revision > 1 && /^(spec\.template|the image of)/.test(change) && ['Roll back', ['undo', kind, namespace, name]],
+      kind === 'Deployment' && workload?.revision > 1 && isOfTemplate && ['Roll back', ['undo', kind, namespace, name]],
       isPending && /Deployment|StatefulSet/.test(kind) && placed > 0 && [`Scale to ${placed}`, ['scale', kind, namespace, name, placed]],
       reason === 'Cordoned' && ['Uncordon', ['uncordon', name]],
       pod && [CRASHES.test(reason) ? 'Logs' : 'Pod', address('pod', pod.namespace, pod.name)],
@@ -106,7 +115,7 @@ export function diagnosis({revision, nodes, pods, workloads, services}) {
   return use(`/apis/steersman.io/v1/diagnosis?${query}`, revision ? Infinity : Math.max(2000, pods.length * 3));
 }
 
-/** Returns the problems of a cluster: {state, title, text, notes, evidence, objects, since, href, heals, help}. */
+/** Returns the problems of a cluster: {state, title, text, notes, fields, evidence, objects, since, href, heals, help}. */
 export function findings(world) {
   const found = (diagnosis(world).data?.findings ?? []).map(finding => ofFinding(world, finding));
   // The page knows more about a lost node: when its pods will move, and how it can return.
@@ -126,7 +135,7 @@ export const findingsOf = (world, kind, ns, name) =>
 export const findingList = (found, time, hasEvidence) =>
   h(
     'ol.findings',
-    found.map(({state, href, title, text, notes, evidence, since, help}) =>
+    found.map(({state, href, title, text, notes, fields = [], evidence, since, help}) =>
       h(
         'li',
         mark(state),
@@ -134,7 +143,8 @@ export const findingList = (found, time, hasEvidence) =>
           'div',
           h('h2', h('a', {href}, title)),
           notes.map(note => h('p', note)),
-          h('p', text),
+          fields.length > 0 && h('pre', fields.join('\n')),
+          text && h('p', text),
           hasEvidence && evidence.length > 0 && h('pre', evidence.join('\n')),
         ),
         h('div.actions', help.map(action)),

@@ -35,7 +35,15 @@ fn backends(entry: &Entry) -> BTreeSet<ServiceRef> {
 }
 
 fn without_counts(route: Source, backends: BTreeSet<ServiceRef>) -> RouteTraffic {
-    RouteTraffic { route, backends, requests: 0, failures: 0, failing: Vec::new(), unmatched: Vec::new() }
+    RouteTraffic {
+        route,
+        backends,
+        requests: 0,
+        failures: 0,
+        requests_by_service: BTreeMap::new(),
+        failing: Vec::new(),
+        unmatched: Vec::new(),
+    }
 }
 
 /// Returns whether a route that has lost a host is named like a Service. It may have no backends left to go by.
@@ -197,6 +205,10 @@ impl Inquiry<'_> {
                 };
                 route.requests = route.requests.saturating_add(count.requests);
                 route.failures = route.failures.saturating_add(count.failures);
+                for (service, requests) in count.recent_requests_by_service() {
+                    let sum = route.requests_by_service.entry(service.to_owned()).or_default();
+                    *sum = sum.saturating_add(requests);
+                }
                 readings.extend(count.readings(&name, node));
             }
             let sent = slices.entry(route.route.namespace.clone()).or_default();

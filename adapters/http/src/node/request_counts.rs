@@ -49,6 +49,11 @@ impl Count {
         self.flows.get(service)?.outage_status()
     }
 
+    /// Returns the requests of the last minutes for each Service, if the gateway reports outcomes.
+    pub(crate) fn recent_requests_by_service(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.flows.iter().map(|(service, flow)| (service.as_str(), flow.counts.recent.requests()))
+    }
+
     /// Returns the counts of each Service, or those of the whole route if the gateway reports no outcomes.
     fn into_flows(self) -> Vec<(String, GatewayCounts)> {
         let Count { requests, failures, total, is_delayed, flows, .. } = self;

@@ -1,13 +1,17 @@
 //! Finds the change that has brought a failure.
 //!
 //! The candidates are all changes of the objects that a failing workload uses, calls, or is admitted and placed by
-//! (`related`), and failing those, all changes in its namespace (`nearby`). They are ranked by how shortly they came before the first error, by how close their object is to the
-//! workload, and by the words that they share with the finding (`rank`). No check has to know which fields matter.
+//! (`related`), and failing those, all changes in its namespace (`nearby`). They are ranked by how shortly they came
+//! before the first error, by how close their object is to the workload, and by the words that they share with the
+//! finding (`rank`). No check has to know which fields matter. Since the ranking can be wrong, the finding also lists
+//! all other fields that were changed together with the likeliest one (`same_apply`).
 
+mod author;
 mod host_files;
 mod nearby;
 mod rank;
 mod related;
+mod same_apply;
 mod way_back;
 mod words;
 
@@ -15,19 +19,21 @@ use crate::edit::Edit;
 use crate::finding::{ChangedField, Finding, named, one_line};
 use crate::history::{self, last_write};
 use crate::view::View;
+use author::attribution;
 use host_files::host_files;
 use rank::{Change, Clues, Verb, is_of_other_namespace};
 use related::Candidate;
 use std::cmp::Reverse;
-use steersman_application::controllers::FIELD_MANAGER;
-use steersman_application::releases::{RELEASE, Release, WRITTEN_BY};
-use steersman_domain::{Key, Time};
+use steersman_domain::Key;
 
 /// The number of further changes that the evidence names.
 const RUNNERS_UP: usize = 2;
+/// The number of fields that a finding lists. It has to fit on a screen, and a generated manifest can change thousands.
+const MAX_FIELDS: usize = 30;
+/// The same for each further change.
+const MAX_FIELDS_OF_RUNNER_UP: usize = 5;
 
-/// Names the likeliest change in a finding, and the next ones in its evidence. If there is none, it says where a suspect
-/// came from.
+/// Names the likeliest change in a finding, and the next ones in its evidence.
 pub(crate) fn add_change(view: &View<'_>, finding: &mut Finding) {
     if !view.has_budget(&finding.object.namespace) {
         return;
@@ -46,15 +52,17 @@ pub(crate) fn add_change(view: &View<'_>, finding: &mut Finding) {
     }
     changes.sort_by_key(|change| Reverse((change.score, change.time)));
     let Some((likeliest, others)) = changes.split_first() else {
-        finding.change = finding.suspects.iter().find_map(|suspect| origin(view, &suspect.key)).unwrap_or_default();
+        finding.change =
+            finding.suspects.iter().find_map(|suspect| unknown_write(view, &suspect.key)).unwrap_or_default();
         return;
     };
-    finding.change = describe(view, finding, likeliest);
-    if let Verb::Changed { path, .. } = &likeliest.verb {
-        finding.changed = Some(ChangedField { object: likeliest.key.clone(), path: path.clone() });
-    }
-    for other in others.iter().filter(|other| other.is_likely()).take(RUNNERS_UP) {
-        finding.evidence.push(one_line(&format!("another change: {}", describe(view, finding, other))));
+    let companions = same_apply::other_objects(view, &clues, &related, likeliest);
+    show_change(view, finding, likeliest, companions.sentences);
+    let others = others.iter().filter(|it| it.is_likely() && !companions.edits.contains(&(it.key.clone(), it.time)));
+    for other in others.take(RUNNERS_UP) {
+        for sentence in other.sentences.iter().take(MAX_FIELDS_OF_RUNNER_UP) {
+            finding.evidence.push(format!("another change: {}", describe(view, finding, other, sentence)));
+        }
     }
     if let Some(remedy) = way_back::remedy(view, finding, likeliest) {
         finding.remedy = one_line(&remedy);
@@ -80,53 +88,46 @@ fn changes_of(view: &View<'_>, finding: &Finding, clues: &Clues, candidates: &[C
     changes
 }
 
-fn describe(view: &View<'_>, finding: &Finding, change: &Change) -> String {
-    let Change { key, what, by, time, .. } = change;
-    // Another stage of an application has objects of the same names.
-    let what = if is_of_other_namespace(key, &finding.object.namespace) {
-        what.replacen(&named(key), &format!("{} in {}", named(key), key.object_namespace()), 1)
-    } else {
-        what.clone()
-    };
-    with_author(view, key, &what, by, *time)
-}
-
-fn with_author(view: &View<'_>, key: &Key, what: &str, by: &str, time: Time) -> String {
-    let age = view.age(Some(time));
-    match release_at(view, key, by, time) {
-        // The cause of a change to a workload names its release and the author already.
-        Some(release) if what.contains(&format!("(release {} by ", release.spec.number)) => {
-            format!("{what}, {age} ago")
+/// Shows all fields of a change. One of them is singled out only if the evidence points to it.
+fn show_change(view: &View<'_>, finding: &mut Finding, change: &Change, of_other_objects: Vec<String>) {
+    let mut fields = [change.sentences.clone(), of_other_objects].concat();
+    let summary = match &change.verb {
+        Verb::Changed { .. } if fields.len() > 1 && !change.has_evident_field => {
+            format!("{} was changed", named(&change.key))
         }
-        Some(release) => format!("{what} by {} in release {}, {age} ago", release.spec.author, release.metadata.name),
-        None if by.is_empty() => format!("{what}, {age} ago"),
-        None => format!("{what} by {by}, {age} ago"),
+        Verb::Changed { path, .. } => {
+            finding.changed = Some(ChangedField { object: change.key.clone(), path: path.clone() });
+            fields.remove(0)
+        }
+        Verb::Created | Verb::Deleted | Verb::Modified => fields.remove(0),
+    };
+    finding.change = describe(view, finding, change, &summary);
+    finding.fields = fields.iter().take(MAX_FIELDS).map(|it| with_namespace(finding, &change.key, it)).collect();
+    if fields.len() > MAX_FIELDS {
+        finding.fields.push(format!("{} more; `steer history` lists them all", fields.len() - MAX_FIELDS));
     }
 }
 
-/// Returns the release for which the controllers have written an object at a time.
-fn release_at(view: &View<'_>, key: &Key, by: &str, time: Time) -> Option<Release> {
-    if by != FIELD_MANAGER || !view.scene.snapshot.object(key)?.meta().annotations.contains_key(WRITTEN_BY) {
+fn describe(view: &View<'_>, finding: &Finding, change: &Change, sentence: &str) -> String {
+    let Change { key, cause, by, time, .. } = change;
+    format!("{}{}", with_namespace(finding, key, sentence), attribution(view, key, cause.as_deref(), by, *time))
+}
+
+/// Adds the namespace to a sentence about an object elsewhere. Another stage of an application has the same names.
+fn with_namespace(finding: &Finding, key: &Key, sentence: &str) -> String {
+    if is_of_other_namespace(key, &finding.object.namespace) {
+        one_line(&sentence.replacen(&named(key), &format!("{} in {}", named(key), key.object_namespace()), 1))
+    } else {
+        one_line(sentence)
+    }
+}
+
+/// Describes the last write of an object whose history is unknown, unless that write created the object.
+fn unknown_write(view: &View<'_>, key: &Key) -> Option<String> {
+    let meta = view.scene.snapshot.object(key)?.meta();
+    let write = last_write(meta, None)?;
+    if history::edits(view, key).first().is_some_and(Edit::is_creation) || meta.creation_timestamp == Some(write.time) {
         return None;
     }
-    let time = Some(time.truncated());
-    let releases = view.peek_all(&RELEASE.key(key.object_namespace(), "")).into_iter().map(Release::of);
-    let running = releases.filter(|release| {
-        let end = release.status.as_ref().and_then(|status| status.finished_at);
-        release.metadata.creation_timestamp <= time && (end.is_none() || time <= end)
-    });
-    // A later release waits for an earlier one.
-    running.min_by_key(|release| release.spec.number)
-}
-
-/// Describes the creation of an object, or its last write if that is all that is known.
-fn origin(view: &View<'_>, key: &Key) -> Option<String> {
-    let meta = view.scene.snapshot.object(key)?.meta();
-    let object = named(key);
-    if let Some(first) = history::edits(view, key).first().filter(|edit| Edit::is_creation(edit)) {
-        return Some(with_author(view, key, &format!("{object} was created"), &first.by, first.time));
-    }
-    let write = last_write(meta, None)?;
-    let verb = if meta.creation_timestamp == Some(write.time) { "created" } else { "last written" };
-    Some(with_author(view, key, &format!("{object} was {verb}"), &write.manager, write.time))
+    Some(format!("{} was last written{}", named(key), attribution(view, key, None, &write.manager, write.time)))
 }

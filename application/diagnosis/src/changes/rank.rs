@@ -33,8 +33,8 @@ const NEARBY: Duration = Duration::from_secs(300);
 /// The score from which a change is likely to be the cause. Without a shared word, that is up to eight minutes before
 /// the first error for the workload itself, and a minute for an object that only governs it.
 const LIKELY: i64 = 30;
-/// The objects of one apply are created within this time of each other.
-const ONE_APPLY: Duration = Duration::from_secs(5);
+/// The objects of one apply are written within this time of each other.
+pub(super) const ONE_APPLY: Duration = Duration::from_secs(5);
 
 pub(super) enum Verb {
     Created,
@@ -44,8 +44,17 @@ pub(super) enum Verb {
     Changed {
         path: String,
         is_removal: bool,
-        replaces_password: bool,
+        /// The edit may have replaced a password or taken a right on purpose.
+        is_protection: bool,
     },
+}
+
+/// The part of an edit that is most likely to matter.
+struct Gist {
+    verb: Verb,
+    /// The number of its words that the finding has.
+    words: usize,
+    has_evident_field: bool,
 }
 
 /// A change that may have brought a failure.
@@ -53,8 +62,12 @@ pub(super) struct Change {
     pub(super) key: Key,
     pub(super) relation: Relation,
     pub(super) verb: Verb,
-    /// A sentence such as `secret/tls was deleted`.
-    pub(super) what: String,
+    /// A sentence for each field, the likeliest first, or a single one such as `secret/tls was deleted`.
+    pub(super) sentences: Vec<String>,
+    /// The finding shares more words with the first field than with any other.
+    pub(super) has_evident_field: bool,
+    /// The cause that the author has given, such as a commit.
+    pub(super) cause: Option<String>,
     pub(super) time: Time,
     /// The author, or empty if it is unknown.
     pub(super) by: String,
@@ -74,7 +87,7 @@ impl Change {
 
 /// All by which the changes for one finding are ranked.
 pub(super) struct Clues {
-    namespace: Str,
+    pub(super) namespace: Str,
     /// The time of the first error, or the present if that is unknown.
     onset: Time,
     /// The time of the first error is known.
@@ -125,21 +138,32 @@ fn needs_mention(key: &Key, field: &Field) -> bool {
     is_scaling || is_label || is_outside_template
 }
 
+fn is_password_of_pod(view: &View<'_>, key: &Key, field: &Field) -> bool {
+    setting_of(&field.path).is_some_and(|name| view.is_password_of_pod(key, name))
+}
+
+fn is_protection(view: &View<'_>, key: &Key, field: &Field) -> bool {
+    key.kind == Kind::Secret
+        || field.path.contains("securityContext")
+        || field.replaces_password()
+        || is_password_of_pod(view, key, field)
+}
+
 impl Clues {
     pub(super) fn of(view: &View<'_>, finding: &Finding) -> Self {
         let pod = view.witness(finding);
         let known_onset = finding.onset.or_else(|| first_trouble(view, pod?));
-        let is_about_network = is_passed_on(&finding.cause) || finding.reason == "ConnectionDenied";
+        let is_about_network = is_passed_on(&finding.cause_with_log()) || finding.reason == "ConnectionDenied";
         let workload = pod.map(|pod| view.workload(pod)).or_else(|| Some(finding.suspects.first()?.key.clone()));
         let created = workload.and_then(|key| view.scene.snapshot.object(&key)?.meta().creation_timestamp);
-        let is_waiting = pod.is_some_and(|pod| !has_started(pod));
+        let is_waiting = pod.is_some_and(|pod| !has_started(pod)) && !finding.is_blocked_by_old_pod;
         let onset = known_onset.unwrap_or(view.scene.now);
         Clues {
             namespace: finding.object.namespace.clone(),
             onset,
             is_timed: known_onset.is_some(),
             is_about_network,
-            is_about_rights: finding.reason == "Forbidden" || mentions(&finding.cause, &["forbidden"]),
+            is_about_rights: finding.reason == "Forbidden" || mentions(&finding.cause_with_log(), &["forbidden"]),
             name: (finding.reason == "SelectorMismatch").then(|| finding.object.name.clone()),
             created,
             is_waiting,
@@ -163,14 +187,16 @@ impl Clues {
         let Candidate { key, relation, before } = candidate;
         let is_named = *relation == Relation::Named;
         let is_too_late = before.is_some_and(|before| edit.time.truncated() > before);
-        let is_of_first_apply = self.created.is_some_and(|created| edit.time < created.after(ONE_APPLY));
-        let is_too_early = !is_named && is_of_first_apply;
+        let is_of_first_apply = self.is_of_first_apply(edit);
+        // A running pod sees an edit of its configuration, however soon after its start that comes.
+        let is_reconfiguration = *relation == Relation::Used && self.created.is_some_and(|it| edit.time > it);
+        let is_too_early = is_of_first_apply && !is_named && !is_reconfiguration;
         if is_too_late || (is_too_early && !edit.is_deletion()) {
             return None;
         }
-        let (verb, what, words) = self.gist(view, candidate, edit)?;
-        // The creation of a suspect is its origin, which is named if nothing has changed.
-        if edit.is_creation() && is_of_first_apply {
+        let Gist { verb, words, has_evident_field } = self.gist(view, candidate, edit)?;
+        // What was created together with the workload has not changed anything for it.
+        if edit.is_creation() && (is_of_first_apply || (is_named && self.created.is_none())) {
             return None;
         }
         let is_nearby = *relation == Relation::Nearby;
@@ -187,11 +213,24 @@ impl Clues {
         } else if is_newcomer {
             score -= PER_DOUBLING;
         }
-        let change =
-            Change { key: key.clone(), relation: *relation, verb, what, time: edit.time, by: edit.by.clone(), score };
         // The last change of the workload or of its configuration is worth knowing, however old it is.
         let is_own = *relation <= Relation::Used && !edit.is_creation() && edit.time <= self.onset.after(SLACK);
-        (change.is_likely() || is_own || (is_named && words > 0)).then_some(change)
+        (score >= LIKELY || is_own || (is_named && words > 0)).then(|| Change {
+            key: key.clone(),
+            relation: *relation,
+            verb,
+            sentences: self.sentences(view, key, edit),
+            has_evident_field,
+            cause: if is_of_other_namespace(key, &self.namespace) { None } else { edit.cause() },
+            time: edit.time,
+            by: edit.by.clone(),
+            score,
+        })
+    }
+
+    /// Returns whether an edit came before the failing workload, or together with it.
+    pub(super) fn is_of_first_apply(&self, edit: &Edit) -> bool {
+        self.created.is_some_and(|created| edit.time < created.after(ONE_APPLY))
     }
 
     /// Returns the last modification of a file that a workload mounts, if that is likely to be the cause.
@@ -202,7 +241,9 @@ impl Clues {
             key: workload.clone(),
             relation,
             verb: Verb::Modified,
-            what: format!("the file {} was modified", file.on_host),
+            sentences: vec![format!("the file {} was modified", file.on_host)],
+            has_evident_field: false,
+            cause: None,
             time: file.modified,
             by: String::new(),
             score: self.score(file.modified, relation, words),
@@ -231,11 +272,10 @@ impl Clues {
         self.timeliness(time) + closeness + PER_WORD * words.min(MAX_WORDS) as i64
     }
 
-    /// Returns what an edit has done, as a value and as a sentence, and the number of its words that the finding has.
-    fn gist(&self, view: &View<'_>, candidate: &Candidate, edit: &Edit) -> Option<(Verb, String, usize)> {
+    fn gist(&self, view: &View<'_>, candidate: &Candidate, edit: &Edit) -> Option<Gist> {
         let key = &candidate.key;
         if edit.is_creation() || edit.is_deletion() {
-            let (verb, word) = if edit.is_creation() { (Verb::Created, "created") } else { (Verb::Deleted, "deleted") };
+            let verb = if edit.is_creation() { Verb::Created } else { Verb::Deleted };
             let words = if candidate.relation == Relation::Nearby {
                 let has_same_name = self.name.as_deref() == Some(key.object_name());
                 self.vocabulary.shared_with_name(key.object_name()).max(usize::from(has_same_name))
@@ -243,26 +283,44 @@ impl Clues {
                 // Whatever is gone is missed by a finding that suspects it.
                 self.vocabulary.shared_with_name(&named(key)) + usize::from(edit.is_deletion())
             };
-            return Some((verb, format!("{} was {word}", named(key)), words));
+            return Some(Gist { verb, words, has_evident_field: false });
         }
-        let mut fields: Vec<(&Field, usize)> =
-            edit.intended().map(|it| (it, self.vocabulary.shared_with(it))).collect();
-        fields.retain(|(field, words)| *words > 0 || !needs_mention(key, field));
-        let (field, words) = *fields.iter().min_by_key(|(field, words)| {
-            (Reverse(*words), !field.is_new_build(), field.annotation().is_some(), field.adds_variable())
-        })?;
-        let is_password = setting_of(&field.path).is_some_and(|name| view.is_password_of_pod(key, name));
-        let replaces_password = is_password || field.replaces_password();
-        let verb =
-            Verb::Changed { path: field.subject().to_owned(), is_removal: edit.removes(field), replaces_password };
+        let fields = self.ranked_fields(key, edit);
+        let ((field, words), others) = fields.split_first()?;
+        if *words == 0 && needs_mention(key, field) {
+            return None;
+        }
+        let has_evident_field = *words > 0 && others.iter().all(|(_, of_other)| of_other < words);
+        // An undo brings back all fields of the edit.
+        let is_protection = fields.iter().any(|(field, _)| is_protection(view, key, field));
+        let is_removal = edit.removes(field) && (has_evident_field || others.iter().all(|(it, _)| edit.removes(it)));
+        let verb = Verb::Changed { path: field.subject().to_owned(), is_removal, is_protection };
+        Some(Gist { verb, words: *words, has_evident_field })
+    }
+
+    /// Returns the fields of an edit, each with the number of its words that the finding has. The likeliest is first.
+    fn ranked_fields<'e>(&self, key: &Key, edit: &'e Edit) -> Vec<(&'e Field, usize)> {
+        let mut fields = Vec::from_iter(edit.intended().map(|field| (field, self.vocabulary.shared_with(field))));
+        fields.sort_by_key(|(field, words)| {
+            let is_minor = *words == 0 && needs_mention(key, field);
+            (Reverse(*words), is_minor, !field.is_new_build(), field.annotation().is_some(), field.adds_variable())
+        });
+        fields
+    }
+
+    /// Returns a sentence for each field of an edit, the likeliest first.
+    pub(super) fn sentences(&self, view: &View<'_>, key: &Key, edit: &Edit) -> Vec<String> {
+        if edit.is_creation() || edit.is_deletion() {
+            return vec![format!("{} was {}", named(key), if edit.is_creation() { "created" } else { "deleted" })];
+        }
         // An alert reaches the owner of its namespace, who may not read the values of another one.
-        let is_foreign = is_of_other_namespace(key, &self.namespace);
-        let what = if is_foreign || is_password {
-            format!("{} of {} was changed", field.path, named(key))
-        } else {
-            edit.describe(key, field, fields.len() - 1)
-        };
-        Some((verb, what, words))
+        let mask = (!is_of_other_namespace(key, &self.namespace)).then(|| edit.mask());
+        let mut sentences = Vec::new();
+        for (field, _) in self.ranked_fields(key, edit) {
+            sentences
+                .push(field.sentence(key, if is_password_of_pod(view, key, field) { None } else { mask.as_ref() }));
+        }
+        sentences
     }
 
     fn timeliness(&self, time: Time) -> i64 {

@@ -129,7 +129,7 @@ fn used_by(pod: &Pod) -> Vec<Key> {
 }
 
 fn called_services<'a>(view: &View<'a>, pod: &Pod, finding: &Finding) -> Vec<&'a Service> {
-    let texts = Vec::from_iter([&finding.cause].into_iter().chain(&finding.evidence).map(String::as_str));
+    let texts = Vec::from_iter([&finding.cause, &finding.log].into_iter().chain(&finding.evidence).map(String::as_str));
     called_by(view, pod, &texts).into_iter().take(MAX_RELATED).collect()
 }
 

@@ -22,31 +22,32 @@ pub(super) fn remedy(view: &View<'_>, finding: &Finding, change: &Change) -> Opt
         return restored(change, remedy);
     }
     let shows_failure = finding.severity == Severity::Error || finding.onset.is_some();
-    if !change.is_likely() || !shows_failure || change.relation == Relation::Governing {
+    if !change.is_likely() || !shows_failure || change.relation == Relation::Governing || finding.is_blocked_by_old_pod
+    {
         return None;
     }
+    let instead = if remedy.is_empty() { "" } else { " instead" };
     let step = match &change.verb {
         Verb::Created => return None,
         // A check that reports a deleted object has advised its return already.
         Verb::Deleted if finding.object == (&change.key).into() => return None,
-        Verb::Deleted => format!("restore {}", named(&change.key)),
+        Verb::Deleted => format!("restore {}{instead}", named(&change.key)),
         // Room for a second replica of a database would put an empty one behind its Service.
         Verb::Changed { path, .. } if is_scaled_by_user(change, path) && finding.reason != "Stopped" => {
-            return Some(format!("If the replica count was changed by mistake, set it back. Otherwise: {remedy}"));
+            return Some(format!("{remedy} If the replica count was changed by mistake, set it back{instead}."));
         }
         // Without a failing program, the check knows the exact field.
         _ if finding.witness.is_none() => return None,
-        Verb::Changed { is_removal: true, .. } => "put back what it removed".to_owned(),
-        Verb::Changed { .. } | Verb::Modified => format!("undo it{}", command(view, change)),
+        Verb::Changed { is_removal: true, .. } => format!("put back what it removed{instead}"),
+        Verb::Changed { .. } | Verb::Modified => format!("undo it{instead}{}", command(view, change)),
     };
     // A Service that follows a changed program to its port may send its requests to a wrong program.
     let has_left_port = finding.reason == "TargetPort" && change.key.kind != Kind::Service;
     if change.relation > Relation::Used
-        || is_protection(change)
         || has_left_port
-        || matches!(change.verb, Verb::Deleted)
+        || matches!(change.verb, Verb::Deleted | Verb::Changed { is_protection: true, .. })
     {
-        return Some(format!("If that change was a mistake, {step}. Otherwise: {remedy}"));
+        return Some(format!("{remedy} If that change was a mistake, {step}."));
     }
     Some(match &change.verb {
         // Without its setting, a program asks for any name, and no such object should be created.
@@ -54,10 +55,8 @@ pub(super) fn remedy(view: &View<'_>, finding: &Finding, change: &Change) -> Opt
         Verb::Changed { is_removal: true, .. } => {
             format!("Put back what that change removed, unless the removal was intentional. {remedy}")
         }
-        _ => match remedy.strip_prefix("Fix the problem") {
-            Some(rest) => format!("Undo that change{}, or fix the problem{rest}", command(view, change)),
-            None => format!("{remedy} Or undo that change{}.", command(view, change)),
-        },
+        _ if remedy.is_empty() => format!("If that change was a mistake, {step}."),
+        _ => format!("{remedy} Or undo that change{}.", command(view, change)),
     })
 }
 
@@ -83,12 +82,6 @@ fn restored(change: &Change, remedy: &str) -> Option<String> {
 
 fn is_scaled_by_user(change: &Change, path: &str) -> bool {
     path == "spec.replicas" && change.relation == Relation::Named && change.by != FIELD_MANAGER
-}
-
-/// Returns whether a change may have replaced a password or taken a right on purpose.
-fn is_protection(change: &Change) -> bool {
-    let Verb::Changed { path, replaces_password, .. } = &change.verb else { return false };
-    change.key.kind == Kind::Secret || path.contains("securityContext") || *replaces_password
 }
 
 /// Returns the words that name the command, if the change is the last one of a Deployment's template.

@@ -45,7 +45,7 @@ impl Vocabulary {
     pub(super) fn of(finding: &Finding) -> Self {
         // The commands of a remedy name the object, and say nothing about the failure.
         let advice = finding.remedy.split('`').step_by(2);
-        let texts = [finding.reason.as_str(), &finding.cause].into_iter().chain(advice);
+        let texts = [finding.reason.as_str(), &finding.cause, &finding.log].into_iter().chain(advice);
         Vocabulary(texts.chain(finding.evidence.iter().map(String::as_str)).flat_map(words).collect())
     }
 

@@ -3,7 +3,6 @@
 
 use super::admitters::Creation;
 use super::environment;
-use super::observed::Explanation;
 use crate::finding::{Finding, named};
 use crate::view::{View, controller_key};
 use steersman_domain::object::from_value;
@@ -213,8 +212,8 @@ pub(crate) fn add_alterations(view: &View<'_>, finding: Finding) -> Finding {
         return finding;
     }
     let Some(template) = template_of(view, pod) else { return finding };
-    let alterations = alterations(view, &template, pod, &finding.cause);
-    let cause = finding.cause.to_lowercase();
+    let alterations = alterations(view, &template, pod, &finding.cause_with_log());
+    let cause = finding.cause_with_log().to_lowercase();
     let Some(alteration) = alterations.iter().find(|alteration| alteration.bears_on(&cause)) else {
         // Most differences are routine, such as the defaults of a namespace or the proxy of a mesh.
         let others = alterations.iter().filter(|it| it.default_of.is_none()).take(MAX_NAMED);
@@ -223,8 +222,5 @@ pub(crate) fn add_alterations(view: &View<'_>, finding: Finding) -> Finding {
     };
     let (authors, remedy) = authors_and_remedy(view, pod, alteration, &finding.remedy);
     let why = format!("the pod differs from its template, which {}", alteration.template);
-    let explanation = Explanation { why, remedy };
-    let mut finding = authors.iter().fold(finding, Finding::suspect);
-    finding.cause = explanation.added_to(&finding.cause);
-    finding.remedy(explanation.remedy)
+    authors.iter().fold(finding, Finding::suspect).with_clause(&why).remedy(remedy)
 }

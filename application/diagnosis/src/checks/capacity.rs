@@ -1,7 +1,7 @@
 //! Pods that request more of a resource than any node has.
 
 use super::nodes::missing_device;
-use super::requirements;
+use super::{requirements, rollout_conflicts};
 use crate::finding::Finding;
 use crate::view::View;
 use std::collections::BTreeMap;
@@ -68,7 +68,23 @@ pub(super) fn shortage(view: &View<'_>, pod: &Pod, nodes: &[&Node], room: Room) 
         why = format!("it requests {requested} {resource}, but the largest suitable node, {node}, has only {free}");
         remedy = "Lower the request, or add a larger node.";
     }
-    Some(requirements::fits_nowhere(view, pod, "InsufficientResources", &why).remedy(remedy))
+    let finding = requirements::fits_nowhere(view, pod, "InsufficientResources", &why).remedy(remedy);
+    if room == Room::Free
+        && let Some(old) =
+            rollout_conflicts::old_pods(view, pod).into_iter().find(|old| fits_instead(view, pod, old, nodes))
+    {
+        let what = if resource == "pods" { "the pod slot".to_owned() } else { format!("the {resource}") };
+        return Some(rollout_conflicts::blocked_by(finding, old, &what));
+    }
+    Some(finding)
+}
+
+/// Returns whether a pod would fit on one of the nodes once another pod has left it.
+fn fits_instead(view: &View<'_>, pod: &Pod, other: &Pod, nodes: &[&Node]) -> bool {
+    let Some(node) = nodes.iter().find(|node| node.metadata.name == other.spec.node_name) else { return false };
+    let mut capacity = Resources::of_list(&node.status.allocatable);
+    capacity.add(&other.requests());
+    allocated_on(view, &node.metadata.name).shortages(&capacity, &pod.requests()).is_empty()
 }
 
 /// Returns the lack of the node that comes closest to the requests of a pod, or `None` if a node lacks nothing.

@@ -25,7 +25,7 @@ pub(crate) fn fold_consequences(view: &View<'_>, findings: Vec<Finding>) -> Vec<
     }
     let mut findings: Vec<Option<Finding>> = findings.into_iter().map(Some).collect();
     for index in 0..findings.len() {
-        let Some(consequence) = findings[index].take_if(|it| it.reason == LOG_ERRORS && is_passed_on(&it.cause)) else {
+        let Some(consequence) = findings[index].take_if(|it| it.reason == LOG_ERRORS && is_passed_on(&it.log)) else {
             continue;
         };
         let objects = sources(view, &consequence);
@@ -43,7 +43,7 @@ pub(crate) fn fold_consequences(view: &View<'_>, findings: Vec<Finding>) -> Vec<
 fn sources(view: &View<'_>, finding: &Finding) -> BTreeSet<ObjectRef> {
     let mut objects = BTreeSet::from([finding.object.clone()]);
     let Some(pod) = view.witness(finding) else { return objects };
-    for service in calls::called_by(view, pod, &[&finding.cause]) {
+    for service in calls::called_by(view, pod, &[&finding.cause, &finding.log]) {
         let namespace = &service.metadata.namespace;
         // A finding reaches the owner of its namespace, who may not read the logs of another one.
         if *namespace == pod.metadata.namespace && !service.spec.selector.is_empty() {
@@ -55,15 +55,10 @@ fn sources(view: &View<'_>, finding: &Finding) -> BTreeSet<ObjectRef> {
 }
 
 fn absorb(cause: Finding, consequence: Finding) -> Finding {
-    let mut cause = cause.evidence(format!("log of {}: {}", consequence.object, quote(&consequence.cause)));
+    let mut cause = cause.evidence(format!("log of {}: {}", consequence.object, consequence.log));
     cause.severity = cause.severity.min(consequence.severity);
     cause.quoted.extend(consequence.quoted);
     cause.affected.extend(consequence.affected.into_iter().chain([consequence.object]));
     cause.affected.remove(&cause.object);
     cause
-}
-
-/// Returns the line of the log in the cause of a finding.
-fn quote(cause: &str) -> &str {
-    cause.split_once(": ").map_or(cause, |(_, line)| line)
 }

@@ -9,42 +9,39 @@ use crate::messages::word_after;
 use crate::view::View;
 use steersman_domain::{ContainerStateWaiting, Key, Kind, Node, Pod};
 
-/// The explanation of a container that its node does not start.
-struct Explanation {
+/// The reason why a node does not start a container.
+struct Obstacle {
     /// Completes the sentence "container NAME …".
     cause: String,
     remedy: &'static str,
 }
 
-impl Explanation {
+impl Obstacle {
     fn of(container: Observed<'_>, waiting: &ContainerStateWaiting) -> Self {
         let image = &container.spec.image;
         let awaited = AwaitedImage::of(container, &waiting.message);
         let node = &container.pod.spec.node_name;
         match waiting.reason.as_str() {
-            "InvalidImageName" => Explanation {
+            "InvalidImageName" => Obstacle {
                 cause: format!("has the invalid image name {:?}{}", awaited.name, awaited.purpose),
                 remedy: "Correct the name.",
             },
-            "ErrImageNeverPull" => Explanation {
+            "ErrImageNeverPull" => Obstacle {
                 cause: format!(
                     "needs the image {awaited}, which is not on its node, and {} is Never",
                     awaited.policy_field
                 ),
                 remedy: "Load the image into the node, or change the policy.",
             },
-            "NetworkPolicyNotEnforced" => Explanation {
+            "NetworkPolicyNotEnforced" => Obstacle {
                 cause: format!("is waiting because a NetworkPolicy selects its pod, and node {node} has no router"),
                 remedy: ROUTER_REMEDY,
             },
-            _ if waiting.message.contains("runAsNonRoot") => Explanation {
+            _ if waiting.message.contains("runAsNonRoot") => Obstacle {
                 cause: format!("must not run as root, but the image {image} does not specify a numeric non-root user"),
                 remedy: "Set securityContext.runAsUser to a numeric user ID.",
             },
-            _ => Explanation {
-                cause: format!("cannot start: {}", waiting.message),
-                remedy: "Fix the problem described in the message.",
-            },
+            _ => Obstacle { cause: format!("cannot start: {}", waiting.message), remedy: "" },
         }
     }
 }
@@ -85,12 +82,11 @@ fn cannot_start(view: &View<'_>, container: Observed<'_>) -> Option<Finding> {
     if let Some(finding) = unusable_value(view, container, waiting) {
         return Some(finding);
     }
-    let obstacle = Explanation::of(container, waiting);
-    if let Some(explanation) = explanations::of_line(view, container, &waiting.message) {
-        let finding = observed::of_container(view, container, &waiting.reason, &explanation.added_to(&obstacle.cause));
-        return Some(finding.remedy(explanation.remedy));
-    }
+    let obstacle = Obstacle::of(container, waiting);
     let finding = observed::of_container(view, container, &waiting.reason, &obstacle.cause).remedy(obstacle.remedy);
+    if let Some(explanation) = explanations::of_line(view, container, &waiting.message) {
+        return Some(explanation.added_to(finding));
+    }
     let is_quoted = obstacle.cause.contains(waiting.message.as_str());
     if is_quoted { Some(finding) } else { Some(finding.evidence(&waiting.message)) }
 }

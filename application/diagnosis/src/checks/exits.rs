@@ -6,6 +6,7 @@ use super::logs::{self, with_log};
 use super::observed::{self, Observed};
 use super::probe_kills::{self, Verdict};
 use crate::finding::{Finding, shortened};
+use crate::hiding::outline;
 use crate::logs::lines::{is_error, last_lines, telling_line, with_report};
 use crate::messages::mentions;
 use crate::view::{Run, View, last_seen};
@@ -81,7 +82,7 @@ fn last_words(end: &ContainerStateTerminated, log: &[&str]) -> String {
         (None, _) => {
             let last = &lines[lines.len().saturating_sub(3)..];
             let quoted: Vec<String> = last.iter().map(|&line| shortened(line.to_owned(), QUOTED_LINE)).collect();
-            format!("its log ends with: {}", quoted.join(" | "))
+            quoted.join(" | ")
         }
     }
 }
@@ -152,17 +153,10 @@ fn known_crash(container: Observed<'_>, end: &ContainerStateTerminated, detail: 
     })
 }
 
-fn remedy_for_crash(log: &[&str]) -> &'static str {
-    if log.is_empty() {
-        "Check its command, its arguments and its configuration."
-    } else {
-        "Fix the problem shown in its log."
-    }
-}
-
 pub(super) fn check_exit(view: &View<'_>, container: Observed<'_>) -> Vec<Finding> {
     let Some(exit) = last_exit(view, container) else { return Vec::new() };
-    if super::restarts::is_routine(view, container, exit.end) {
+    if let Some(note) = super::restarts::routine_restart_note(view, container, exit.end) {
+        view.note(None, &note);
         return Vec::new();
     }
     let code = exit.end.exit_code.0;
@@ -231,7 +225,7 @@ fn failed_hook(view: &View<'_>, container: Observed<'_>, end: &ContainerStateTer
     if !is_about_this_run && event.count < 2 {
         return None;
     }
-    let command = hook.exec.as_ref().map(|exec| format!(", `{}`,", exec.command.join(" "))).unwrap_or_default();
+    let command = hook.exec.as_ref().map(|exec| format!(", `{}`,", outline(&exec.command))).unwrap_or_default();
     let cause = format!("is restarted because its postStart hook{command} fails");
     let finding = observed::of_container(view, container, &event.reason, &cause);
     Some(finding.remedy("Fix the hook. It runs while the program is still starting.").evidence(&event.message))
@@ -310,16 +304,11 @@ fn single_user(view: &View<'_>, pod: &Pod, log: &[&str]) -> Option<Finding> {
 fn crash(view: &View<'_>, container: Observed<'_>, end: &ContainerStateTerminated, log: &[&str]) -> Finding {
     let code = end.exit_code.0;
     let detail = last_words(end, log);
-    let mut crash = known_crash(container, end, &detail).unwrap_or_else(|| Crash {
+    let crash = known_crash(container, end, &detail).unwrap_or_else(|| Crash {
         reason: if code == 0 { "Completed" } else { "Crashed" },
         what: format!("exits with code {code}"),
-        remedy: remedy_for_crash(log).to_owned(),
+        remedy: if detail.is_empty() { "Check its command, its arguments and its configuration." } else { "" }.into(),
     });
-    let mut cause = if detail.is_empty() { crash.what } else { format!("{}: {detail}", crash.what) };
-    let explanation = explanations::of_line(view, container, &detail);
-    if let Some(explanation) = explanation.or_else(|| explanations::leads(view, container, &detail, &crash.remedy)) {
-        cause = explanation.added_to(&cause);
-        crash.remedy = explanation.remedy;
-    }
-    observed::of_container(view, container, crash.reason, &cause).remedy(crash.remedy).since(end.finished_at)
+    let finding = observed::of_container(view, container, crash.reason, &crash.what).remedy(crash.remedy);
+    explanations::with_line(view, container, finding.since(end.finished_at), &detail)
 }

@@ -2,7 +2,10 @@
 
 use super::configured::Configuration;
 use super::observed::{Explanation, Observed};
-use super::{access, callees, compose_projects, files, inside, origins, passwords, pod_network, variables};
+use super::{
+    access, callees, compose_projects, files, inside, origins, passwords, pod_network, rollout_conflicts, variables,
+};
+use crate::finding::Finding;
 use crate::view::View;
 
 /// Returns the explanation of a line of a container's log, or of the message of its runtime.
@@ -10,13 +13,22 @@ pub(super) fn of_line(view: &View<'_>, container: Observed<'_>, line: &str) -> O
     compose_projects::explain(view, container, line)
         .or_else(|| variables::explain(view, container, line))
         .or_else(|| inside::explain(view, container, line))
+        .or_else(|| rollout_conflicts::explain(view, container, line))
         .or_else(|| pod_network::explain(view, container, line))
         .or_else(|| files::file_trouble(view, container, line))
         .or_else(|| inside::explain_further(view, container, line))
 }
 
-/// Returns the facts that may lead to the cause of a line without an explanation. They leave the remedy as it is.
-pub(super) fn leads(view: &View<'_>, container: Observed<'_>, line: &str, remedy: &str) -> Option<Explanation> {
+/// Quotes a log line in a finding, with its explanation or else with the facts that may lead to one.
+pub(super) fn with_line(view: &View<'_>, container: Observed<'_>, finding: Finding, line: &str) -> Finding {
+    match of_line(view, container, line) {
+        Some(explanation) => explanation.added_to(finding.logged(line)),
+        None => with_leads(view, container, finding.logged(line), line),
+    }
+}
+
+/// Adds the facts that may lead to the cause of a line without an explanation. They leave the remedy as it is.
+pub(super) fn with_leads(view: &View<'_>, container: Observed<'_>, finding: Finding, line: &str) -> Finding {
     let given = Configuration::of(view, container.pod, container.spec);
     let lead = access::rights(view, container.pod, line)
         .or_else(|| callees::lead(view, container.pod, line))
@@ -27,5 +39,5 @@ pub(super) fn leads(view: &View<'_>, container: Observed<'_>, line: &str, remedy
     if leads.is_empty() {
         leads.extend(origins::files_of_settings(container, &given));
     }
-    (!leads.is_empty()).then(|| Explanation { why: leads.join(", and "), remedy: remedy.to_owned() })
+    if leads.is_empty() { finding } else { finding.with_clause(&leads.join(", and ")) }
 }

@@ -84,6 +84,12 @@ pub(super) fn logged_failures(view: &View<'_>, container: Observed<'_>) -> Vec<F
     }
     // Beside a known cause, the other errors are mostly its consequences.
     if findings.is_empty() {
+        if let Some(&first) = failing.first()
+            && failing.iter().all(|failure| is_isolated(view, container, failure))
+        {
+            noted = Some((first, FailureState::Mixed));
+            failing.clear();
+        }
         // A line of an access log says least.
         failing.sort_by_key(|failure| matches!(failure.weight, Weight::Request | Weight::Rejection));
         findings.extend(logs_errors(view, container, &failing));
@@ -97,6 +103,14 @@ pub(super) fn logged_failures(view: &View<'_>, container: Observed<'_>) -> Vec<F
         note(view, container, failure, failure_state);
     }
     findings
+}
+
+/// Returns whether nothing suggests that a quiet program's last message is about more than one bad request.
+fn is_isolated(view: &View<'_>, container: Observed<'_>, failure: &Failure) -> bool {
+    failure.is_last_message()
+        && !failure.is_fatal()
+        && !served::has_failing_requests(view, container.pod)
+        && explanations::of_line(view, container, &failure.line).is_none()
 }
 
 /// A site that succeeds as often as usual is healthy, however noisy its log is. Failed requests in an access log still
@@ -164,6 +178,11 @@ fn state_of(view: &View<'_>, container: Observed<'_>, digest: &Digest, failure: 
     }
 }
 
+/// Returns words such as ` 3 times`, or nothing for a single line.
+fn repetitions(failure: &Failure) -> String {
+    if failure.count == 1 { String::new() } else { format!(" {} times", failure.count) }
+}
+
 fn note(view: &View<'_>, container: Observed<'_>, failure: &Failure, failure_state: FailureState) {
     let workload = ObjectRef::from(&view.workload(container.pod)).with_namespace();
     let state = match (failure_state, failure.last) {
@@ -172,26 +191,23 @@ fn note(view: &View<'_>, container: Observed<'_>, failure: &Failure, failure_sta
         _ if failure.is_about_client() => "caused by a client".to_owned(),
         _ => "which may be harmless".to_owned(),
     };
-    let text = format!("{workload} logged an error {} times, {state}: {}", failure.count, failure.line);
+    let text = format!("{workload} logged an error{}, {state}: {}", repetitions(failure), failure.line);
     view.note(Some(container.pod), &text);
 }
 
 fn logs_errors(view: &View<'_>, container: Observed<'_>, failures: &[&Failure]) -> Option<Finding> {
     let (first, others) = failures.split_first()?;
-    let times = if first.count == 1 { String::new() } else { format!(" {} times", first.count) };
-    let mut cause = format!("is ready, but logged{times}: {}", first.line);
-    let mut remedy = "Fix the problem shown in that line.".to_owned();
-    let explanation = others.iter().find_map(|it| explanations::of_line(view, container, &it.line));
-    let explanation = explanations::of_line(view, container, &first.line).or(explanation);
-    if let Some(explanation) = explanation.or_else(|| explanations::leads(view, container, &first.line, &remedy)) {
-        cause = explanation.added_to(&cause);
-        remedy = explanation.remedy;
-    }
+    let cause = format!("is ready, but logged an error{}", repetitions(first));
+    let finding = observed::of_container(view, container, LOG_ERRORS, &cause);
+    let finding = match failures.iter().find_map(|it| explanations::of_line(view, container, &it.line)) {
+        Some(explanation) => explanation.added_to(finding),
+        None => explanations::with_leads(view, container, finding, &first.line),
+    };
     let began = failures.iter().filter_map(|failure| failure.first).min();
     let earlier =
         began_in_earlier_run(view, container, first).or_else(|| began_in_earlier_pod(view, container, &first.line));
     let began = began.into_iter().chain(earlier).min();
-    let mut finding = observed::of_container(view, container, LOG_ERRORS, &cause).remedy(remedy).began(began);
+    let mut finding = finding.logged(&first.line).began(began);
     for other in others.iter().take(MAX_QUOTED) {
         finding = finding.evidence(format!("log: {}", other.line));
     }

@@ -65,6 +65,7 @@ mod releases;
 mod requests;
 mod requirements;
 mod restarts;
+mod rollout_conflicts;
 mod routes;
 mod scaling;
 mod selectors;

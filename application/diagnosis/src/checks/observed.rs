@@ -1,13 +1,9 @@
 //! A container together with its status, and what all checks of containers share.
 
 use super::blame;
-use crate::finding::{Finding, MAX_LINE, shortened};
+use crate::finding::Finding;
 use crate::view::View;
 use steersman_domain::{Container, ContainerStatus, Event, Pod};
-
-/// The least and the greatest number of characters of a cause before its explanation.
-const MIN_EXPLAINED: usize = 160;
-const MAX_EXPLAINED: usize = 240;
 
 /// Returns the statuses of the init containers and of the other containers of a pod.
 pub(super) fn container_statuses(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
@@ -52,16 +48,14 @@ impl<'a> Observed<'a> {
 
 /// The fact that explains a message of a program.
 pub(super) struct Explanation {
-    /// A clause that follows the message, such as `/data is on the read-only volume config`.
+    /// A clause that can stand alone as a headline, such as `/data is on the read-only volume config`.
     pub(super) why: String,
     pub(super) remedy: String,
 }
 
 impl Explanation {
-    /// Returns a cause with the explanation, which a long message must not push out of the line.
-    pub(super) fn added_to(&self, cause: &str) -> String {
-        let room = MAX_LINE.saturating_sub(self.why.len() + "…; ".len()).clamp(MIN_EXPLAINED, MAX_EXPLAINED);
-        format!("{}; {}", shortened(cause.to_owned(), room), self.why)
+    pub(super) fn added_to(self, finding: Finding) -> Finding {
+        finding.explained(&self.why).remedy(self.remedy)
     }
 }
 

@@ -4,13 +4,12 @@ use super::addresses::{configured_addresses, evident_addresses};
 use super::calls;
 use super::observed::{Explanation, Observed};
 use crate::finding::{Finding, named};
-use crate::logs::lines::{is_failed_connection, is_rejected};
-use crate::messages::mentions;
+use crate::logs::lines::{is_address_in_use, is_failed_connection, is_rejected};
 use crate::view::View;
 use steersman_domain::{Key, Pod, Resource as _, Service};
 
 pub(super) fn explain(view: &View<'_>, container: Observed<'_>, line: &str) -> Option<Explanation> {
-    if mentions(line, &["address already in use", "address in use", "eaddrinuse"]) {
+    if is_address_in_use(line) {
         shared_port(container)
     } else if is_failed_connection(line) {
         aliased_service(view, container.pod, line)

@@ -41,7 +41,7 @@ fn preemptor<'a>(view: &View<'a>, event: &Event) -> Option<&'a Pod> {
 
 /// Adds the preemption, if there was one, to the finding about a pod that fits on no node.
 pub(super) fn with_preemption(view: &View<'_>, pod: &Pod, mut finding: Finding) -> Finding {
-    if !CROWDED.contains(&finding.reason.as_str()) {
+    if !CROWDED.contains(&finding.reason.as_str()) || finding.is_blocked_by_old_pod {
         return finding;
     }
     let Some(event) = preemption(view, pod) else { return finding };

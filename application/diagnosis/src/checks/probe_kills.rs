@@ -100,17 +100,15 @@ fn verdict(
         return None;
     }
     let name = kind.name().to_lowercase();
-    let mut cause = format!(
+    let cause = format!(
         "exits with code {} after {}s, either because its {name} probe ({}) fails or because the program stops on its \
          own",
         end.exit_code.0,
         lasted.as_secs(),
         Action::of(probe).description,
     );
-    if let Some(line) = own_error {
-        cause = format!("{cause}: {line}");
-    }
     let finding = observed::of_container(view, container, "ProbeOrExit", &cause).since(end.finished_at);
+    let finding = finding.logged(own_error.unwrap_or_default());
     Some(Verdict::Possible(finding.remedy(
         "No Event was recorded for that run. To find out whether the probe is the cause, check the Events of a new \
          pod.",

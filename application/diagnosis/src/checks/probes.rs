@@ -6,7 +6,9 @@ use super::logs::{self, with_log};
 use super::observed::{self, Explanation, Observed};
 use super::target_ports::way_to;
 use super::{calls, explanations};
-use crate::finding::{Finding, one_line};
+use crate::finding::Finding;
+use crate::hiding::outline;
+use crate::logs::lines::current_error;
 use crate::messages::{after, mentions};
 use crate::scene::Subject;
 use crate::view::{GRACE, LONG_GRACE, Run, View, last_seen};
@@ -34,6 +36,8 @@ const STILL_STARTING: &[&str] = &["503", "timeout", "timed out", "deadline", "st
 /// The number of equal lines by which an init container shows that it waits.
 const WAITING_LINES: usize = 5;
 
+/// The remedy for a probe whose error says nothing about its cause.
+const SEE_LOG: &str = "The program reports that it is unhealthy: see its log, or correct the probe.";
 /// The start of the error of a probe that has followed a redirect.
 const REDIRECTED: &str = "redirected to ";
 
@@ -53,7 +57,7 @@ impl Action {
         } else if let Some(grpc) = &probe.grpc {
             Action { description: format!("gRPC on port {}", grpc.port), port: Some(IntOrString::Int(grpc.port)) }
         } else if let Some(exec) = &probe.exec {
-            Action { description: format!("`{}`", exec.command.join(" ")), port: None }
+            Action { description: format!("`{}`", outline(&exec.command)), port: None }
         } else {
             Action { description: "the HEALTHCHECK of its image".to_owned(), port: None }
         }
@@ -77,7 +81,7 @@ fn remedy_for(container: &Container, kind: ProbeKind, probe: &Probe, error: &str
     } else if container.probe(kind).is_some() && mentions(error, &["timeout", "timed out", "deadline"]) {
         format!("Raise timeoutSeconds of the probe, now {}, or give the container more CPU.", probe.timeout().as_secs())
     } else {
-        "The program reports that it is unhealthy: see its log, or correct the probe.".to_owned()
+        SEE_LOG.to_owned()
     }
 }
 
@@ -193,20 +197,29 @@ pub(super) fn failed_probe(
     let error = after(&last.message, ": ");
     let effect = if kind == ProbeKind::Readiness { "is not ready" } else { "is restarted" };
     let action = Action::of(probe).description;
-    let mut cause = format!("{effect} because its {} probe, {action}, fails: {error}", kind.name().to_lowercase());
-    let mut remedy = remedy_for(container.spec, kind, probe, error);
-    if let Some(explanation) = listens_elsewhere(view, container, probe, error) {
-        cause = explanation.added_to(&cause);
-        remedy = explanation.remedy;
-    } else if mentions(error, WRONG_REQUEST)
-        && let Some(leads) = explanations::leads(view, container, &action, "")
-    {
-        cause = leads.added_to(&cause);
+    let cause = format!("{effect} because its {} probe, {action}, fails: {error}", kind.name().to_lowercase());
+    let finding = observed::of_container(view, container, &format!("{}Probe", kind.name()), &cause)
+        .remedy(remedy_for(container.spec, kind, probe, error))
+        .since(last.first_timestamp);
+    Some(if let Some(explanation) = listens_elsewhere(view, container, probe, error) {
+        explanation.added_to(finding)
     } else if mentions(error, &["program not found", ": not found", "executable file not found"]) {
-        cause = format!("{cause}; its image is {}", container.spec.image);
+        finding.with_clause(&format!("its image is {}", container.spec.image))
+    } else if mentions(error, WRONG_REQUEST) {
+        explanations::with_leads(view, container, finding, &action)
+    } else {
+        finding
+    })
+}
+
+/// Quotes the error that a program keeps logging while its probe fails.
+fn with_logged_error(view: &View<'_>, container: Observed<'_>, finding: Finding, log: &[&str]) -> Finding {
+    let Some(line) = current_error(log) else { return finding };
+    if finding.remedy == SEE_LOG {
+        explanations::with_line(view, container, finding.remedy(""), line)
+    } else {
+        finding.logged(line)
     }
-    let finding = observed::of_container(view, container, &format!("{}Probe", kind.name()), &cause);
-    Some(finding.remedy(remedy).since(last.first_timestamp))
 }
 
 /// Reports a probe of a ready container that keeps failing, but has not reached its threshold.
@@ -261,10 +274,12 @@ pub(super) fn unready(view: &View<'_>, container: Observed<'_>) -> Vec<Finding> 
     if findings.is_empty() {
         match repeated_line(&log) {
             Some(line) if container.is_init && !is_awaited(view) => {
-                findings.push(waiting(view, container, symptom, line))
+                let mut waiting = symptom.logged(line);
+                waiting.cause += ", and keeps logging the same line";
+                findings.push(explanations::with_leads(view, container, waiting, line));
             }
             _ if may_be_working => {}
-            _ => findings.push(symptom),
+            _ => findings.push(with_logged_error(view, container, symptom, &log)),
         }
     }
     findings.into_iter().map(|finding| with_log(finding, container.pod, &log)).collect()
@@ -281,14 +296,6 @@ fn repeated_line<'l>(log: &[&'l str]) -> Option<&'l str> {
     earlier.iter().all(|line| line == last).then_some(last)
 }
 
-/// Adds to the finding about an init container the line that it repeats.
-fn waiting(view: &View<'_>, container: Observed<'_>, mut finding: Finding, line: &str) -> Finding {
-    let cause = format!("{}, and repeats: {line}", finding.cause);
-    let leads = explanations::leads(view, container, line, &finding.remedy);
-    finding.cause = one_line(&leads.map_or_else(|| cause.clone(), |leads| leads.added_to(&cause)));
-    finding
-}
-
 /// Warns of a startup probe that still has time, but tries a port on which the running program does not listen.
 fn misdirected_startup_probe(view: &View<'_>, container: Observed<'_>, started: Option<Time>) -> Option<Finding> {
     if !view.is_older(started, GRACE) {
@@ -299,8 +306,7 @@ fn misdirected_startup_probe(view: &View<'_>, container: Observed<'_>, started: 
     let explanation = listens_elsewhere(view, container, probe, after(&last.message, ": "))?;
     let cause =
         format!("has not passed its startup probe, {}, after {}", Action::of(probe).description, view.age(started));
-    let finding = observed::of_container(view, container, "StartupProbe", &explanation.added_to(&cause));
-    Some(finding.remedy(explanation.remedy).into_warning())
+    Some(explanation.added_to(observed::of_container(view, container, "StartupProbe", &cause)).into_warning())
 }
 
 /// Reports a failing readiness probe, unless the program may just be starting.

@@ -115,7 +115,8 @@ fn name_single_pod(findings: &mut [Finding], examined: usize) {
     if let (Some(only), None) = (of_logs.next(), of_logs.next())
         && let Some(pod) = &only.witness
     {
-        only.remedy = format!("{} Of the {examined} pods that were examined, only {} fails.", only.remedy, pod.name);
+        let remedy = format!("{} Of the {examined} pods that were examined, only {} fails.", only.remedy, pod.name);
+        only.remedy = remedy.trim_start().to_owned();
     }
 }
 

@@ -79,10 +79,17 @@ pub(crate) fn recently_failed_releases(scene: &Scene) -> Vec<Finding> {
         let mut finding = Finding::warning(&object.key(), "ReleaseFailed", cause).remedy(remedy);
         finding.change = one_line(&status.changes.join("; "));
         // A chat message has no evidence, so the cause includes the diagnosis.
-        if let Some(first) = status.findings.first().and_then(|finding| finding.message.lines().next()) {
-            finding.cause = format!("{}. Diagnosis: {}", finding.cause, one_line(first));
+        if let Some(first) = status.findings.first() {
+            let lines = first.message.lines().enumerate();
+            let summary = lines.take_while(|(index, line)| *index == 0 || is_part_of_cause(line)).map(|(_, line)| line);
+            finding.cause = format!("{}. Diagnosis: {}", finding.cause, one_line(&Vec::from_iter(summary).join(" ")));
         }
         findings.push(finding.since(status.finished_at));
     }
     findings
+}
+
+/// Returns whether a line of a printed finding continues its headline.
+fn is_part_of_cause(line: &str) -> bool {
+    ["Detail:", "Log:"].iter().any(|label| line.trim_start().starts_with(label))
 }

@@ -7,7 +7,7 @@
 use super::capacity::{self, Room};
 use super::node_selection::{is_selected, unregistered_function, unselected};
 use super::nodes::{ROUTER_REMEDY, cordoned};
-use super::{blame, check_each};
+use super::{blame, check_each, rollout_conflicts};
 use crate::finding::{Finding, named};
 use crate::messages::{KnownFailure, mentions, recognize};
 use crate::view::View;
@@ -136,6 +136,9 @@ pub(super) fn unmet_requirement(view: &View<'_>, pod: &Pod, message: &str) -> Ve
     }
 
     let finding = scheduler_rule(view, pod, message);
+    if finding.reason == "HostPortInUse" {
+        return vec![rollout_conflicts::with_held_host_port(view, pod, finding)];
+    }
     if mentions(message, &["networkpolicy"])
         && let Some(why) = why_unrouted(&open)
     {

@@ -65,25 +65,28 @@ fn restarts_of(container: Observed<'_>, end: &ContainerStateTerminated) -> Optio
     (keeps_running && restarts >= MIN_RESTARTS && is_own_end).then_some(restarts)
 }
 
-/// Returns whether an exit fits the container's usual low restart rate. If it does, adds a note to the diagnosis.
-pub(super) fn is_routine(view: &View<'_>, container: Observed<'_>, end: &ContainerStateTerminated) -> bool {
-    let Some(restarts) = restarts_of(container, end) else { return false };
-    let Some(created) = container.pod.metadata.creation_timestamp else { return false };
+/// Returns a note about an exit if it fits the container's usual low restart rate. Such an exit is not a failure.
+pub(super) fn routine_restart_note(
+    view: &View<'_>,
+    container: Observed<'_>,
+    end: &ContainerStateTerminated,
+) -> Option<String> {
+    let restarts = restarts_of(container, end)?;
+    let created = container.pod.metadata.creation_timestamp?;
     let run = length_of_run(end);
     let is_back = container.status.state.running.is_some() || !view.is_older(end.finished_at, MAX_RESTART_DELAY);
     if run < MIN_STABLE_UPTIME || !is_back || end.reason == "OOMKilled" {
-        return false;
+        return None;
     }
     let of_pod = RestartRate { restarts, pod_seconds: view.scene.now.since(created).as_secs() };
     // The previous release's pods may never have restarted.
     let [before, _] = view.trend(container.pod).map(|trend| rates_around(&trend.points, created)).unwrap_or_default();
     if of_pod.is_clearly_slower_than(run.as_secs()) || before.is_clearly_slower_than(run.as_secs()) {
-        return false;
+        return None;
     }
     let workload = ObjectRef::from(&view.workload(container.pod)).with_namespace();
-    let pace = format!("about every {}, as it always has", in_words(of_pod.period()));
-    view.note(None, &format!("{} of {workload} is restarted {pace}", container.title()));
-    true
+    let period = in_words(of_pod.period());
+    Some(format!("{} of {workload} is restarted about every {period}, as it always has", container.title()))
 }
 
 /// Reports a ready container whose workload has recently restarted much more often than before.

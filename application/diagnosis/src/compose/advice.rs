@@ -67,6 +67,7 @@ fn for_hidden_files(finding: &Finding) -> Option<String> {
 fn for_reason(finding: &Finding) -> Option<&'static str> {
     let lacks_program = ["not found in", ": not found", "command not found", "no such file", "code 127", "with 127"];
     Some(match finding.reason.as_str() {
+        _ if finding.is_blocked_by_old_pod => return None,
         "ReadinessProbe" if mentions(&finding.cause, &lacks_program) => {
             "Check that the image includes the program that `healthcheck.test` runs. If not, use one that it has, or \
              add it to the image."
@@ -106,12 +107,4 @@ fn for_reason(finding: &Finding) -> Option<&'static str> {
         _ if finding.remedy.contains("/dev/shm") && finding.remedy.contains("emptyDir") => "Raise `shm_size`.",
         _ => return None,
     })
-}
-
-/// Returns whether the cause of a finding quotes a program.
-pub(super) fn quotes_program(finding: &Finding) -> bool {
-    matches!(
-        finding.reason.as_str(),
-        "Crashed" | "Completed" | "Killed" | "CommandFailed" | "ExecFormat" | "LogErrors" | "ReadinessProbe"
-    )
 }

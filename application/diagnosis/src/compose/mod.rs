@@ -33,11 +33,13 @@ pub(crate) fn reword(view: &View<'_>, finding: &mut Finding) {
     let Some(service) = service else { return };
 
     let words = Words { view, service, lines: service.lines(view) };
+    let had_remedy = !finding.remedy.is_empty();
     if is_unknown_name {
         reword_unknown_name(&words, finding);
     } else {
         finding.remedy = advice::remedy(finding).unwrap_or_else(|| words.remedy(&finding.remedy));
-        let is_quoting = advice::quotes_program(finding);
+        // The cause quotes the output of the health check.
+        let is_quoting = finding.reason == "ReadinessProbe";
         finding.cause = if is_quoting { words.around_quote(&finding.cause) } else { words.sentences(&finding.cause) };
     }
     if let Some(entry) = entry {
@@ -45,12 +47,15 @@ pub(crate) fn reword(view: &View<'_>, finding: &mut Finding) {
         finding.cause =
             if is_missing { format!("its {entry} does not exist") } else { format!("its {entry}: {}", finding.cause) };
     }
-    if finding.remedy.is_empty() {
+    if had_remedy && finding.remedy.is_empty() {
         let key = keys::written(advice::keys(finding), &words.lines);
-        finding.remedy =
-            key.map_or_else(|| "Correct the service in its file.".into(), |key| format!("Correct `{key}`."));
+        finding.remedy = key.map(|key| format!("Correct `{key}`.")).unwrap_or_default();
     }
     finding.change = words.change(&finding.change);
+    // One key can become several fields, such as a volume and its mount.
+    let mut seen = BTreeSet::new();
+    finding.fields = finding.fields.iter().map(|field| words.field_change(field)).collect();
+    finding.fields.retain(|field| !finding.change.starts_with(field.as_str()) && seen.insert(field.clone()));
     for line in &mut finding.evidence {
         *line = match line.strip_prefix("another change: ") {
             Some(change) => format!("another change: {}", words.change(change)),
@@ -191,7 +196,7 @@ fn place(words: &Words<'_, '_>, finding: &Finding) -> Option<String> {
     let in_remedy = finding.remedy.split('`').skip(1).step_by(2).map(|code| code.split(':').next().unwrap_or(code));
     let changed = finding.changed.as_ref().filter(|changed| changed.object == words.service.workload());
     let changed = changed.and_then(|changed| keys::of_field(&changed.path, lines));
-    let text = format!("{} {}", finding.cause, finding.remedy);
+    let text = format!("{} {} {}", finding.log, finding.cause, finding.remedy);
     let mut candidates = in_remedy.chain(keys::written(advice::keys(finding), lines)).chain(changed.as_deref());
     candidates.find_map(|key| keys::place(key, &text, lines)).or_else(|| lines.place(Lines::SERVICE))
 }

@@ -12,6 +12,7 @@ use steersman_domain::{Key, Kind};
 const PHRASES: &[(&str, &str)] = &[
     ("If the program is meant to finish, run it as a Job", "If the program is meant to finish, set `restart: \"no\"`"),
     ("Sign in with imagePullSecrets", "Run `docker login`, and apply the file with --with-registry-auth"),
+    ("maxUnavailable: 1 or strategy.type: Recreate", "`deploy.update_config.order: stop-first`"),
     ("imagePullPolicy: IfNotPresent", "`pull_policy: missing`"),
     ("Set securityContext.fsGroup on the pod, or fix", "Correct `user`, or fix"),
     (": apply its manifest again", ": put it back into the file, and apply that"),
@@ -206,26 +207,37 @@ impl Words<'_, '_> {
 
     /// Rewords a change, which has the form `PATH of OBJECT was VERB VALUES (CAUSE) by AUTHOR, AGE ago`.
     pub(super) fn change(&self, text: &str) -> String {
-        let Some((subject, event)) = text.split_once(" was ") else { return text.to_owned() };
-        let start_of_author = [" (release ", " by ", ", "].into_iter().find_map(|word| event.rfind(word));
-        let (what, author) = event.split_at(start_of_author.unwrap_or(event.len()));
+        let start_of_author = [" (release ", " by ", ", "].into_iter().find_map(|word| text.rfind(word));
+        let (field, author) = text.split_at(start_of_author.unwrap_or(text.len()));
+        // The cause of a revision names its fields, and then its commit.
+        let start_of_cause = [" (changed ", " (commit ", " (undo of "].into_iter().find_map(|word| field.rfind(word));
+        let (field, cause) = field.split_at(start_of_cause.unwrap_or(field.len()));
+        let cause = match cause.split_once("commit ") {
+            Some((_, commit)) => format!(" (commit {commit}"),
+            None if cause.starts_with(" (changed ") => String::new(),
+            None => cause.to_owned(),
+        };
+        format!("{}{cause}{author}", self.field_change(field))
+    }
+
+    /// Rewords a sentence of the form `PATH of OBJECT was VERB VALUES`, and puts the key's file and line before it.
+    pub(super) fn field_change(&self, text: &str) -> String {
+        let Some((subject, what)) = text.split_once(" was ") else { return text.to_owned() };
         // The keys are those of the service that has changed, which may be another one.
         let changed = subject.rsplit(' ').next().and_then(|it| service_of(self.view, self.service.namespace(), it));
         let Some(changed) = changed else {
             // The rules of an Ingress have a form that the file does not have.
             let what = if subject.starts_with("spec.rules of ingress/") { "changed" } else { what };
-            return self
-                .shared_subject(subject)
-                .map_or_else(|| text.to_owned(), |it| format!("{it} was {what}{author}"));
+            return self.shared_subject(subject).map_or_else(|| text.to_owned(), |it| format!("{it} was {what}"));
         };
         let lines = changed.lines(self.view);
-        let path = subject.split(' ').next().unwrap_or_default();
+        let path =
+            if subject.starts_with("the image ") { "image" } else { subject.split(' ').next().unwrap_or_default() };
+        let place = keys::of_field(path, &lines).and_then(|key| keys::place(&key, &format!("{path} {what}"), &lines));
         let subject = replace_words(subject, |word| self.object(word).or_else(|| self.field(word, &lines)));
         // The values of annotations and of whole fields have a form that the file does not have.
         let is_opaque = keys::metadata_name(path).is_some() || what.contains("{\"");
-        // The cause of a revision names its fields, and then its commit.
-        let (values, cause) = what.rsplit_once(" (changed ").unwrap_or((what, ""));
-        let commit = cause.split_once("commit ").map(|(_, rest)| format!(" (commit {rest}")).unwrap_or_default();
-        format!("{subject} was {}{commit}{author}", if is_opaque { "changed" } else { values })
+        let place = place.map(|place| format!("{place}: ")).unwrap_or_default();
+        format!("{place}{subject} was {}", if is_opaque { "changed" } else { what })
     }
 }

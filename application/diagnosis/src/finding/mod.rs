@@ -1,5 +1,6 @@
 //! The result of a diagnosis.
 
+mod headline;
 mod merge;
 mod object_ref;
 mod text;
@@ -11,7 +12,12 @@ use steersman_domain::{Key, Pod, Resource as _, Time};
 pub(crate) use merge::merge;
 pub use object_ref::ObjectRef;
 pub(crate) use object_ref::{argument, named};
-pub(crate) use text::{MAX_LINE, one_line, shortened, summary};
+use text::MAX_LINE;
+pub(crate) use text::{one_line, shortened, summary};
+
+/// The least and the greatest number of characters of a cause before its explanation.
+const MIN_EXPLAINED: usize = 160;
+const MAX_EXPLAINED: usize = 240;
 
 /// The weight of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -49,11 +55,11 @@ pub struct Finding {
     pub reason: String,
     /// The object at the root of the failure.
     pub object: ObjectRef,
-    /// The cause, in one line.
+    /// The cause in one line, including the log line that shows it. [`Finding::headline`] is shorter.
     pub cause: String,
     /// The last change that fits the cause, with field, author and age; empty if none is known.
     pub change: String,
-    /// The recommended action.
+    /// The recommended action; empty if there is nothing to add to the cause.
     pub remedy: String,
     /// The other objects that fail because of it.
     pub affected: BTreeSet<ObjectRef>,
@@ -84,6 +90,24 @@ pub struct Finding {
     /// A restart, a drain, an update or a release may be its cause, so its alert waits.
     #[serde(skip)]
     pub(crate) is_expected: bool,
+    /// The last clause of `cause` explains the symptom before it.
+    #[serde(skip)]
+    pub(crate) has_explanation: bool,
+    /// The pod only fails to start because its rollout keeps the old pod running.
+    #[serde(skip)]
+    pub(crate) is_blocked_by_old_pod: bool,
+    /// The most important part of `cause`; empty if that is all of it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    headline: String,
+    /// The part of `cause` that is neither the headline nor the log line.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    detail: String,
+    /// The log line that shows the failure. `cause` gets it only when all checks have run.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) log: String,
+    /// The fields that the same apply or release changed, except for the one that `change` singles out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) fields: Vec<String>,
     /// The object in the words of its author, such as `compose.yaml:4: service web`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) place: String,
@@ -112,6 +136,12 @@ impl Finding {
             is_onset_cut: false,
             changed: None,
             is_expected: false,
+            has_explanation: false,
+            is_blocked_by_old_pod: false,
+            headline: String::new(),
+            detail: String::new(),
+            log: String::new(),
+            fields: Vec::new(),
             place: String::new(),
             affects: None,
         }
@@ -141,6 +171,27 @@ impl Finding {
 
     pub(crate) fn remedy(self, remedy: impl AsRef<str>) -> Self {
         Finding { remedy: one_line(remedy.as_ref()), ..self }
+    }
+
+    /// Quotes the log line that shows the failure.
+    pub(crate) fn logged(self, line: &str) -> Self {
+        Finding { log: one_line(line), ..self }
+    }
+
+    /// Returns the cause followed by the log line, for a search in both.
+    pub(crate) fn cause_with_log(&self) -> String {
+        if self.log.is_empty() { self.cause.clone() } else { format!("{}: {}", self.cause, self.log) }
+    }
+
+    /// Adds a clause to the cause. A long cause is cut, so that it does not push the clause out of the line.
+    pub(crate) fn with_clause(self, clause: &str) -> Self {
+        let room = MAX_LINE.saturating_sub(clause.len() + "…; ".len()).clamp(MIN_EXPLAINED, MAX_EXPLAINED);
+        Finding { cause: one_line(&format!("{}; {clause}", shortened(self.cause, room))), ..self }
+    }
+
+    /// Adds the clause that explains the cause so far, such as `/data is on the read-only volume config`.
+    pub(crate) fn explained(self, why: &str) -> Self {
+        Finding { has_explanation: true, ..self.with_clause(why) }
     }
 
     /// Lists an object among those that fail because of it.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// The number of characters in a line. The messages and logs of other programs can have any length.
-pub(crate) const MAX_LINE: usize = 400;
+pub(super) const MAX_LINE: usize = 400;
 
 /// Cuts a text after a number of characters, and marks the cut with an ellipsis.
 pub(crate) fn shortened(text: String, max_characters: usize) -> String {
@@ -42,20 +42,23 @@ pub(crate) fn summary(affected: &BTreeSet<ObjectRef>) -> String {
     parts.join(", ")
 }
 
-/// The cause, the change, the remedy and the affected objects, in at most four lines. `{:#}` adds the evidence.
+/// Writes a line below the headline, unless its text is empty.
+fn write_labelled(f: &mut fmt::Formatter<'_>, label: &str, text: &str) -> fmt::Result {
+    if text.is_empty() { Ok(()) } else { writeln!(f, "  {label:<9}{text}") }
+}
+
+/// The headline, and a line for each part that the finding has, such as the change. `{:#}` adds the evidence.
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{:?} {}: {}", self.severity, self.title(), self.cause)?;
-        if !self.change.is_empty() {
-            writeln!(f, "  Change:  {}", self.change)?;
+        writeln!(f, "{:?} {}: {}", self.severity, self.title(), self.headline())?;
+        write_labelled(f, "Detail:", &self.detail)?;
+        write_labelled(f, "Log:", &self.log)?;
+        write_labelled(f, "Change:", &self.change)?;
+        for field in &self.fields {
+            write_labelled(f, "", &format!("- {field}"))?;
         }
-        if !self.remedy.is_empty() {
-            writeln!(f, "  Remedy:  {}", self.remedy)?;
-        }
-        let affected = self.affects.clone().unwrap_or_else(|| summary(&self.affected));
-        if !affected.is_empty() {
-            writeln!(f, "  Affects: {affected}")?;
-        }
+        write_labelled(f, "Remedy:", &self.remedy)?;
+        write_labelled(f, "Affects:", &self.affects.clone().unwrap_or_else(|| summary(&self.affected)))?;
         if f.alternate() {
             for line in &self.evidence {
                 writeln!(f, "    | {line}")?;

@@ -1,6 +1,7 @@
 //! An error that a running program logs, compared with the normal work that it logs before, between and after the
 //! repetitions.
 
+use super::lines::FATAL_WORDS;
 use super::meaning::{Request, Weight};
 use crate::messages::mentions;
 use std::time::Duration;
@@ -197,6 +198,16 @@ impl Failure {
         mentions(&self.line, ABOUT_CLIENTS) && !mentions(&self.line, OWN_TROUBLE)
     }
 
+    /// Returns whether the program logged the error only once or twice, and nothing else since.
+    pub(crate) fn is_last_message(&self) -> bool {
+        self.count < REPEATED && self.weight < Weight::Request && self.after.ordinary == 0 && self.successes == 0
+    }
+
+    /// Returns whether the program says that it gives up.
+    pub(crate) fn is_fatal(&self) -> bool {
+        mentions(&self.line, FATAL_WORDS)
+    }
+
     /// Returns whether all repetitions came in one short burst that has since ended.
     pub(crate) fn is_burst(&self, now: Time) -> bool {
         self.first.zip(self.last).is_some_and(|(first, last)| last.since(first) < MOMENT && now.since(last) >= MOMENT)
@@ -236,8 +247,7 @@ impl Failure {
             return false;
         }
         if self.count < REPEATED {
-            let is_last = self.after.ordinary == 0 && self.successes == 0;
-            return is_last && silence.is_none_or(|silence| silence >= CALM);
+            return self.is_last_message() && silence.is_none_or(|silence| silence >= CALM);
         }
         !self.is_outweighed()
     }

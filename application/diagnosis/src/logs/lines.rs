@@ -231,6 +231,14 @@ pub(crate) fn telling_line<'l>(log: &[&'l str]) -> Option<&'l str> {
         .or_else(|| last_complaint(closing, ERROR_WORDS))
 }
 
+/// Returns the telling line of a running program, unless it occurred only once and the program has moved on.
+pub(crate) fn current_error<'l>(log: &[&'l str]) -> Option<&'l str> {
+    let line = telling_line(log)?;
+    let wanted = pattern(line);
+    let is_repeated = log.iter().filter(|other| pattern(other) == wanted).nth(1).is_some();
+    (is_repeated || log.last() == Some(&line)).then_some(line)
+}
+
 /// Returns a line with the lines after it, if it is only the heading of a report.
 pub(crate) fn with_report(line: &str, log: &[&str]) -> String {
     let following = log.iter().rev().take_while(|other| **other != line).count();
@@ -268,6 +276,10 @@ pub(crate) fn is_information(line: &str) -> bool {
 
 pub(crate) fn is_warning(line: &str) -> bool {
     Level::of(line) == Some(Level::Warning)
+}
+
+pub(crate) fn is_address_in_use(line: &str) -> bool {
+    mentions(line, &["address already in use", "address in use", "eaddrinuse"])
 }
 
 pub(crate) fn is_failed_lookup(line: &str) -> bool {

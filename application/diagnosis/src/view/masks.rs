@@ -10,9 +10,6 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use steersman_domain::{ConfigMap, Key, Kind, Pod, Resource as _};
 
-/// The number of containers whose names are compared with each confidential value.
-const MAX_CONTAINERS: usize = 10;
-
 /// A key of a ConfigMap.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct MapKey<'a> {
@@ -65,17 +62,38 @@ impl<'a> View<'a> {
                 values.extend(self.confidential_entries(pod, &key));
             }
         }
-        self.spend(&pod.metadata.namespace, values.iter().map(|value| value.len()).sum());
-        // The names of Services, containers and images are known to all. Hiding one would tell that it is a password.
-        let is_service = |value: &str| self.peek(&Key::new(Kind::Service, &pod.metadata.namespace, value)).is_some();
-        let mut containers = Vec::from_iter(pod.spec.init_containers.iter().chain(&pod.spec.containers));
-        containers.truncate(MAX_CONTAINERS);
-        let is_of_container = |value: &str| {
-            containers.iter().any(|it| it.name == value || it.image.split(['/', ':']).any(|part| part == value))
-        };
-        let mask = Rc::new(Mask::new(values).except(|value| is_service(value) || is_of_container(value)));
+        let mask = self.new_mask(&pod.metadata.namespace, values, &[pod]);
         self.masks.borrow_mut().insert(pod.key(), mask.clone());
         mask
+    }
+
+    /// Returns the mask for the passwords in the specs of a namespace's pods. A client often has its server's password
+    /// in a place that does not look confidential, such as `redis-cli -a VALUE`.
+    fn mask_of_namespace(&self, namespace: &str) -> Rc<Mask> {
+        let key = Key::cluster(Kind::Namespace, namespace);
+        if let Some(mask) = self.masks.borrow().get(&key) {
+            return mask.clone();
+        }
+        let objects =
+            if namespace.is_empty() { Vec::new() } else { self.peek_all(&Key::new(Kind::Pod, namespace, "")) };
+        let pods = Vec::from_iter(objects.into_iter().filter_map(Pod::from_object).map(|pod| &**pod));
+        let mask = self.new_mask(namespace, pods.iter().flat_map(|pod| confidential_variables(pod)).collect(), &pods);
+        self.masks.borrow_mut().insert(key, mask.clone());
+        mask
+    }
+
+    /// The names of Services, containers and images are known to all. Hiding one would tell that it is a password.
+    fn new_mask(&self, namespace: &str, values: Vec<&str>, pods: &[&Pod]) -> Rc<Mask> {
+        if values.is_empty() {
+            return Rc::default();
+        }
+        self.spend(namespace, values.iter().map(|value| value.len()).sum());
+        let mut names = BTreeSet::new();
+        for container in pods.iter().flat_map(|pod| pod.spec.init_containers.iter().chain(&pod.spec.containers)) {
+            names.extend(container.image.split(['/', ':']).chain([container.name.as_str()]));
+        }
+        let is_service = |value: &str| self.peek(&Key::new(Kind::Service, namespace, value)).is_some();
+        Rc::new(Mask::new(values).except(|value| names.contains(value) || is_service(value)))
     }
 
     /// Returns the confidential values that a pod gets from a ConfigMap, or may have got before a change.
@@ -103,19 +121,17 @@ impl<'a> View<'a> {
         values
     }
 
-    /// Hides the confidential values of the pods that a finding quotes.
-    pub(crate) fn hide_values(&self, finding: &mut Finding) {
+    /// Hides the confidential values of the pods that a finding quotes, and of the namespace that it is reported to.
+    pub(crate) fn hide_values(&self, namespace: &str, finding: &mut Finding) {
         let pods = finding.quoted.iter().filter_map(|pod| self.scene.snapshot.get::<Pod>(&pod.namespace, &pod.name));
-        let mut masks: Vec<Rc<Mask>> = pods.map(|pod| self.mask_of(pod)).collect();
-        if masks.is_empty() {
-            masks.push(Rc::default());
-        }
+        let mut masks: Vec<Rc<Mask>> = pods.map(|pod| self.mask_of(pod)).filter(|mask| !mask.is_empty()).collect();
+        masks.push(self.mask_of_namespace(namespace));
         // The name of a missing Service may come from a Secret. No mask has the name of one that exists.
         if finding.object.kind == "Service" && masks.iter().any(|mask| mask.has(&finding.object.name)) {
             finding.object.name = HIDDEN.into();
         }
-        let Finding { cause, change, remedy, evidence, .. } = finding;
-        for text in [cause, change, remedy].into_iter().chain(evidence) {
+        let Finding { cause, log, change, fields, remedy, evidence, .. } = finding;
+        for text in [cause, log, change, remedy].into_iter().chain(fields).chain(evidence) {
             for mask in &masks {
                 *text = mask.apply(text);
             }
@@ -124,13 +140,18 @@ impl<'a> View<'a> {
 
     /// Adds a line about something that is worth knowing, but no sign of a failure. It may quote a pod.
     pub(crate) fn note(&self, quoted: Option<&Pod>, text: &str) {
-        let mask = quoted.map(|pod| self.mask_of(pod)).unwrap_or_default();
-        self.notes.borrow_mut().insert(one_line(&mask.apply(text)));
+        self.notes.borrow_mut().insert(one_line(&self.masked(quoted, text)));
     }
 
     /// Works like [`View::note`] for a text that keeps its line breaks.
     pub(crate) fn note_lines(&self, quoted: Option<&Pod>, text: &str) {
-        let mask = quoted.map(|pod| self.mask_of(pod)).unwrap_or_default();
-        self.notes.borrow_mut().insert(mask.apply(text));
+        self.notes.borrow_mut().insert(self.masked(quoted, text));
+    }
+
+    fn masked(&self, quoted: Option<&Pod>, text: &str) -> String {
+        match quoted {
+            Some(pod) => self.mask_of_namespace(&pod.metadata.namespace).apply(&self.mask_of(pod).apply(text)),
+            None => Mask::default().apply(text),
+        }
     }
 }

@@ -59,7 +59,7 @@ pub(crate) struct View<'a> {
     pub(crate) unsettled: RefCell<BTreeSet<String>>,
     /// The work that was done for each namespace.
     steps: RefCell<budget::Steps>,
-    /// The confidential values of each pod.
+    /// The confidential values of each pod and each namespace.
     masks: RefCell<BTreeMap<Key, Rc<Mask>>>,
     /// The findings of each object that has been checked.
     pub(crate) checked: RefCell<BTreeMap<Key, Vec<Finding>>>,

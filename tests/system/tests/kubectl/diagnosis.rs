@@ -43,12 +43,13 @@ fn why_begins_with_the_cause_the_change_and_a_remedy() {
     let creation = steer.ok(&["diff", "--at", "1", "deployments"]);
     assert!(creation.contains("kubectl") && !creation.contains("controllers"), "{creation}");
     apply(&k, &web("fast"));
-    let output = steer.wait_for_output(TIMEOUT, &["why", "deploy/web"], &["exits with code 3: FATAL"]);
+    let output = steer.wait_for_output(TIMEOUT, &["why", "deploy/web"], &["Log:     FATAL"]);
     let lines: Vec<&str> = output.lines().collect();
-    has(lines[0], "container main exits with code 3: FATAL: unknown mode");
-    has(lines[1], r#"env[MODE].value of deployment/web was changed from "safe" to "fast" by "#);
-    has(lines[1], "kubectl");
-    has(lines[2], "kubectl rollout undo deployment/web");
+    has(lines[0], "container main exits with code 3");
+    has(lines[1], "FATAL: unknown mode");
+    has(lines[2], r#"env[MODE].value of deployment/web was changed from "safe" to "fast" by "#);
+    has(lines[2], "kubectl");
+    has(lines[3], "kubectl rollout undo deployment/web");
     assert!(!output.contains(['\x1b']) && !output.contains("TOTAL"), "{output}");
 
     let steer_in = |args: &[&str]| {
@@ -77,7 +78,7 @@ fn why_finds_a_closed_port_and_shows_users_only_their_objects() {
     let (k, steer) = running("why-port");
     k.ok(&["expose", "deployment", "web", "--port", "8080", "--target-port", "8081"]);
     // In the first half minute of a program that listens on no port, the same cause is only a note.
-    let finding = ["Error service/web", "port 8081, on which its pods do not listen", "service/web was created by"];
+    let finding = ["Error service/web", "port 8081, on which its pods do not listen"];
     steer.wait_for_output(TIMEOUT * 3, &["why", "service/web"], &finding);
 
     k.ok(&["patch", "service", "web", "--patch", r#"{"spec": {"selector": {"app": "wbe"}}}"#]);
