@@ -67,6 +67,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("steersman-compose", &["steersman-domain"]),
     // It runs in the client and in the server; ADR 0042.
     ("steersman-diagnosis", &["steersman-domain", "steersman-application", "steersman-kubernetes"]),
+    // The rules and formats of alerts, without I/O; ADR 0073.
+    ("steersman-alerts", &["steersman-domain", "steersman-diagnosis"]),
     // Expressions in definitions and admission policies; ADR 0033.
     ("steersman-cel", &["steersman-domain"]),
     ("steersman-kubernetes", &["steersman-domain", "steersman-cel"]),
@@ -75,6 +77,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "steersman-http",
         &[
             "steersman-domain",
+            "steersman-alerts",
             "steersman-apiserver",
             "steersman-application",
             "steersman-diagnosis",

@@ -1,12 +1,13 @@
 //! The requests to one webhook, and the pauses after those that fail.
 
-use super::settings::{Chat, FindingsWebhook};
+use super::settings::FindingsWebhook;
 use crate::webhook::tls;
 use bytes::Bytes;
 use http::request::Builder;
 use http::{HeaderMap, Method, StatusCode, header};
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_alerts::chat::Chat;
 use steersman_domain::Backoff;
 use steersman_domain::meter::Counter;
 use steersman_network::outbound::{self, Client, Proxies};

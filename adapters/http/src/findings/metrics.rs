@@ -1,7 +1,7 @@
 //! The open findings as metrics. Their sentences are left out: they change often, and may quote logs.
 
-use super::labels::{labels, severity_label};
 use super::monitor::Monitor;
+use steersman_alerts::{labels, severity_label};
 use steersman_diagnosis::Severity;
 use steersman_domain::ports::{Family, Meter, Page, Value};
 
@@ -23,12 +23,12 @@ impl Meter for Monitor {
         page.family(&AS_OF, &mut |series| series.put(&[], Value::Amount(as_of.secs() as f64)));
         page.family(&COUNT, &mut |series| {
             for severity in [Severity::Error, Severity::Warning] {
-                let count = known.tracker.open().filter(|finding| finding.severity == severity).count();
+                let count = known.open.all().filter(|finding| finding.severity == severity).count();
                 series.put(&[("severity", severity_label(severity))], Value::Count(count as u64));
             }
         });
         page.family(&EACH, &mut |series| {
-            for finding in &known.placed {
+            for finding in known.open.placed() {
                 series.put(&labels(finding), Value::Count(1));
             }
         });

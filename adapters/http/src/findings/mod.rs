@@ -7,14 +7,13 @@
 //!                                              └─► news ───► chat
 //! ```
 //!
-//! Only a scrape or the sender of a webhook starts a diagnosis, so a server with neither does no work here.
+//! Only a scrape or the sender of a webhook starts a diagnosis, so a server with neither does no work here. The
+//! rules for alerts and their formats are in `steersman_alerts`.
 
 mod chat;
 mod delivery;
-mod labels;
 mod metrics;
 mod monitor;
-mod outbox;
 mod refresh;
 mod sender;
 mod settings;

@@ -5,7 +5,7 @@ use crate::fair_queues::FairQueues;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use steersman_diagnosis::{Finding, Tracker};
+use steersman_alerts::OpenFindings;
 use steersman_domain::Time;
 use steersman_domain::meter::Counter;
 use tokio::sync::watch;
@@ -14,17 +14,10 @@ use tokio::sync::watch;
 /// user delays it.
 const WORKERS: usize = 4;
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
-/// The intervals for which a finding stays open after it was last seen.
-const HELD_INTERVALS: u32 = 2;
-/// The longest wait of a finding for the end of an intended event. A release may take five minutes to fail, and as long
-/// again to be undone.
-const PATIENCE: Duration = Duration::from_secs(600);
 
 /// The result of the diagnoses so far.
 pub(super) struct MonitorState {
-    pub(super) tracker: Tracker,
-    /// The open findings that have a series and an alert of their own.
-    pub(super) placed: Vec<Finding>,
+    pub(super) open: OpenFindings,
     /// The time of the last state of the cluster that could be read.
     pub(super) as_of: Option<Time>,
     /// The end of the diagnosis of that state, on the monotonic clock.
@@ -33,8 +26,7 @@ pub(super) struct MonitorState {
 
 impl MonitorState {
     pub(super) fn new(interval: Duration) -> Self {
-        let tracker = Tracker::new(interval.saturating_mul(HELD_INTERVALS)).patient(PATIENCE);
-        MonitorState { tracker, placed: Vec::new(), as_of: None, updated: None }
+        MonitorState { open: OpenFindings::new(interval), as_of: None, updated: None }
     }
 }
 
@@ -86,11 +78,6 @@ impl Monitor {
 
     pub(super) fn interval(&self) -> Duration {
         self.settings.borrow().interval
-    }
-
-    /// Returns the time for which a finding stays open after it was last seen.
-    pub(super) fn hold(&self) -> Duration {
-        self.interval().saturating_mul(HELD_INTERVALS)
     }
 
     pub(super) fn known(&self) -> MutexGuard<'_, MonitorState> {

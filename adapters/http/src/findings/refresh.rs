@@ -1,6 +1,5 @@
 //! Runs one diagnosis at a time for all scrapes and webhooks.
 
-use super::labels::MAX_FINDINGS;
 use super::workers::on_own_thread;
 use crate::handlers::diagnosis::reader_of;
 use crate::service::ApiService;
@@ -13,8 +12,6 @@ use tokio::sync::OwnedMutexGuard;
 const PAUSE_PER_WORK: u32 = 10;
 /// The limit of that longer pause, so that a slow diagnosis still gives an alert within about a minute.
 const MAX_PAUSE: Duration = Duration::from_secs(25);
-/// The longest interval while a finding waits for the end of an intended event, so that its alert follows soon.
-const WAITING_INTERVAL: Duration = Duration::from_secs(10);
 /// The wait for a diagnosis. After it, the caller goes on with the earlier findings, so that no scrape times out.
 const MAX_WAIT: Duration = Duration::from_secs(2);
 
@@ -55,13 +52,10 @@ impl ApiService {
         let mut interval = monitor.interval();
         if survey.has_read() {
             let mut known = monitor.known();
-            known.tracker.update(survey, began);
-            known.placed = known.tracker.placed(MAX_FINDINGS);
+            known.open.update(survey, began);
             known.as_of = Some(time);
             known.updated = Some(ended);
-            if known.tracker.is_waiting() {
-                interval = interval.min(WAITING_INTERVAL);
-            }
+            interval = known.open.next_interval();
         }
         let pause = (ended.saturating_sub(began) * PAUSE_PER_WORK).min(MAX_PAUSE);
         *due = began.saturating_add(interval).max(ended + pause);

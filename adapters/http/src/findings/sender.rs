@@ -2,13 +2,13 @@
 
 use super::chat::Conversation;
 use super::delivery::{Delivery, Pause};
-use super::outbox::Outbox;
 use super::settings::{AlertLabel, FindingsSettings, FindingsWebhook};
 use crate::service::ApiService;
 use futures_util::future::join_all;
 use http::{Request, header};
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_alerts::Outbox;
 use steersman_domain::ports::Consensus;
 use steersman_driver::spawner::Task;
 
@@ -27,6 +27,7 @@ impl ApiService {
             let mut changes = service.findings().settings.subscribe();
             loop {
                 let FindingsSettings { webhooks, labels, .. } = changes.borrow_and_update().clone();
+                let labels = Vec::from_iter(labels.iter().map(AlertLabel::name_and_value));
                 let senders =
                     webhooks.iter().enumerate().map(|(index, it)| send(&service, index, it, &labels, &*consensus));
                 let senders = join_all(senders);
@@ -77,7 +78,7 @@ async fn send(
     service: &ApiService,
     index: usize,
     webhook: &FindingsWebhook,
-    labels: &[AlertLabel],
+    labels: &[(&str, &str)],
     consensus: &dyn Consensus,
 ) {
     let clock = service.api().clock();
@@ -95,7 +96,7 @@ async fn send(
             if updated > taken {
                 taken = updated;
                 match &mut receiver {
-                    Receiver::Alertmanager(outbox) => outbox.take(&monitor.known(), service.api().now()),
+                    Receiver::Alertmanager(outbox) => outbox.take(&monitor.known().open, service.api().now()),
                     Receiver::Chat(conversation) => conversation.take().await,
                 }
             }
@@ -120,7 +121,7 @@ async fn send(
 async fn send_alerts(
     service: &ApiService,
     outbox: &mut Outbox,
-    labels: &[AlertLabel],
+    labels: &[(&str, &str)],
     delivery: &mut Delivery<'_>,
 ) -> Result<(), Pause> {
     let now = service.api().now();

@@ -1,6 +1,5 @@
 //! The interval of diagnoses, and the receivers of alerts.
 
-use super::labels::LABELS;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderValue, Uri};
@@ -10,6 +9,8 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 use std::time::Duration;
+use steersman_alerts::LABELS;
+use steersman_alerts::chat::Chat;
 
 /// The settings by which a server reports its findings. Their serialized form has the passwords of the webhooks.
 // Servers of other releases read that form, so the fields keep their names.
@@ -64,29 +65,6 @@ pub enum InvalidFindingsSetting {
     /// The label has the name of a built-in one.
     #[error("the label {0} is already set on every alert: choose another name")]
     ReservedLabel(String),
-}
-
-/// A service whose incoming webhook takes messages for people.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Chat {
-    Slack,
-    Mattermost,
-    Discord,
-    Ntfy,
-}
-
-impl Chat {
-    pub(super) const ALL: [Chat; 4] = [Chat::Slack, Chat::Mattermost, Chat::Discord, Chat::Ntfy];
-
-    /// Returns the text before the scheme of its URLs.
-    fn prefix(self) -> &'static str {
-        match self {
-            Chat::Slack => "slack+",
-            Chat::Mattermost => "mattermost+",
-            Chat::Discord => "discord+",
-            Chat::Ntfy => "ntfy+",
-        }
-    }
 }
 
 /// A receiver of findings.
@@ -193,8 +171,14 @@ impl<'de> Deserialize<'de> for FindingsWebhook {
 /// A label of alerts, written as `NAME=VALUE`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlertLabel {
-    pub(super) name: String,
-    pub(super) value: String,
+    name: String,
+    value: String,
+}
+
+impl AlertLabel {
+    pub(super) fn name_and_value(&self) -> (&str, &str) {
+        (&self.name, &self.value)
+    }
 }
 
 impl FromStr for AlertLabel {

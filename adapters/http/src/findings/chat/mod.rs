@@ -1,16 +1,13 @@
-//! Messages for Slack, Mattermost, Discord and ntfy. People read them, so a finding is announced once when it is new and
-//! once when it is resolved, and the news of one diagnosis share a message.
+//! Sends the news of each diagnosis to a chat, and remembers what the chat knows.
 
-mod format;
-mod news;
 mod record;
 
 use super::delivery::{Delivery, Pause};
-use super::settings::{AlertLabel, Chat, FindingsWebhook};
+use super::settings::FindingsWebhook;
 use crate::service::ApiService;
-use format::Message;
-use news::{Announced, News};
+use http::Request;
 use std::time::Duration;
+use steersman_alerts::chat::{Announced, Chat, Message, News, Post};
 
 /// The least time between two messages, unless the interval is shorter. ntfy allows a request every five seconds.
 const SPACING: Duration = Duration::from_secs(5);
@@ -50,21 +47,23 @@ impl<'a> Conversation<'a> {
             self.announced = record::load(self.service, self.webhook).await.unwrap_or_default();
         }
         self.save().await;
-        let monitor = self.service.findings();
+        let open = &self.service.findings().known().open;
         let now = self.service.api().clock().monotonic();
         // A finding of an earlier term gets as much time to show again as an open one does.
-        let may_resolve = now.saturating_sub(*self.began.get_or_insert(now)) >= monitor.hold();
-        self.news = self.announced.news(&monitor.known(), may_resolve);
+        let may_resolve = now.saturating_sub(*self.began.get_or_insert(now)) >= open.hold();
+        self.news = self.announced.news(open, may_resolve);
     }
 
     /// Sends the next message, if one is due.
-    pub(super) async fn send(&mut self, labels: &[AlertLabel], delivery: &mut Delivery<'_>) -> Result<(), Pause> {
+    pub(super) async fn send(&mut self, labels: &[(&str, &str)], delivery: &mut Delivery<'_>) -> Result<(), Pause> {
         let clock = self.service.api().clock();
         if self.news.is_empty() || clock.monotonic() < self.due {
             return Ok(());
         }
         let message = Message::of(self.chat, &self.news, labels);
-        let (request, body) = message.request();
+        let Post { headers, body } = message.post();
+        let request =
+            headers.into_iter().fold(Request::builder(), |request, (name, value)| request.header(name, value));
         delivery.post(request, body).await?;
         self.due = clock.monotonic() + SPACING.min(self.service.findings().interval());
         let later: Vec<News> = self.news.drain(message.postponed).collect();

@@ -3,7 +3,6 @@
 //! The record only saves messages, so a chat does not wait for a store that fails. A mirror keeps no record, since its
 //! objects are those of another cluster.
 
-use super::news::Announced;
 use crate::findings::settings::FindingsWebhook;
 use crate::service::ApiService;
 use base64::Engine as _;
@@ -11,6 +10,7 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_alerts::chat::Announced;
 use steersman_application::client::{ApiError, Client as _, Part, WriteOptions};
 use steersman_domain::{Key, Kind, Object, Secret, Str};
 

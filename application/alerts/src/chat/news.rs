@@ -1,7 +1,7 @@
 //! The difference between the open findings and those that a chat knows.
 
-use crate::findings::labels::MAX_FINDINGS;
-use crate::findings::monitor::MonitorState;
+use crate::labels::MAX_FINDINGS;
+use crate::open::OpenFindings;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use steersman_diagnosis::{Finding, ObjectRef, Severity, in_turns};
@@ -10,7 +10,7 @@ use steersman_diagnosis::{Finding, ObjectRef, Severity, in_turns};
 const MAX_ANNOUNCED: usize = 2 * MAX_FINDINGS;
 
 /// The identity of a finding in a chat. It lacks the severity, since a warning that becomes an error is not resolved.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Topic {
     object: ObjectRef,
     reason: String,
@@ -23,8 +23,8 @@ impl From<&Finding> for Topic {
 }
 
 /// A finding that a chat knows. Servers of other releases read this form.
-#[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Announcement {
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Announcement {
     #[serde(flatten)]
     topic: Topic,
     severity: Severity,
@@ -32,7 +32,7 @@ pub(super) struct Announcement {
 }
 
 /// The weight of some news, the greatest first.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Tone {
     Error,
     Warning,
@@ -40,7 +40,8 @@ pub(super) enum Tone {
 }
 
 /// A finding that is new, has got worse, or is resolved.
-pub(super) struct News {
+#[derive(Debug)]
+pub struct News {
     announcement: Announcement,
     pub(super) tone: Tone,
     /// The words of `steer why`, without any escapes.
@@ -61,20 +62,22 @@ impl News {
 }
 
 /// The open findings that a chat knows.
-#[derive(Default)]
-pub(super) struct Announced(BTreeMap<Topic, Announcement>);
+#[derive(Debug, Default)]
+pub struct Announced(BTreeMap<Topic, Announcement>);
 
 impl Announced {
-    pub(super) fn from_list(list: Vec<Announcement>) -> Self {
+    /// Reverses [`Announced::list`].
+    pub fn from_list(list: Vec<Announcement>) -> Self {
         Announced(list.into_iter().map(|announcement| (announcement.topic.clone(), announcement)).collect())
     }
 
-    pub(super) fn list(&self) -> Vec<&Announcement> {
+    /// Returns the form in which a server stores them.
+    pub fn list(&self) -> Vec<&Announcement> {
         self.0.values().collect()
     }
 
     /// Returns all that the chat does not know yet. The namespaces take turns, and each begins with its errors.
-    pub(super) fn news(&mut self, known: &MonitorState, may_resolve: bool) -> Vec<News> {
+    pub fn news(&mut self, known: &OpenFindings, may_resolve: bool) -> Vec<News> {
         let mut placed = BTreeSet::new();
         let mut news = Vec::new();
         for finding in &known.placed {
@@ -97,7 +100,7 @@ impl Announced {
     }
 
     /// Notes that the chat has got some news.
-    pub(super) fn note(&mut self, news: News) {
+    pub fn note(&mut self, news: News) {
         if news.tone == Tone::Resolved {
             self.0.remove(&news.announcement.topic);
         } else {
@@ -114,7 +117,7 @@ mod tests {
 
     /// Announces all news, and returns the first word of each.
     fn announce(announced: &mut Announced, open: &[Severity], may_resolve: bool) -> Vec<String> {
-        let mut known = MonitorState::new(Duration::from_secs(30));
+        let mut known = OpenFindings::new(Duration::from_secs(30));
         for severity in open {
             let mut finding = server_not_live("a", "it hangs");
             finding.severity = *severity;

@@ -3,16 +3,18 @@
 use steersman_diagnosis::{Finding, Severity};
 
 /// The findings that get a series and an alert of their own. The namespaces share these places.
-pub(super) const MAX_FINDINGS: usize = 1000;
+pub(crate) const MAX_FINDINGS: usize = 1000;
 
 /// The labels that tell findings apart, in metrics and in alerts.
-pub(super) const LABELS: [&str; 6] = ["severity", "reason", "group", "kind", "namespace", "name"];
+pub const LABELS: [&str; 6] = ["severity", "reason", "group", "kind", "namespace", "name"];
 
-pub(super) fn severity_label(severity: Severity) -> &'static str {
+/// Returns the value of the label `severity`.
+pub fn severity_label(severity: Severity) -> &'static str {
     if severity == Severity::Error { "error" } else { "warning" }
 }
 
-pub(super) fn labels(finding: &Finding) -> Vec<(&str, &str)> {
+/// Returns the name and the value of each of the [`LABELS`].
+pub fn labels(finding: &Finding) -> Vec<(&str, &str)> {
     let object = &finding.object;
     let values: [&str; 6] = [
         severity_label(finding.severity),

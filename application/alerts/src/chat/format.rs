@@ -3,10 +3,8 @@
 //! Findings quote names and logs that any tenant can write. That text must not format, link or mention anything, so only
 //! the heading, which has nothing but counts, stands outside of the protected part.
 
+use super::Chat;
 use super::news::{News, Tone};
-use crate::findings::settings::{AlertLabel, Chat};
-use http::request::Builder;
-use http::{Request, header};
 use serde::Serialize;
 use std::ops::Range;
 
@@ -106,20 +104,29 @@ fn counts<'a>(news: impl Iterator<Item = &'a News> + Clone) -> String {
     parts.join(", ")
 }
 
-pub(super) struct Message {
+/// The headers and the body of the request that sends a message.
+#[derive(Debug)]
+pub struct Post {
+    pub headers: Vec<(&'static str, String)>,
+    pub body: Vec<u8>,
+}
+
+/// The news that fit into one request.
+#[derive(Debug)]
+pub struct Message {
     chat: Chat,
     tone: Tone,
     heading: String,
     /// The escaped text.
     body: String,
     /// The news that are left for the next message.
-    pub(super) postponed: Range<usize>,
+    pub postponed: Range<usize>,
 }
 
 impl Message {
     /// Returns a message with as many of the first news as fit.
-    pub(super) fn of(chat: Chat, news: &[News], labels: &[AlertLabel]) -> Self {
-        let labels: Vec<String> = labels.iter().map(|label| format!("{}={}", label.name, label.value)).collect();
+    pub fn of(chat: Chat, news: &[News], labels: &[(&str, &str)]) -> Self {
+        let labels: Vec<String> = labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
         let labels = escaped(chat, &labels.join(" "), MAX_LABELS);
         let (spelt_out, counted) = news.split_at(news.len().min(MAX_SPELT_OUT));
         let room = max_bytes(chat) - FRAME - labels.len();
@@ -152,8 +159,8 @@ impl Message {
         }
     }
 
-    /// Returns the headers and the body of the request.
-    pub(super) fn request(&self) -> (Builder, Vec<u8>) {
+    /// Returns the message in the format of its chat.
+    pub fn post(&self) -> Post {
         let Message { heading, body, .. } = self;
         // A block of code has no Markdown, links, emojis or mentions.
         let fenced = || format!("**{heading}**\n```\n{body}\n```");
@@ -177,17 +184,24 @@ impl Message {
                     Tone::Warning => ("default", "warning"),
                     Tone::Resolved => ("low", "white_check_mark"),
                 };
-                let request = Request::builder().header(header::CONTENT_TYPE, "text/plain; charset=utf-8");
-                let request = request.header("title", heading).header("priority", priority).header("tags", emoji);
-                (request, body.clone().into_bytes())
+                let headers = [
+                    ("content-type", "text/plain; charset=utf-8"),
+                    ("title", heading),
+                    ("priority", priority),
+                    ("tags", emoji),
+                ];
+                Post {
+                    headers: headers.map(|(name, value)| (name, value.to_owned())).into(),
+                    body: body.clone().into(),
+                }
             }
         }
     }
 }
 
-fn json(post: &impl Serialize) -> (Builder, Vec<u8>) {
-    let request = Request::builder().header(header::CONTENT_TYPE, "application/json");
-    (request, serde_json::to_vec(post).expect("a post has only text keys"))
+fn json(post: &impl Serialize) -> Post {
+    let body = serde_json::to_vec(post).expect("a post has only text keys");
+    Post { headers: vec![("content-type", "application/json".to_owned())], body }
 }
 
 #[cfg(test)]
@@ -208,13 +222,13 @@ mod tests {
 
     #[test]
     fn any_number_of_news_of_any_length_fits_the_limit() {
-        let label: AlertLabel = format!("cluster={}", "&".repeat(900)).parse().expect("a label");
+        let cluster = "&".repeat(900);
         for chat in Chat::ALL {
             for text in ["short".to_owned(), "<`&@".repeat(2000)] {
                 let mut finding = server_not_live("a", "");
                 finding.cause = text;
                 let news: Vec<News> = (0..1000).map(|_| News::new(&finding)).collect();
-                let message = Message::of(chat, &news, std::slice::from_ref(&label));
+                let message = Message::of(chat, &news, &[("cluster", &cluster)]);
                 let length = format!("**{}**\n```\n{}\n```", message.heading, message.body).len();
                 assert!(length <= max_bytes(chat), "{chat:?}: {length}");
                 assert!(message.postponed.start > 0 && message.postponed.end == MAX_SPELT_OUT);

@@ -1,9 +1,8 @@
 //! The alerts that one webhook has yet to get. It holds the latest state of each finding and no queue of events, so it
 //! does not grow while the receiver is away.
 
-use super::labels::{MAX_FINDINGS, labels};
-use super::monitor::MonitorState;
-use super::settings::AlertLabel;
+use crate::labels::{MAX_FINDINGS, labels};
+use crate::open::OpenFindings;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,22 +19,23 @@ const RESOLVED_RETENTION: Duration = Duration::from_secs(900);
 const MAX_BATCH: usize = 100;
 
 /// An item of a request to Alertmanager's `/api/v2/alerts`.
-#[derive(Serialize)]
+#[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Alert<'a> {
+pub struct Alert<'a> {
     labels: BTreeMap<&'a str, &'a str>,
     annotations: Annotations<'a>,
     starts_at: Time,
     ends_at: Time,
 }
 
-#[derive(Serialize)]
+#[derive(Debug, Serialize)]
 struct Annotations<'a> {
     summary: String,
     description: String,
     remedy: &'a str,
 }
 
+#[derive(Debug)]
 struct Entry {
     finding: Finding,
     began: Time,
@@ -50,13 +50,13 @@ impl Entry {
         self.delivered.is_none_or(|at| now < at || now.since(at) >= REPEAT_INTERVAL)
     }
 
-    fn alert<'a>(&'a self, further_labels: &'a [AlertLabel], now: Time) -> Alert<'a> {
+    fn alert<'a>(&'a self, further_labels: &[(&'a str, &'a str)], now: Time) -> Alert<'a> {
         let finding = &self.finding;
         let mut labels = BTreeMap::from_iter(labels(finding));
         labels.retain(|_, value| !value.is_empty());
         labels.insert("alertname", "SteersmanFinding");
-        labels.extend(further_labels.iter().map(|label| (label.name.as_str(), label.value.as_str())));
-        let summary = format!("{}: {}", finding.title(), finding.cause);
+        labels.extend(further_labels.iter().copied());
+        let summary = format!("{}: {}", finding.title(), finding.headline());
         let annotations = Annotations { summary, description: finding.to_string(), remedy: &finding.remedy };
         let ends_at = self.resolved.unwrap_or(now.after(LIFETIME));
         // Alertmanager refuses an alert that ends before it starts.
@@ -64,12 +64,13 @@ impl Entry {
     }
 }
 
-#[derive(Default)]
-pub(super) struct Outbox(BTreeMap<FindingId, Entry>);
+/// The alerts for one Alertmanager.
+#[derive(Debug, Default)]
+pub struct Outbox(BTreeMap<FindingId, Entry>);
 
 impl Outbox {
     /// Takes the findings of the last diagnosis.
-    pub(super) fn take(&mut self, known: &MonitorState, now: Time) {
+    pub fn take(&mut self, known: &OpenFindings, now: Time) {
         self.set_placed(&known.placed, |id| known.tracker.is_open(id), now);
     }
 
@@ -99,14 +100,14 @@ impl Outbox {
         }
     }
 
-    /// Returns the alerts for the next request.
-    pub(super) fn batch<'a>(&'a self, labels: &'a [AlertLabel], now: Time) -> Vec<Alert<'a>> {
+    /// Returns the alerts for the next request, each with some further labels.
+    pub fn batch<'a>(&'a self, labels: &[(&'a str, &'a str)], now: Time) -> Vec<Alert<'a>> {
         let due = self.0.values().filter(|entry| entry.is_due(now));
         due.take(MAX_BATCH).map(|entry| entry.alert(labels, now)).collect()
     }
 
     /// Notes that the receiver has accepted the [batch](Self::batch) of this time.
-    pub(super) fn confirm(&mut self, now: Time) {
+    pub fn confirm(&mut self, now: Time) {
         for entry in self.0.values_mut().filter(|entry| entry.is_due(now)).take(MAX_BATCH) {
             entry.delivered = Some(now);
         }
