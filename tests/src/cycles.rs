@@ -4,7 +4,7 @@
 //! in. A module and the modules that it contains are one subject, so imports between them do not
 //! count. Neither do tests.
 //!
-//! Folders can form a cycle although none of their files do. [`top_level_cycles`] finds those.
+//! Folders can form a cycle although none of their files do. [`folder_cycles`] finds those at every depth.
 
 use crate::tree::File;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,19 +31,19 @@ pub fn import_cycles(files: &[File], root: &str) -> Vec<String> {
     errors
 }
 
+/// Returns the members of each cycle of more than two modules with the same parent, in the crate with this root file.
+/// The imports of a module include those of all modules within it.
+#[must_use]
+pub fn folder_cycles(files: &[File], root: &str) -> Vec<Vec<String>> {
+    cycles_in(&imports_of_siblings(files, root)).into_iter().filter(|cycle| cycle.len() > MAX_FILES).collect()
+}
+
 /// Returns a sentence for each cycle between the top-level modules of the crate with this root file. The imports of
 /// a module include those of all modules within it. Here even two modules must not import each other.
 #[must_use]
 pub fn top_level_cycles(files: &[File], root: &str) -> Vec<String> {
-    let mut imports: BTreeMap<Path, BTreeSet<Path>> = BTreeMap::new();
-    for (module, targets) in imports_of_files(files, root) {
-        // The root contains every module, so it is neither the source nor the target of an import.
-        for target in targets {
-            if module[0] != target[0] {
-                imports.entry(module[..1].to_vec()).or_default().insert(target[..1].to_vec());
-            }
-        }
-    }
+    let mut imports = imports_of_siblings(files, root);
+    imports.retain(|module, _| module.len() == 1);
     let mut errors = Vec::new();
     for cycle in cycles_in(&imports) {
         let names = cycle.join(", ");
@@ -81,6 +81,20 @@ fn imports_of_files(files: &[File], root: &str) -> BTreeMap<Path, BTreeSet<Path>
     let mut modules = Modules { texts, found: BTreeMap::new() };
     modules.add(Path::new(), root, dir);
     modules.imports()
+}
+
+/// Returns for each module the modules beside it that it imports. For example, an import of `a::c::y` by `a::b::x`
+/// counts as one of `a::c` by `a::b`.
+fn imports_of_siblings(files: &[File], root: &str) -> BTreeMap<Path, BTreeSet<Path>> {
+    let mut imports: BTreeMap<Path, BTreeSet<Path>> = BTreeMap::new();
+    for (module, targets) in imports_of_files(files, root) {
+        for target in targets {
+            // Neither contains the other, so both paths continue after their common parent.
+            let depth = module.iter().zip(&target).take_while(|(own, other)| own == other).count();
+            imports.entry(module[..=depth].to_vec()).or_default().insert(target[..=depth].to_vec());
+        }
+    }
+    imports
 }
 
 /// Returns the names in each largest group of modules that all reach each other.
@@ -320,6 +334,25 @@ mod tests {
             ["src/lib.rs: the modules a, b import each other: move what they share below them"]
         );
         assert!(top_level_cycles(&with_last_file("use super::B;"), "src/lib.rs").is_empty());
+    }
+
+    #[test]
+    fn a_cycle_through_a_nested_folder_is_found() {
+        let with_ports = |text| {
+            tree(&[
+                ("lib.rs", "mod checks;"),
+                ("checks.rs", "mod calls; mod inside; mod ports;"),
+                ("checks/calls.rs", "use super::ports::Port;"),
+                ("checks/inside.rs", "mod connections; mod files;"),
+                ("checks/inside/connections.rs", "use crate::checks::calls::Call;"),
+                ("checks/inside/files.rs", ""),
+                ("checks/ports.rs", text),
+            ])
+        };
+        let circular = with_ports("use super::inside::files::File;");
+        assert!(import_cycles(&circular, "src/lib.rs").is_empty());
+        assert_eq!(folder_cycles(&circular, "src/lib.rs"), [["checks::calls", "checks::inside", "checks::ports"]]);
+        assert!(folder_cycles(&with_ports(""), "src/lib.rs").is_empty());
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //! detects violations.
 
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::process::Command;
 use std::sync::OnceLock;
 use steersman_tests::tree::{self, File};
@@ -44,18 +45,42 @@ fn the_small_library_has_few_crates_and_no_c_code() {
     assert_none(&dependencies::excess_of_the_core(&tree));
 }
 
-#[test]
-fn there_are_no_large_import_cycles() {
-    let roots = files().iter().map(|file| file.path.as_str()).filter(|path| {
+/// Returns the root file of each crate that is not a test.
+fn crate_roots() -> impl Iterator<Item = &'static str> {
+    files().iter().map(|file| file.path.as_str()).filter(|path| {
         !path.starts_with("tests/") && (path.ends_with("/src/lib.rs") || path.ends_with("/steer/main.rs"))
-    });
-    let errors: Vec<String> = roots.flat_map(|root| cycles::import_cycles(files(), root)).collect();
-    assert_none(&errors);
+    })
 }
 
 #[test]
-fn top_level_modules_of_the_facade_and_the_client_have_one_direction() {
-    for root in ["facade/core/src/lib.rs", "facade/src/bin/steer/main.rs", "adapters/cli/src/lib.rs"] {
+fn there_are_no_large_import_cycles() {
+    let errors: Vec<String> = crate_roots().flat_map(|root| cycles::import_cycles(files(), root)).collect();
+    assert_none(&errors);
+}
+
+/// Each line of `folder_cycles.txt` has a crate and the members of a cycle that is older than this test. Remove a module
+/// from its line when you free it from the cycle, and never add one.
+#[test]
+fn no_import_cycle_between_folders_is_new_or_has_grown() {
+    let known = BTreeSet::from_iter(include_str!("../src/folder_cycles.txt").lines().map(str::to_owned));
+    let mut found = BTreeSet::new();
+    for root in crate_roots() {
+        let folder = root.split_once("/src/").map_or(root, |(folder, _)| folder);
+        found.extend(cycles::folder_cycles(files(), root).iter().map(|cycle| format!("{folder} {}", cycle.join(" "))));
+    }
+    let new = found.difference(&known).map(|cycle| format!("these modules import each other: {cycle}"));
+    let gone = known.difference(&found).map(|cycle| format!("tests/src/folder_cycles.txt is out of date: {cycle}"));
+    assert_none(&Vec::from_iter(new.chain(gone)));
+}
+
+#[test]
+fn top_level_modules_of_the_facade_the_client_and_the_diagnosis_have_one_direction() {
+    for root in [
+        "facade/core/src/lib.rs",
+        "facade/src/bin/steer/main.rs",
+        "adapters/cli/src/lib.rs",
+        "application/diagnosis/src/lib.rs",
+    ] {
         assert_none(&cycles::top_level_cycles(files(), root));
     }
 }

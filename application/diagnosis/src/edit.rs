@@ -1,8 +1,8 @@
 //! A recorded change of an object, and its text.
 
+use crate::cost::BYTES_PER_STEP;
 use crate::finding::{named, one_line, shortened};
 use crate::hiding::{Mask, confidential_part, is_confidential, outline};
-use crate::view::BYTES_PER_STEP;
 use serde::Deserialize;
 use serde_json::Value;
 use steersman_domain::compose::{IMAGE_ID, IMAGE_SOURCE};

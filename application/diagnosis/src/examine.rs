@@ -1,10 +1,12 @@
 //! The loop that runs the checks, and reads what they want.
 
 use crate::acceptance::remove_accepted;
+use crate::cost::LOG_BYTES_PER_STEP;
+use crate::facts::intended::mark_expected;
 use crate::finding::{Diagnosis, Finding, merge};
 use crate::reader::{Log, Predecessor, Reader};
 use crate::scene::{Answer, Scene, Subject, Want};
-use crate::view::{LOG_BYTES_PER_STEP, View};
+use crate::view::View;
 use crate::{changes, checks, compose};
 use futures_util::future::join_all;
 use std::cmp::Reverse;
@@ -185,7 +187,7 @@ fn run_checks(scene: &Scene, subject: &Subject) -> Round {
         });
         finding.choose_headline();
     }
-    checks::mark_expected(&view, &mut findings);
+    mark_expected(&view, &mut findings);
     let [pending, notes] = [checks::pending_rollouts(&view), view.notes()]
         .map(|lines| Vec::from_iter(lines.iter().map(|line| compose::reword_line(&view, line))));
     let diagnosis = Diagnosis { findings, unseen: view.unseen(), pending, accepted, notes, steps: view.steps() };

@@ -10,7 +10,7 @@
 //! something that the scene lacks, such as the Secrets of a namespace, it notes a want. [`examine`] reads what is
 //! wanted and runs the checks again. So a diagnosis reads only what it needs (ADR 0042).
 //!
-//! To add a failure, add a case to `tests/failures` of the workspace, and a check to the file of its subject in
+//! To add a failure, add a case to `tests/failures` of the workspace, and a check to the folder of its subject in
 //! `checks`.
 
 #![warn(missing_docs)]
@@ -19,14 +19,17 @@ mod acceptance;
 mod changes;
 mod checks;
 mod compose;
+mod cost;
 mod coverage;
 mod edit;
 mod examine;
+mod facts;
 mod finding;
 #[doc(hidden)]
 pub mod hiding;
 mod history;
 mod kinds;
+mod labels;
 mod logs;
 mod messages;
 mod near;

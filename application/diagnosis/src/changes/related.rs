@@ -1,6 +1,6 @@
 //! The objects whose change can make a workload fail.
 
-use crate::checks::called_by;
+use crate::facts::calls::called_by;
 use crate::finding::Finding;
 use crate::history;
 use crate::reader::Collection;

@@ -4,100 +4,38 @@
 //! references to find them. The check of a Service, for example, checks its pods, and the check of a pod may find that
 //! a Secret is missing. Where several explanations are possible, a check tries the most specific one first and returns
 //! as soon as one applies.
+//!
+//! The folders do not import each other in a cycle. A check reaches an object of another kind through [`check`], and
+//! what several checks need to know is in [`crate::facts`].
 
-mod access;
-mod acme;
-mod addresses;
-mod admitters;
-mod alterations;
-mod backups;
-mod batch;
-mod blame;
-mod budgets;
-mod callees;
-mod calls;
-mod capacity;
-mod certificates;
-mod claim_usage;
-mod clones;
-mod compose_projects;
-mod conditions;
+mod cluster;
 mod configuration;
-mod configured;
-mod connections;
-mod consequences;
-mod containers;
-mod creation;
-mod deletion;
-mod dependencies;
-mod ends;
-mod environment;
-mod exits;
-mod explanations;
-mod extensions;
-mod files;
-mod first_start;
-mod images;
-mod ingresses;
-mod inside;
-mod intended;
-mod limits;
-mod lingering;
-mod logs;
-mod lost_data;
-mod neighbours;
-mod network_policies;
-mod node_selection;
-mod nodes;
-mod observed;
-mod origins;
-mod passwords;
-mod pending;
-mod placement;
-mod pod_claims;
-mod pod_network;
+mod gateway;
+mod network;
 mod pods;
-mod preemption;
-mod probe_kills;
-mod probes;
-mod ready;
-mod releases;
-mod requests;
-mod requirements;
-mod restarts;
-mod rollout_conflicts;
-mod routes;
-mod scaling;
-mod selectors;
-mod served;
-mod servers;
-mod services;
-mod settings;
-mod standbys;
+mod scheduling;
 mod storage;
-mod target_ports;
-mod unkept_volumes;
-mod unmatched;
-mod usage;
-mod variables;
-mod vocabulary;
 mod workloads;
 
 use crate::finding::{Finding, merge, named};
 use crate::view::View;
-pub(crate) use alterations::add_alterations;
-pub(crate) use calls::called_by;
-pub(crate) use claim_usage::usage_of_mounted_claims;
-pub(crate) use consequences::fold_consequences;
-pub(crate) use intended::mark_expected;
-pub(crate) use pending::pending_rollouts;
-pub(crate) use ready::{check_in_depth, check_ready_pods};
-pub(crate) use releases::{note_failed_releases, recently_failed_releases};
-pub(crate) use requests::add_failing_requests;
-pub use servers::{repository_failure, server_not_live, server_trouble};
+pub use cluster::servers::{repository_failure, server_not_live, server_trouble};
+use cluster::{access, conditions, deletion, extensions, limits, nodes, settings};
+pub(crate) use gateway::requests::add_failing_requests;
+use gateway::{acme, ingresses, routes};
+use network::{network_policies, services};
+pub(crate) use pods::alterations::add_alterations;
+pub(crate) use pods::consequences::fold_consequences;
+use pods::lifecycle;
+pub(crate) use pods::ready::{check_in_depth, check_ready_pods};
 use steersman_domain::dynamic::{DynamicKind, builtin, definition};
 use steersman_domain::{Key, Kind, Object, Resource};
-pub(crate) use unkept_volumes::check_unkept_volumes;
+pub(crate) use storage::claim_usage::usage_of_mounted_claims;
+pub(crate) use storage::unkept_volumes::check_unkept_volumes;
+use storage::{backups, claims};
+pub(crate) use workloads::pending::pending_rollouts;
+pub(crate) use workloads::releases::{note_failed_releases, recently_failed_releases};
+use workloads::{batch, budgets, creation, rollouts, scaling};
 
 /// The number of findings of one object. A tenant could otherwise make thousands with one pod.
 const MAX_FINDINGS_OF_OBJECT: usize = 20;
@@ -213,18 +151,18 @@ fn check_by_kind(view: &View<'_>, object: &Object) -> Vec<Finding> {
         return vec![finding];
     }
     match object {
-        Object::Pod(pod) => pods::check_pod(view, pod),
+        Object::Pod(pod) => lifecycle::check_pod(view, pod),
         Object::Node(node) => nodes::check_node(view, node),
         Object::Namespace(_) if view.is_subject(&object.key()) => check_all(view, &object.meta().name),
-        Object::Deployment(deployment) => workloads::check_deployment(view, deployment),
-        Object::ReplicaSet(set) => workloads::check_replica_set(view, set),
-        Object::StatefulSet(set) => workloads::check_stateful_set(view, set),
-        Object::DaemonSet(set) => workloads::check_daemon_set(view, set),
+        Object::Deployment(deployment) => rollouts::check_deployment(view, deployment),
+        Object::ReplicaSet(set) => rollouts::check_replica_set(view, set),
+        Object::StatefulSet(set) => rollouts::check_stateful_set(view, set),
+        Object::DaemonSet(set) => rollouts::check_daemon_set(view, set),
         Object::Job(job) => batch::check_job(view, job),
         Object::CronJob(cron_job) => batch::check_cron_job(view, cron_job),
         Object::Service(service) => services::check_service(view, service),
-        Object::PersistentVolumeClaim(claim) => Vec::from_iter(storage::check_claim(view, claim)),
-        Object::PersistentVolume(volume) => Vec::from_iter(storage::check_volume(view, volume)),
+        Object::PersistentVolumeClaim(claim) => Vec::from_iter(claims::check_claim(view, claim)),
+        Object::PersistentVolume(volume) => Vec::from_iter(claims::check_volume(view, volume)),
         Object::HorizontalPodAutoscaler(scaler) => scaling::check_autoscaler(view, scaler),
         Object::PodDisruptionBudget(budget) => budgets::check_budget(view, budget),
         Object::ConfigMap(map) => {

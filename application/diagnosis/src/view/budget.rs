@@ -2,6 +2,7 @@
 //! all others.
 
 use super::View;
+use crate::cost::COMPARISON;
 use crate::near;
 use std::collections::BTreeMap;
 use steersman_domain::Str;
@@ -9,12 +10,6 @@ use steersman_domain::Str;
 /// The steps of one run of the checks for a namespace. A step is a look at one object. The checks run
 /// again, with a fresh budget, after each batch of reads.
 const MAX_STEPS: usize = 5_000_000;
-/// The steps that it takes to count the typing mistakes between two names.
-pub(crate) const COMPARISON: usize = 100;
-/// The part of a setting whose search costs as much as a look at an object.
-pub(crate) const BYTES_PER_STEP: usize = 4;
-/// The part of a log whose search costs as much as a look at an object.
-pub(crate) const LOG_BYTES_PER_STEP: usize = 64;
 
 /// The steps that were taken in one run of the checks.
 #[derive(Default)]

@@ -29,10 +29,9 @@ use steersman_domain::ledger::Resources;
 use steersman_domain::{Event, Key, Object, Pod, Service, Time};
 use steersman_kubernetes::human_duration;
 
-pub(crate) use budget::{BYTES_PER_STEP, COMPARISON, LOG_BYTES_PER_STEP};
 pub(crate) use events::last_seen;
 pub(crate) use owners::controller_key;
-pub(crate) use pods::{Run, has_labels};
+pub(crate) use pods::Run;
 
 /// The time that a step of a healthy cluster may take without any sign of progress.
 pub(crate) const GRACE: Duration = Duration::from_secs(30);

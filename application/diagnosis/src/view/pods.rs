@@ -1,8 +1,10 @@
 //! Pods by their labels, and what only their nodes can tell: their logs, their usage and their open ports.
 
+use super::View;
 use super::index::Index;
-use super::{LOG_BYTES_PER_STEP, View};
+use crate::cost::LOG_BYTES_PER_STEP;
 use crate::finding::{Finding, Severity};
+use crate::labels::has_labels;
 use crate::logs::Digest;
 use crate::reader::{Log, Predecessor, Usage};
 use crate::scene::{PodPort, Want};
@@ -26,11 +28,6 @@ pub(super) struct Symptom {
 pub(crate) enum Run {
     Current,
     Previous,
-}
-
-/// Returns whether labels include all entries of a selector.
-pub(crate) fn has_labels(labels: &Map<Str>, selector: &Map<Str>) -> bool {
-    selector.iter().all(|(key, value)| labels.get(key) == Some(value))
 }
 
 impl<'a> View<'a> {

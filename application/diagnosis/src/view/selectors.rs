@@ -1,7 +1,8 @@
 //! Workloads by the labels of their pods, and Services by their selectors.
 
 use super::index::Index;
-use super::{View, controller_key, has_labels};
+use super::{View, controller_key};
+use crate::labels::has_labels;
 use steersman_domain::{Key, Kind, Map, Object, Pod, Resource as _, Service, Str};
 
 const WORKLOADS: [Kind; 5] = [Kind::Deployment, Kind::StatefulSet, Kind::DaemonSet, Kind::Job, Kind::CronJob];

@@ -1,0 +1,84 @@
+//! Containers that keep a Job from ending after its work is done.
+
+use crate::facts::ends::length_of_run;
+use crate::facts::observed;
+use crate::facts::observed::Observed;
+use crate::finding::{Finding, ObjectRef};
+use crate::messages::{mentions, word_after};
+use crate::view::{GRACE, LONG_GRACE, View};
+use steersman_domain::cron::{Cron, time_zone};
+use steersman_domain::{Container, CronJob, Kind, Pod};
+
+/// The words in the name or the image of a container that only serves the others.
+const HELPER_WORDS: &[&str] =
+    &["proxy", "sidecar", "envoy", "istio", "linkerd", "agent", "exporter", "fluent", "collector", "tunnel"];
+/// The commands by which a container does nothing for good.
+const IDLE_COMMANDS: &[&str] = &["sleep inf", "tail -f", "while true", "while :"];
+/// A container that sleeps for this many seconds has no work.
+const IDLE_SECONDS: u64 = 3600;
+
+/// Returns whether the argument of `sleep` is an hour or more.
+fn is_long(span: &str) -> bool {
+    span.ends_with(['h', 'd']) || span.parse::<u64>().is_ok_and(|seconds| seconds >= IDLE_SECONDS)
+}
+
+/// Returns whether a container looks as if it never ends by itself.
+fn is_helper(container: &Container, completed: &Container) -> bool {
+    let command = Vec::from_iter(container.command.iter().chain(&container.args).map(|word| word.as_str())).join(" ");
+    !container.ports.is_empty()
+        || container.readiness_probe.is_some()
+        || word_after(&command, "sleep ").is_some_and(is_long)
+        || mentions(&command, IDLE_COMMANDS)
+        || mentions(&container.name, HELPER_WORDS)
+        || (container.image != completed.image && mentions(&container.image, HELPER_WORDS))
+}
+
+/// Returns whether the CronJob's next run after this pod's run is more than two minutes overdue.
+fn outlasts_schedule(view: &View<'_>, pod: &Pod) -> bool {
+    let workload = view.workload(pod);
+    let next_run = || {
+        let spec = &view.get::<CronJob>(&workload.namespace, &workload.name)?.spec;
+        let zone = time_zone(spec.time_zone.as_deref().unwrap_or_default()).ok()?;
+        let created = pod.metadata.creation_timestamp?;
+        Cron::parse(&spec.schedule).ok()?.starting(created).next(created, &zone)
+    };
+    workload.kind == Kind::CronJob && view.is_older(next_run(), GRACE * 4)
+}
+
+/// Explains the pod of a Job in which a container has completed and another one keeps running. That one may just have
+/// more to do, so without a further sign this is only a note.
+///
+/// Nothing is reported for the first minute. If the user named the object, the note becomes a warning once the wait
+/// exceeds five minutes plus twice the completed container's run time.
+pub(super) fn lingering_container(view: &View<'_>, pod: &Pod) -> Option<Finding> {
+    pod.metadata.controller().filter(|owner| owner.kind == "Job")?;
+    let mut containers = Observed::all(pod);
+    containers.retain(|container| pod.spec.containers.iter().any(|own| own.name == container.spec.name));
+    let ends = containers.iter().filter_map(|it| Some((it, it.status.state.terminated.as_ref()?)));
+    let (done, end) = ends.filter(|(_, end)| end.exit_code.0 == 0).max_by_key(|(_, end)| end.finished_at)?;
+    let running: Vec<&Observed<'_>> = containers.iter().filter(|it| it.status.state.running.is_some()).collect();
+    let left = **running.first()?;
+    // A helper that watches the other container needs a moment to follow it.
+    if !view.is_older(end.finished_at, GRACE * 2) {
+        return None;
+    }
+    let cause = format!(
+        "keeps the Job from finishing: it is still running {} after {} completed",
+        view.age(end.finished_at),
+        done.title()
+    );
+    let are_helpers = running.iter().all(|container| is_helper(container.spec, done.spec));
+    let is_asked_for = view.is_named() && view.is_older(end.finished_at, LONG_GRACE + length_of_run(end) * 2);
+    if !are_helpers && !is_asked_for && !outlasts_schedule(view, pod) {
+        let workload = ObjectRef::from(&view.workload(pod)).with_namespace();
+        view.note(
+            None,
+            &format!("{workload} is waiting for {}, although {} has completed", left.title(), done.title()),
+        );
+        return None;
+    }
+    let remedy = "If this container is only a helper for the main container, make it a sidecar by moving it to \
+                  initContainers, with restartPolicy: Always.";
+    let finding = observed::of_container(view, left, "JobNotEnding", &cause);
+    Some(finding.remedy(remedy).since(end.finished_at).warning_if(!are_helpers))
+}

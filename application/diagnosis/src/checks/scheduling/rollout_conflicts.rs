@@ -1,0 +1,86 @@
+//! Rollouts that block themselves: the old pod runs until its replacement is ready, and holds something that the
+//! replacement needs.
+
+use crate::facts::observed::{Explanation, Observed};
+use crate::finding::Finding;
+use crate::hiding::words_of;
+use crate::logs::lines::is_address_in_use;
+use crate::view::View;
+use steersman_domain::{Object, Pod, ReplicaSet, Volume};
+
+const REMEDY: &str = "Let the old pod stop first: set maxUnavailable: 1 or strategy.type: Recreate. With a single \
+    replica, each update then causes a short outage.";
+
+/// Returns the pods of earlier revisions that a Deployment does not stop until `pod` is ready.
+pub(super) fn old_pods<'a>(view: &View<'a>, pod: &Pod) -> Vec<&'a Pod> {
+    let Some(Object::Deployment(deployment)) = view.peek(&view.workload(pod)) else { return Vec::new() };
+    // If a replica is missing, the rollout has stopped an old pod already, and that has not helped.
+    if deployment.status.available_replicas < deployment.replicas() {
+        return Vec::new();
+    }
+    let own = pod.metadata.controller().map(|owner| &owner.uid);
+    let mut sets = view.controlled::<ReplicaSet>(&deployment.metadata);
+    sets.retain(|set| Some(&set.metadata.uid) != own);
+    let mut pods = Vec::from_iter(sets.into_iter().flat_map(|set| view.controlled::<Pod>(&set.metadata)));
+    view.spend(&pod.metadata.namespace, pods.len());
+    pods.retain(|old| {
+        old.is_ready()
+            && !old.metadata.is_deleting()
+            && old.metadata.creation_timestamp < pod.metadata.creation_timestamp
+    });
+    pods
+}
+
+fn held_by(old: &Pod, what: &str) -> Explanation {
+    let why = format!("the old pod {} holds {what} that its replacement needs", old.metadata.name);
+    Explanation { why, remedy: REMEDY.to_owned() }
+}
+
+/// Explains a pod that fits on no node by the old pod that is in its way. `what` is, for example, `the memory`.
+pub(super) fn blocked_by(mut finding: Finding, old: &Pod, what: &str) -> Finding {
+    finding.is_blocked_by_old_pod = true;
+    held_by(old, what).added_to(finding)
+}
+
+/// Explains a pod whose `hostPort` is in use on every node, if an old pod uses it.
+pub(super) fn with_held_host_port(view: &View<'_>, pod: &Pod, finding: Finding) -> Finding {
+    for old in old_pods(view, pod) {
+        if let Some(port) = host_ports(pod).find(|port| host_ports(old).any(|held| held == *port)) {
+            return blocked_by(finding, old, &format!("the host port {port}"));
+        }
+    }
+    finding
+}
+
+fn host_ports(pod: &Pod) -> impl Iterator<Item = i32> {
+    let ports = pod.spec.containers.iter().flat_map(|container| &container.ports);
+    ports.map(|port| port.host_port).filter(|port| *port != 0)
+}
+
+/// Explains a log line of a new pod about a port or a lock that it shares with an old pod.
+pub(crate) fn explain(view: &View<'_>, container: Observed<'_>, line: &str) -> Option<Explanation> {
+    let pod = container.pod;
+    if pod.is_ready() {
+        return None;
+    }
+    if is_address_in_use(line) && pod.spec.host_network() {
+        let mut neighbours = old_pods(view, pod).into_iter().filter(|old| old.spec.node_name == pod.spec.node_name);
+        return Some(held_by(neighbours.find(|old| old.spec.host_network())?, "the port"));
+    }
+    if !words_of(line).iter().any(|word| ["lock", "locked"].contains(&word.as_str())) {
+        return None;
+    }
+    let old_pods = old_pods(view, pod);
+    let mut writable = container.spec.volume_mounts.iter().filter(|mount| !mount.read_only);
+    writable.find_map(|mount| {
+        let volume = pod.spec.volumes.iter().find(|volume| volume.name == mount.name)?;
+        let old = old_pods.iter().find(|old| shares_volume(pod, old, volume))?;
+        Some(held_by(old, &format!("a lock in {}", mount.mount_path)))
+    })
+}
+
+/// Returns whether another pod sees the same files as a volume of `pod`.
+fn shares_volume(pod: &Pod, other: &Pod, volume: &Volume) -> bool {
+    let is_on_same_host = volume.host_path.is_some() && other.spec.node_name == pod.spec.node_name;
+    (volume.persistent_volume_claim.is_some() || is_on_same_host) && other.spec.volumes.iter().any(|it| **it == *volume)
+}

@@ -1,0 +1,10 @@
+//! Deployments, StatefulSets, DaemonSets, Jobs, autoscalers and releases.
+
+pub(super) mod batch;
+pub(super) mod budgets;
+pub(super) mod creation;
+pub(super) mod dependencies;
+pub(super) mod pending;
+pub(super) mod releases;
+pub(super) mod rollouts;
+pub(super) mod scaling;
