@@ -56,19 +56,21 @@ impl Vocabulary {
 
     /// Counts the words of the finding in the path of a field, and among those that its value has gained or lost.
     pub(super) fn shared_with(&self, field: &Field) -> usize {
-        let of_value = |value: &serde_json::Value| {
-            let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-            words(&text.chars().take(MAX_VALUE).collect::<String>())
-        };
         // Findings speak of ports and URLs anyway, so a new variable counts only with its whole name or value.
         if field.adds_variable() {
-            let parts = [words(setting_of(&field.path).unwrap_or_default()), of_value(&field.to)];
+            let parts = [words(setting_of(&field.path).unwrap_or_default()), words_of_value(&field.to)];
             return parts.iter().filter(|part| part.is_subset(&self.0)).map(BTreeSet::len).sum();
         }
         // Every finding about a container has its name.
         let within_container = field.path.split_once("ontainers[").and_then(|(_, rest)| rest.split_once(']'));
         let mut all = words(within_container.map_or(&field.path, |(_, rest)| rest));
-        all.extend(of_value(&field.from).symmetric_difference(&of_value(&field.to)).cloned());
+        all.extend(words_of_value(&field.from).symmetric_difference(&words_of_value(&field.to)).cloned());
         all.intersection(&self.0).count()
     }
+}
+
+/// Returns the words at the start of a value.
+fn words_of_value(value: &serde_json::Value) -> BTreeSet<String> {
+    let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    words(&text.chars().take(MAX_VALUE).collect::<String>())
 }

@@ -122,10 +122,12 @@ fn of_variable(name: &str, lines: &Lines) -> String {
 pub(super) fn place(key: &str, text: &str, lines: &Lines) -> Option<String> {
     let words = || text.split(|letter: char| !letter.is_alphanumeric() && !"_-/.".contains(letter));
     let entries: Vec<&str> = lines.keys().filter_map(|other| other.strip_prefix(key)?.strip_prefix('.')).collect();
-    let is_named = |entry: &str, word: &str| {
-        word.trim_end_matches('.') == entry || (entry.starts_with('/') && word.starts_with(&format!("{entry}/")))
-    };
     let named = words().find_map(|word| entries.iter().find(|entry| is_named(entry, word)));
     let entry = named.and_then(|entry| lines.place(&format!("{key}.{entry}")));
     entry.or_else(|| lines.place(key)).or_else(|| lines.place(key.split_once('.')?.0))
+}
+
+/// Returns whether a word of a text is an entry of a key, or a path below that entry.
+fn is_named(entry: &str, word: &str) -> bool {
+    word.trim_end_matches('.') == entry || (entry.starts_with('/') && word.starts_with(&format!("{entry}/")))
 }

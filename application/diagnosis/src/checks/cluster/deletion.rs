@@ -116,11 +116,6 @@ fn still_in_use(view: &View<'_>, object: &Object) -> Option<Finding> {
 
 /// Offers to remove one finalizer, and none of those by which the cluster protects data or orders deletions.
 fn remedy_for_finalizers(object: &Object) -> String {
-    let is_of_cluster = |name: &str| {
-        let domain = name.split('/').next().unwrap_or_default();
-        ["foregroundDeletion", "orphan"].contains(&name)
-            || ["kubernetes.io", "steersman.io"].iter().any(|own| domain.ends_with(own))
-    };
     let mut others: Vec<&str> = object.meta().finalizers.iter().map(|name| name.as_str()).collect();
     let Some(position) = others.iter().position(|name| !is_of_cluster(name)) else {
         return "One of the cluster's controllers removes this finalizer. Check that the controller is running, and \
@@ -156,4 +151,11 @@ fn stuck(view: &View<'_>, object: &Object, reason: &str, why: &str) -> Finding {
     let since = object.meta().deletion_timestamp;
     let cause = format!("{PENDING} for {}: {why}", view.age(since));
     Finding::error(&key, reason, cause).since(since).suspect(&key)
+}
+
+/// Returns whether one of the cluster's own controllers removes a finalizer.
+fn is_of_cluster(name: &str) -> bool {
+    let domain = name.split('/').next().unwrap_or_default();
+    ["foregroundDeletion", "orphan"].contains(&name)
+        || ["kubernetes.io", "steersman.io"].iter().any(|own| domain.ends_with(own))
 }

@@ -141,14 +141,10 @@ fn outdated<'a, 'p>(
     if !is_inherited || client.metadata.uid == pod.metadata.uid {
         return None;
     }
-    let is_shared = |variable: &EnvVar| {
-        let in_url = format!(":{}@", variable.value);
-        variables(client).any(|own| own.value == variable.value || own.value.contains(&in_url))
-    };
     let is_root = |variable: &EnvVar| variable.name.contains("_ROOT_");
     candidates
         .into_iter()
-        .find(|it| if is_name(it) { is_about_name } else { is_shared(it) && (!is_other_user || is_root(it)) })
+        .find(|it| if is_name(it) { is_about_name } else { is_shared(client, it) && (!is_other_user || is_root(it)) })
 }
 
 /// Explains a line in which a server refuses what its variables promise. `client` may be the server itself.
@@ -178,4 +174,10 @@ pub(super) fn explain(view: &View<'_>, client: &Pod, line: &str) -> Option<Expla
             ),
         })
     })
+}
+
+/// Returns whether a client has the value of a server's variable, by itself or in a URL.
+fn is_shared(client: &Pod, variable: &EnvVar) -> bool {
+    let in_url = format!(":{}@", variable.value);
+    variables(client).any(|own| own.value == variable.value || own.value.contains(&in_url))
 }

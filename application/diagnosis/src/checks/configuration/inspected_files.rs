@@ -95,10 +95,6 @@ fn content(directory: &FileFacts) -> Option<String> {
 /// Returns the words that may be paths: absolute paths first, and each group in reverse order.
 fn paths_in(text: &str) -> Vec<&str> {
     let words = text.split(|letter: char| letter.is_whitespace() || "'\"`‘’:,;=()[]\\".contains(letter));
-    let has_extension = |word: &str| {
-        let extension = word.rsplit_once('.').map_or("", |(_, extension)| extension);
-        (2..=4).contains(&extension.len()) && extension.bytes().all(|letter| letter.is_ascii_lowercase())
-    };
     let mut paths: Vec<&str> = words.rev().map(|word| word.trim_end_matches('.')).collect();
     // Parts of a URL may contain a password, which must not end up in a request's query string.
     paths.retain(|word| !word.starts_with("//") && !word.contains(['@', '?']) && word.len() <= MAX_PATH_BYTES);
@@ -375,4 +371,10 @@ fn hidden(directory: &FileFacts, volume: &Volume, name: &str) -> Explanation {
         why: format!("the image has {path}, but the mount of {source} at {} hides it", directory.mount),
         remedy,
     }
+}
+
+/// Returns whether a word ends like a file name, such as `app.yaml`.
+fn has_extension(word: &str) -> bool {
+    let extension = word.rsplit_once('.').map_or("", |(_, extension)| extension);
+    (2..=4).contains(&extension.len()) && extension.bytes().all(|letter| letter.is_ascii_lowercase())
 }

@@ -154,17 +154,12 @@ fn foreign_address(container: Observed<'_>, given: &Configuration<'_>, line: &st
     if !mentions(line, FOREIGN_ADDRESS) {
         return None;
     }
-    let foreign = |text: &str| {
-        let addresses = possible_addresses(text).filter(|address| container.pod.status.pod_ip != address.host);
-        let mut addresses = addresses.filter_map(|address| address.host.parse::<Ipv4Addr>().ok());
-        addresses.find(|address| !address.is_unspecified() && !address.is_loopback())
-    };
-    let setting = match foreign(line) {
+    let setting = match unbindable_address(container, line) {
         Some(address) => given.with_word(&address.to_string()),
-        None => given.find(|text| foreign(text).is_some()),
+        None => given.find(|text| unbindable_address(container, text).is_some()),
     };
     let Setting { place, text, .. } = public(setting)?;
-    Some(format!("{place} has {}, which is not an address of its pod", foreign(text)?))
+    Some(format!("{place} has {}, which is not an address of its pod", unbindable_address(container, text)?))
 }
 
 fn needless_tls(given: &Configuration<'_>, line: &str) -> Option<String> {
@@ -233,6 +228,13 @@ pub(super) fn oddities(container: Observed<'_>, given: &Configuration<'_>) -> Ve
     // Charts have many such settings for features that are turned off.
     let clauses = Vec::from_iter(empty.chain(unmounted).take(MAX_NAMED));
     if clauses.len() < MAX_NAMED { clauses } else { Vec::new() }
+}
+
+/// Returns the first IP address in a text that a container cannot bind.
+fn unbindable_address(container: Observed<'_>, text: &str) -> Option<Ipv4Addr> {
+    let addresses = possible_addresses(text).filter(|address| container.pod.status.pod_ip != address.host);
+    let mut addresses = addresses.filter_map(|address| address.host.parse::<Ipv4Addr>().ok());
+    addresses.find(|address| !address.is_unspecified() && !address.is_loopback())
 }
 
 #[cfg(test)]

@@ -102,13 +102,8 @@ fn servers<'a>(view: &'a View<'_>, client: &Pod, environment: &Environment<'_>, 
             servers.push(Server { service, pod, passwords });
         }
     }
-    let is_named = |server: &Server<'_>| {
-        let Service { metadata, spec, .. } = server.service;
-        let mut words = line.split(|letter: char| !letter.is_ascii_alphanumeric() && !"-.".contains(letter));
-        words.any(|word| spec.cluster_ip == word || word.split('.').next() == Some(metadata.name.as_str()))
-    };
-    if servers.iter().any(is_named) {
-        servers.retain(is_named);
+    if servers.iter().any(|server| is_named_in(server, line)) {
+        servers.retain(|server| is_named_in(server, line));
     }
     servers
 }
@@ -253,10 +248,7 @@ pub(super) fn explain(view: &View<'_>, container: Observed<'_>, line: &str) -> O
     let is_comparable = environment.is_complete && mentions(line, WRONG_PASSWORD);
     let servers = if is_comparable { servers(view, container.pod, environment, line) } else { Vec::new() };
     let agrees = |server: &&Server<'_>| server.passwords.iter().any(|it| has_password(container.spec, given, it.value));
-    let is_demanded = |variable: &&Variable<'_>| {
-        servers.iter().flat_map(|server| &server.passwords).any(|password| Some(password.value) == variable.value)
-    };
-    if let Some(explanation) = environment.variables().filter(|it| !is_demanded(it)).find_map(encoded_twice) {
+    if let Some(explanation) = environment.variables().filter(|it| !is_demanded(&servers, it)).find_map(encoded_twice) {
         return Some(explanation);
     }
     if let Some(server) = servers.iter().find(|server| !agrees(server)) {
@@ -289,4 +281,16 @@ fn first_password(view: &View<'_>, server: &Server<'_>) -> Option<Explanation> {
         ),
         remedy: remedy.to_owned(),
     })
+}
+
+/// Returns whether a line has the name or the address of a server's Service.
+fn is_named_in(server: &Server<'_>, line: &str) -> bool {
+    let Service { metadata, spec, .. } = server.service;
+    let mut words = line.split(|letter: char| !letter.is_ascii_alphanumeric() && !"-.".contains(letter));
+    words.any(|word| spec.cluster_ip == word || word.split('.').next() == Some(metadata.name.as_str()))
+}
+
+/// Returns whether a variable has the password of one of the servers.
+fn is_demanded(servers: &[Server<'_>], variable: &Variable<'_>) -> bool {
+    servers.iter().flat_map(|server| &server.passwords).any(|password| Some(password.value) == variable.value)
 }

@@ -39,15 +39,8 @@ pub(super) fn explain(view: &View<'_>, container: Observed<'_>, line: &str) -> O
         return None;
     }
     let environment = Environment::of(view, container.pod, container.spec);
-    let of_value = |variable: &Variable<'_>| {
-        nul_byte(variable, line)
-            .or_else(|| stray_characters(variable, line))
-            .or_else(|| unexpanded(&environment, variable, line))
-            .or_else(|| unencoded_password(&environment, variable, line))
-            .or_else(|| set_twice(&environment, variable, line))
-    };
     injected(view, container, &environment, line)
-        .or_else(|| environment.variables().find_map(of_value))
+        .or_else(|| environment.variables().find_map(|variable| of_value(&environment, variable, line)))
         .or_else(|| passwords::explain(view, container, line))
         .or_else(|| unset(view, container, &environment, line))
 }
@@ -190,15 +183,9 @@ fn unset(view: &View<'_>, container: Observed<'_>, environment: &Environment<'_>
     if !mentions(line, UNSET) {
         return None;
     }
-    // A level such as ERROR is in capitals too.
-    let stands_out = |word: &str| {
-        let forms =
-            [format!("'{word}'"), format!("\"{word}\""), format!("{word}: parameter"), format!("{word}: unbound")];
-        word.contains('_') || forms.iter().any(|form| line.contains(form))
-    };
     let is_variable =
         |word: &&str| word.starts_with(char::is_uppercase) && word.chars().filter(|it| it.is_lowercase()).count() <= 1;
-    let name = names_in(line).filter(is_variable).find(|word| word.len() > 2 && stands_out(word))?;
+    let name = names_in(line).filter(is_variable).find(|word| word.len() > 2 && stands_out(word, line))?;
     if let Some(variable) = environment.get(name) {
         let source = variable.source.as_ref()?;
         // Without the right to list its kind, an optional source only seems to be absent.
@@ -223,4 +210,19 @@ fn unset(view: &View<'_>, container: Observed<'_>, environment: &Environment<'_>
             remedy: format!("If the program reads {name} from its environment, add it."),
         },
     })
+}
+
+/// Explains a line by the value of one variable.
+fn of_value(environment: &Environment<'_>, variable: &Variable<'_>, line: &str) -> Option<Explanation> {
+    nul_byte(variable, line)
+        .or_else(|| stray_characters(variable, line))
+        .or_else(|| unexpanded(environment, variable, line))
+        .or_else(|| unencoded_password(environment, variable, line))
+        .or_else(|| set_twice(environment, variable, line))
+}
+
+/// Returns whether a line uses a word as the name of a variable. A level such as ERROR is in capitals too.
+fn stands_out(word: &str, line: &str) -> bool {
+    let forms = [format!("'{word}'"), format!("\"{word}\""), format!("{word}: parameter"), format!("{word}: unbound")];
+    word.contains('_') || forms.iter().any(|form| line.contains(form))
 }

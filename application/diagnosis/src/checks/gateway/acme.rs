@@ -79,17 +79,22 @@ pub(super) fn of_invalid_certificate(view: &View<'_>, object: &Object, invalid: 
 
 /// Checks a Gateway or a ListenerSet, whose conditions name the Secrets that it lacks.
 pub(crate) fn check_listeners(view: &View<'_>, object: &Object) -> Vec<Finding> {
+    conditions::by_conventions(view, object)
+        .into_iter()
+        .map(|finding| with_acme_remedy(view, object, finding))
+        .collect()
+}
+
+/// Replaces the remedy of a finding about a missing Secret if the cluster orders that certificate itself.
+fn with_acme_remedy(view: &View<'_>, object: &Object, finding: Finding) -> Finding {
     let own_secret = format!("Secret {}/", object.meta().namespace);
     let is_missing = |text: &String| text.contains(&own_secret) && text.contains("does not exist");
-    let correct = |finding: Finding| {
-        if !is_missing(&finding.cause) && !finding.evidence.iter().any(is_missing) {
-            return finding;
-        }
-        match issuer(view, object) {
-            Issuer::Acme(Some(failure)) => finding.evidence(&failure.message).remedy(FAILED_REMEDY),
-            Issuer::Acme(None) => finding.remedy(WAIT_REMEDY),
-            Issuer::Other | Issuer::Unknown => finding,
-        }
-    };
-    conditions::by_conventions(view, object).into_iter().map(correct).collect()
+    if !is_missing(&finding.cause) && !finding.evidence.iter().any(is_missing) {
+        return finding;
+    }
+    match issuer(view, object) {
+        Issuer::Acme(Some(failure)) => finding.evidence(&failure.message).remedy(FAILED_REMEDY),
+        Issuer::Acme(None) => finding.remedy(WAIT_REMEDY),
+        Issuer::Other | Issuer::Unknown => finding,
+    }
 }

@@ -74,12 +74,8 @@ impl<'a> Way<'a> {
         if self.route.kind_names().kind != "Ingress" {
             return spec_of::<RouteSpec>(route).hostnames.into_iter().collect();
         }
-        let leads_here = |rule: &IngressRule| {
-            let mut backends = rule.http.paths.iter().filter_map(|path| path.backend.service.as_ref());
-            backends.any(|backend| self.services.iter().any(|service| service.name == backend.name))
-        };
         let rules = spec_of::<IngressSpec>(route).rules.into_iter();
-        rules.filter(|rule| !rule.host.is_empty() && leads_here(rule)).map(|rule| rule.host).collect()
+        rules.filter(|rule| !rule.host.is_empty() && leads_to(rule, &self.services)).map(|rule| rule.host).collect()
     }
 
     /// Returns whether the route and its Service are those of one Compose service, whose author has named neither.
@@ -144,16 +140,12 @@ impl<'a> Way<'a> {
 
     /// Returns whether a finding says why these requests fail. A warning does so only if it has seen errors begin.
     fn is_explained_by(&self, finding: &Finding) -> bool {
-        let concerns = |key: &Key| {
-            let object = ObjectRef::from(key);
-            finding.object == object || finding.affected.contains(&object)
-        };
         let shows_failure = finding.severity == Severity::Error || finding.onset.is_some();
-        let is_of_backend = self.services.iter().chain(&self.workloads).any(concerns);
+        let is_of_backend = self.services.iter().chain(&self.workloads).any(|key| concerns(finding, key));
         // A policy that blocks the gateway is a cause of the route, and not of its Service.
         let is_of_way = !self.is_service_known || finding.object.kind == "NetworkPolicy";
         let is_symptom = matches!(finding.reason.as_str(), "RequestsFail" | "RestartsRise");
-        shows_failure && !is_symptom && (is_of_backend || (is_of_way && concerns(&self.route)))
+        shows_failure && !is_symptom && (is_of_backend || (is_of_way && concerns(finding, &self.route)))
     }
 }
 
@@ -339,4 +331,16 @@ fn entrances_of(view: &View<'_>, object: &Object) -> Vec<Key> {
     let mut services = view.all::<Service>(&key.namespace);
     services.retain(|service| !service.spec.selector.is_empty() && has_labels(labels, &service.spec.selector));
     services.into_iter().map(|service| service.key()).collect()
+}
+
+/// Returns whether a rule sends requests to one of the Services.
+fn leads_to(rule: &IngressRule, services: &[Key]) -> bool {
+    let mut backends = rule.http.paths.iter().filter_map(|path| path.backend.service.as_ref());
+    backends.any(|backend| services.iter().any(|service| service.name == backend.name))
+}
+
+/// Returns whether a finding is about an object, or affects it.
+fn concerns(finding: &Finding, key: &Key) -> bool {
+    let object = ObjectRef::from(key);
+    finding.object == object || finding.affected.contains(&object)
 }

@@ -111,10 +111,17 @@ fn other_server<'a>(view: &View<'a>, caller: &Pod, port: Port) -> Option<&'a str
     let project = caller.metadata.labels.get(PROJECT_LABEL);
     let mut services = view.all::<Service>(namespace);
     services.retain(|service| service.is_headless() && service.metadata.labels.get(PROJECT_LABEL) == project);
-    let listens = |service: &&Service| {
-        let ready = view.selected(namespace, &service.spec.selector).into_iter().find(|pod| pod.is_ready());
-        let other = ready.filter(|pod| pod.key() != caller.key());
-        other.is_some_and(|pod| view.sockets(pod).is_some_and(|sockets| Miss::of(pod, sockets, port).is_none()))
-    };
-    services.into_iter().take(MAX_SERVERS).find(listens).map(|service| service.metadata.name.as_str())
+    services
+        .into_iter()
+        .take(MAX_SERVERS)
+        .find(|service| listens(view, caller, service, port))
+        .map(|service| service.metadata.name.as_str())
+}
+
+/// Returns whether a ready pod of a Service, other than the caller, listens on a port.
+fn listens(view: &View<'_>, caller: &Pod, service: &Service, port: Port) -> bool {
+    let ready =
+        view.selected(&service.metadata.namespace, &service.spec.selector).into_iter().find(|pod| pod.is_ready());
+    let other = ready.filter(|pod| pod.key() != caller.key());
+    other.is_some_and(|pod| view.sockets(pod).is_some_and(|sockets| Miss::of(pod, sockets, port).is_none()))
 }

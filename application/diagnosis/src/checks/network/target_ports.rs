@@ -98,11 +98,7 @@ fn missed_port(view: &View<'_>, way: &Way<'_>, sockets: &Sockets, used: Use) -> 
     let key = service.key();
     view.spend(&key.namespace, sockets.listeners.len() * service.spec.ports.len());
     let miss = Miss::of(pod, sockets, target)?;
-    let is_open = |other: &ServicePort| {
-        let target = target_port(other, pod).map(|number| Port { number, protocol: other.protocol });
-        target.is_some_and(|target| Miss::of(pod, sockets, target).is_none())
-    };
-    let has_open_port = service.spec.ports.iter().any(is_open);
+    let has_open_port = service.spec.ports.iter().any(|other| is_open(pod, sockets, other));
     let is_local = matches!(miss, Miss::Local(_));
     // The ports of a headless Service forward nothing, and are often placeholders.
     let may_be_unused = has_open_port || (service.is_headless() && !is_local);
@@ -202,4 +198,10 @@ pub(crate) fn only_local(view: &View<'_>, pod: &Pod, port: Port, miss: &Miss, wa
     // A debugger or a port for administrators is on the loopback on purpose.
     finding
         .remedy(format!("If the program should be reachable from outside, make it listen on 0.0.0.0:{}.", port.number))
+}
+
+/// Returns whether a pod listens on the port to which a port of a Service leads.
+fn is_open(pod: &Pod, sockets: &Sockets, port: &ServicePort) -> bool {
+    let target = target_port(port, pod).map(|number| Port { number, protocol: port.protocol });
+    target.is_some_and(|target| Miss::of(pod, sockets, target).is_none())
 }

@@ -7,7 +7,7 @@ use crate::finding::{Finding, ObjectRef};
 use crate::messages::{mentions, word_after};
 use crate::view::{GRACE, LONG_GRACE, View};
 use steersman_domain::cron::{Cron, time_zone};
-use steersman_domain::{Container, CronJob, Kind, Pod};
+use steersman_domain::{Container, CronJob, Key, Kind, Pod, Time};
 
 /// The words in the name or the image of a container that only serves the others.
 const HELPER_WORDS: &[&str] =
@@ -36,13 +36,7 @@ fn is_helper(container: &Container, completed: &Container) -> bool {
 /// Returns whether the CronJob's next run after this pod's run is more than two minutes overdue.
 fn outlasts_schedule(view: &View<'_>, pod: &Pod) -> bool {
     let workload = view.workload(pod);
-    let next_run = || {
-        let spec = &view.get::<CronJob>(&workload.namespace, &workload.name)?.spec;
-        let zone = time_zone(spec.time_zone.as_deref().unwrap_or_default()).ok()?;
-        let created = pod.metadata.creation_timestamp?;
-        Cron::parse(&spec.schedule).ok()?.starting(created).next(created, &zone)
-    };
-    workload.kind == Kind::CronJob && view.is_older(next_run(), GRACE * 4)
+    workload.kind == Kind::CronJob && view.is_older(next_run(view, &workload, pod), GRACE * 4)
 }
 
 /// Explains the pod of a Job in which a container has completed and another one keeps running. That one may just have
@@ -81,4 +75,12 @@ pub(super) fn lingering_container(view: &View<'_>, pod: &Pod) -> Option<Finding>
                   initContainers, with restartPolicy: Always.";
     let finding = observed::of_container(view, left, "JobNotEnding", &cause);
     Some(finding.remedy(remedy).since(end.finished_at).warning_if(!are_helpers))
+}
+
+/// Returns the time of a CronJob's first run after that of a pod.
+fn next_run(view: &View<'_>, workload: &Key, pod: &Pod) -> Option<Time> {
+    let spec = &view.get::<CronJob>(&workload.namespace, &workload.name)?.spec;
+    let zone = time_zone(spec.time_zone.as_deref().unwrap_or_default()).ok()?;
+    let created = pod.metadata.creation_timestamp?;
+    Cron::parse(&spec.schedule).ok()?.starting(created).next(created, &zone)
 }
