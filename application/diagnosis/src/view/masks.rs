@@ -88,7 +88,8 @@ impl<'a> View<'a> {
             return Rc::default();
         }
         self.spend(namespace, values.iter().map(|value| value.len()).sum());
-        let mut names = BTreeSet::new();
+        // A switch such as ALLOW_EMPTY_PASSWORD=true has a confidential name too.
+        let mut names = BTreeSet::from(["true", "false"]);
         for container in pods.iter().flat_map(|pod| pod.spec.init_containers.iter().chain(&pod.spec.containers)) {
             names.extend(container.image.split(['/', ':']).chain([container.name.as_str()]));
         }
