@@ -1,4 +1,4 @@
-//! `steer docker`: the commands of the Docker CLI that projects use on their own containers and volumes (ADR 0073).
+//! `steer docker`: the commands of the Docker CLI that projects use on their own containers and volumes (ADR 0074).
 //!
 //! Each one finds a project's container by its Docker name, and then does what the matching `compose` verb does.
 
