@@ -30,13 +30,16 @@ pub async fn list_visible<T: Resource + DeserializeOwned>(api: &ApiClient, selec
     }
 }
 
-/// Returns every project that the user may read, with its services.
-pub async fn all_projects(api: &ApiClient) -> anyhow::Result<Vec<(Project, Vec<Service>)>> {
+/// Returns every project that the user may read, with its services. `notes_limit` says whether to tell a user who
+/// may read only one namespace.
+pub async fn all_projects(api: &ApiClient, notes_limit: bool) -> anyhow::Result<Vec<(Project, Vec<Service>)>> {
     let mut namespace = None;
     let workloads = match Workloads::list(api, namespace, PROJECT_LABEL).await {
         Err(error) if has_status(&error, 403) => {
             let own = api.namespace.as_str();
-            api.host.note(format!("note: you may not list all projects, so only the namespace {own} is shown"));
+            if notes_limit {
+                api.host.note(format!("note: you may not list all projects, so only the namespace {own} is shown"));
+            }
             namespace = Some(own);
             Workloads::list(api, namespace, PROJECT_LABEL).await?
         }
@@ -76,7 +79,7 @@ impl Container {
     /// Returns the containers of all projects.
     pub async fn all(api: &ApiClient) -> anyhow::Result<Vec<Self>> {
         let mut containers = Vec::new();
-        for (project, services) in all_projects(api).await? {
+        for (project, services) in all_projects(api, false).await? {
             containers.extend(services.iter().flat_map(|service| Self::all_of(&project, service)));
         }
         Ok(containers)

@@ -9,6 +9,7 @@ use crate::server;
 use crate::server::{agent, down, host_check, restart, test_cluster, up};
 use clap::{Parser, Subcommand};
 use clap_complete::Shell;
+use std::ffi::OsString;
 use steersman_cli::commands::{
     access, apply, authority, cluster, compose, convert, dashboard, delete, deploy, describe, environment, events,
     exec, get, kubeconfig, logs, message, node, past, port_forward, releases, rollout, scale, secrets, shims, token,
@@ -165,7 +166,26 @@ pub(crate) enum Command {
     Kclone(Box<kclone::Kclone>),
 }
 
+/// The commands that scripts call many times in a row.
+#[derive(Debug, Parser)]
+enum FrequentCommand {
+    Compose(Box<compose::Compose>),
+    Docker(Box<compose::docker::Docker>),
+}
+
 impl Command {
+    /// Parses a frequent command by itself, because building the parser for all commands takes longer than running it.
+    /// Returns nothing for any other line, including one that needs help text or an error message.
+    pub(crate) fn parse_frequent(line: &[OsString]) -> Option<Self> {
+        if !matches!(line.get(1)?.to_str()?, "compose" | "docker") {
+            return None;
+        }
+        Some(match FrequentCommand::try_parse_from(line).ok()? {
+            FrequentCommand::Compose(args) => Command::Compose(args),
+            FrequentCommand::Docker(args) => Command::Docker(args),
+        })
+    }
+
     /// Returns whether the command reads a cluster that may be Kubernetes, and changes nothing there.
     pub(crate) fn only_reads(&self) -> bool {
         match self {

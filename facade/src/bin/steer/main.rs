@@ -65,6 +65,9 @@ fn run_line(line: Vec<OsString>) -> anyhow::Result<ExitCode> {
         client::prefer_kubectl_config();
         line.splice(..1, ["kubectl".into(), "why".into()]);
     }
+    if let Some(command) = Command::parse_frequent(&line) {
+        return run(command, None);
+    }
     if let Some(message) = foreign_commands::explain(line.get(1..).unwrap_or_default()) {
         out::eprintln(format!("error: {message}"));
         // As for every other invalid command line.

@@ -122,7 +122,7 @@ impl Ls {
         let mut projects = Vec::new();
         if let Some(api) = flags.connect(IfStopped::Fail, &[]).await? {
             projects.extend(
-                all_projects(&api).await?.iter().filter_map(|(project, services)| self.line(project, services)),
+                all_projects(&api, true).await?.iter().filter_map(|(project, services)| self.line(project, services)),
             );
         }
         match self.format {

@@ -6,6 +6,7 @@ use super::target::{IfStopped, ProjectFlags};
 use crate::container_streams::actions::perform;
 use anyhow::Context as _;
 use clap::Args;
+use steersman_domain::compose;
 use steersman_domain::container_action::{Action, Process};
 use steersman_projects::project::services::is_running;
 
@@ -54,7 +55,7 @@ impl Selected {
                 perform(project, pod, &action).await.with_context(|| format!("service {}", service.key))?;
                 project.record_pause(pod, is_paused).await?;
             }
-            if !pods.is_empty() {
+            if pods.iter().any(|pod| compose::is_paused(pod) != is_paused) {
                 report(project, service, if is_paused { "Paused" } else { "Unpaused" });
             }
         }

@@ -61,12 +61,13 @@ impl NodeStore {
 impl NodeImages for NodeStore {
     fn is_available(&self) -> bool {
         // Files of root in the store of a user's node would be closed to that node.
-        let is_own = |data_dir: PathBuf| {
-            data_dir.metadata().is_ok_and(|metadata| metadata.uid() == rustix::process::geteuid().as_raw())
-        };
         match self {
-            NodeStore::OfCluster { flags, .. } if !node_dir_of(flags).is_ok_and(is_own) => false,
-            NodeStore::OfCluster { .. } | NodeStore::Own { .. } => self.open().is_ok(),
+            NodeStore::Own { .. } => self.open().is_ok(),
+            NodeStore::OfCluster { flags, found } => {
+                let data_dir = found.get().map_or_else(|| node_dir_of(flags), |(data_dir, _)| Ok(data_dir.clone()));
+                let owner = data_dir.ok().and_then(|dir| dir.metadata().ok()).map(|metadata| metadata.uid());
+                owner == Some(rustix::process::geteuid().as_raw()) && self.open().is_ok()
+            }
         }
     }
 

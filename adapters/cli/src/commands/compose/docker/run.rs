@@ -101,6 +101,9 @@ struct Settings {
     /// Drop a Linux capability; can be repeated
     #[arg(long, value_name = "NAME")]
     cap_drop: Vec<String>,
+    /// Security option, such as `no-new-privileges`; can be repeated
+    #[arg(long, value_name = "OPTION")]
+    security_opt: Vec<String>,
     /// Give the container all capabilities and devices
     #[arg(long)]
     privileged: bool,

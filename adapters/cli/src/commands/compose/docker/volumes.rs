@@ -97,7 +97,9 @@ fn parse_filter(text: &str) -> Result<Filter, String> {
 }
 
 pub(super) fn default_project(api: &ApiClient) -> Project {
-    Project { api: api.clone(), name: DEFAULT_PROJECT.to_owned(), namespace: DEFAULT_PROJECT.to_owned() }
+    // A grant's kubeconfig names the only namespace that its user may change.
+    let namespace = if api.namespace == "default" { DEFAULT_PROJECT } else { &api.namespace };
+    Project { api: api.clone(), name: DEFAULT_PROJECT.to_owned(), namespace: namespace.to_owned() }
 }
 
 /// The volumes in the cluster, and the containers that may use them.
