@@ -6,10 +6,9 @@ mod disconnects;
 mod discovery;
 mod lines;
 mod objects;
-mod request;
-mod status;
 
 use crate::host::Host;
+pub use crate::ports::{ApiRequest, StatusError, encode, has_status};
 use crate::ports::{Transport, TransportError};
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -18,9 +17,7 @@ pub use deletion::{ObjectAddress, wait_gone};
 pub use discovery::{Discovery, Resource};
 pub use lines::Lines;
 pub use objects::{Chunks, ResumingWatch};
-pub use request::{ApiRequest, encode};
 use serde_json::Value;
-pub use status::{StatusError, has_status};
 use std::fmt;
 use std::sync::Arc;
 

@@ -6,7 +6,6 @@
 mod changes;
 mod checkout;
 mod images;
-pub(crate) mod manifest;
 mod migrations;
 mod plan;
 mod preview;

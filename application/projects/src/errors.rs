@@ -1,6 +1,6 @@
 //! Formats errors for users.
 
-use crate::api::StatusError;
+use crate::ports::StatusError;
 use std::fmt;
 
 /// An error that was already printed.

@@ -50,6 +50,7 @@ pub mod images;
 pub mod lists;
 mod local_node;
 pub mod maintenance;
+mod manifest;
 pub mod memory;
 pub mod pod_logs;
 pub mod ports;

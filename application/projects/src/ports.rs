@@ -5,10 +5,14 @@
 
 mod images;
 mod output;
+mod request;
+mod status;
 mod transport;
 mod workspace;
 
 pub use images::{ImageBuilder, LocalBuild, NoImageStore, NodeImages};
 pub use output::{LiveDisplay, Output, RowHealth, StatusRow};
+pub use request::{ApiRequest, encode};
+pub use status::{StatusError, has_status};
 pub use transport::{ByteSink, ByteStream, Transport, TransportError, WebSocket};
 pub use workspace::{FileKind, Workspace};

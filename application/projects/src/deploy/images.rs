@@ -1,9 +1,9 @@
 //! The images of a release that are known by their IDs.
 
-use super::manifest::{containers, pod_spec};
 use crate::files::Document;
 use crate::host::Host;
 use crate::images::{PinnedImage, note_unused_build, pin_built_image};
+use crate::manifest::{containers, pod_spec};
 use crate::ports::NodeImages;
 use crate::sources::Compose;
 use futures_util::future::join_all;

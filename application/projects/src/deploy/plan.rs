@@ -1,7 +1,6 @@
 //! The plan of a release: each object as an apply would leave it.
 
 use super::changes::{Changes, Verb};
-use super::manifest::reference;
 use super::migrations;
 use super::preview::Preview;
 use super::stages::{Stages, take_job_dependencies};
@@ -9,6 +8,7 @@ use crate::api::{ApiClient, ApiRequest, Discovery};
 use crate::apply::{AppliedObject, ApplyOptions, DryRun, Effect, apply_documents, project};
 use crate::files::{Document, object_kind};
 use crate::host::Host;
+use crate::manifest::reference;
 use crate::ports::NodeImages;
 use crate::project::{Project, path_of};
 use crate::releases::diff;

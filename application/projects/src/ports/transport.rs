@@ -1,6 +1,6 @@
 //! The port for requests to the cluster's API.
 
-use crate::api::{ApiRequest, StatusError};
+use super::{ApiRequest, StatusError};
 use bytes::Bytes;
 use futures_util::Sink;
 use futures_util::stream::BoxStream;

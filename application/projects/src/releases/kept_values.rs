@@ -5,8 +5,8 @@
 use super::diff::secret_filter;
 use crate::api::LAST_APPLIED;
 use crate::apply::last_applied;
-use crate::deploy::manifest::{containers, items, pod_spec};
 use crate::hiding::{Filter, Place};
+use crate::manifest::{containers, items, pod_spec};
 use crate::typed;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};

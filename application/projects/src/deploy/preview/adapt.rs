@@ -1,9 +1,9 @@
 //! Changes manifests for a preview, and refuses those that would reach the project's release.
 
-use super::super::manifest::{containers, items, pod_spec, remove};
 use super::Preview;
 use crate::files::{Document, object_kind};
 use crate::host::Host;
+use crate::manifest::{containers, items, pod_spec, remove};
 use anyhow::anyhow;
 use serde_json::Value;
 use std::collections::BTreeSet;

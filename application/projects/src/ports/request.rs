@@ -100,7 +100,7 @@ impl ApiRequest {
     }
 
     /// Requests the next chunk of a list. The continue token includes the revision.
-    pub(super) fn continue_from(mut self, next: &str) -> Self {
+    pub(crate) fn continue_from(mut self, next: &str) -> Self {
         if !next.is_empty() {
             self.query.retain(|(name, _)| ![RESOURCE_VERSION, RESOURCE_VERSION_MATCH].contains(name));
         }

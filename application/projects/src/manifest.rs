@@ -11,10 +11,10 @@ use steersman_domain::{PodTemplateSpec, Str};
 /// The places of the pod spec in a workload and in a CronJob.
 const POD_SPECS: [&str; 2] = ["/spec/template/spec", "/spec/jobTemplate/spec/template/spec"];
 
-pub(super) const TEMPLATE: &str = "/spec/template";
+pub(crate) const TEMPLATE: &str = "/spec/template";
 
 /// Returns a workload's pod template, or an empty one for any other object.
-pub(super) fn template(manifest: &Value) -> PodTemplateSpec {
+pub(crate) fn template(manifest: &Value) -> PodTemplateSpec {
     manifest.pointer(TEMPLATE).and_then(|template| from_value(template).ok()).unwrap_or_default()
 }
 
@@ -42,11 +42,11 @@ pub(crate) fn items<'a>(value: &'a mut Value, field: &str) -> impl Iterator<Item
 }
 
 /// Removes a field, and returns whether it was there.
-pub(super) fn remove(value: &mut Value, field: &str) -> bool {
+pub(crate) fn remove(value: &mut Value, field: &str) -> bool {
     value.as_object_mut().and_then(|fields| fields.remove(field)).is_some()
 }
 
 /// Returns a manifest's kind and name.
-pub(super) fn reference(manifest: &Value) -> Reference {
+pub(crate) fn reference(manifest: &Value) -> Reference {
     Reference { kind: object_kind(manifest).1.to_owned(), name: typed::metadata(manifest).name.into() }
 }
