@@ -2,12 +2,14 @@
 
 import json
 import os
+import shutil
 import subprocess
+from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster import TIMEOUT, Host, Word
+from cluster import TIMEOUT, Host, Word, stop
 from stock_images import LIBRARIES
 
 
@@ -18,12 +20,17 @@ class Engine:
     host: Host
     compose_words: list[Word]
     load_words: list[Word]
+    # Shuts the engine down cleanly, and starts it again.
+    restart: Callable[[], None]
 
     def compose(self, folder: Path, *words: Word) -> subprocess.CompletedProcess[str]:
         """Runs a verb in a folder, and adds it to `commands.log` of the host."""
-        command = self.host.command("env", f"--chdir={folder}", *self.compose_words, *words)
+        return self.run(folder, [*self.compose_words, *words], " ".join(map(str, words)))
+
+    def run(self, folder: Path, command: list[Word], title: str) -> subprocess.CompletedProcess[str]:
+        """Runs any command in a folder, and adds it to the host's `commands.log` under a title."""
         ended = subprocess.run(
-            command,
+            self.host.command("env", f"--chdir={folder}", *command),
             env=self.host.environment,
             stdin=subprocess.DEVNULL,
             capture_output=True,
@@ -31,7 +38,7 @@ class Engine:
             timeout=TIMEOUT,
         )
         with (self.host.directory / "commands.log").open("a") as log:
-            log.write(f"$ {' '.join(map(str, words))}\n{ended.stdout}{ended.stderr}exit code {ended.returncode}\n\n")
+            log.write(f"$ {title}\n{ended.stdout}{ended.stderr}exit code {ended.returncode}\n\n")
         return ended
 
     def output(self, folder: Path, *words: Word) -> str:
@@ -46,13 +53,37 @@ class Engine:
         subprocess.run(command, env=self.host.environment, capture_output=True, check=True)
 
 
+def start_daemon(host: Host, ready: str, name: str, *words: Word) -> Callable[[], None]:
+    """Starts a daemon, and returns a function that restarts it. Each start gets its own log."""
+    starts = [host.start_until(ready, name, *words)]
+
+    def restart() -> None:
+        stop(starts[-1])
+        starts.append(host.start_until(ready, f"{name}-{len(starts)}", *words))
+
+    return restart
+
+
+def install_shims(host: Host, steer: Path) -> None:
+    """Turns a host into one without Docker, and installs `steer` there as `docker` and `docker-compose`."""
+    for folder in os.get_exec_path():
+        for name in ("docker", "docker-compose"):
+            if installed := shutil.which(name, path=folder):
+                host.run("mount", "--bind", "/dev/null", installed)
+    shims = host.directory / "bin"
+    shims.mkdir()
+    host.environment["PATH"] = f"{shims}:{host.environment['PATH']}"
+    host.run(steer, "shims", "install", "--dir", shims)
+
+
 def start_steer(stack: ExitStack, directory: Path, steer: Path) -> Engine:
     host = Host(stack, directory, "steer")
+    install_shims(host, steer)
     data = host.directory / "data"
     host.environment["KUBECONFIG"] = str(data / "kubeconfig")
     flags = ("--config=/dev/null", f"--data-dir={data}", "--dashboard=off", "--no-compose")
-    host.start_until("ready: ", "steer", steer, "up", *flags)
-    return Engine(host, [steer, "compose"], [steer, "image", "load", f"--data-dir={data}"])
+    restart = start_daemon(host, "ready: ", "steer", steer, "up", *flags)
+    return Engine(host, [steer, "compose"], [steer, "image", "load", f"--data-dir={data}"], restart)
 
 
 def start_docker(stack: ExitStack, directory: Path) -> Engine:
@@ -67,6 +98,11 @@ def start_docker(stack: ExitStack, directory: Path) -> Engine:
     links = host.directory / "bin"
     links.mkdir()
     (links / "iptables").symlink_to(in_roots("usr/sbin/xtables-nft-multi").split(":")[0])
+    compose = os.environ["STEERSMAN_DOCKER_COMPOSE"]
+    plugins = host.directory / ".docker/cli-plugins"
+    plugins.mkdir(parents=True)
+    for folder in (links, plugins):
+        (folder / "docker-compose").symlink_to(compose)
     host.run("mount", "--types=tmpfs", "tmpfs", "/run")
     host.environment |= {
         "PATH": f"{links}:{in_roots('usr/bin', 'usr/sbin')}:{os.environ['PATH']}",
@@ -85,5 +121,5 @@ def start_docker(stack: ExitStack, directory: Path) -> Engine:
         f"--host={host.environment['DOCKER_HOST']}",
         "--cgroup-parent=/compared-docker",
     )
-    host.start_until("API listen on", "dockerd", "dockerd", *flags)
-    return Engine(host, [os.environ["STEERSMAN_DOCKER_COMPOSE"]], ["docker", "load", "--quiet", "--input"])
+    restart = start_daemon(host, "API listen on", "dockerd", "dockerd", *flags)
+    return Engine(host, [compose], ["docker", "load", "--quiet", "--input"], restart)
