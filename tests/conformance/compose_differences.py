@@ -72,6 +72,15 @@ KNOWN_RESULTS = {
         KnownResult("{{.Command}}", outputs=('"serve"\n', '""\n')),
         KnownResult(".Config.Env", outputs=(f"\nNAME=web\nPATH={PATH}\n", "\nNAME=web\n")),
     ],
+    "`ps` does not quote a command's arguments, and cuts it off without an ellipsis": [
+        KnownResult(
+            "--no-trunc --format '{{.Command}}'",
+            outputs=(
+                '"sh -c \'seq 3; sleep…"\n"sh -c \'seq 3; sleep 1; echo warned >&2; exit 3\'"\n',
+                '"sh -c seq 3; sleep 1"\n"sh -c seq 3; sleep 1; echo warned >&2; exit 3"\n',
+            ),
+        ),
+    ],
     "`inspect` has fewer fields": [
         KnownResult(".HostConfig", (0, 1), ("unless-stopped\n", "")),
         KnownResult(".Mountpoint", (0, 1), ("one\n", "")),
