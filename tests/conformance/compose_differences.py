@@ -106,7 +106,8 @@ def reason_in_scenario(difference: Difference) -> str | None:
             return next(reasons, None)
         case "shop-web-1", "exited(128)", "exited(0)":
             return "a container that cannot get its published port does not exit with 128"
-        case "shop-web-1", "created", "exited(0)" if step.startswith("with_port"):
+        # That stop can arrive before the container has set its signal handler.
+        case "shop-web-1", "created" | "exited(128)", "exited(0)" | "exited(137)" if step.startswith("with_port"):
             return "a container starts and is then stopped if a program on the host has its port"
         case "shop-failure-1", "exited(0)", "running" if has_restarted:
             return ON_FAILURE_RETURNS
