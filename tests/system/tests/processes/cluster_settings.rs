@@ -109,7 +109,7 @@ fn alerts_acme_and_backups_go_on_under_another_leader() {
     let programs = tempfile::tempdir().expect("a folder");
     let b = Server::new("b", repository.path()).join(&a);
     let c = Server::new("c", programs.path().into()).join(&a);
-    let lack = ["server c cannot use the setting for backups\n  Detail:  cannot run restic", "Install restic"];
+    let lack = ["server c cannot use the setting for backups", "cannot run restic", "Install restic"];
     wait_for(&a, "cluster status", &lack, &[]);
     wait_for(&a, "why", &lack, &["server b"]);
     let restic = std::path::Path::new(&std::env::var_os("STEERSMAN_RESTIC").expect("it is fetched")).join("restic");
