@@ -15,7 +15,7 @@ pub const ACTION_PARAMETER: &str = "action";
 /// [`ActionRequest`] past the server's authorization, even through a server of an earlier release.
 const RESERVED_NAME: &str = "steersman.io/action";
 
-/// What to do with a running container.
+/// An operation on a running container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -75,7 +75,7 @@ pub struct Process {
 pub struct ActionRequest {
     /// The name of the container.
     pub container: Str,
-    /// What to do.
+    /// The action to perform.
     pub action: Action,
     /// Why the client may not choose the command's user. The node still allows it if that gains the client nothing,
     /// because the container already runs as that user or as root.

@@ -1,4 +1,4 @@
-//! Whether the gateway sees a pod's requests succeed. That says more about a site than its log does.
+//! Checks whether a pod's requests succeed at the gateway, which is a better health signal than its log.
 
 use crate::traffic::{ErrorRate, RouteTraffic, error_rate_of};
 use crate::view::View;

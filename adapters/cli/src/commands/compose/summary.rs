@@ -1,4 +1,4 @@
-//! A container as `ps` describes it. The fields are those of Docker's JSON.
+//! A container's entry in `ps`, with the same fields as Docker's JSON output.
 
 use crate::out;
 use serde::Serialize;
@@ -42,7 +42,7 @@ impl Publisher {
         Publisher { address, target_port, published_port, protocol }
     }
 
-    /// Returns the ports of a pod: its own, and those of the Services that publish its service.
+    /// Returns a pod's host ports, plus the ports that Services publish for it.
     pub(super) fn all_of(pod: &Pod, services: &[Service]) -> Vec<Self> {
         let mut publishers = Vec::new();
         for (port, number) in pod.host_ports() {

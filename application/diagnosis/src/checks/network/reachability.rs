@@ -1,4 +1,4 @@
-//! What keeps a pod from the Services that it calls.
+//! Finds out why a pod cannot reach the Services that it calls.
 
 use super::{listening, network_policies, pod_network, services, target_ports};
 use crate::checks::check_each;

@@ -144,7 +144,7 @@ struct Placement {
     network: Option<String>,
 }
 
-/// Converts the value of `--mount` to that of `--volume`.
+/// Converts a `--mount` value to `--volume` syntax.
 fn parse_mount(text: &str) -> Result<String, String> {
     let mut source = None;
     let mut target = None;
