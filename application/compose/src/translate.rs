@@ -5,6 +5,7 @@
 
 mod carried;
 mod databases;
+mod escape;
 mod extension;
 mod lines;
 mod names;

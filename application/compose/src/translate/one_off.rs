@@ -1,8 +1,8 @@
 //! Extra containers of a service that run one command, for `compose run` and for schedules.
 
+use super::escape::{literal, literals};
 use super::names;
 use super::object::set_field;
-use super::pod::process::{literal, literals};
 use crate::load::words::{self, Words};
 use crate::model::{Healthcheck, Project, Restart, Service};
 use std::collections::BTreeMap;

@@ -7,7 +7,7 @@ mod image;
 mod mounts;
 mod network;
 mod ports;
-pub(super) mod process;
+mod process;
 mod resources;
 mod security;
 mod volumes;

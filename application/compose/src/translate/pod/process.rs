@@ -2,6 +2,7 @@
 
 use super::Pod;
 use crate::model::Hook;
+use crate::translate::escape::{literal, literals};
 use crate::translate::object::set_field;
 use crate::translate::one_off::is_one_off;
 use std::time::Duration;
@@ -98,21 +99,4 @@ fn is_plain(hook: &Hook) -> bool {
 /// Returns a duration in whole seconds, rounded up.
 pub(super) fn seconds(duration: Duration) -> i64 {
     i64::try_from(duration.as_secs()).unwrap_or(i64::MAX).saturating_add(i64::from(duration.subsec_nanos() > 0))
-}
-
-/// Escapes the dollar signs that a node would interpret: it expands `$(NAME)`, and turns `$$` into `$`.
-pub(in crate::translate) fn literal(text: &str) -> Str {
-    let mut escaped = String::with_capacity(text.len());
-    let mut chars = text.chars().peekable();
-    while let Some(char) = chars.next() {
-        escaped.push(char);
-        if char == '$' && matches!(chars.peek(), Some('$' | '(')) {
-            escaped.push('$');
-        }
-    }
-    escaped.into()
-}
-
-pub(in crate::translate) fn literals(words: &[String]) -> Vec<Str> {
-    words.iter().map(String::as_str).map(literal).collect()
 }
