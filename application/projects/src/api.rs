@@ -1,4 +1,4 @@
-//! A client for the Kubernetes API on top of the [`Transport`] port. It knows paths and JSON, not kinds.
+//! A client for the Kubernetes API on top of the [`Transport`] port. It works with URL paths and JSON.
 
 mod channels;
 mod deletion;
@@ -6,6 +6,7 @@ mod disconnects;
 mod discovery;
 mod lines;
 mod objects;
+mod paths;
 
 use crate::host::Host;
 pub use crate::ports::{ApiRequest, StatusError, encode, has_status};
@@ -17,6 +18,7 @@ pub use deletion::{ObjectAddress, wait_gone};
 pub use discovery::{Discovery, Resource};
 pub use lines::Lines;
 pub use objects::{Chunks, ResumingWatch};
+pub use paths::path_of;
 use serde_json::Value;
 use std::fmt;
 use std::sync::Arc;

@@ -13,13 +13,13 @@ mod stages;
 mod variables;
 
 use crate::addresses::{Promise, verify_addresses};
-use crate::api::{ApiClient, ApiRequest, Discovery, has_status};
+use crate::api::{ApiClient, ApiRequest, Discovery, has_status, path_of};
 use crate::apply::project;
 use crate::host::Host;
 use crate::images::{build, keep_builds};
 use crate::maintenance;
 use crate::ports::NodeImages;
-use crate::project::{Project, path_of};
+use crate::project::Project;
 use crate::releases::history::{History, Waivers, define_kinds, next_number};
 use crate::releases::progress::{follow, wait_for_earlier_releases};
 use crate::releases::scope::{named_namespace, project_of_folder};

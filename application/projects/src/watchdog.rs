@@ -2,9 +2,8 @@
 //!
 //! A wait itself only follows statuses. The watchdog runs beside it and supplies the time limits.
 
-use crate::api::{ApiClient, ApiRequest};
+use crate::api::{ApiClient, ApiRequest, path_of};
 use crate::follow::describe_problem;
-use crate::project::path_of;
 use crate::typed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -25,8 +25,8 @@ use std::path::PathBuf;
 use steersman_compose::PROJECT_LABEL;
 use steersman_diagnosis::{Diagnosis, Subject, examine};
 use steersman_domain::{Key, Kind};
+use steersman_projects::api::path_of;
 use steersman_projects::diagnosis::ApiReader;
-use steersman_projects::project::path_of;
 use steersman_projects::typed;
 
 /// The arguments of `why`.

@@ -2,8 +2,7 @@
 
 use super::ApplyOptions;
 use super::applier::{AppliedObject, Applier, Effect, last_applied, with_last_applied};
-use crate::api::{ApiClient, ApiRequest, Discovery};
-use crate::project::path_of;
+use crate::api::{ApiClient, ApiRequest, Discovery, path_of};
 use crate::typed;
 use serde_json::Value;
 use steersman_domain::{Job, Kind, names};

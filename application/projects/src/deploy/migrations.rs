@@ -3,10 +3,9 @@
 //! The release controller reruns a Job whose spec has changed, so the decision is stored in the Job's pod template.
 //! Later releases copy it from the live Job, or removing it would cause yet another run.
 
-use crate::api::ApiRequest;
+use crate::api::{ApiRequest, path_of};
 use crate::files::Document;
 use crate::manifest::{TEMPLATE, claims, reference, template};
-use crate::project::path_of;
 use crate::releases::history::History;
 use crate::typed;
 use serde_json::Value;

@@ -6,11 +6,10 @@ pub mod progress;
 pub mod rollout;
 mod state;
 
-use crate::api::{ApiClient, ApiRequest, has_status};
+use crate::api::{ApiClient, ApiRequest, has_status, path_of};
 use crate::diagnosis::Reporter;
 use crate::host::Host;
 use crate::ports::LiveDisplay;
-use crate::project::path_of;
 use crate::{lists, typed};
 use anyhow::bail;
 use futures_util::FutureExt as _;

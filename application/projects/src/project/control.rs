@@ -2,8 +2,8 @@
 
 use super::services::{Service, status_of};
 use super::stage::Stage;
-use super::{Project, path_of, ports};
-use crate::api::{ApiRequest, LAST_APPLIED, MERGE_PATCH, has_status};
+use super::{Project, ports};
+use crate::api::{ApiRequest, LAST_APPLIED, MERGE_PATCH, has_status, path_of};
 use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;

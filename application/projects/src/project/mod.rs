@@ -14,7 +14,7 @@ pub mod services;
 pub mod volumes;
 pub mod waiting;
 
-use crate::api::{ApiClient, ApiRequest, has_status};
+use crate::api::{ApiClient, ApiRequest, has_status, path_of};
 use crate::host::Host;
 use anyhow::Context as _;
 use futures_util::future::{BoxFuture, join};
@@ -38,17 +38,6 @@ pub struct Project {
     pub api: ApiClient,
     pub name: String,
     pub namespace: String,
-}
-
-/// Returns the path of the objects of a kind, in a namespace or in all.
-pub fn path_of(kind: Kind, namespace: Option<&str>) -> String {
-    let info = kind.info();
-    let mut path = format!("/{}/{}", if info.group.is_empty() { "api" } else { "apis" }, info.api_version);
-    if let Some(namespace) = namespace {
-        path.push_str("/namespaces/");
-        crate::api::encode(namespace, &mut path);
-    }
-    format!("{path}/{}", info.plural)
 }
 
 /// Returns the objects of a kind that a label selector matches.

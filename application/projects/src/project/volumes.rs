@@ -1,8 +1,8 @@
 //! The volumes of all projects, with the names that Docker would give them.
 
+use super::Project;
 use super::containers::{Container, list_visible};
-use super::{Project, path_of};
-use crate::api::{ApiClient, ApiRequest, Discovery, ObjectAddress, has_status, wait_gone};
+use crate::api::{ApiClient, ApiRequest, Discovery, ObjectAddress, has_status, path_of, wait_gone};
 use anyhow::bail;
 use serde_json::json;
 use std::collections::BTreeMap;

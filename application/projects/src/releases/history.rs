@@ -1,7 +1,6 @@
 //! The Releases of one project in the API, and their records.
 
-use crate::api::{ApiClient, ApiRequest, encode, has_status};
-use crate::project::path_of;
+use crate::api::{ApiClient, ApiRequest, encode, has_status, path_of};
 use crate::typed;
 use anyhow::{Context as _, bail};
 use serde_json::{Value, json};

@@ -3,11 +3,10 @@
 use super::history::{History, Waivers, author, next_number};
 use super::kept_values::{Keep, RevertedValues, sets_variable};
 use super::{DATA_NOTE, diff, numbered, progress};
-use crate::api::ApiRequest;
+use crate::api::{ApiRequest, path_of};
 use crate::host::Host;
 use crate::maintenance;
 use crate::manifest::claims;
-use crate::project::path_of;
 use anyhow::{Context as _, bail, ensure};
 use std::time::Duration;
 use steersman_application::releases::{DEFAULT_TIMEOUT_SECONDS, KEEPS_VALUES, Phase, Record, Release, Spec, current};
