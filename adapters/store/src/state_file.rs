@@ -3,7 +3,6 @@
 //! into any store. The checksum in the footer detects truncation and modification.
 
 use crate::keys::{KeyError, KeyRing};
-use crate::memory::{CurrentState, InitialState, State};
 use bytes::{Bytes, BytesMut};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -15,10 +14,6 @@ use steersman_domain::{Key, Kind, Object, Revision, Stored, Str, Time};
 
 /// Version of the format.
 const FORMAT: u32 = 1;
-
-/// Offset from the saved revision to the first one of a restored store: more than any cluster
-/// writes between two backups.
-const REVISION_OFFSET: u64 = 1_000_000_000;
 
 /// Approximate chunk size in bytes, so that a large store is never in memory twice.
 const CHUNK_BYTES: usize = 64 * 1024;
@@ -200,7 +195,8 @@ impl SavedObject {
         keys.unseal(&self.key, self.written.get().as_bytes())
     }
 
-    fn stored(&self, keys: &KeyRing) -> Result<Stored, StateFileError> {
+    /// Decrypts and decodes the object.
+    pub(crate) fn stored(&self, keys: &KeyRing) -> Result<Stored, StateFileError> {
         let invalid = |reason: String| StateFileError::Foreign(format!("{}: {reason}", self.key));
         let object = Object::decode(self.key.kind, &self.json(keys)?).map_err(|error| invalid(error.to_string()))?;
         Ok(Stored::new(self.key.clone(), self.revision, object).written_by(&self.by))
@@ -264,21 +260,6 @@ impl StateFile {
         }
         Ok(StateFile { revision: Revision(header.revision), time: header.time, objects })
     }
-
-    /// Returns the initial content for a store with these objects, including their UIDs, revisions
-    /// and times. The store's revision counter starts far above them. Clients that watched the old
-    /// cluster beyond this state therefore never mistake new changes for known ones.
-    ///
-    /// # Errors
-    /// If an object is encrypted with a key that is not in the ring, or is invalid for its kind.
-    pub fn beginning(&self, keys: &KeyRing) -> Result<InitialState, StateFileError> {
-        let mut current = CurrentState::default();
-        for object in &self.objects {
-            current.insert(object.stored(keys)?);
-        }
-        (current.revision, current.time) = (Revision(self.revision.0.saturating_add(REVISION_OFFSET)), self.time);
-        Ok(InitialState(State::restored(current)))
-    }
 }
 
 fn parse_object(line: usize, text: &str) -> Result<SavedObject, StateFileError> {
@@ -293,7 +274,7 @@ fn parse_object(line: usize, text: &str) -> Result<SavedObject, StateFileError> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::MemoryStore;
+    use crate::{InitialState, MemoryStore};
     use steersman_domain::ports::{ListQuery, Op, Store as _, Txn};
     use steersman_domain::{ConfigMap, ObjectMeta, Resource as _, Secret};
 

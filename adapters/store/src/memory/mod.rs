@@ -16,6 +16,7 @@ mod journal;
 mod meter;
 mod replica;
 mod requests;
+mod restore;
 mod snapshot_reader;
 mod state;
 mod watch;

@@ -10,6 +10,8 @@ mod load;
 mod log;
 mod migration;
 #[cfg(feature = "postgres")]
+mod notifications;
+#[cfg(feature = "postgres")]
 mod postgres;
 #[cfg(feature = "sqlite")]
 mod sqlite;
@@ -202,10 +204,10 @@ impl SqlStore {
     /// As [`SqlStore::postgres`], and if the schema already contains objects.
     #[cfg(feature = "postgres")]
     pub async fn postgres_from(url: &str, keys: KeyRing, initial: &InitialState) -> Result<Self, SqlError> {
-        let (mut log, loaded, notifications) = postgres::open(url, keys, false).await?;
+        let (mut log, loaded, channel) = postgres::open(url, keys, false).await?;
         let loaded = import::import_state(&mut log, &loaded, &initial.0).await?;
         let store = Self::start(log, loaded);
-        tokio::spawn(notifications.listen(store.view.clone(), store.requests.downgrade()));
+        tokio::spawn(notifications::listen(channel, store.view.clone(), store.requests.downgrade()));
         Ok(store)
     }
 
@@ -265,9 +267,9 @@ impl SqlStore {
     /// written by a newer version, or need other keys.
     #[cfg(feature = "postgres")]
     pub async fn postgres(url: &str, keys: KeyRing) -> Result<Self, SqlError> {
-        let (log, loaded, notifications) = postgres::open(url, keys, false).await?;
+        let (log, loaded, channel) = postgres::open(url, keys, false).await?;
         let store = Self::start(log, loaded);
-        tokio::spawn(notifications.listen(store.view.clone(), store.requests.downgrade()));
+        tokio::spawn(notifications::listen(channel, store.view.clone(), store.requests.downgrade()));
         Ok(store)
     }
 

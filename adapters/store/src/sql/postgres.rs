@@ -9,13 +9,11 @@
 mod election;
 mod import;
 mod key_rotation;
-mod notifications;
 mod replace;
 mod rows;
 mod session;
 
 use self::key_rotation::{reencrypt_all, swap_active_key};
-use self::notifications::Notifications;
 use self::rows::{Columns, Tail, decode_row, fetch_page, fetch_tail};
 use self::session::{Location, Session, parse_url, with_timeout};
 use super::SqlError;
@@ -27,7 +25,7 @@ use crate::migration_backup::save_before_migration;
 use async_trait::async_trait;
 pub use election::DatabaseGroup;
 pub(super) use replace::{replace, schemas};
-use sqlx::postgres::PgConnection;
+use sqlx::postgres::{PgConnectOptions, PgConnection};
 use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _, Row as _};
 use steersman_domain::{Revision, Time};
 use tokio::sync::oneshot;
@@ -59,6 +57,14 @@ const BEGIN_EXCLUSIVE: &str = "BEGIN; SET LOCAL idle_in_transaction_session_time
 
 type Statement<'a> = sqlx::query::Query<'a, sqlx::Postgres, sqlx::postgres::PgArguments>;
 
+/// Where to listen for the writes of other servers, and for how long.
+pub(super) struct NotificationChannel {
+    pub(super) options: PgConnectOptions,
+    pub(super) channel: String,
+    /// Resolves when the log is closed.
+    pub(super) closed: oneshot::Receiver<()>,
+}
+
 /// An open database.
 pub(super) struct Postgres {
     session: Session,
@@ -84,7 +90,7 @@ pub(super) async fn open(
     url: &str,
     keys: KeyRing,
     exclusive: bool,
-) -> Result<(Postgres, LoadedState, Notifications), SqlError> {
+) -> Result<(Postgres, LoadedState, NotificationChannel), SqlError> {
     let (options, location) = parse_url(url)?;
     let map_error = |error: sqlx::Error| location.map_error(&error);
     let mut locked = with_timeout(options.connect()).await.map_err(map_error)?;
@@ -133,7 +139,7 @@ pub(super) async fn open(
     };
     session.handle_response(connection, Ok(())).map_err(unavailable)?;
     let (log, closed) = oneshot::channel();
-    let notifications = Notifications { options, channel: channel.clone(), closed };
+    let notifications = NotificationChannel { options, channel: channel.clone(), closed };
     let term = loaded.state.current.term;
     let reader = Reader::new(keys.clone());
     let log = Postgres {

@@ -2,8 +2,9 @@
 //! changes, and the store then fetches them. Where a notification may have been lost, the store
 //! also checks for changes.
 
+use super::postgres::NotificationChannel;
+use super::writer::WriterRequest;
 use crate::memory::MemoryStore;
-use crate::sql::writer::WriterRequest;
 use sqlx::postgres::{PgConnectOptions, PgListener, PgPoolOptions};
 use std::ops::ControlFlow;
 use std::pin::pin;
@@ -18,36 +19,26 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Delay between connection attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A listener that is not running yet.
-pub(in crate::sql) struct Notifications {
-    pub(super) options: PgConnectOptions,
-    pub(super) channel: String,
-    /// Resolves when the log is closed.
-    pub(super) closed: oneshot::Receiver<()>,
-}
-
-impl Notifications {
-    /// Listens until the log is closed.
-    pub(in crate::sql) async fn listen(self, view: MemoryStore, requests: mpsc::WeakSender<WriterRequest>) {
-        let Notifications { options, channel, closed } = self;
-        let listen = async {
-            loop {
-                let ended = match connect(&options, &channel).await {
-                    Ok(listener) => handle_notifications(listener, &view, &requests).await,
-                    // Clients of the store get the error.
-                    Err(_) => ControlFlow::Continue(()),
-                };
-                if ended.is_break() {
-                    return;
-                }
-                tokio::time::sleep(RETRY_INTERVAL).await;
+/// Listens until the log is closed.
+pub(super) async fn listen(source: NotificationChannel, view: MemoryStore, requests: mpsc::WeakSender<WriterRequest>) {
+    let NotificationChannel { options, channel, closed } = source;
+    let listen = async {
+        loop {
+            let ended = match connect(&options, &channel).await {
+                Ok(listener) => handle_notifications(listener, &view, &requests).await,
+                // Clients of the store get the error.
+                Err(_) => ControlFlow::Continue(()),
+            };
+            if ended.is_break() {
+                return;
             }
-        };
-        tokio::select! {
-            biased;
-            _ = closed => {}
-            () = listen => {}
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
+    };
+    tokio::select! {
+        biased;
+        _ = closed => {}
+        () = listen => {}
     }
 }
 
