@@ -27,6 +27,7 @@ pub mod compose;
 #[doc(hidden)]
 pub mod container_action;
 pub mod container_network;
+mod container_stdio;
 pub mod cron;
 #[doc(hidden)]
 pub mod csi;
@@ -79,6 +80,7 @@ pub mod validate;
 pub mod views;
 #[doc(hidden)]
 pub mod volume_copies;
+mod volume_files;
 #[doc(hidden)]
 pub mod volume_settings;
 

@@ -8,7 +8,7 @@ mod check;
 mod tests;
 
 use crate::amounts::Amounts;
-use crate::entity::Omit;
+pub use crate::kinds::pod_class::PodClass;
 use crate::limits::is_bytes;
 use crate::quantity::Amount;
 use crate::selector::Requirement;
@@ -17,32 +17,11 @@ use crate::{
     QuotaLedger, ResourceQuota, ResourceQuotaStatus, Service, Shared, Str, meta,
 };
 pub use check::{ExceededQuota, ExceededResource};
-use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
 /// The condition on a terminating pod that is long overdue and whose node has not confirmed that it stopped. The pod no
 /// longer counts towards quotas, so a replacement can start.
 pub const RELEASED: &str = "steersman.io/ReleasedFromQuota";
-
-/// The properties that quota scopes use to distinguish pods.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct PodClass {
-    /// True if the pod has a deadline.
-    pub terminating: bool,
-    /// True if it has no requests or limits for CPU and memory.
-    pub best_effort: bool,
-    /// True if it has affinity terms for other namespaces.
-    pub cross_namespace_affinity: bool,
-    /// Name of its priority class.
-    pub priority_class: Str,
-}
-
-impl Omit for PodClass {
-    fn omit(&self) -> bool {
-        *self == PodClass::default()
-    }
-}
 
 /// The properties that quota scopes use to distinguish objects.
 #[derive(Clone, Debug, PartialEq, Eq)]

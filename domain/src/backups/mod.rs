@@ -4,13 +4,12 @@
 //! `steersman-backup` crate for the restic and folder adapters.
 
 mod backup;
-mod files;
 mod queue;
 mod retention;
 mod store;
 
+pub use crate::volume_files::{Inventory, Place, PlaceState, StandbyMoment, Swap};
 pub use backup::{Bind, CopyContent, ImageCopy, RepositoryBackup, VolumeCopy, join_name, sanitize, split_name};
-pub use files::{Inventory, Place, PlaceState, StandbyMoment, Swap};
 pub use queue::{Fill, FillStage, RestoreQueue};
 pub use retention::{BackupRetention, InvalidBackupRetention};
 pub use store::{ArchiveReader, ArchiveWriter, BackupStore, DataPart, Report, StoreFailure, Written};

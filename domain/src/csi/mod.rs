@@ -9,10 +9,11 @@ mod port;
 
 use crate::dynamic::DynamicKind;
 use crate::dynamic::builtin::{CSI_DRIVER, CSI_NODE, CSI_STORAGE_CAPACITY};
+pub use crate::kinds::csi_source::{CsiSource, SecretReference};
 pub use messages::{AccessMode, Capability, Driver, DriverError, MountRequest, Publication, RegistrationSocket};
 pub use objects::{
-    Attachment, AttachmentError, AttachmentSource, AttachmentSpec, AttachmentStatus, CsiNodeSpec, CsiSource,
-    DriverSpec, DriverToken, NodeDriver, SecretReference, StorageCapacity, VolumeDevice, VolumeLimit, field, set_field,
+    Attachment, AttachmentError, AttachmentSource, AttachmentSpec, AttachmentStatus, CsiNodeSpec, DriverSpec,
+    DriverToken, NodeDriver, StorageCapacity, VolumeDevice, VolumeLimit, field, set_field,
 };
 pub use port::VolumeDrivers;
 

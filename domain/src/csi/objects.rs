@@ -3,30 +3,11 @@
 use crate::dynamic::builtin::{CSI_DRIVER, CSI_NODE, CSI_STORAGE_CAPACITY, VOLUME_ATTACHMENT};
 use crate::dynamic::{Dynamic, DynamicKind};
 use crate::entity::entity;
-use crate::{Container, Extra, Key, Kind, LabelSelector, Map, Object, PersistentVolume, Pod, Quantity, Str, Volume};
+use crate::{Container, Extra, LabelSelector, Map, Object, Quantity, Str};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 entity! {
-    /// A volume of a CSI driver.
-    pub struct CsiSource {
-        driver: Str = "driver",
-        /// The name by which the driver knows the volume.
-        handle: Str = "volumeHandle",
-        read_only: bool = "readOnly",
-        fs_type: Str = "fsType",
-        attributes: Map<Str> = "volumeAttributes",
-        stage_secret: Option<SecretReference> = "nodeStageSecretRef",
-        publish_secret: Option<SecretReference> = "nodePublishSecretRef",
-        expand_secret: Option<SecretReference> = "nodeExpandSecretRef",
-    }
-
-    /// A Secret that a node passes to a driver.
-    pub struct SecretReference {
-        name: Str = "name",
-        namespace: Str = "namespace",
-    }
-
     /// A block volume, and its path in a container.
     pub struct VolumeDevice {
         name: Str = "name",
@@ -145,34 +126,6 @@ fn content<T: DeserializeOwned>(kind: &DynamicKind, object: &Object) -> Option<T
     serde_json::from_str(dynamic.content()).ok()
 }
 
-impl CsiSource {
-    /// Returns the source of a persistent volume, if a driver provides it.
-    pub fn of(volume: &PersistentVolume) -> Option<Self> {
-        volume.spec.extra.parse("csi")
-    }
-
-    /// Returns an inline volume's source, which has no handle. Its Secret is always in the pod's namespace, regardless
-    /// of what the volume specifies.
-    pub fn inline(pod: &Pod, volume: &Volume) -> Option<Self> {
-        let written = volume.extra.parse::<Option<CsiSource>>("csi")?;
-        let namespace = pod.metadata.namespace.clone();
-        let publish_secret = written.publish_secret.clone().map(|secret| SecretReference { namespace, ..secret });
-        Some(CsiSource { handle: Str::default(), stage_secret: None, expand_secret: None, publish_secret, ..written })
-    }
-
-    /// Returns the Secrets that a node needs for the volume.
-    pub fn secrets(&self) -> impl Iterator<Item = Key> + '_ {
-        [&self.stage_secret, &self.publish_secret, &self.expand_secret].into_iter().flatten().map(SecretReference::key)
-    }
-}
-
-impl SecretReference {
-    /// Returns the key of the Secret.
-    pub fn key(&self) -> Key {
-        Key::new(Kind::Secret, &self.namespace, &self.name)
-    }
-}
-
 impl VolumeDevice {
     /// Returns the block volumes of a container.
     pub fn of(container: &Container) -> Vec<Self> {
@@ -218,6 +171,8 @@ impl StorageCapacity {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::csi::CsiSource;
+    use crate::{Key, Kind, Pod};
     use serde_json::json;
 
     #[test]

@@ -1,6 +1,6 @@
 //! Pod fields for interactive use: standard input, terminals and ephemeral containers.
 
-use crate::ports::ContainerStdio;
+use crate::container_stdio::ContainerStdio;
 use crate::{Container, ContainerStatus, Pod, PodSpec, PodStatus, Shared};
 
 const CONTAINERS: &str = "ephemeralContainers";

@@ -1,9 +1,9 @@
 //! Internal ledger objects, which enforce invariants across objects; see `crate::ledger`.
 
+use super::pod_class::PodClass;
 use crate::amounts::Amounts;
 use crate::entity::entity;
 use crate::ledger::Resources;
-use crate::quota::PodClass;
 use crate::{Kind, ObjectMeta, Str};
 
 entity! {

@@ -1,6 +1,6 @@
 //! A pod's references to other objects. These are the only objects that a node's agent may read.
 
-use crate::csi::CsiSource;
+use super::csi_source::CsiSource;
 use crate::{Container, Key, Kind, Pod, Str};
 
 impl Container {

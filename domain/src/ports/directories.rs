@@ -2,7 +2,7 @@
 
 use super::{PodStream, Round, RoundRequest, RuntimeError, Standby, VolumeUsage};
 use crate::Time;
-use crate::backups::{Inventory, Place, Swap};
+use crate::volume_files::{Inventory, Place, Swap};
 use std::path::Path;
 
 /// Directories on a node that outlive pods, agents and restarts. Each is created once and only

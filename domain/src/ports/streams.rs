@@ -5,6 +5,7 @@
 //! started.
 
 use super::runtime::RuntimeError;
+pub use crate::container_stdio::ContainerStdio;
 use crate::{Str, Uid};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -72,18 +73,6 @@ pub struct TerminalSize {
     pub width: u16,
     /// Number of rows.
     pub height: u16,
-}
-
-/// The standard streams that a container's main process starts with.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct ContainerStdio {
-    /// If true, standard input stays open for attached clients. Otherwise it is empty.
-    pub stdin: bool,
-    /// If true, standard input closes when the first attached client closes its input.
-    pub stdin_once: bool,
-    /// If true, the process has a terminal.
-    pub tty: bool,
 }
 
 /// A message sent to a pod.
