@@ -15,15 +15,16 @@ mod places;
 mod restore;
 mod rounds;
 mod sparse;
-pub(crate) mod task;
+mod task;
 mod transfer;
 mod unpack;
 mod walk;
 
+use crate::helper::Helper;
 use crate::image::LocalImages;
-use crate::process::helper::Helper;
 use crate::tree_removal::remove_tree;
 use crate::tree_size;
+use crate::volume_task::{Source, Task, Top};
 use async_trait::async_trait;
 use budget::MemoryPool;
 use parking_lot::Mutex;
@@ -40,10 +41,7 @@ use steersman_domain::backups::{Inventory, Place, Swap};
 use steersman_domain::ports::{
     PodStream, Round, RoundRequest, RuntimeError, Standby, VolumeDirectories, VolumeUsage, is_directory_name,
 };
-use task::Task;
 use transfer::Worker;
-use unpack::Top;
-use walk::Source;
 
 /// The directory of the standbys, below the root. No volume can have this name.
 const STANDBYS: &str = ".standbys";

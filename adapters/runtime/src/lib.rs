@@ -18,9 +18,17 @@ mod arp_socket;
 mod csi;
 mod device_setting;
 mod directories;
+mod helper;
+mod id_map;
 mod image;
 mod kubelet_directory;
+mod layout;
+mod log_archive;
+mod log_format;
+mod log_reader;
 mod portable;
+#[cfg(target_os = "linux")]
+mod privileges;
 #[cfg(target_os = "linux")]
 pub mod process;
 #[cfg(not(target_os = "linux"))]
@@ -30,6 +38,7 @@ mod process_metrics;
 mod time_sync;
 mod tree_removal;
 mod tree_size;
+mod volume_task;
 
 #[doc(hidden)]
 pub use arp_socket::open_arp_socket;
@@ -40,11 +49,12 @@ pub use directories::Directories;
 pub use image::spool_archive;
 pub use image::{ImageSettings, LocalImages, RegistryMirror};
 pub use kubelet_directory::KubeletDirectory;
+pub use log_archive::LogArchive;
 #[cfg(target_os = "linux")]
 pub use process::ProcessRuntime;
 pub use process::{
-    LocalNodes, LocalNodesConfig, LogArchive, NodeConfig, OpenError, ProcessConfig, claimed_addresses, hold_router,
-    init, kill_if_hung, open, open_in_node, running_pods, serve_as_first_process, shim_main,
+    LocalNodes, LocalNodesConfig, NodeConfig, OpenError, ProcessConfig, claimed_addresses, hold_router, init,
+    kill_if_hung, open, open_in_node, running_pods, serve_as_first_process, shim_main,
 };
 pub use process_metrics::ProcessMetrics;
 #[doc(hidden)]

@@ -1,6 +1,6 @@
 //! The size of a directory tree, and the room that its file system has left.
 
-use crate::process::helper::{Helper, HelperTask};
+use crate::helper::{Helper, HelperTask};
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;

@@ -2,7 +2,7 @@
 
 use super::places::if_present;
 use super::restore::free_name;
-use super::walk::Source;
+use crate::volume_task::Source;
 use std::fs;
 use std::io;
 use std::path::{Component, Path, PathBuf};

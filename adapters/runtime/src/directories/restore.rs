@@ -3,8 +3,9 @@
 
 use super::budget::Budget;
 use super::places::if_present;
-use super::unpack::{Top, unpack};
+use super::unpack::unpack;
 use crate::tree_removal::remove_tree;
+use crate::volume_task::Top;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt as _;

@@ -1,60 +1,12 @@
-//! The work that needs access to the files of all users of containers. Without root, a helper process does it.
+//! Performs a [`Task`], either in the agent or in a helper process.
 
 use super::budget::Budget;
 use super::inventory::inventory;
 use super::rounds::{receive, send, standby};
-use super::unpack::Top;
-use super::walk::Source;
 use super::{pack, restore};
-use serde::{Deserialize, Serialize};
+use crate::volume_task::{Source, Task};
 use std::fs::File;
 use std::io::{self, Write as _};
-use std::path::PathBuf;
-
-/// A piece of such work. Most read their input from a socket, and write their output to it.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Task {
-    /// Sends a round. `scratch` is a directory of the node for spools and kept tables.
-    Send {
-        volume: PathBuf,
-        #[serde(default)]
-        only: Option<PathBuf>,
-        scratch: PathBuf,
-        generation: u64,
-        keeps_table: bool,
-    },
-    /// Receives a round into a standby.
-    Receive(PathBuf),
-    /// Applies the round that a standby has stored.
-    Settle(PathBuf),
-    /// Writes the first difference between a standby and its table, if there is one.
-    Compare(PathBuf),
-    /// Removes a standby.
-    Remove(PathBuf),
-    Promote {
-        standby: PathBuf,
-        volume: PathBuf,
-    },
-    Demote {
-        volume: PathBuf,
-        standby: PathBuf,
-        generation: u64,
-        taken_at_micros: i64,
-    },
-    /// Writes an archive. The exit code is 1 if files have changed meanwhile, as that of `tar` is.
-    Pack(Source),
-    /// Writes the inventory of some files as JSON.
-    Inventory(Source),
-    /// Unpacks an archive beside a place.
-    Unpack {
-        place: PathBuf,
-        top: Top,
-        /// If true, it writes a warning if files lack attributes. Servers of earlier releases take any output for the end.
-        warns: bool,
-    },
-    /// Removes what [`Task::Unpack`] has left.
-    Discard(PathBuf),
-}
 
 impl Task {
     /// Blocks until the work is done, and returns its exit code.

@@ -3,8 +3,8 @@
 
 use super::budget::MemoryPool;
 use super::pack::BUFFER_BYTES;
-use super::task::Task;
-use crate::process::helper::{Helper, HelperError, HelperTask};
+use crate::helper::{Helper, HelperError, HelperTask};
+use crate::volume_task::Task;
 use async_trait::async_trait;
 use bytes::BytesMut;
 use std::fs::File;

@@ -10,9 +10,9 @@ use super::pax::{Extensions, sparse_path};
 use super::places::{entry_of, shown};
 use super::sparse::DataMap;
 use super::walk::MAX_DEPTH;
+use crate::volume_task::Top;
 use flate2::read::GzDecoder;
 use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags};
-use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::os::fd::AsFd;
@@ -20,15 +20,6 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Component, Path, PathBuf};
 use tar::{Entry, EntryType, Header};
-
-/// The meaning of the top directory of an archive.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Top {
-    /// It is the volume.
-    Volume,
-    /// It only holds the one entry of a bind mount, so its attributes do not count.
-    Wrapper,
-}
 
 /// Creates a directory with the content of an archive, and waits until it is on the disk. Returns the number of files
 /// that lack some of their extended attributes.

@@ -5,9 +5,9 @@
 use super::budget::Budget;
 use super::places::open_top;
 use crate::portable::LOCATE;
+use crate::volume_task::Source;
 use rustix::fs::{Dir, Mode, OFlags};
 use rustix::io::Errno;
-use serde::{Deserialize, Serialize};
 use std::ffi::OsStr;
 use std::fs::{File, Metadata};
 use std::io;
@@ -18,21 +18,6 @@ use std::path::{Path, PathBuf};
 pub(super) const MAX_DEPTH: usize = 256;
 /// The memory for a name in a list, beside its text.
 pub(super) const NAME_BYTES: usize = 96;
-
-/// The files that are read.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Source {
-    pub(super) top: PathBuf,
-    /// The only entry of the top that belongs to them. A bind mount is read like this, since it may be a single file.
-    pub(super) only: Option<PathBuf>,
-}
-
-impl Source {
-    /// Returns all files below a directory.
-    pub(crate) fn directory(top: PathBuf) -> Self {
-        Source { top, only: None }
-    }
-}
 
 /// An entry that a walk has reached.
 pub(super) struct Visited<'a> {

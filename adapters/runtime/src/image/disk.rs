@@ -16,8 +16,8 @@
 use super::digest::digest_of;
 use super::lock::FileLock;
 use super::manifest::{Config, MAX_DOCUMENT_BYTES, Manifest, RunConfig};
-use crate::process::LogArchive;
-use crate::process::helper::{Helper, HelperError, HelperTask};
+use crate::helper::{Helper, HelperError, HelperTask};
+use crate::log_archive::LogArchive;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};

@@ -6,7 +6,7 @@ use super::download::blocking;
 use super::pull::Pull;
 use super::settings::ImageSettings;
 use super::{archive, collection, details, layer, uploads};
-use crate::process::helper::Helper;
+use crate::helper::Helper;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

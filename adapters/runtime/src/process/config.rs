@@ -1,7 +1,7 @@
 //! The configuration of a process runtime.
 
-use super::LogArchive;
 use crate::device_setting::DeviceSetting;
+use crate::log_archive::LogArchive;
 use std::ffi::OsString;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;

@@ -1,9 +1,10 @@
 //! Deletes what nodes have left in a data directory. `rm` cannot do that without root, since the files of
 //! containers belong to subordinate IDs, and with root it would descend into whatever is mounted there.
 
-use super::helper::Helper;
+use super::kubelet_link;
 use super::mount_table::{self, Mount};
-use super::{kubelet_link, layout};
+use crate::helper::Helper;
+use crate::layout;
 use std::ffi::OsString;
 use std::fs;
 use std::io;

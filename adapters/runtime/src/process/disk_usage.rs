@@ -1,9 +1,8 @@
 //! The disk space that a pod uses.
 
-use super::helper::Helper;
-use super::id_map::IdMap;
-use super::layout;
-use crate::tree_size;
+use crate::helper::Helper;
+use crate::id_map::IdMap;
+use crate::{layout, tree_size};
 use std::fs::{self, DirEntry};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;

@@ -2,63 +2,11 @@
 //! privileges of this process. Unsupported requests are rejected before anything starts, with the
 //! missing privilege.
 
+use crate::privileges::Privileges;
 use rustix::thread::CapabilitySet;
 use serde::{Deserialize, Serialize};
 use steersman_domain::Str;
 use steersman_domain::ports::{Identity, RuntimeError};
-
-/// The privileges of this process.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Privileges {
-    pub(super) uid: u32,
-    pub(super) gid: u32,
-    pub(super) groups: Vec<u32>,
-    /// Permitted capabilities, as a bit mask.
-    pub(super) permitted: u64,
-    /// Capability bounding set, as a bit mask.
-    pub(super) bounding: u64,
-}
-
-impl Privileges {
-    /// Returns the privileges of the calling process.
-    pub(super) fn current() -> Self {
-        let permitted = rustix::thread::capabilities(None).map_or(0, |sets| sets.permitted.bits());
-        let bounding = (0..64_u32)
-            .filter(|bit| {
-                let one = CapabilitySet::from_bits_retain(1 << bit);
-                rustix::thread::capability_is_in_bounding_set(one).unwrap_or(false)
-            })
-            .fold(0, |bits, bit| bits | 1 << bit);
-        Privileges {
-            uid: rustix::process::geteuid().as_raw(),
-            gid: rustix::process::getegid().as_raw(),
-            groups: rustix::process::getgroups().unwrap_or_default().into_iter().map(|g| g.as_raw()).collect(),
-            permitted,
-            bounding,
-        }
-    }
-
-    /// Returns whether a capability is permitted.
-    pub(super) fn has(&self, capability: CapabilitySet) -> bool {
-        self.permitted & capability.bits() == capability.bits()
-    }
-
-    /// Returns whether processes of other users can be traced, which the rewriting of their binds
-    /// needs.
-    pub(super) fn can_trace_others(&self) -> bool {
-        self.has(CapabilitySet::SYS_PTRACE)
-    }
-
-    /// Returns whether containers can run as other users.
-    pub(super) fn can_set_user(&self) -> bool {
-        self.has(CapabilitySet::SETUID)
-    }
-
-    /// Returns whether mount namespaces and mounts can be created.
-    pub(super) fn can_mount(&self) -> bool {
-        self.has(CapabilitySet::SYS_ADMIN)
-    }
-}
 
 /// The credentials of a container's first process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

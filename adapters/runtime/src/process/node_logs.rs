@@ -9,7 +9,7 @@
 //! The files are hard links to those in the pod's directory. So they take no space, and a collector
 //! reads them without access to anything else of the pod.
 
-use super::layout;
+use crate::layout;
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;

@@ -2,19 +2,9 @@
 
 #[path = "config.rs"]
 mod config;
-#[path = "helper.rs"]
-pub(crate) mod helper;
-#[path = "layout.rs"]
-mod layout;
-#[path = "log_archive/mod.rs"]
-mod log_archive;
-#[path = "log_format.rs"]
-mod log_format;
-#[path = "log_reader.rs"]
-mod log_reader;
 
+pub use crate::log_archive::LogArchive;
 pub use config::{LocalNodesConfig, NodeConfig, OpenError, ProcessConfig, UsageSource};
-pub use log_archive::LogArchive;
 use std::convert::Infallible;
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -22,26 +12,6 @@ use std::sync::Arc;
 use steersman_domain::ports::{Fleet, NodeProvisioner, NodeRequest, ProvisionError, Runtime};
 
 const NEEDS_LINUX: &str = "processes and containers need Linux: use simulated or function pods, or a Linux machine";
-
-mod id_map {
-    /// There are no user namespaces.
-    #[derive(Clone, Debug, PartialEq, Eq)]
-    pub(crate) enum IdMap {
-        Host,
-    }
-
-    impl IdMap {
-        pub(crate) fn detect() -> Self {
-            IdMap::Host
-        }
-    }
-
-    impl std::fmt::Display for IdMap {
-        fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-            f.write_str("host")
-        }
-    }
-}
 
 /// Always returns an error.
 pub async fn open(_: ProcessConfig, _: Option<crate::LocalImages>) -> Result<Arc<dyn Runtime>, OpenError> {

@@ -2,7 +2,7 @@
 //! crash leaves either the old or the new version.
 
 use super::cgroup::Cgroups;
-use super::layout;
+use crate::layout;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,7 @@
 //! Starts the holder of a host's router, or finds the one that an earlier agent has left.
 
-use super::layout;
 use super::record::{self, ProcessId, SandboxFile};
+use crate::layout;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};

@@ -5,7 +5,7 @@ use super::scan::{Pass, Scanner};
 use super::table::{BUFFER_BYTES, Record, Table, VERSION};
 use crate::directories::budget::Budget;
 use crate::directories::places::{ensure_room, open_top};
-use crate::directories::walk::Source;
+use crate::volume_task::Source;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Seek as _, Write};

@@ -3,7 +3,7 @@
 //!
 //! They are in the container's working directory on the host. So they count as its disk usage, and end with the pod.
 
-use crate::process::layout;
+use crate::layout;
 use crate::process::wire::MountPoint;
 use std::fs::{self, Permissions};
 use std::io;

@@ -1,6 +1,6 @@
 //! A connection to a shim, with concurrent requests and events.
 
-use crate::process::layout;
+use crate::layout;
 use crate::process::wire::{self, Reply, Request};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

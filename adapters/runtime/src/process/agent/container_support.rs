@@ -3,9 +3,9 @@
 use super::conditions::condition;
 use super::low_ports::lowest_service_port;
 use super::{Inner, kubelet_mounts};
+use crate::helper::HelperTask;
+use crate::id_map::IdMap;
 use crate::image::LocalImages;
-use crate::process::helper::HelperTask;
-use crate::process::id_map::IdMap;
 use crate::process::record::Isolation;
 use rustix::fs::StatVfsMountFlags;
 use std::fs::{self, File};

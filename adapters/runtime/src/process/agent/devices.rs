@@ -5,10 +5,11 @@
 use super::conditions::condition;
 use super::pod::Pod;
 use super::{Inner, ProcessRuntime};
+use crate::layout;
 use crate::process::devices::{DeviceError, Edits, Inventory, SeenFile, Share, choose};
-use crate::process::id_map::is_in_user_namespace;
+use crate::process::record;
+use crate::process::user_namespace::is_in_user_namespace;
 use crate::process::wire::Launch;
-use crate::process::{layout, record};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;

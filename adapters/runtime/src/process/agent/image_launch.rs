@@ -4,12 +4,12 @@ use super::launch::{DEFAULT_PATH, container_id, distinct_variables, mount_point,
 use super::low_ports::remap_api_port;
 use super::pod::Pod;
 use super::{Inner, anonymous_volumes, log_mounts, lookup};
+use crate::id_map::IdMap;
 use crate::image::LocalImages;
 use crate::image::manifest::RunConfig;
+use crate::layout;
 use crate::process::accounts::{self, Account};
-use crate::process::id_map::IdMap;
 use crate::process::identity::{self, Credentials};
-use crate::process::layout;
 use crate::process::record::VolumeFile;
 use crate::process::signal_names::signal;
 use crate::process::wire::{ImageRoot, ImageVolume, Launch, MountPoint};

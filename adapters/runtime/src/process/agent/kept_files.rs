@@ -3,7 +3,7 @@
 //! They are beside the directories of the pods, since a node that stops removes those.
 
 use super::Inner;
-use crate::process::layout;
+use crate::layout;
 use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;

@@ -1,10 +1,9 @@
 //! Log queries: reads the log of one container attempt to its end, or follows it until the
 //! container has ended.
 
-use crate::process::layout;
-use crate::process::log_format;
-use crate::process::log_reader::{LineFormat, LogReader, Step};
+use crate::log_reader::{LineFormat, LogReader, Step};
 use crate::process::sys::readable::readable;
+use crate::{layout, log_format};
 use async_trait::async_trait;
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use std::io;

@@ -1,6 +1,6 @@
 //! The files for name resolution in a pod's containers.
 
-use crate::process::layout;
+use crate::layout;
 use crate::process::record::SandboxFile;
 use crate::process::wire::MountPoint;
 use std::fmt::Write as _;

@@ -1,6 +1,6 @@
 //! Ports of Services that the proxy lacks the privilege to bind, and serves at higher numbers.
 
-use crate::process::identity::Privileges;
+use crate::privileges::Privileges;
 use rustix::thread::CapabilitySet;
 use std::net::Ipv4Addr;
 use steersman_domain::container_network::{LOW_PORT_OFFSET, is_proxied_address};

@@ -2,9 +2,9 @@
 
 use super::Inner;
 use super::connection::ShimConnection;
+use crate::layout;
 use crate::process::cgroup;
 use crate::process::config::UsageSource;
-use crate::process::layout;
 use crate::process::record::{self, ContainerState, ProcessId, SandboxFile};
 use crate::process::usage;
 use crate::process::wire::{Reply, Request, VERSION, millis};

@@ -5,8 +5,8 @@
 
 use super::pod::Pod;
 use super::{Inner, kubelet_mounts};
-use crate::process::id_map::is_in_user_namespace;
 use crate::process::mount_table;
+use crate::process::user_namespace::is_in_user_namespace;
 use std::io;
 use std::path::Path;
 use steersman_domain::ports::{Mount, MountPropagation, RuntimeError, StartOptions};

@@ -4,9 +4,10 @@ use super::pod::unexpected;
 use super::{
     ProcessRuntime, block_volumes, devices, image_launch, inspection, launch, logs, network, nfs, streams, volumes,
 };
+use crate::layout;
 use crate::process::disk_check::CheckedDirectory;
 use crate::process::wire::{Reply, Request, millis};
-use crate::process::{cgroup, disk_usage, headroom, layout, usage};
+use crate::process::{cgroup, disk_usage, headroom, usage};
 use async_trait::async_trait;
 use std::net::Ipv4Addr;
 use std::sync::Arc;

@@ -2,11 +2,12 @@
 
 use super::Inner;
 use super::pod::Pod;
+use crate::helper::HelperTask;
+use crate::id_map::IdMap;
 use crate::image::LocalImages;
-use crate::process::helper::HelperTask;
-use crate::process::id_map::IdMap;
+use crate::layout;
 use crate::process::record::{self, VolumeFile};
-use crate::process::{fs_group, layout, mount_table};
+use crate::process::{fs_group, mount_table};
 use rustix::mount::MountFlags;
 use std::fs::{self, Permissions};
 use std::io::{self, Write};

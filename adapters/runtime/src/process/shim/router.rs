@@ -3,8 +3,8 @@
 
 use super::isolation::set_sysctl;
 use super::network::open_tun;
+use crate::id_map::IdMap;
 use crate::process::claim;
-use crate::process::id_map::IdMap;
 use crate::process::oom;
 use crate::process::sys::exec;
 use crate::process::sys::namespaces::{create_tun, defer_port, unshare};

@@ -3,8 +3,8 @@
 use super::connection::ResponseTarget;
 use super::log_writer::LogWriter;
 use super::session::{Sessions, attached_to};
+use crate::log_format::Stream;
 use crate::process::cgroup::{Freezer, Group};
-use crate::process::log_format::Stream;
 use crate::process::record::ContainerState;
 use crate::process::sys::signals;
 use crate::process::wire::Launch;

@@ -1,6 +1,6 @@
 //! A client's session with a container: a command of its own, or a copy of the container's output.
 
-use crate::process::log_format::Stream;
+use crate::log_format::Stream;
 use std::collections::BTreeMap;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::{Duration, Instant};

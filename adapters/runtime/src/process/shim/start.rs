@@ -1,8 +1,8 @@
 //! Turns a new process into the shim of a pod.
 
 use super::{isolation, network, state};
+use crate::layout;
 use crate::process::claim;
-use crate::process::layout;
 use crate::process::oom;
 use crate::process::record::{self, ProcessId};
 use crate::process::sys::exec;

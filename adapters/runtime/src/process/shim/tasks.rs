@@ -2,10 +2,11 @@
 
 use super::isolation::probe_mounts;
 use crate::directories::budget::MemoryPool;
+use crate::helper::{HelperError, HelperTask};
+use crate::id_map::IdMap;
 use crate::image::unpack::unpack;
 use crate::process::fs_group;
-use crate::process::helper::{HelperError, HelperTask};
-use crate::process::id_map::{IdMap, is_in_user_namespace};
+use crate::process::user_namespace::is_in_user_namespace;
 use crate::tree_removal::remove_tree;
 use crate::tree_size;
 use std::ffi::OsStr;

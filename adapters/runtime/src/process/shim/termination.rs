@@ -1,7 +1,7 @@
 //! The termination message of a container: the file that it can write, or the end of its log as a
 //! fallback. The limits are those of the kubelet's `kubecontainer` package.
 
-use crate::process::log_format;
+use crate::log_format;
 use crate::process::wire::MountPoint;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read, Seek, SeekFrom};
@@ -74,7 +74,7 @@ fn last_lines(dir: &Path) -> io::Result<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::process::log_format::Stream;
+    use crate::log_format::Stream;
     use crate::process::shim::log_writer::LogWriter;
 
     fn config(log_on_error: bool) -> TerminationMessage {

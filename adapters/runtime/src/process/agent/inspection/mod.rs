@@ -10,8 +10,8 @@ mod tree;
 
 use super::Inner;
 use super::pod::Pod;
-use crate::process::id_map::IdMap;
-use crate::process::layout;
+use crate::id_map::IdMap;
+use crate::layout;
 use crate::process::record::{ContainerState, ProcessStat};
 use files::{Files, Owners};
 use root::RootFile;

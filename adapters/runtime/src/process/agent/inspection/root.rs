@@ -1,7 +1,8 @@
 //! The record of the parts of a container's root, which outlasts the container and the agent.
 
+use crate::layout;
+use crate::process::record;
 use crate::process::wire::Launch;
-use crate::process::{layout, record};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use steersman_domain::inspection::Account;

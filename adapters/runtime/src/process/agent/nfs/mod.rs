@@ -3,8 +3,9 @@
 mod options;
 
 use super::pod::Pod;
+use crate::layout;
+use crate::process::mount_table;
 use crate::process::record::{self, VolumeFile};
-use crate::process::{layout, mount_table};
 use options::Options;
 use rustix::io::Errno;
 use std::ffi::CString;

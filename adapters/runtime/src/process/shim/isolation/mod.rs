@@ -25,9 +25,9 @@ mod tree;
 pub(super) use program_file::restart_read_only;
 pub(super) use root::probe_mounts;
 
-use crate::process::id_map::is_in_user_namespace;
-use crate::process::layout;
+use crate::layout;
 use crate::process::sys::namespaces::{install_filter, unshare};
+use crate::process::user_namespace::is_in_user_namespace;
 use crate::process::wire::{Failure, ImageRoot, Launch};
 use rustix::mount::{MountAttrFlags, MountFlags};
 use rustix::thread::{CapabilitySet, UnshareFlags, move_into_link_name_space};

@@ -4,7 +4,7 @@
 //! that file through the mount from which the shim was started.
 
 use super::tree::{READ_ONLY, copy_of_host};
-use crate::process::id_map::IdMap;
+use crate::id_map::IdMap;
 use crate::process::sys::namespaces::unshare;
 use rustix::fs::StatVfsMountFlags;
 use rustix::thread::UnshareFlags;

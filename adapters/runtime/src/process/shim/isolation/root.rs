@@ -3,11 +3,11 @@
 
 use super::tree::{self, INERT, READ_ONLY, Tree};
 use super::{devices, fill, implied, kernel_mounts};
-use crate::process::id_map::is_in_user_namespace;
-use crate::process::layout;
+use crate::layout;
 use crate::process::shim::mounts::{check_target, open_source};
 use crate::process::sys::exec;
 use crate::process::sys::namespaces::{add_mount_attributes, unshare};
+use crate::process::user_namespace::is_in_user_namespace;
 use crate::process::wire::{Failure, ImageRoot, Launch, MountPoint};
 use rustix::fs::{Mode, OFlags};
 use rustix::mount::{MountAttrFlags, MountFlags, MountPropagationFlags, UnmountFlags};

@@ -3,7 +3,7 @@
 use super::device::Device;
 use super::namespace::on_thread;
 use super::poller::{Poller, Source};
-use crate::process::id_map::is_in_user_namespace;
+use crate::process::user_namespace::is_in_user_namespace;
 use rustix::net::{AddressFamily, Protocol, SocketFlags, SocketType, netlink};
 use rustix::process::Pid;
 use std::fs::File;

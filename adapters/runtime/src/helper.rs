@@ -1,7 +1,7 @@
 //! Helper processes: short runs of the shim's program, for work that needs another root directory or
-//! the user namespace of containers. `shim/tasks.rs` performs it.
+//! the user namespace of containers. `process/shim/tasks.rs` performs it.
 
-use super::id_map::IdMap;
+use crate::id_map::IdMap;
 use crate::tree_removal::remove_tree;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -33,7 +33,7 @@ pub(crate) enum HelperTask {
     Probe(PathBuf),
     /// Works on a volume or a standby, with the task's socket as standard input. The result is `Invalid` if the task's
     /// exit code is not 0.
-    Round(crate::directories::task::Task),
+    Round(crate::volume_task::Task),
     /// Only enters the user namespace.
     Enter,
 }

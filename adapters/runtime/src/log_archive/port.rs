@@ -9,7 +9,7 @@ use steersman_domain::ports::RuntimeError;
 
 impl LogArchive {
     /// Does some work on a thread that may wait for the disk.
-    pub(in crate::process) async fn in_thread<T: Send + 'static>(
+    pub(crate) async fn in_thread<T: Send + 'static>(
         &self,
         work: impl FnOnce(&LogArchive) -> T + Send + 'static,
     ) -> Result<T, RuntimeError> {

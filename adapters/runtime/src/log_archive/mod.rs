@@ -13,7 +13,7 @@ mod port;
 #[cfg(test)]
 mod tests;
 
-use super::layout;
+use crate::layout;
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -59,17 +59,17 @@ impl LogArchive {
     }
 
     /// Makes the live pods of a runtime readable.
-    pub(super) fn add_runtime(&self, pods: &Path) {
+    pub(crate) fn add_runtime(&self, pods: &Path) {
         lock(&self.0.pod_directories).push(pods.to_owned());
     }
 
     /// Keeps all runs of a pod whose containers have ended.
-    pub(super) fn keep_pod(&self, pod: &Path) {
+    pub(crate) fn keep_pod(&self, pod: &Path) {
         self.keep(pod, files::run_ids(pod));
     }
 
     /// Keeps the earlier runs of a container, since its shim deletes all but one of them at the next start.
-    pub(super) fn prepare_start(&self, pod: &Path, next: &RunId) {
+    pub(crate) fn prepare_start(&self, pod: &Path, next: &RunId) {
         // A node that stops before it has reported a run uses the number of that run again.
         if self.run_directory(next).is_some_and(|directory| directory.exists()) {
             self.delete(|runs| runs.extract_if(.., |kept| kept.run.id == *next).collect());

@@ -24,56 +24,56 @@
 
 use std::path::{Path, PathBuf};
 
-pub(super) const SANDBOX: &str = "sandbox.json";
-pub(super) const DEVICES: &str = "devices.json";
-pub(super) const ORIGIN: &str = "origin.json";
-pub(super) const SHIM: &str = "shim.json";
-pub(super) const SOCKET: &str = "shim.sock";
-pub(super) const LOCK: &str = "shim.lock";
-pub(super) const SHIM_LOG: &str = "shim.log";
-pub(super) const CONTAINERS: &str = "containers";
-pub(super) const CONTAINER: &str = "container.json";
-pub(super) const STARTED: &str = "started";
-pub(super) const EXIT: &str = "exit.json";
-pub(super) const VOLUMES: &str = "volumes";
-pub(super) const VOLUME: &str = "volume.json";
-pub(super) const VOLUME_DATA: &str = "data";
-pub(super) const VOLUME_NFS: &str = "nfs";
+pub(crate) const SANDBOX: &str = "sandbox.json";
+pub(crate) const DEVICES: &str = "devices.json";
+pub(crate) const ORIGIN: &str = "origin.json";
+pub(crate) const SHIM: &str = "shim.json";
+pub(crate) const SOCKET: &str = "shim.sock";
+pub(crate) const LOCK: &str = "shim.lock";
+pub(crate) const SHIM_LOG: &str = "shim.log";
+pub(crate) const CONTAINERS: &str = "containers";
+pub(crate) const CONTAINER: &str = "container.json";
+pub(crate) const STARTED: &str = "started";
+pub(crate) const EXIT: &str = "exit.json";
+pub(crate) const VOLUMES: &str = "volumes";
+pub(crate) const VOLUME: &str = "volume.json";
+pub(crate) const VOLUME_DATA: &str = "data";
+pub(crate) const VOLUME_NFS: &str = "nfs";
 /// The source of a memory volume in the table of mounts.
-pub(super) const MEMORY_VOLUME_SOURCE: &str = "steersman-volume";
-pub(super) const LINKS: &str = "links.json";
-pub(super) const WORK: &str = "work";
-pub(super) const HOSTS: &str = "hosts";
-pub(super) const RESOLV_CONF: &str = "resolv.conf";
-pub(super) const HOSTNAME: &str = "hostname";
-pub(super) const ROOT: &str = "root";
-pub(super) const SHARED_MEMORY: &str = "shm";
-pub(super) const MNT: &str = "mnt";
-pub(super) const KEPT: &str = "kept";
+pub(crate) const MEMORY_VOLUME_SOURCE: &str = "steersman-volume";
+pub(crate) const LINKS: &str = "links.json";
+pub(crate) const WORK: &str = "work";
+pub(crate) const HOSTS: &str = "hosts";
+pub(crate) const RESOLV_CONF: &str = "resolv.conf";
+pub(crate) const HOSTNAME: &str = "hostname";
+pub(crate) const ROOT: &str = "root";
+pub(crate) const SHARED_MEMORY: &str = "shm";
+pub(crate) const MNT: &str = "mnt";
+pub(crate) const KEPT: &str = "kept";
 /// The upper directory of an overlay.
-pub(super) const CHANGES: &str = "changes";
+pub(crate) const CHANGES: &str = "changes";
 /// Beside it, the directories for the `VOLUME` entries of the image.
-pub(super) const DECLARED: &str = "declared";
+pub(crate) const DECLARED: &str = "declared";
 
 /// Returns the directory of the files that the containers of a pod keep.
-pub(super) fn kept_dir(pod: &Path) -> PathBuf {
+pub(crate) fn kept_dir(pod: &Path) -> PathBuf {
     let pods = pod.parent().unwrap_or(pod);
     pods.with_file_name(KEPT).join(pod.file_name().unwrap_or_default())
 }
 
 /// Returns the record of the parts of a container's root.
-pub(super) fn root_file(pod: &Path, container: &str) -> PathBuf {
+pub(crate) fn root_file(pod: &Path, container: &str) -> PathBuf {
     pod.join(format!("root-{container}.json"))
 }
 
 /// Returns the directory of a container attempt, below that of its pod.
-pub(super) fn attempt_dir(pod: &Path, container: &str, attempt: u32) -> PathBuf {
+pub(crate) fn attempt_dir(pod: &Path, container: &str, attempt: u32) -> PathBuf {
     pod.join(CONTAINERS).join(container).join(attempt.to_string())
 }
 
 /// Returns whether a string is a valid path component here: letters, digits, `-`, `_` and `.`, not
 /// starting with a dot.
-pub(super) fn is_safe_name(name: &str) -> bool {
+pub(crate) fn is_safe_name(name: &str) -> bool {
     !name.is_empty()
         && name.len() <= 253
         && !name.starts_with('.')
@@ -81,7 +81,7 @@ pub(super) fn is_safe_name(name: &str) -> bool {
 }
 
 /// Returns the attempts of a container that have a directory, in order.
-pub(super) fn attempts(pod: &Path, container: &str) -> Vec<u32> {
+pub(crate) fn attempts(pod: &Path, container: &str) -> Vec<u32> {
     let mut found: Vec<u32> = std::fs::read_dir(pod.join(CONTAINERS).join(container))
         .into_iter()
         .flatten()

@@ -7,22 +7,22 @@
 use std::path::{Path, PathBuf};
 
 /// Maximum text length of an entry, in bytes. Longer lines are split into partial entries.
-pub(super) const MAX_ENTRY: usize = 16 * 1024;
+pub(crate) const MAX_ENTRY: usize = 16 * 1024;
 /// Length of the header in bytes.
-pub(super) const HEADER: usize = 40;
+pub(crate) const HEADER: usize = 40;
 /// Length of the timestamp in bytes.
-pub(super) const TIME: usize = 30;
+pub(crate) const TIME: usize = 30;
 const TAG: usize = 38;
 
 /// The output stream of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stream {
+pub(crate) enum Stream {
     Out,
     Err,
 }
 
 /// Appends one entry.
-pub(super) fn push_entry(into: &mut Vec<u8>, time: &[u8; TIME], stream: Stream, ends_line: bool, text: &[u8]) {
+pub(crate) fn push_entry(into: &mut Vec<u8>, time: &[u8; TIME], stream: Stream, ends_line: bool, text: &[u8]) {
     into.extend_from_slice(time);
     into.extend_from_slice(match stream {
         Stream::Out => b" stdout ",
@@ -34,14 +34,14 @@ pub(super) fn push_entry(into: &mut Vec<u8>, time: &[u8; TIME], stream: Stream, 
 }
 
 /// Parses an entry without its newline. Returns `None` if it is malformed.
-pub(super) fn parse_entry(line: &[u8]) -> Option<(&[u8], bool, &[u8])> {
+pub(crate) fn parse_entry(line: &[u8]) -> Option<(&[u8], bool, &[u8])> {
     let (head, text) = line.split_at_checked(HEADER)?;
     (head[TIME] == b' ' && head[HEADER - 1] == b' ').then_some((&head[..TIME], head[TAG] == b'F', text))
 }
 
 /// Formats a timestamp: RFC 3339, UTC, nine fractional digits. `nanos` is the time since the Unix
 /// epoch.
-pub(super) fn format_time(nanos: i128) -> [u8; TIME] {
+pub(crate) fn format_time(nanos: i128) -> [u8; TIME] {
     let secs = nanos.div_euclid(1_000_000_000);
     let days = secs.div_euclid(86_400);
     let of_day = secs.rem_euclid(86_400);
@@ -79,12 +79,12 @@ fn civil_from_days(days: i64) -> (i64, i64, i64) {
 }
 
 /// Returns the path of a log file.
-pub(super) fn file(dir: &Path, sequence: u64) -> PathBuf {
+pub(crate) fn file(dir: &Path, sequence: u64) -> PathBuf {
     dir.join(format!("{sequence}.log"))
 }
 
 /// Returns the numbers of the log files in a directory, in order.
-pub(super) fn sequences(dir: &Path) -> std::io::Result<Vec<u64>> {
+pub(crate) fn sequences(dir: &Path) -> std::io::Result<Vec<u64>> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(dir)? {
         if let Some(number) = entry?.file_name().to_str().and_then(|n| n.strip_suffix(".log")?.parse().ok()) {

@@ -1,5 +1,6 @@
 use super::*;
-use crate::process::log_format::{self, Stream};
+use crate::log_format;
+use crate::log_format::Stream;
 use std::time::Duration;
 use steersman_domain::{MicroTime, Time};
 

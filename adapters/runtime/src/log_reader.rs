@@ -1,7 +1,8 @@
 //! A reader of log files: forwards from a position, in order over all files of one container
 //! attempt.
 
-use crate::process::log_format::{self, TIME};
+use crate::log_format;
+use crate::log_format::TIME;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::FileExt;
@@ -13,19 +14,19 @@ const CHUNK: usize = 64 * 1024;
 
 /// The format and the start of the output.
 #[derive(Clone, Debug, Default)]
-pub(super) struct LineFormat {
-    pub(super) tail: Option<u64>,
+pub(crate) struct LineFormat {
+    pub(crate) tail: Option<u64>,
     /// In the timestamp format of entries, whose byte order is the order in time.
-    pub(super) since: Option<[u8; TIME]>,
+    pub(crate) since: Option<[u8; TIME]>,
     /// The time of the newest line, in the same format. `tail` counts from there.
-    pub(super) until: Option<[u8; TIME]>,
-    pub(super) timestamps: bool,
-    pub(super) limit_bytes: Option<u64>,
+    pub(crate) until: Option<[u8; TIME]>,
+    pub(crate) timestamps: bool,
+    pub(crate) limit_bytes: Option<u64>,
 }
 
 /// The result of one read.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(crate) enum Step {
     /// Empty if everything that was read is filtered out.
     Text(Vec<u8>),
     /// The end of the log was reached.
@@ -35,7 +36,7 @@ pub(super) enum Step {
 }
 
 #[derive(Debug)]
-pub(super) struct LogReader {
+pub(crate) struct LogReader {
     dir: PathBuf,
     sequence: u64,
     file: Option<File>,
@@ -50,7 +51,7 @@ pub(super) struct LogReader {
 impl LogReader {
     /// Opens the log at the position of the query: the start of the oldest file, or the first of
     /// the last N lines.
-    pub(super) fn open(dir: &Path, format: LineFormat) -> io::Result<Self> {
+    pub(crate) fn open(dir: &Path, format: LineFormat) -> io::Result<Self> {
         let sequences = log_format::sequences(dir)?;
         let first = sequences.first().copied().unwrap_or(0);
         let remaining_bytes = format.limit_bytes;
@@ -79,7 +80,7 @@ impl LogReader {
 
     /// Opens the log at the [`position`](Self::position) of an earlier reader. If a rotation has deleted that file,
     /// it goes on with the oldest one.
-    pub(super) fn resume(dir: &Path, format: LineFormat, position: LogPosition) -> io::Result<Self> {
+    pub(crate) fn resume(dir: &Path, format: LineFormat, position: LogPosition) -> io::Result<Self> {
         let mut reader = Self::open(dir, LineFormat { tail: None, ..format })?;
         if let Some(mut file) = reader.open_file(position.file)? {
             file.seek(SeekFrom::Start(position.offset))?;
@@ -91,7 +92,7 @@ impl LogReader {
     }
 
     /// Returns the place of the next entry.
-    pub(super) fn position(&mut self) -> io::Result<LogPosition> {
+    pub(crate) fn position(&mut self) -> io::Result<LogPosition> {
         let read = self.file.as_mut().map_or(Ok(0), Seek::stream_position)?;
         let offset = read.saturating_sub(self.rest.len() as u64);
         Ok(LogPosition { file: self.sequence, offset, at_line_start: self.at_line_start })
@@ -106,7 +107,7 @@ impl LogReader {
     }
 
     /// Reads the next chunk.
-    pub(super) fn step(&mut self) -> io::Result<Step> {
+    pub(crate) fn step(&mut self) -> io::Result<Step> {
         loop {
             if self.remaining_bytes == Some(0) {
                 return Ok(Step::LimitReached);
@@ -251,7 +252,7 @@ impl TailCounter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::process::log_format::Stream;
+    use crate::log_format::Stream;
 
     fn write(dir: &Path, sequence: u64, entries: &[(i64, bool, &str)]) {
         let mut bytes = Vec::new();
