@@ -1,9 +1,10 @@
 //! The items that the `server` feature adds to the crate root.
 
 pub use crate::backups::Backups;
+pub use crate::cluster::server::Restored;
 #[cfg(feature = "replication")]
 pub use crate::cluster::server::Servers;
-pub use crate::cluster::server::{InvalidTlsSan, Restored, TlsSan};
+pub use crate::cluster::tls_san::{InvalidTlsSan, TlsSan};
 pub use crate::data_dir::DataDirError;
 #[cfg(feature = "replication")]
 pub use crate::error::GroupError;

@@ -4,7 +4,8 @@ mod nodes;
 
 use super::Storage;
 use super::host_ports::{HostClock, HostConsensus, HostStore};
-use super::server::ServerOptions;
+#[cfg(feature = "server")]
+use super::server_options::ServerOptions;
 use crate::functions::Registry;
 use crate::history::HistoryLimits;
 use crate::host_repositories::HostRepositories;
@@ -86,6 +87,7 @@ pub struct ClusterBuilder {
     pub(crate) functions: Registry,
     pub(super) functions_on: Option<tokio::runtime::Handle>,
     pub(crate) api_server: ApiServerSettings,
+    #[cfg(feature = "server")]
     pub(crate) server: ServerOptions,
 }
 
@@ -139,6 +141,7 @@ impl ClusterBuilder {
             functions: Registry::new(),
             functions_on: None,
             api_server: ApiServerSettings::default(),
+            #[cfg(feature = "server")]
             server: ServerOptions::default(),
         }
     }

@@ -15,11 +15,15 @@ mod nodes;
 mod registration;
 #[cfg_attr(not(feature = "server"), path = "no_server.rs")]
 pub(crate) mod server;
+#[cfg(feature = "server")]
+mod server_options;
 #[cfg(any(feature = "raft", feature = "replication"))]
 mod servers_builder;
 mod start;
 mod storage;
 mod storage_kind;
+#[cfg(feature = "server")]
+pub(crate) mod tls_san;
 
 use crate::Handle;
 use crate::error::StartError;

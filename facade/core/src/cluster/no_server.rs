@@ -15,9 +15,6 @@ use steersman_domain::ports::{Consensus, Member, StoreError};
 use steersman_domain::{Stored, Str};
 use steersman_store::{HeartbeatStore, LeaseObserver};
 
-#[derive(Clone, Debug, Default)]
-pub(crate) struct ServerOptions(());
-
 #[derive(Debug)]
 pub(super) struct Server;
 

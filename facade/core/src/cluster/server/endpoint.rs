@@ -3,9 +3,9 @@
 
 use super::addresses::{advertised_url, host_address, local_address};
 use super::kubeconfig::Kubeconfig;
-use super::tls_san::{Subject, TlsSan};
 use super::{ApiEndpoint, ApiListener, ClusterBuilder, DataDirLease, StartError};
 use crate::certificates::{CertificateEndpoint, Certificates};
+use crate::cluster::tls_san::{Subject, TlsSan};
 use crate::core::Core;
 use crate::nodes::machine;
 use std::collections::BTreeSet;

@@ -24,13 +24,11 @@ mod shared_config;
 mod start;
 mod storage;
 mod store_files;
-mod tls_san;
 
 use super::{Cluster, ClusterBuilder, StartError, Storage};
 use crate::nodes::provisioned::ProvisionedNodes;
 use data_dir_lease::DataDirLease;
 use listener::ApiListener;
-pub(crate) use options::ServerOptions;
 pub use restore::Restored;
 #[cfg(feature = "replication")]
 pub use several_servers::Servers;
@@ -46,7 +44,6 @@ use steersman_domain::{Service, Str};
 use steersman_driver::host_network::HostNetwork;
 use steersman_http::auth::pki::{Authority, ServingTls};
 use steersman_http::{ApiService, HttpApi};
-pub use tls_san::{InvalidTlsSan, TlsSan};
 
 /// Maximum wait for the Service `kubernetes`. It is below the timeout of the TLS handshakes that
 /// wait with it.

@@ -1,7 +1,8 @@
 //! Builder methods that configure the server components.
 
-use super::{ClusterBuilder, TlsSan};
+use super::ClusterBuilder;
 use crate::Backups;
+use crate::cluster::tls_san::TlsSan;
 use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -17,32 +18,6 @@ use steersman_http::JoinToken;
 use steersman_http::auth::pki::ServingTls;
 use steersman_http::{AuditLog, Authentication, FindingsSettings, Mirrored, TokenTable};
 use steersman_runtime::{DeviceSetting, ImageSettings};
-
-/// The settings whose types only a server has.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct ServerOptions {
-    pub(super) network: NetworkSettings,
-    pub(super) devices: Vec<DeviceSetting>,
-    pub(super) images: ImageSettings,
-    pub(super) log_retention: LogRetention,
-    pub(super) backups: Option<Backups>,
-    pub(super) backup_repository: Option<BackupRepository>,
-    pub(super) tokens: TokenTable,
-    pub(super) audit_log: Option<Arc<AuditLog>>,
-    pub(super) findings: Box<FindingsSettings>,
-    pub(super) max_requests: Option<usize>,
-    pub(super) acme: Option<AcmeSettings>,
-    pub(super) tls: Option<ServingTls>,
-    pub(super) tls_sans: Vec<TlsSan>,
-    pub(super) authentication: Authentication,
-    /// The source of a mirror.
-    pub(super) mirror: Option<Mirrored>,
-    /// The server to join, and the join token.
-    #[cfg(feature = "replication")]
-    pub(in crate::cluster) join: Option<(String, Option<JoinToken>)>,
-    #[cfg(feature = "replication")]
-    pub(super) partitions: Option<crate::replication::Partitions>,
-}
 
 impl ClusterBuilder {
     /// Joins the cluster that the server at `https://HOST:PORT` belongs to, and replicates its store with Raft.
