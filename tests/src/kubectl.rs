@@ -8,11 +8,12 @@ mod running;
 pub use running::Running;
 
 use crate::wait::eventually;
+use parking_lot::Mutex;
 use std::io::Write as _;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// Timeout of a command; kubectl's own waits are shorter.
@@ -305,7 +306,7 @@ pub fn binaries() -> &'static [PathBuf] {
 /// Returns the minor version of a kubectl binary, cached per binary to save processes.
 fn minor_version(binary: &Path) -> u32 {
     static CACHE: Mutex<Vec<(PathBuf, u32)>> = Mutex::new(Vec::new());
-    let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut cache = CACHE.lock();
     if let Some((_, minor)) = cache.iter().find(|(path, _)| path == binary) {
         return *minor;
     }

@@ -4,10 +4,11 @@
 //! hide the phase in which a request was lost. It reads bodies by `Content-Length`, in chunks, or
 //! up to the end of the connection, and supports nothing else of HTTP.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
@@ -135,7 +136,7 @@ impl Load {
     /// Returns the number of responses so far by their first line.
     #[must_use]
     pub fn lines(&self) -> BTreeMap<String, u64> {
-        self.report.lock().unwrap_or_else(PoisonError::into_inner).lines.clone()
+        self.report.lock().lines.clone()
     }
 
     /// Lets all clients complete their exchange and returns the report.
@@ -145,7 +146,7 @@ impl Load {
     #[must_use]
     pub fn stop(mut self) -> Report {
         self.halt().expect("no client panics");
-        self.report.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.report.lock().clone()
     }
 
     fn halt(&mut self) -> std::thread::Result<()> {
@@ -199,7 +200,7 @@ impl Client {
     }
 
     fn count(&self, at: Duration, outcome: Result<String, (Phase, String)>) {
-        let mut report = self.report.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut report = self.report.lock();
         match outcome {
             Ok(body) => {
                 report.succeeded += 1;

@@ -5,6 +5,7 @@
 use crate::kubectl::{Kubectl, binaries};
 use crate::process::{self, Signal};
 use crate::wait::eventually;
+use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::io::{BufRead as _, BufReader, Read};
 use std::net::Ipv4Addr;
@@ -13,7 +14,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::net::TcpSocket;
 
@@ -173,7 +174,7 @@ impl SteerUp {
     /// Returns its output so far, with both streams interleaved.
     #[must_use]
     pub fn output(&self) -> String {
-        self.output.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.output.lock().clone()
     }
 
     /// Returns a kubectl for each tested version, Debian's first, connected to this cluster.
@@ -212,7 +213,7 @@ impl SteerUp {
         let output = Arc::clone(&self.output);
         eventually(deadline, "steer up ends", || match self.child.try_wait() {
             Ok(Some(status)) => Ok(status),
-            Ok(None) => Err(output.lock().unwrap_or_else(PoisonError::into_inner).clone()),
+            Ok(None) => Err(output.lock().clone()),
             Err(error) => Err(error.to_string()),
         })
     }
@@ -301,7 +302,7 @@ pub fn free_port() -> u16 {
     let port = ports.find(|port| socket.bind((Ipv4Addr::LOCALHOST, *port).into()).is_ok()).expect("a free port");
     // Before the bind, this option would let two reservations share a port.
     socket.set_reuseaddr(true).expect("an option of every socket");
-    let mut reserved = RESERVED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut reserved = RESERVED.lock();
     reserved.push_front(socket);
     reserved.truncate(MAX_RESERVED);
     port
@@ -329,7 +330,7 @@ fn collect(stream: impl Read + Send + 'static, into: &Arc<Mutex<String>>) {
         let mut lines = BufReader::new(stream);
         let mut line = Vec::new();
         while lines.read_until(b'\n', &mut line).is_ok_and(|read| read > 0) {
-            into.lock().unwrap_or_else(PoisonError::into_inner).push_str(&String::from_utf8_lossy(&line));
+            into.lock().push_str(&String::from_utf8_lossy(&line));
             line.clear();
         }
     });

@@ -117,6 +117,18 @@ pub fn stray_unsafe(files: &[File]) -> Vec<String> {
         .collect()
 }
 
+/// Returns the lines that recover from a poisoned lock, which only the standard library's locks need.
+///
+/// The domain keeps those locks, because `parking_lot` depends on `libc`, which the domain must not use.
+#[must_use]
+pub fn poisoned_locks(files: &[File]) -> Vec<String> {
+    rust(files)
+        .filter(|file| !file.path.starts_with("domain/") && !file.path.starts_with("tests/released/"))
+        .flat_map(|file| matching_lines(file, |word| word == "PoisonError"))
+        .map(|line| format!("{line}: use a lock from `parking_lot`"))
+        .collect()
+}
+
 /// Returns tests that are ignored although they neither need root nor are slow, and documentation examples
 /// that are not compiled.
 #[must_use]

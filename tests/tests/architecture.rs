@@ -121,6 +121,11 @@ fn unsafe_is_used_only_in_the_runtime() {
 }
 
 #[test]
+fn blocking_locks_come_from_parking_lot() {
+    assert_none(&tree::poisoned_locks(files()));
+}
+
+#[test]
 fn only_tests_that_ci_runs_are_ignored() {
     assert_none(&tree::skipped_tests(files()));
 }

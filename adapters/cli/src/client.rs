@@ -30,13 +30,14 @@ use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, UPGRADE, USER_AGENT};
 use hyper::{HeaderMap, Method, Request, Response};
 pub use kubeconfig::ContextId;
 pub(crate) use kubeconfig::{SERVERS as SERVERS_EXTENSION, user_fingerprint};
+use parking_lot::Mutex;
 use retries::{AttemptError, Attempts};
 pub use select::Select;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::ops::Deref;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use steersman_application::client::IdempotencyKey;
 use steersman_domain::Time;
@@ -115,7 +116,7 @@ impl Api {
     }
 
     pub(crate) fn without_warnings(self) -> Self {
-        *self.http.warned.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.http.warned.lock() = None;
         self
     }
 
@@ -227,7 +228,7 @@ impl HttpTransport {
 
     /// Prints the warnings of a response, each distinct text once.
     fn print_warnings(&self, response: &Response<Incoming>) {
-        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut warned = self.warned.lock();
         let Some(warned) = &mut *warned else { return };
         for value in response.headers().get_all("warning") {
             let value = value.to_str().unwrap_or_default();

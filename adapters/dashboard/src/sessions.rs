@@ -3,11 +3,11 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use steersman_http::User;
 use steersman_http::pki::write_private;
@@ -68,10 +68,6 @@ fn hash(secret: &str) -> String {
     Sha256::digest(secret.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn lock(entries: &Mutex<Entries>) -> MutexGuard<'_, Entries> {
-    entries.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Adds an entry and returns its secret.
 fn add(entries: &mut Entries, user: &User, expires: u64, persistent: bool) -> Result<String, getrandom::Error> {
     let mut bits = [0; 24];
@@ -109,19 +105,19 @@ impl Sessions {
     /// # Errors
     /// If the system has no random numbers.
     pub fn create_link(&self, user: &User) -> Result<String, getrandom::Error> {
-        add(&mut lock(&self.links), user, now() + LINK_LIFETIME.as_secs(), false)
+        add(&mut self.links.lock(), user, now() + LINK_LIFETIME.as_secs(), false)
     }
 
     /// Returns the user of a link and invalidates the link.
     pub(crate) fn take_link(&self, key: &str) -> Option<User> {
-        let entry = lock(&self.links).remove(&hash(key))?;
+        let entry = self.links.lock().remove(&hash(key))?;
         user(&entry)
     }
 
     /// Signs a user in and returns the value of the cookie. `persistent` allows the session to be
     /// persisted.
     pub(crate) fn sign_in(&self, user: &User, persistent: bool) -> Result<String, getrandom::Error> {
-        let mut sessions = lock(&self.sessions);
+        let mut sessions = self.sessions.lock();
         let cookie = add(&mut sessions, user, now() + SESSION_LIFETIME.as_secs(), persistent)?;
         self.save(&sessions);
         Ok(cookie)
@@ -129,24 +125,24 @@ impl Sessions {
 
     /// Returns the user of a session cookie.
     pub(crate) fn find(&self, cookie: &str) -> Option<User> {
-        lock(&self.sessions).get(&hash(cookie)).and_then(user)
+        self.sessions.lock().get(&hash(cookie)).and_then(user)
     }
 
     /// Lets a session end with a token.
     pub(crate) fn bind(&self, cookie: &str, token: String) {
-        if let Some(entry) = lock(&self.sessions).get_mut(&hash(cookie)) {
+        if let Some(entry) = self.sessions.lock().get_mut(&hash(cookie)) {
             entry.token = Some(Token(token));
         }
     }
 
     /// Returns the token with which a session ends, if any.
     pub(crate) fn token(&self, cookie: &str) -> Option<String> {
-        Some(lock(&self.sessions).get(&hash(cookie))?.token.as_ref()?.0.clone())
+        Some(self.sessions.lock().get(&hash(cookie))?.token.as_ref()?.0.clone())
     }
 
     /// Ends the session of a cookie.
     pub(crate) fn sign_out(&self, cookie: &str) {
-        let mut sessions = lock(&self.sessions);
+        let mut sessions = self.sessions.lock();
         if sessions.remove(&hash(cookie)).is_some() {
             self.save(&sessions);
         }
@@ -188,7 +184,7 @@ mod tests {
         sessions.sign_out(&cookie);
         assert_eq!(sessions.find(&cookie), None);
         let cookie = sessions.sign_in(&ann(), true).expect("random numbers");
-        lock(&sessions.sessions).values_mut().for_each(|entry| entry.expires = now());
+        sessions.sessions.lock().values_mut().for_each(|entry| entry.expires = now());
         assert_eq!(sessions.find(&cookie), None);
     }
 

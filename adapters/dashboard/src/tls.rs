@@ -1,11 +1,12 @@
 //! TLS for browsers: server certificates are signed by the cluster's CA, and clients need none.
 
+use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls_pki_types::pem::{self, PemObject as _};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use std::io;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use steersman_http::pki::{Authority, PkiError};
 use steersman_network::http_server::TlsSource;
 
@@ -53,7 +54,7 @@ impl Tls {
     /// # Errors
     /// If a name is not valid in a certificate.
     pub(crate) fn config(&self) -> Result<Arc<ServerConfig>, IssueError> {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         if let Some((certificate, config)) = &*current
             && !self.authority.is_due(certificate)
         {

@@ -1,8 +1,9 @@
 //! The other nodes: the tunnel endpoints of their agents, and the connections in both directions.
 
+use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use steersman_application::network::link::address_of;
 use steersman_application::network::node_addresses::internal_address;
 use steersman_application::network::policy::is_routed;
@@ -45,7 +46,7 @@ impl Peers {
 
     /// Adds or updates a node. `external` is the address that NAT translates for this host.
     pub(crate) fn put(&self, node: &Node, external: Option<IpAddr>) {
-        let mut addresses = self.addresses.write().unwrap_or_else(PoisonError::into_inner);
+        let mut addresses = self.addresses.write();
         match way_to(node, external) {
             Some(address) => {
                 let peer = Peer { address, is_ready: node.is_ready(), is_routed: is_routed(node) };
@@ -57,14 +58,14 @@ impl Peers {
 
     /// Removes all nodes for which `exists` returns false.
     pub(crate) fn retain(&self, exists: impl Fn(&str) -> bool) {
-        self.addresses.write().unwrap_or_else(PoisonError::into_inner).retain(|name, _| exists(name));
+        self.addresses.write().retain(|name, _| exists(name));
         self.client.retain(exists);
         self.changed.notify_one();
     }
 
     /// Returns the routed nodes.
     pub(crate) fn routed(&self) -> BTreeMap<String, Peer> {
-        let all = self.addresses.read().unwrap_or_else(PoisonError::into_inner);
+        let all = self.addresses.read();
         all.iter().filter(|(_, peer)| peer.is_routed).map(|(node, peer)| (node.clone(), *peer)).collect()
     }
 }
@@ -72,7 +73,7 @@ impl Peers {
 #[async_trait::async_trait]
 impl Tunnel for Peers {
     async fn open(&self, node: &str, target: &Target) -> Result<Box<dyn PodStream>, TunnelError> {
-        let address = self.addresses.read().unwrap_or_else(PoisonError::into_inner).get(node).map(|peer| peer.address);
+        let address = self.addresses.read().get(node).map(|peer| peer.address);
         let unreachable = |reason: String| TunnelError::Unreachable { node: node.to_owned(), reason };
         let address = address.ok_or_else(|| unreachable("the node has no endpoint for pod traffic".into()))?;
         let request = TunnelTarget {

@@ -4,8 +4,9 @@
 //! gets at most half of all seats. Further requests wait in the queue of their user, and a free seat
 //! goes to the waiting user who holds the fewest. Without contention a request costs two short locks.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_apiserver::status::Failure;
 use steersman_application::client::ApiError;
@@ -72,7 +73,7 @@ impl FairQueues {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn set_capacity(&self, seats: usize) {

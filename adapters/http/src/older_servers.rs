@@ -7,9 +7,9 @@
 
 use crate::client::RemoteClient;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use steersman_application::client::ApiError;
 use steersman_domain::validate::{FieldError, FieldErrorKind};
 use steersman_domain::{KubernetesVersion, Str};
@@ -35,7 +35,7 @@ impl CommonVersion {
 
     /// Takes the answer of each other server. One that is silent may return with the release that it had.
     fn record(&self, answers: Vec<(Str, Option<u16>)>) {
-        let mut minors = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut minors = self.0.lock();
         let before = std::mem::take(&mut *minors);
         for (name, answer) in answers {
             if let Some(minor) = answer.or(before.get(&name).copied()) {
@@ -46,7 +46,7 @@ impl CommonVersion {
 
     /// Returns the latest version whose fields all servers know.
     fn get(&self) -> KubernetesVersion {
-        let oldest = self.0.lock().unwrap_or_else(PoisonError::into_inner).values().min().copied();
+        let oldest = self.0.lock().values().min().copied();
         let known = oldest.map_or(u16::MAX, |minor| minor.max(OLDEST_FIELD_TABLE));
         KubernetesVersion::all().find(|version| version.minor() >= known).unwrap_or_default()
     }

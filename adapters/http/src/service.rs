@@ -29,8 +29,9 @@ use crate::wire::negotiate::Format;
 use crate::wire::query::Query;
 use futures_util::future::{BoxFuture, join, join_all};
 use http::{HeaderMap, Method, Response, StatusCode, Uri};
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use steersman_apiserver::ApiServer;
 use steersman_apiserver::access::user::{Identity, User};
 use steersman_apiserver::status::Failure;
@@ -338,17 +339,17 @@ impl ApiService {
     /// Sets the receiver of the requests about the repository for backups.
     #[doc(hidden)]
     pub fn set_backups(&self, backups: Arc<dyn BackupRequests>) {
-        *self.0.backups.lock().unwrap_or_else(PoisonError::into_inner) = Some(backups);
+        *self.0.backups.lock() = Some(backups);
     }
 
     /// Removes that receiver.
     #[doc(hidden)]
     pub fn unset_backups(&self) {
-        *self.0.backups.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.0.backups.lock() = None;
     }
 
     pub(crate) fn backups(&self) -> Option<Arc<dyn BackupRequests>> {
-        self.0.backups.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.backups.lock().clone()
     }
 
     /// Returns the metrics of this service, of other components in the process, and of the agents

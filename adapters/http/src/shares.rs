@@ -1,8 +1,9 @@
 //! Bounds the connections and the open streams of each user, so that a client with a leak leaves room for the others.
 //! Nodes, servers and administrators are not counted.
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use steersman_apiserver::access::user::User;
 use steersman_apiserver::status::Failure;
 use steersman_application::client::ApiError;
@@ -56,7 +57,7 @@ impl Pool {
         if user.is_master() || user.node().is_some() || user.is_server() {
             return Ok(None);
         }
-        let State { total, users } = &mut *self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let State { total, users } = &mut *self.state.lock();
         let count = users.get(&user.name).map_or(0, |held| held.count);
         if count < self.per_user && *total < self.capacity {
             users.entry(user.name.clone()).or_default().count += 1;
@@ -77,7 +78,7 @@ impl Pool {
 
 impl Drop for Share {
     fn drop(&mut self) {
-        let State { total, users } = &mut *self.0.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let State { total, users } = &mut *self.0.state.lock();
         let Some(held) = users.get_mut(&self.1) else { return };
         *total -= 1;
         held.count -= 1;
@@ -102,6 +103,6 @@ mod tests {
         assert!(held.iter().all(Result::is_ok) && take("eve").is_err());
         assert!(pool.take(&User::master("admin")).is_ok());
         held.clear();
-        assert!(take("ann").is_ok() && pool.state.lock().expect("no holder panics").users.is_empty());
+        assert!(take("ann").is_ok() && pool.state.lock().users.is_empty());
     }
 }

@@ -1,8 +1,9 @@
 //! Holds the metrics history and saves it to a file in this server's data directory.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::io::{self, BufWriter, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::OnceLock;
 use steersman_diagnosis::trends::MetricsHistory;
 use steersman_files::{Durability, Replacement};
 
@@ -19,7 +20,7 @@ pub(crate) struct Recorder {
 
 impl Recorder {
     pub(crate) fn history(&self) -> MutexGuard<'_, MetricsHistory> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+        self.history.lock()
     }
 
     pub(crate) fn load(&self, data_dir: &Path) {
@@ -42,7 +43,7 @@ impl Recorder {
 
     pub(crate) fn write(&self) -> io::Result<()> {
         let Some(path) = self.file.get() else { return Ok(()) };
-        let path = path.lock().unwrap_or_else(PoisonError::into_inner);
+        let path = path.lock();
         let history = self.history().clone();
         if history.size() == 0 && !path.exists() {
             return Ok(());

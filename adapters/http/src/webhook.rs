@@ -10,9 +10,10 @@ use http::uri::PathAndQuery;
 use http::{HeaderValue, Request, Response, Uri, header};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use steersman_apiserver::webhook::{ClientConfig, Destination, WebhookClient, WebhookError};
 use steersman_driver::api::Api;
@@ -117,7 +118,7 @@ impl Webhooks {
             certificate: identity.map(|identity| identity.certificate.clone()),
         };
         let now = Instant::now();
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.clients.lock();
         clients.retain(|_, kept| now.duration_since(kept.last_used) < IDLE_TIMEOUT);
         let kept = clients
             .entry(credentials)

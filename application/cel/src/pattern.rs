@@ -1,9 +1,10 @@
 //! Regular expressions in the syntax of Go.
 
 use crate::budget::{Budget, Fault, fail};
+use parking_lot::Mutex;
 use regex::{Regex, RegexBuilder};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// Size limits that are tried in turn: `regex` does not tell the size of a pattern. The last allows Go's largest
 /// repetition, 1,000, of a Unicode class.
@@ -79,7 +80,7 @@ impl Shared {
 ///
 /// As [`compile_pattern`].
 pub fn shared_pattern(pattern: &str) -> Result<Arc<Regex>, InvalidPattern> {
-    let shared = || SHARED.lock().unwrap_or_else(PoisonError::into_inner);
+    let shared = || SHARED.lock();
     if let Some(known) = shared().get(pattern) {
         return known;
     }

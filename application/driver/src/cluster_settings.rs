@@ -5,9 +5,10 @@
 //! could not act on one says so long before it has to.
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, DeleteOptions, Part, Write, WriteOptions, only};
 use steersman_application::cluster_settings::{
@@ -64,17 +65,13 @@ struct Entry {
 }
 
 impl Entry {
-    fn lack(&self) -> MutexGuard<'_, Option<Lack>> {
-        self.lack.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn problem(&self) -> Option<Lack> {
-        self.lack().clone().or_else(|| self.local.failure())
+        self.lack.lock().clone().or_else(|| self.local.failure())
     }
 
     fn set_checked(&self, value: Option<String>) {
         if *self.checked.borrow() != value {
-            *self.lack() = None;
+            *self.lack.lock() = None;
             self.checked.send_replace(value);
         }
     }
@@ -196,7 +193,7 @@ impl ClusterSettings {
                 tracing::warn!("this server cannot use the setting for {name}: {cause}. {remedy}");
             }
             failures = if lack.is_some() { failures.saturating_add(1) } else { 0 };
-            *entry.lack() = lack;
+            *entry.lack.lock() = lack;
             self.has_result.notify_one();
             self.clock.sleep(pause).await;
         }

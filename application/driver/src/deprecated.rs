@@ -6,8 +6,8 @@ use crate::controllers::{ControllerHost, ControllerMeter};
 use crate::leadership::{Gate, Leading};
 use crate::node_agent::{SimulatedDirectories, SimulatedRuntime};
 use crate::scheduler::{Pass, QueueLengths, SchedulerCore, SchedulerMeter};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use steersman_application::client::{ApiError, IdempotencyKey, Write};
 use steersman_application::controllers::Moment;
@@ -57,7 +57,7 @@ impl Api {
     /// Sets the component that explains objects. Later calls replace it.
     #[deprecated(note = "use `ApiBuilder::explainer`")]
     pub fn set_explainer(&self, explainer: Arc<dyn Explainer>) {
-        *self.explainer.write().unwrap_or_else(PoisonError::into_inner) = Some(explainer);
+        *self.explainer.write() = Some(explainer);
     }
 
     /// Later calls have no effect.

@@ -14,10 +14,11 @@ mod ports;
 use crate::spawner::Task;
 use crate::virtual_time;
 use hangs::Activities;
+use parking_lot::Mutex;
 use std::future::{pending, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::Poll;
 use std::time::Duration;
 use steersman_domain::ports::Clock;
@@ -171,7 +172,7 @@ impl Supervisor {
     /// Records why the server is not live. Anyone may read the text.
     pub fn report(&self, text: &str) -> Problem {
         let text = Arc::from(text);
-        let mut problems = self.lock();
+        let mut problems = self.problems.lock();
         problems.retain(|problem| problem.strong_count() > 0);
         problems.push(Arc::downgrade(&text));
         Problem { _text: text }
@@ -202,11 +203,7 @@ impl Supervisor {
 
     /// Returns the reasons why the server is not live.
     pub fn problems(&self) -> Vec<Arc<str>> {
-        self.lock().iter().filter_map(Weak::upgrade).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<Weak<str>>> {
-        self.problems.lock().unwrap_or_else(PoisonError::into_inner)
+        self.problems.lock().iter().filter_map(Weak::upgrade).collect()
     }
 }
 

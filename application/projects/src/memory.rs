@@ -1,10 +1,10 @@
 //! In-memory implementations of the ports, for simulations and for programs that generate their Compose files.
 
 use crate::ports::{FileKind, Output, Workspace};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Component, Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use steersman_compose::{Entry, EntryKind, Files};
 
 /// The permissions that every file reports.
@@ -90,7 +90,7 @@ pub struct MemoryOutput(Mutex<String>);
 impl MemoryOutput {
     /// Returns and clears the text collected so far.
     pub fn take(&self) -> String {
-        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.0.lock())
     }
 }
 
@@ -101,6 +101,6 @@ impl Output for MemoryOutput {
     }
 
     fn note(&self, text: &str) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).extend([text, "\n"]);
+        self.0.lock().extend([text, "\n"]);
     }
 }

@@ -4,9 +4,10 @@
 //! [`Reply`]. A simulation can answer them too.
 
 use crate::gateway::visit::{Visit, VisitResult};
+use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::task::{Poll, Waker};
 use steersman_domain::{Object, Pod, Str};
 
@@ -77,22 +78,18 @@ struct State {
 }
 
 impl Inquiries {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Announces that someone calls [`Inquiries::next`]. Without that, as in a simulation without a gateway, releases
     /// ask nothing.
     pub fn serve(&self) {
-        self.lock().is_served = true;
+        self.0.lock().is_served = true;
     }
 
     pub(crate) fn is_served(&self) -> bool {
-        self.lock().is_served
+        self.0.lock().is_served
     }
 
     pub(crate) fn post(&self, inquiry: Inquiry) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.queue.push_back(inquiry);
         if let Some(waker) = state.waker.take() {
             waker.wake();
@@ -102,7 +99,7 @@ impl Inquiries {
     /// Waits for the next inquiry. Only one task may wait at a time. Cancel safe.
     pub async fn next(&self) -> Inquiry {
         poll_fn(|context| {
-            let mut state = self.lock();
+            let mut state = self.0.lock();
             let inquiry = state.queue.pop_front();
             if inquiry.is_none() {
                 state.waker = Some(context.waker().clone());

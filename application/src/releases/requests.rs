@@ -1,9 +1,10 @@
 //! The counts of the gateways, on their way to the controller of releases.
 
 use crate::traffic::{FailedRequest, Outcome, Outcomes};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The samples that are taken after the controller has last read one. It reads less often than they are taken.
 const SAMPLES_PER_READ: u8 = 10;
@@ -64,13 +65,9 @@ struct State {
 }
 
 impl RequestBoard {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns whether a sample is to be taken now. If not, the last one is dropped, since it would grow stale.
     pub fn take_demand(&self) -> bool {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         if state.wanted == 0 {
             state.sample = None;
             return false;
@@ -81,14 +78,14 @@ impl RequestBoard {
 
     /// Replaces the sample.
     pub fn put(&self, sample: RequestSample) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.sample = Some(Arc::new(sample));
         state.number += 1;
     }
 
     /// Returns the latest sample after its number, and asks for further ones.
     pub(crate) fn read(&self) -> (u64, Option<Arc<RequestSample>>) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.wanted = SAMPLES_PER_READ;
         (state.number, state.sample.clone())
     }

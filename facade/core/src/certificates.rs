@@ -1,8 +1,9 @@
 //! The certificates that this process presents. Each is renewed after two thirds of its lifetime,
 //! and in each stage of a replacement of the authority, while the process runs. `/metrics` exports the remaining lifetime.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::wall_clock::CHECK_INTERVAL;
 use steersman_domain::Time;
@@ -33,7 +34,7 @@ impl CertificateExpiries {
     /// Records the expiry time of a certificate (PEM).
     pub(crate) fn put(&self, name: &'static str, certificate: &str) {
         if let Some((_, end)) = validity(certificate) {
-            self.expiries.lock().unwrap_or_else(PoisonError::into_inner).insert(name, end);
+            self.expiries.lock().insert(name, end);
         }
     }
 }
@@ -45,7 +46,7 @@ impl Meter for CertificateExpiries {
             "Seconds until the certificate expires; negative once it has expired.",
         );
         let now = self.clock.now();
-        let expiries = self.expiries.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let expiries = self.expiries.lock().clone();
         page.family(&TTL, &mut |series| {
             for (name, end) in &expiries {
                 let ttl = (end.micros() - now.micros()) / 1_000_000;
@@ -220,8 +221,8 @@ mod tests {
 
     impl CertificateEndpoint for Api {
         fn renew(&mut self) -> Result<String, String> {
-            *self.renewed.lock().expect("no panic") += 1;
-            if *self.fails.lock().expect("no panic") {
+            *self.renewed.lock() += 1;
+            if *self.fails.lock() {
                 return Err("the disk is full".into());
             }
             Ok(self.authority.server(&["a"], &[]).expect("issued").certificate)
@@ -242,15 +243,15 @@ mod tests {
             certificates.renew();
             let days = MetricsSnapshot::of([&*certificates.meter()]);
             let days = serde_json::to_string(&days).expect("JSON");
-            (*renewed.lock().expect("no panic"), days)
+            (*renewed.lock(), days)
         };
         assert_eq!(after(243 * DAY).0, 0);
         let (times, ttl) = after(DAY);
         assert_eq!(times, 1);
         assert!(ttl.contains(&format!("{}", 365 * DAY)), "{ttl}");
-        *fails.lock().expect("no panic") = true;
+        *fails.lock() = true;
         assert_eq!((after(300 * DAY).0, after(3599).0, after(1).0), (2, 2, 3));
-        *fails.lock().expect("no panic") = false;
+        *fails.lock() = false;
         assert_eq!((after(3600).0, after(3600).0), (4, 4));
         clock.set(-(400 * i64::try_from(DAY).expect("small")));
         assert_eq!(after(0).0, 5, "a certificate of the future is of no use");

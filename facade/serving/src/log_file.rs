@@ -1,10 +1,11 @@
 //! The log of a process in the background: its standard error is a file in the data directory.
 
+use parking_lot::Mutex;
 use std::io::{self, Write};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 use steersman_files::rotate_in_place;
@@ -43,12 +44,6 @@ struct Backlog {
     dropped_lines: AtomicUsize,
 }
 
-impl Backlog {
-    fn writing_since(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.writing_since.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// Writes lines on a thread of its own. A disk that hangs would otherwise stop every thread that logs, and the node
 /// could not report that disk. As long as the disk works, a write returns only when it is done, so that an exit loses
 /// no line.
@@ -70,21 +65,21 @@ impl LogWriter {
 
 fn write_lines(queue: &Receiver<Line>, mut output: impl Write, backlog: &Backlog) {
     for line in queue {
-        *backlog.writing_since() = Some(Instant::now());
+        *backlog.writing_since.lock() = Some(Instant::now());
         let _nowhere_to_report = output.write_all(&line.text);
         let dropped = backlog.dropped_lines.swap(0, Ordering::Relaxed);
         if dropped > 0 {
             let _nowhere_to_report =
                 writeln!(output, "{dropped} log lines were dropped while the disk was unresponsive");
         }
-        *backlog.writing_since() = None;
+        *backlog.writing_since.lock() = None;
     }
 }
 
 impl Write for &LogWriter {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
         let (pending, written) = sync_channel(0);
-        let is_stalled = self.backlog.writing_since().is_some_and(|since| since.elapsed() >= WRITE_TIMEOUT);
+        let is_stalled = self.backlog.writing_since.lock().is_some_and(|since| since.elapsed() >= WRITE_TIMEOUT);
         if self.lines.try_send(Line { text: text.to_vec(), _pending: pending }).is_err() {
             self.backlog.dropped_lines.fetch_add(1, Ordering::Relaxed);
         } else if !is_stalled {

@@ -1,7 +1,7 @@
 //! Progress messages of long simulations.
 
 use super::stats::Stats;
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 use steersman_cli::out;
 
@@ -31,7 +31,7 @@ impl Progress {
     }
 
     fn line(&self, elapsed: Duration, at: Duration, stats: &Stats) -> Option<String> {
-        let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut next = self.next.lock();
         if elapsed < *next {
             return None;
         }

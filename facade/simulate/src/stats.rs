@@ -1,8 +1,9 @@
 //! Statistics of a running simulation: pod requests, placements and the load of nodes.
 
 use super::gpus;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_core::application::driver::agent::RUN_FOR;
 use steersman_core::application::reconcile::fnv64;
@@ -146,7 +147,7 @@ fn is_terminal(pod: &Pod) -> bool {
 
 impl Stats {
     pub(crate) fn counts(&self) -> MutexGuard<'_, Counts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Records the change of a revision.

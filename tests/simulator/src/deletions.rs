@@ -3,9 +3,9 @@
 
 use crate::oracle::Oracle;
 use crate::plan::Bug;
-use crate::sim::lock;
 use crate::volumes::bugs::{MOVE_CONTROLLER, plant};
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use steersman_application::client::{ApiError, Write};
 use steersman_application::controllers::{Moment, Outcome, Reconciler};
 use steersman_application::snapshot::Snapshot as Cluster;
@@ -46,7 +46,7 @@ impl Reconciler for ObservedReconciler {
             if pod.kind == Kind::Pod
                 && let Some(pod) = cluster.get::<Pod>(&pod.namespace, &pod.name)
             {
-                lock(&self.oracle).record_deletion(&pod.metadata.uid, self.reconciler.name());
+                self.oracle.lock().record_deletion(&pod.metadata.uid, self.reconciler.name());
             }
             if let (Some(Bug::UncheckedBudgets), Write::Evict(pod, options)) = (self.bug, &*write) {
                 *write = Write::Delete(pod.clone(), options.clone());

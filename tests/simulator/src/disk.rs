@@ -1,11 +1,11 @@
 //! The disk of a node: simulated directories with what backups need, and with damage. An archive is the text of a volume.
 
 use crate::oracle::now_or_never;
-use crate::sim::lock;
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use steersman_domain::Time;
 use steersman_domain::backups::{Inventory, Place, Swap};
 use steersman_domain::ports::{
@@ -61,13 +61,13 @@ impl Disk {
     pub(crate) fn damage_standby(&self, name: &str, is_noticed: bool) {
         if let Some(taken_at) = self.moment(name) {
             let content = self.inner.read_standby(name);
-            lock(&self.damages).insert(name.to_owned(), Damage { taken_at, content, is_noticed });
+            self.damages.lock().insert(name.to_owned(), Damage { taken_at, content, is_noticed });
         }
     }
 
     /// Returns whether the damage of a standby is noticed, unless a round has mended it.
     fn damage_of(&self, name: &str) -> Option<bool> {
-        let damages = lock(&self.damages);
+        let damages = self.damages.lock();
         let damage = damages.get(name)?;
         let is_skipped = !damage.is_noticed && self.inner.read_standby(name) == damage.content;
         (is_skipped || self.moment(name) == Some(damage.taken_at)).then_some(damage.is_noticed)
@@ -75,7 +75,7 @@ impl Disk {
 
     /// Removes the directories that were kept aside.
     pub(crate) fn clear_aside(&self) {
-        lock(&self.aside).clear();
+        self.aside.lock().clear();
     }
 
     /// Loses all standbys, and these volumes.
@@ -86,7 +86,7 @@ impl Disk {
         for name in self.inner.standbys().await? {
             self.remove_standby(&name).await?;
         }
-        lock(&self.unpacked).clear();
+        self.unpacked.lock().clear();
         Ok(())
     }
 }
@@ -136,7 +136,7 @@ impl VolumeDirectories for Disk {
     }
 
     async fn exists(&self, name: &str) -> Result<bool, RuntimeError> {
-        let is_aside = lock(&self.aside).iter().any(|aside| aside == name);
+        let is_aside = self.aside.lock().iter().any(|aside| aside == name);
         Ok(is_aside || self.inner.exists(name).await?)
     }
 
@@ -149,7 +149,7 @@ impl VolumeDirectories for Disk {
     }
 
     async fn list(&self) -> Result<Vec<String>, RuntimeError> {
-        Ok(lock(&self.aside).clone())
+        Ok(self.aside.lock().clone())
     }
 
     async fn pack(&self, name: &str) -> Result<PodStream, RuntimeError> {
@@ -170,7 +170,7 @@ impl VolumeDirectories for Disk {
         let take = move |input| match input {
             StreamInput::Data(data) => text.push_str(&String::from_utf8_lossy(&data)),
             _ => {
-                lock(&unpacked).insert(name.clone(), text.clone());
+                unpacked.lock().insert(name.clone(), text.clone());
                 let _no_reader = result.send(StreamOutput::End(0));
             }
         };
@@ -179,7 +179,7 @@ impl VolumeDirectories for Disk {
 
     async fn swap(&self, place: &Place) -> Result<Swap, RuntimeError> {
         let name = volume_of(place)?;
-        let Some(content) = lock(&self.unpacked).remove(name) else { return Ok(Swap::NotUnpacked) };
+        let Some(content) = self.unpacked.lock().remove(name) else { return Ok(Swap::NotUnpacked) };
         let had_files = self.exists(name).await?;
         self.make(name).await?;
         self.write(name, &content);
@@ -187,12 +187,12 @@ impl VolumeDirectories for Disk {
             return Ok(Swap::Filled);
         }
         let aside = format!("{name}.before-restore");
-        lock(&self.aside).push(aside.clone());
+        self.aside.lock().push(aside.clone());
         Ok(Swap::Replaced(self.root().join(aside)))
     }
 
     async fn discard_unpacked(&self, place: &Place) -> Result<(), RuntimeError> {
-        lock(&self.unpacked).remove(volume_of(place)?);
+        self.unpacked.lock().remove(volume_of(place)?);
         Ok(())
     }
 
@@ -221,14 +221,14 @@ impl VolumeDirectories for Disk {
     }
 
     async fn remove_standby(&self, name: &str) -> Result<(), RuntimeError> {
-        lock(&self.damages).remove(name);
+        self.damages.lock().remove(name);
         self.inner.remove_standby(name).await
     }
 
     async fn promote(&self, standby: &str, volume: &str) -> Result<(), RuntimeError> {
         let is_damaged = self.damage_of(standby).is_some();
         self.inner.promote(standby, volume).await?;
-        lock(&self.damages).remove(standby);
+        self.damages.lock().remove(standby);
         if is_damaged {
             self.write(volume, DAMAGED);
         }

@@ -4,9 +4,10 @@
 use crate::connection::Connection;
 use crate::disk::Disk;
 use crate::sim::Sim;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::Str;
 use steersman_domain::ledger::Resources;
@@ -77,24 +78,20 @@ impl Machines {
         Arc::new(Machines { sim, spawner, seed, disks, running, agents })
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<usize, Machine>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Network addresses of all machines, with or without power.
     pub(crate) fn addresses() -> impl Iterator<Item = usize> {
         FIRST_ADDRESS..FIRST_ADDRESS + COUNT
     }
 
     fn next_rng(&self) -> SeededRng {
-        let mut agents = self.agents.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut agents = self.agents.lock();
         *agents += 1;
         SeededRng::of(self.seed, FIRST_ADDRESS as u64 + *agents)
     }
 
     /// Powers on a machine if needed, and starts its agent if needed.
     pub(crate) fn start(&self, address: usize) {
-        let mut running = self.lock();
+        let mut running = self.running.lock();
         let machine = running.entry(address).or_insert_with(|| {
             let subnet = u8::try_from(address - FIRST_ADDRESS).unwrap_or(u8::MAX);
             let config = SimulatedConfig {
@@ -140,7 +137,7 @@ impl Machines {
 
     /// Powers off a machine, which ends all its pods.
     pub(crate) fn crash(&self, address: usize) {
-        let removed = self.lock().remove(&address);
+        let removed = self.running.lock().remove(&address);
         let Some(machine) = removed else { return };
         self.sim.trace.record(format_args!("{} loses its power", name(address)));
         self.sim.agents.disconnect(address);
@@ -150,7 +147,7 @@ impl Machines {
     /// Kills the agent of a machine; its pods keep running.
     pub(crate) fn kill_agent(&self, address: usize) {
         self.sim.trace.record(format_args!("the agent of {} dies", name(address)));
-        let agent = self.lock().get_mut(&address).and_then(|machine| machine.agent.take());
+        let agent = self.running.lock().get_mut(&address).and_then(|machine| machine.agent.take());
         self.sim.agents.disconnect(address);
         drop(agent);
     }
@@ -158,7 +155,7 @@ impl Machines {
     /// Returns the places where pods run, by their names.
     pub(crate) async fn running_pods(&self) -> BTreeMap<Str, Vec<Instance>> {
         let runtimes: Vec<_> =
-            self.lock().iter().map(|(address, machine)| (*address, machine.runtime.clone())).collect();
+            self.running.lock().iter().map(|(address, machine)| (*address, machine.runtime.clone())).collect();
         let mut running = BTreeMap::<Str, Vec<Instance>>::new();
         for (address, runtime) in runtimes {
             for sandbox in runtime.sandboxes().await.unwrap_or_default() {

@@ -2,11 +2,10 @@
 //! isolated.
 
 use crate::plan::{Bug, Report, Workload};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
-use std::sync::Mutex;
-use std::sync::PoisonError;
 use std::sync::mpsc::channel;
 
 /// The flag that requests the report of one seed as JSON.
@@ -34,7 +33,7 @@ pub fn run_parallel(
             scope.spawn(move || {
                 loop {
                     // Taken before the run, so that other threads can continue.
-                    let taken = next.lock().unwrap_or_else(PoisonError::into_inner).next();
+                    let taken = next.lock().next();
                     let Some((index, seed)) = taken else { return };
                     sender
                         .send((index, (seed, run_in_subprocess(program, seed, workload, bug))))

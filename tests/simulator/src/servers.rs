@@ -4,8 +4,9 @@
 use crate::machines::Machines;
 use crate::plan::Plan;
 use crate::sim::{Server, Sim, timeout};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use steersman::simulation::hooks::{member_id, peer};
 use steersman_domain::ports::{Clock as _, Spawner as _, Store as _};
@@ -167,7 +168,7 @@ impl Servers {
                 member.remove_member(member_id(old)).await
             };
             if changed.await.is_ok() {
-                *done.lock().unwrap_or_else(PoisonError::into_inner) = true;
+                *done.lock() = true;
             }
         };
         tasks.spawn("succession", Box::pin(change)).detach();
@@ -175,7 +176,7 @@ impl Servers {
 
     /// Returns whether no replacement is in progress. Replaced servers are removed permanently.
     fn poll_replacement(&mut self) -> bool {
-        let done = |replacement: &Replacement| *replacement.done.lock().unwrap_or_else(PoisonError::into_inner);
+        let done = |replacement: &Replacement| *replacement.done.lock();
         if let Some(Replacement { old, .. }) = self.replacement.take_if(|replacement| done(replacement)) {
             self.crash(old);
             self.ids.retain(|id| *id != old);

@@ -7,9 +7,10 @@ use crate::plan::Bug;
 use crate::revisions;
 use crate::trace::Trace;
 use crate::volumes::links::Agents;
+use parking_lot::{Mutex, MutexGuard};
 use std::future::{Future, poll_fn};
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 use steersman::simulation::SimulatedServers;
@@ -31,10 +32,6 @@ pub(crate) struct Sim {
     over: Mutex<bool>,
 }
 
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Sim {
     pub(crate) fn new(clock: VirtualClock, hooks: &SimulatorHooks, servers: SimulatedServers) -> Arc<Self> {
         let trace = hooks.trace.clone();
@@ -46,11 +43,11 @@ impl Sim {
 
     /// Sets the machines that the oracle checks; `None` checks none.
     pub(crate) fn observe(&self, machines: Option<Arc<Machines>>) {
-        *lock(&self.machines) = machines;
+        *self.machines.lock() = machines;
     }
 
     pub(crate) fn oracle(&self) -> MutexGuard<'_, Oracle> {
-        lock(&self.oracle)
+        self.oracle.lock()
     }
 
     /// Reports a violation.
@@ -80,7 +77,7 @@ impl Sim {
         let running = self.running();
         self.oracle().check_members(&running);
         revisions::catch_up(self, &running).await;
-        let machines = lock(&self.machines).clone();
+        let machines = self.machines.lock().clone();
         if let Some(machines) = machines {
             let pods = machines.running_pods().await;
             for (pod, instances) in &pods {
@@ -105,11 +102,11 @@ impl Sim {
 
     /// Ends all clients.
     pub(crate) fn end(&self) {
-        *lock(&self.over) = true;
+        *self.over.lock() = true;
     }
 
     pub(crate) fn is_over(&self) -> bool {
-        *lock(&self.over)
+        *self.over.lock()
     }
 }
 

@@ -1,8 +1,9 @@
 //! The events of a run, as a hash and as optional lines.
 
+use parking_lot::Mutex;
 use std::fmt::Arguments;
 use std::hash::{DefaultHasher, Hasher as _};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use steersman_domain::ports::Clock as _;
 use steersman_driver::virtual_time::VirtualClock;
 
@@ -28,14 +29,14 @@ impl Trace {
     /// Records an event at the current time.
     pub(crate) fn record(&self, event: Arguments<'_>) {
         let line = format!("{:>12.6} {event}", self.clock.monotonic().as_secs_f64());
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         state.hasher.write(line.as_bytes());
         state.lines.iter_mut().for_each(|lines| lines.push(line.clone()));
     }
 
     /// Returns the hash of all events, and their lines if enabled.
     pub(crate) fn finish(&self) -> (u64, Vec<String>) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         (state.hasher.finish(), state.lines.take().unwrap_or_default())
     }
 }

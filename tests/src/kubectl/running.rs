@@ -2,10 +2,11 @@
 
 use super::Output;
 use crate::wait::eventually;
+use parking_lot::Mutex;
 use std::ffi::OsStr;
 use std::io::Read;
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// A running command; dropping it kills it.
@@ -109,14 +110,14 @@ impl Stream {
         let reader = std::thread::spawn(move || {
             let mut part = [0; 8192];
             while let Ok(read @ 1..) = from.read(&mut part) {
-                into.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(&part[..read]);
+                into.lock().extend_from_slice(&part[..read]);
             }
         });
         Self { bytes, reader: Some(reader) }
     }
 
     fn text(&self) -> String {
-        String::from_utf8_lossy(&self.bytes.lock().unwrap_or_else(PoisonError::into_inner)).into_owned()
+        String::from_utf8_lossy(&self.bytes.lock()).into_owned()
     }
 
     /// Returns the complete stream after the command has ended.

@@ -123,3 +123,13 @@ fn missing_paths_in_the_code_map_are_found() {
     assert_eq!(stale_map_paths(map, |_| true), Vec::<String>::new());
     assert_eq!(stale_map_paths("no map", |_| true).len(), 1);
 }
+
+#[test]
+fn poison_handling_is_found_outside_the_domain() {
+    let found = |path: &str, text: &str| poisoned_locks(&[File { path: path.into(), text: text.into() }]).len();
+    let import = "use std::sync::PoisonError;";
+    assert_eq!(found("adapters/http/src/a.rs", import), 1);
+    assert_eq!(found("adapters/http/src/a.rs", "// PoisonError"), 0);
+    assert_eq!(found("domain/src/a.rs", import), 0);
+    assert_eq!(found("tests/released/a.rs", import), 0);
+}

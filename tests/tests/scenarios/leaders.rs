@@ -5,11 +5,12 @@ use crate::Web;
 use crate::fixture::{Setup, TestEnv, check};
 use crate::history::State;
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Selection, Write, WriteOptions};
@@ -55,7 +56,7 @@ struct PauseSwitch(Mutex<(bool, Vec<Waker>)>);
 
 impl PauseSwitch {
     fn set(&self, stopped: bool) {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.lock();
         state.0 = stopped;
         let waiting = std::mem::take(&mut state.1);
         drop(state);
@@ -70,7 +71,7 @@ impl Future for PausableTask {
     type Output = ();
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         {
-            let mut state = self.0.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut state = self.0.0.lock();
             if state.0 {
                 state.1.push(context.waker().clone());
                 return Poll::Pending;

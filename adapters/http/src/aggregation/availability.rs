@@ -8,8 +8,8 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use http::Request;
 use serde_json::{Value, json};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use steersman_apiserver::informer::Objects;
 use steersman_application::client::{ApiError, Client as _, Part, WriteOptions};
@@ -89,7 +89,7 @@ impl ApiService {
             Err(error @ SendError::Failed(_)) => ("FailedDiscoveryCheck", error.to_string()),
         };
         let available = Condition::new("Available", found.is_ok(), reason, &message, self.api().now().truncated());
-        *api.resources.lock().unwrap_or_else(PoisonError::into_inner) = found.ok().map(Arc::new);
+        *api.resources.lock() = found.ok().map(Arc::new);
         let stored = self.api().get_local(&API_SERVICE.key("", name)).await?;
         let Some(object) = Dynamic::of(&stored.object) else { return Ok(()) };
         let mut conditions: Vec<Condition> =
@@ -106,7 +106,7 @@ impl ApiService {
 
     /// Returns the `APIResourceList` of a server, unless it is unavailable.
     pub(crate) async fn remote_resources(&self, api: &RemoteApi) -> Option<Arc<Value>> {
-        let checked = api.resources.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let checked = api.resources.lock().clone();
         match checked {
             // This revision of the APIService has not been checked yet.
             None if api.is_available => {

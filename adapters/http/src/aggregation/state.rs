@@ -1,9 +1,10 @@
 //! The registered servers, and the results of their last checks.
 
 use crate::auth::pki::{Authority, Identity};
+use parking_lot::Mutex;
 use serde_json::Value;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, PoisonError};
 use steersman_apiserver::informer::Informer;
 use steersman_apiserver::resource::is_builtin;
 use steersman_apiserver::webhook::ClientConfig;
@@ -64,7 +65,7 @@ impl Aggregator {
     /// Returns the front-proxy certificate, which is renewed when it is due. Its key never leaves the memory.
     pub(super) fn identity(&self, authority: Option<&Authority>) -> Option<Identity> {
         let authority = authority?;
-        let mut identity = self.identity.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut identity = self.identity.lock();
         if identity.as_ref().is_none_or(|identity| authority.is_due(&identity.certificate)) {
             *identity = authority.client(FRONT_PROXY, "steersman:front-proxies").ok();
         }

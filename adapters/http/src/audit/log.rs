@@ -3,10 +3,11 @@
 use super::event::Event;
 use super::file::RotatingFile;
 use super::policy::Policy;
+use parking_lot::Mutex;
 use std::io::{self, Write as _};
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 /// Settings of an audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,12 +88,16 @@ pub struct AuditLog {
     is_failing: AtomicBool,
 }
 
+// This type was released with both traits, which `parking_lot`'s locks do not provide.
+impl UnwindSafe for AuditLog {}
+impl RefUnwindSafe for AuditLog {}
+
 impl AuditLog {
     /// Appends an event. A full disk loses events, and does not stop the API.
     pub(super) fn write(&self, event: &Event<'_>) {
         let line = serde_json::to_string(event).expect("an event has only text keys") + "\n";
         let result = match &self.file {
-            Some(file) => file.lock().unwrap_or_else(PoisonError::into_inner).append(line.as_bytes()),
+            Some(file) => file.lock().append(line.as_bytes()),
             None => io::stdout().write_all(line.as_bytes()),
         };
         match (self.is_failing.swap(result.is_err(), Ordering::Relaxed), result) {

@@ -5,9 +5,10 @@ use crate::auth::pki::rotation::{CredentialStatus, Issue};
 use crate::service::ApiService;
 use http::StatusCode;
 use http::request::Parts;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_apiserver::access::user::User;
 use steersman_apiserver::status::Failure;
@@ -32,7 +33,7 @@ struct Requests {
 
 impl OutdatedClients {
     fn of(&self, generation: usize) -> MutexGuard<'_, Requests> {
-        let mut requests = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut requests = self.0.lock();
         if requests.generation != generation {
             *requests = Requests { generation, last: BTreeMap::new() };
         }

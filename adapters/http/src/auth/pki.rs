@@ -14,6 +14,7 @@ mod serving;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use key_set::{KeySet, Pair};
+use parking_lot::Mutex;
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
     ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType,
@@ -30,7 +31,7 @@ use sha2::{Digest as _, Sha256};
 use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use steersman_domain::ports::Clock;
 use steersman_domain::{Str, Time};
 use steersman_files::{Durability, Replacement};

@@ -7,12 +7,13 @@
 use crate::auth::jwt::{Jwt, SigningKey};
 use crate::auth::pki::Authority;
 use crate::auth::settings::Authentication;
+use parking_lot::Mutex;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use steersman_apiserver::access::user::{AUTHENTICATED, Identity, SERVICE_ACCOUNTS, User};
 use steersman_application::authority::Stage;
 use steersman_application::client::{ApiError, Client as _};
@@ -114,7 +115,7 @@ impl Tokens {
 
     fn keys(&self) -> Arc<Keys> {
         let generation = self.authority.as_ref().map_or(0, |authority| authority.generation());
-        let mut keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut keys = self.keys.lock();
         keys.take_if(|keys| keys.generation < generation);
         keys.get_or_insert_with(|| Arc::new(self.derive_keys(generation))).clone()
     }
@@ -149,7 +150,7 @@ impl Tokens {
     fn verify(&self, token: &str) -> Option<Arc<Verified>> {
         let keys = self.keys();
         let hash: [u8; 32] = Sha256::digest(token).into();
-        let cache = || keys.verified.lock().unwrap_or_else(PoisonError::into_inner);
+        let cache = || keys.verified.lock();
         if let Some(verified) = cache().get(&hash) {
             return Some(verified.clone());
         }

@@ -9,13 +9,14 @@ use http::{HeaderValue, Request, Response, Uri, header};
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use parking_lot::RwLock;
 use rustls::{CertificateError, Error};
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use std::net::{Shutdown, SocketAddr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_domain::Str;
@@ -127,13 +128,13 @@ impl Connection {
     }
 
     pub(super) fn authority(&self) -> Str {
-        self.authority.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.authority.read().clone()
     }
 
     /// Uses this TLS configuration, which trusts `authority`, for new connections. An established connection stays open.
     pub(super) fn set_tls(&self, authority: &str, tls: ClientConfig) {
-        *self.authority.write().unwrap_or_else(PoisonError::into_inner) = authority.into();
-        *self.tls.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(tls);
+        *self.authority.write() = authority.into();
+        *self.tls.write() = Arc::new(tls);
     }
 
     /// Ends the open connection with all its requests.
@@ -229,7 +230,7 @@ impl Connection {
         let stream = stream.into_std().map_err(|e| fail(&e))?;
         let socket = stream.try_clone().map_err(|e| fail(&e))?;
         let stream = TcpStream::from_std(stream).map_err(|e| fail(&e))?;
-        let tls = self.tls.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let tls = self.tls.read().clone();
         let stream = TlsConnector::from(tls).connect(name.clone(), stream).await;
         let stream = stream.map_err(|e| ApiError::Unavailable(handshake_message(authority.as_ref(), host, &e)))?;
         let (sender, connection) = http2::Builder::new(TokioExecutor::new())

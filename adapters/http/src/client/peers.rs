@@ -2,8 +2,9 @@
 
 use crate::auth::pki::{Authority, Identity, PkiError};
 use crate::client::{ClientError, RemoteClient, RemoteConfig};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_apiserver::access::user::SERVER;
 use steersman_application::client::ApiError;
@@ -50,23 +51,23 @@ impl Peers {
     /// If no certificate can be issued. The old one then stays in use.
     pub fn renew_certificate(&self, authority: &Authority) -> Result<String, PkiError> {
         let identity = client_identity(authority)?;
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.clients.lock();
         // Clients are recreated on demand. Requests in flight finish with the old ones.
         clients.clear();
-        *self.authority.lock().unwrap_or_else(PoisonError::into_inner) = authority.certificate().to_owned();
-        *self.identity.lock().unwrap_or_else(PoisonError::into_inner) = identity.clone();
+        *self.authority.lock() = authority.certificate().to_owned();
+        *self.identity.lock() = identity.clone();
         Ok(identity.certificate)
     }
 
     /// Returns an API client for another server.
     fn client(&self, member: &Member) -> Result<RemoteClient, ApiError> {
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.clients.lock();
         if let Some(client) = clients.get(&member.address) {
             return Ok(client.clone());
         }
         let server = member.address.to_string();
-        let authority = self.authority.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let identity = self.identity.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let authority = self.authority.lock().clone();
+        let identity = self.identity.lock().clone();
         let config = RemoteConfig { server, authority, identity: Some(identity), token: None };
         let unusable = |error: ClientError| ApiError::Unavailable(format!("the server {}: {error}", member.name));
         let client = RemoteClient::new(&config).map_err(unusable)?;

@@ -6,9 +6,9 @@ use super::{ClientError, RemoteClient};
 use bytes::Bytes;
 use http::Method;
 use http::uri::Authority;
+use parking_lot::RwLock;
 use rustls_pki_types::ServerName;
 use serde_json::Value;
-use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 use steersman_application::client::ApiError;
 use steersman_domain::{Key, Kind};
 use steersman_network::retries::failover_order;
@@ -41,35 +41,31 @@ impl ServerPool {
         Ok(ServerPool { first, known: RwLock::new(KnownServers { configured: all.len(), all, current: 0 }) })
     }
 
-    fn known(&self) -> RwLockReadGuard<'_, KnownServers> {
-        self.known.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn first(&self) -> &Authority {
         &self.first
     }
 
     /// Returns all servers, starting with the current one.
     pub(super) fn failover_order(&self) -> Vec<Server> {
-        let known = self.known();
+        let known = self.known.read();
         failover_order(known.current, known.all.len()).map(|index| known.all[index].clone()).collect()
     }
 
     /// Returns the current server.
     pub(super) fn current(&self) -> Authority {
-        let known = self.known();
+        let known = self.known.read();
         known.all[known.current].0.clone()
     }
 
     /// Makes a server the current one.
     pub(super) fn set_current(&self, server: &Authority) {
-        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.write();
         known.current = known.all.iter().position(|(authority, _)| authority == server).unwrap_or(0);
     }
 
     /// Replaces the discovered servers. Configured servers stay. Invalid addresses are skipped.
     fn set_discovered(&self, servers: &[String]) {
-        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.write();
         let current = known.all[known.current].0.clone();
         let configured = known.configured;
         known.all.truncate(configured);

@@ -2,8 +2,9 @@
 
 use super::settings::FindingsSettings;
 use crate::fair_queues::FairQueues;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_alerts::OpenFindings;
 use steersman_domain::Time;
@@ -57,7 +58,7 @@ impl Monitor {
     }
 
     pub(super) fn failing_webhooks(&self) -> MutexGuard<'_, BTreeMap<usize, String>> {
-        self.failing_webhooks.lock().unwrap_or_else(PoisonError::into_inner)
+        self.failing_webhooks.lock()
     }
 
     /// Replaces the settings, unless they are the same.
@@ -81,6 +82,6 @@ impl Monitor {
     }
 
     pub(super) fn known(&self) -> MutexGuard<'_, MonitorState> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 }

@@ -5,9 +5,10 @@ use crate::wire::body::Body;
 use crate::wire::error::bytes_response;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
+use parking_lot::Mutex;
 use serde_json::json;
 use std::collections::BTreeMap;
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::LazyLock;
 use steersman_apiserver::custom::definitions::CustomKind;
 use steersman_apiserver::informer::Objects;
 use steersman_apiserver::status::Failure;
@@ -96,7 +97,7 @@ fn cached_document(
     build: impl FnOnce(&Documents) -> Option<Vec<u8>>,
 ) -> Option<Bytes> {
     let key = format!("{served}/{name}");
-    let mut documents = DOCUMENTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut documents = DOCUMENTS.lock();
     if let Some((_, bytes)) = documents.get(&key).filter(|(cached, _)| *cached == hash) {
         return Some(bytes.clone());
     }

@@ -12,10 +12,12 @@ use crate::wire::body::Body;
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt as _, stream};
 use http_body_util::BodyExt as _;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_domain::Str;
@@ -56,6 +58,10 @@ pub struct MessageLink {
     pending: Mutex<Pending>,
 }
 
+// This type was released with both traits, which `parking_lot`'s locks do not provide.
+impl UnwindSafe for MessageLink {}
+impl RefUnwindSafe for MessageLink {}
+
 impl fmt::Debug for MessageLink {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("MessageLink").finish_non_exhaustive()
@@ -71,7 +77,7 @@ struct PendingGuard<'a>(&'a MessageLink, u64);
 
 impl Drop for PendingGuard<'_> {
     fn drop(&mut self) {
-        self.0.pending().replies.remove(&self.1);
+        self.0.pending.lock().replies.remove(&self.1);
     }
 }
 
@@ -81,13 +87,9 @@ impl MessageLink {
         (Arc::new(MessageLink { lines, pending: Mutex::default() }), unsent)
     }
 
-    fn pending(&self) -> std::sync::MutexGuard<'_, Pending> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Closes the link: all pending calls fail.
     fn close(&self) {
-        let mut pending = self.pending();
+        let mut pending = self.pending.lock();
         pending.is_closed = true;
         let open = std::mem::take(&mut pending.replies);
         drop(pending);
@@ -103,7 +105,7 @@ impl MessageLink {
     ) -> Result<Value, MessageError> {
         let (reply, outcome) = oneshot::channel();
         let id = {
-            let mut pending = self.pending();
+            let mut pending = self.pending.lock();
             if pending.is_closed {
                 return Err(MessageError::NotReady(to.clone()));
             }
@@ -148,7 +150,7 @@ impl MessageLink {
                 Some(error) => Err((value["reason"].as_str().unwrap_or_default().to_owned(), error.to_owned())),
                 None => Ok(value["answer"].take()),
             };
-            let reply = self.pending().replies.remove(&id);
+            let reply = self.pending.lock().replies.remove(&id);
             // The caller may have been cancelled.
             reply.into_iter().for_each(|reply| drop(reply.send(outcome.clone())));
             return None;
@@ -247,9 +249,13 @@ pub(crate) fn accept_link(
 #[derive(Clone, Debug, Default)]
 pub struct Uplink(Arc<Mutex<Option<Arc<MessageLink>>>>);
 
+// This type was released with both traits, which `parking_lot`'s locks do not provide.
+impl UnwindSafe for Uplink {}
+impl RefUnwindSafe for Uplink {}
+
 impl Uplink {
     fn link(&self, to: &Recipient) -> Result<Arc<MessageLink>, MessageError> {
-        let link = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let link = self.0.lock().clone();
         link.ok_or_else(|| MessageError::NotReady(to.clone()))
     }
 }
@@ -283,7 +289,7 @@ impl RemoteClient {
             Ok(response) => response,
             Err(error) => return error,
         };
-        *uplink.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(link.clone());
+        *uplink.0.lock() = Some(link.clone());
         let publish = async {
             loop {
                 let names: Vec<[Str; 2]> = open
@@ -301,7 +307,7 @@ impl RemoteClient {
             () = publish => {}
         }
         link.close();
-        *uplink.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *uplink.0.lock() = None;
         drop(done);
         ApiError::Unavailable("the server closed the connection between workers".into())
     }
@@ -317,7 +323,7 @@ mod tests {
 
     impl RemoteWorkers for Offers {
         fn offer(&self, open: &PodNames, _: &Arc<MessageLink>) {
-            self.0.lock().expect("no panic").push(open.clone());
+            self.0.lock().push(open.clone());
         }
     }
 
@@ -328,7 +334,7 @@ mod tests {
         let body = Body::whole("{\"open\": [[\"d\", \"a\"]]}\n");
         let lines = accept_link(body, offers.clone(), Arc::new(Uplink::default()), stopping);
         lines.collect_all().await.expect("ends with the connection");
-        let offered = offers.0.lock().expect("no panic").clone();
+        let offered = offers.0.lock().clone();
         assert_eq!(offered, [PodNames::from([("d".into(), "a".into())]), PodNames::new()]);
     }
 }

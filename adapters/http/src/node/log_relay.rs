@@ -7,10 +7,12 @@ use crate::wire::body::Body;
 use bytes::Bytes;
 use futures_util::stream;
 use http_body_util::BodyExt as _;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use steersman_apiserver::status::Failure;
 use steersman_application::client::ApiError;
@@ -46,6 +48,10 @@ pub struct LogRelay {
     links: PendingLinks,
 }
 
+// This type was released with both traits, which `parking_lot`'s locks do not provide.
+impl UnwindSafe for LogRelay {}
+impl RefUnwindSafe for LogRelay {}
+
 impl std::fmt::Debug for LogRelay {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("LogRelay").field("registry", &self.registry).finish_non_exhaustive()
@@ -59,12 +65,12 @@ impl LogRelay {
     }
 
     fn add_pending(&self, node: &str, id: &str, reply: oneshot::Sender<OpenResult>) {
-        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pending = self.pending.lock();
         pending.insert((node.to_owned(), id.to_owned()), reply);
     }
 
     fn take_pending(&self, node: &str, id: &str) -> Option<oneshot::Sender<OpenResult>> {
-        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pending = self.pending.lock();
         pending.remove(&(node.to_owned(), id.to_owned()))
     }
 

@@ -1,8 +1,8 @@
 //! Metrics that the agents of joined nodes push. They push every few seconds, and the server's
 //! `/metrics` exposes the series with a label for the node.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use steersman_domain::Str;
 use steersman_domain::meter::MetricsSnapshot;
@@ -19,14 +19,14 @@ pub(crate) struct NodeMetrics(Mutex<BTreeMap<Str, (Duration, MetricsSnapshot)>>)
 impl NodeMetrics {
     /// Replaces the metrics of a node.
     pub(crate) fn put(&self, node: &str, snapshot: MetricsSnapshot, now: Duration) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.retain(|_, (at, _)| now.saturating_sub(*at) < MAX_AGE);
         all.insert(node.into(), (now, snapshot.labelled("node", node)));
     }
 
     /// Writes all metrics that are not too old.
     pub(crate) fn read(&self, now: Duration, page: &mut dyn Page) {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.lock();
         for (_, snapshot) in all.values().filter(|(at, _)| now.saturating_sub(*at) < MAX_AGE) {
             snapshot.read(page);
         }

@@ -4,10 +4,11 @@
 use super::stream_link::{LinkBuilder, StreamLink};
 use crate::wire::body::Body;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_domain::Key;
@@ -27,13 +28,9 @@ pub(super) struct PendingLinks {
 }
 
 impl PendingLinks {
-    fn replies(&self) -> MutexGuard<'_, BTreeMap<(String, u64), oneshot::Sender<StreamLink>>> {
-        self.replies.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Accepts a link and returns the body of the response, or `None` if it is not pending.
     pub(super) fn accept(&self, node: &str, id: &str, body: Body) -> Option<Body> {
-        let reply = self.replies().remove(&(node.to_owned(), id.parse().ok()?))?;
+        let reply = self.replies.lock().remove(&(node.to_owned(), id.parse().ok()?))?;
         let (link, response) = LinkBuilder::new();
         reply.send(link.connect(body)).ok().map(|()| response)
     }
@@ -66,8 +63,8 @@ impl RemoteStreams {
         let id = pending.last_id.fetch_add(1, Ordering::Relaxed);
         let (reply, link) = oneshot::channel();
         // Removes the entries of callers that gave up.
-        pending.replies().retain(|_, reply| !reply.is_closed());
-        pending.replies().insert((node.to_owned(), id), reply);
+        pending.replies.lock().retain(|_, reply| !reply.is_closed());
+        pending.replies.lock().insert((node.to_owned(), id), reply);
         let linked = async {
             self.requests.send(format!("{}\n", json!({"stream": id})).into()).await.ok()?;
             link.await.ok()

@@ -10,11 +10,13 @@ use futures_util::FutureExt as _;
 use h2::client::SendRequest;
 use h2::{RecvStream, client};
 use http::{HeaderValue, Method, Request, StatusCode};
+use parking_lot::Mutex;
 use rustls::ClientConfig;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
@@ -51,6 +53,10 @@ pub struct TunnelClient {
     keys: Arc<TunnelKeys>,
     nodes: Arc<Mutex<BTreeMap<String, Arc<Node>>>>,
 }
+
+// This type was released with both traits, which `parking_lot`'s locks do not provide.
+impl UnwindSafe for TunnelClient {}
+impl RefUnwindSafe for TunnelClient {}
 
 /// Another node and the connection to it.
 #[derive(Debug, Default)]
@@ -113,7 +119,7 @@ impl TunnelClient {
     /// Removes nodes for which `exists` returns false. Their connections close once their streams
     /// have ended.
     pub fn retain(&self, mut exists: impl FnMut(&str) -> bool) {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner).retain(|node, _| exists(node));
+        self.nodes.lock().retain(|node, _| exists(node));
     }
 
     async fn sender(
@@ -123,7 +129,7 @@ impl TunnelClient {
         detour: Detour<'_>,
     ) -> Result<SendRequest<Bytes>, OpenFailure> {
         let peer = {
-            let mut nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut nodes = self.nodes.lock();
             nodes.entry(node.to_owned()).or_default().clone()
         };
         let mut open = peer.open.lock().await;

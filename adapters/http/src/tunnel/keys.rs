@@ -3,11 +3,13 @@
 
 use super::revocations::Revocations;
 use crate::auth::pki::{self, Identity, PkiError};
+use parking_lot::RwLock;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::{Arc, OnceLock};
 use steersman_application::client::Client;
 use steersman_domain::ports::Clock;
 use tokio::sync::watch;
@@ -19,6 +21,10 @@ pub struct TunnelKeys {
     pub(super) revocations: Revocations,
     pub(super) links: OnceLock<tokio::sync::mpsc::Sender<super::Link>>,
 }
+
+// This type was released with both traits, which `parking_lot`'s locks do not provide.
+impl UnwindSafe for TunnelKeys {}
+impl RefUnwindSafe for TunnelKeys {}
 
 #[derive(Clone)]
 pub(super) struct Configs {
@@ -66,7 +72,7 @@ impl TunnelKeys {
     #[doc(hidden)]
     pub fn replace(&self, authority: &str, identity: &Identity) -> Result<(), PkiError> {
         let new = configs(authority, identity)?;
-        *self.configs.write().unwrap_or_else(PoisonError::into_inner) = new;
+        *self.configs.write() = new;
         self.identity.send_replace(identity.clone());
         Ok(())
     }
@@ -90,7 +96,7 @@ impl TunnelKeys {
     }
 
     pub(super) fn configs(&self) -> Configs {
-        self.configs.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.configs.read().clone()
     }
 }
 

@@ -10,10 +10,11 @@ use crate::wire::error::failure_response;
 use http::request::Parts;
 use http::{Request, Response, header};
 use hyper::body::Incoming;
+use parking_lot::Mutex;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_apiserver::status::Failure;
 use steersman_application::client::ApiError;
@@ -134,7 +135,7 @@ impl Monitoring {
     /// Asks a server. If none responds, a recent grant still holds: monitoring matters most then.
     async fn access(&self, request: &AccessRequest) -> Result<Access, Failure> {
         let key: [u8; 32] = Sha256::digest(json!(request).to_string()).into();
-        let grants = || self.grants.lock().unwrap_or_else(PoisonError::into_inner);
+        let grants = || self.grants.lock();
         grants().retain(|_, at| at.elapsed() < GRANT_LIFETIME);
         let is_known = grants().contains_key(&key);
         let review = async {

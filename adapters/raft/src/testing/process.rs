@@ -1,9 +1,10 @@
 //! One lifetime of a simulated server. Its tasks and disk operations end with it and pause together.
 
 use crate::{IoQueue, Work};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 use steersman_domain::ports::{Clock, SpawnHandle, Spawner, Task};
@@ -38,7 +39,7 @@ impl TaskGroup {
     }
 
     fn lock(&self) -> MutexGuard<'_, Tasks> {
-        self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tasks.lock()
     }
 
     /// Ends all tasks, including those that are spawned later.
@@ -118,7 +119,7 @@ pub fn slow_disk(
     let free = Mutex::new([Duration::ZERO; 2]);
     move |queue, work| {
         let at = {
-            let mut free = free.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut free = free.lock();
             let free = &mut free[usize::from(queue == IoQueue::Snapshots)];
             *free = clock.monotonic().max(*free) + delay() + Duration::from_micros(1);
             *free

@@ -14,10 +14,11 @@ mod port;
 mod tests;
 
 use crate::layout;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::SystemTime;
 use std::{fmt, fs, io};
 use steersman_domain::Uid;
@@ -41,10 +42,6 @@ struct State {
     index: Mutex<Option<Vec<KeptRun>>>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl fmt::Debug for LogArchive {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("LogArchive").field("directory", &self.0.directory).finish_non_exhaustive()
@@ -60,7 +57,7 @@ impl LogArchive {
 
     /// Makes the live pods of a runtime readable.
     pub(crate) fn add_runtime(&self, pods: &Path) {
-        lock(&self.0.pod_directories).push(pods.to_owned());
+        self.0.pod_directories.lock().push(pods.to_owned());
     }
 
     /// Keeps all runs of a pod whose containers have ended.
@@ -131,7 +128,7 @@ impl LogArchive {
     }
 
     fn with_index<T>(&self, action: impl FnOnce(&mut Vec<KeptRun>) -> T) -> T {
-        action(lock(&self.0.index).get_or_insert_with(|| files::load(&self.0.directory)))
+        action(self.0.index.lock().get_or_insert_with(|| files::load(&self.0.directory)))
     }
 
     /// Returns the directory of a kept run, or `None` for names that could lead elsewhere.
@@ -146,13 +143,13 @@ impl LogArchive {
         if !layout::is_safe_name(uid.as_str()) {
             return None;
         }
-        let all = lock(&self.0.pod_directories).clone();
+        let all = self.0.pod_directories.lock().clone();
         all.iter().map(|pods| pods.join(uid.as_str())).find(|pod| pod.join(layout::SANDBOX).exists())
     }
 
     fn list(&self, namespace: &Uid, filter: &RunFilter) -> Vec<LogRun> {
         let mut found = BTreeMap::new();
-        let pod_directories = lock(&self.0.pod_directories).clone();
+        let pod_directories = self.0.pod_directories.lock().clone();
         for pod in pod_directories.iter().flat_map(|pods| files::entries(pods)) {
             let Some(origin) = files::origin(&pod).filter(|it| filter.selects_pod(namespace, it)) else { continue };
             for id in files::run_ids(&pod) {

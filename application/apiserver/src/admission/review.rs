@@ -10,9 +10,10 @@ use crate::resource::Resource;
 use crate::server::ApiServer;
 use crate::status::Failure;
 use crate::versions::wire_json;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::borrow::Cow;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use steersman_application::client::{ApiError, Client as _, DeleteOptions, WriteOptions};
 use steersman_cel::Access;
 use steersman_domain::{Key, Kind, Object};
@@ -167,11 +168,11 @@ impl Review {
 
     /// Returns the warnings for the client.
     pub(crate) fn take_warnings(&self) -> Vec<String> {
-        std::mem::take(&mut self.warnings.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.warnings.lock())
     }
 
     pub(super) fn warn(&self, warnings: impl IntoIterator<Item = String>) {
-        self.warnings.lock().unwrap_or_else(PoisonError::into_inner).extend(warnings);
+        self.warnings.lock().extend(warnings);
     }
 
     pub(super) fn key(&self) -> Key {

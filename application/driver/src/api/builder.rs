@@ -1,8 +1,8 @@
 //! The optional parts of an [`Api`].
 
 use super::{Api, ApiConfig, ApiPorts, Explainer};
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use steersman_application::pod_security::PodSecurity;
 use steersman_domain::KubernetesVersion;
@@ -15,7 +15,7 @@ pub struct ApiBuilder(Api);
 impl ApiBuilder {
     /// Sets the component that explains objects.
     pub fn explainer(self, explainer: Arc<dyn Explainer>) -> Self {
-        *self.0.explainer.write().unwrap_or_else(PoisonError::into_inner) = Some(explainer);
+        *self.0.explainer.write() = Some(explainer);
         self
     }
 

@@ -9,7 +9,8 @@ use super::read::page::PageQuery;
 use crate::replies;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client as _, Selection};
 use steersman_application::image_sharing::{
@@ -51,12 +52,12 @@ impl ImageRelay {
     }
 
     fn recent_suppliers(&self, now: Duration) -> Option<Arc<Suppliers>> {
-        let (listed_at, suppliers) = self.suppliers.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
+        let (listed_at, suppliers) = self.suppliers.lock().clone()?;
         (now < listed_at + MAX_SUPPLIERS_AGE).then_some(suppliers)
     }
 
     fn keep_suppliers(&self, suppliers: Arc<Suppliers>, now: Duration) {
-        *self.suppliers.lock().unwrap_or_else(PoisonError::into_inner) = Some((now, suppliers));
+        *self.suppliers.lock() = Some((now, suppliers));
     }
 
     /// Waits for the turn of a blob. An optional blob does not wait, since its node can ask the registry.

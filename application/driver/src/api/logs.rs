@@ -5,8 +5,10 @@ pub(crate) mod runs;
 
 use super::Api;
 pub use pages::{NodePage, PageContent};
+use parking_lot::RwLock;
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::Arc;
 use steersman_application::client::{ApiError, Client};
 use steersman_domain::pod_logs::last_terminated_attempt;
 use steersman_domain::ports::{LogQuery, LogStream, PodStream, StreamRequest};
@@ -39,9 +41,13 @@ pub struct LogRegistry {
     sources: RwLock<BTreeMap<Str, Arc<dyn LogSource>>>,
 }
 
+// This type was released with both traits, which `parking_lot`'s locks do not provide.
+impl UnwindSafe for LogRegistry {}
+impl RefUnwindSafe for LogRegistry {}
+
 impl std::fmt::Debug for LogRegistry {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let sources = self.sources.read().unwrap_or_else(PoisonError::into_inner);
+        let sources = self.sources.read();
         f.debug_struct("LogRegistry").field("nodes", &sources.keys().collect::<Vec<_>>()).finish()
     }
 }
@@ -49,12 +55,12 @@ impl std::fmt::Debug for LogRegistry {
 impl LogRegistry {
     /// Registers the source of a node, replacing an earlier one.
     pub fn register(&self, node: &str, source: Arc<dyn LogSource>) {
-        self.sources.write().unwrap_or_else(PoisonError::into_inner).insert(node.into(), source);
+        self.sources.write().insert(node.into(), source);
     }
 
     /// Removes the source of a node, unless it has been replaced.
     pub fn unregister(&self, node: &str, source: &Arc<dyn LogSource>) {
-        let mut sources = self.sources.write().unwrap_or_else(PoisonError::into_inner);
+        let mut sources = self.sources.write();
         if sources.get(node).is_some_and(|s| Arc::ptr_eq(s, source)) {
             sources.remove(node);
         }
@@ -62,13 +68,13 @@ impl LogRegistry {
 
     /// Removes all sources. Each refers to the API that has this registry, so neither would be freed.
     pub fn clear(&self) {
-        let sources = std::mem::take(&mut *self.sources.write().unwrap_or_else(PoisonError::into_inner));
+        let sources = std::mem::take(&mut *self.sources.write());
         // Outside the lock.
         drop(sources);
     }
 
     fn connected(&self, node: &str) -> Result<Arc<dyn LogSource>, ApiError> {
-        let source = self.sources.read().unwrap_or_else(PoisonError::into_inner).get(node).cloned();
+        let source = self.sources.read().get(node).cloned();
         source.ok_or_else(|| ApiError::Unavailable(format!("the agent of node {node} is not connected")))
     }
 }
@@ -76,7 +82,7 @@ impl LogRegistry {
 #[async_trait::async_trait]
 impl LogSource for LogRegistry {
     async fn logs(&self, node: &str, pod: &Key, query: LogQuery) -> Result<Box<dyn LogStream>, ApiError> {
-        let source = self.sources.read().unwrap_or_else(PoisonError::into_inner).get(node).cloned();
+        let source = self.sources.read().get(node).cloned();
         match source {
             Some(source) => source.logs(node, pod, query).await,
             None => Err(ApiError::Unavailable(format!(

@@ -40,11 +40,12 @@ use explain::{Explainer, Explanation};
 pub use fields::supported_fields;
 pub use history::{History, ObjectDiff, Point};
 use logs::LogSource;
+use parking_lot::RwLock;
 pub use prediction::MAX_PREDICTED_PODS;
 #[doc(hidden)]
 pub use state_metrics::StateMetrics as Census;
 pub use state_metrics::StateMetrics;
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use steersman_application::autoscaling::MetricBoard;
 use steersman_application::client::{ApiError, Client, DeleteOptions, Selection, Write, WriteOptions};
@@ -191,7 +192,7 @@ impl Api {
     }
 
     fn explainer(&self) -> Option<Arc<dyn Explainer>> {
-        self.explainer.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.explainer.read().clone()
     }
 
     /// Returns the reported metrics.

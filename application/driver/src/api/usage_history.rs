@@ -1,8 +1,9 @@
 //! Usage of nodes and pods over the last hour: one sample per minute, in the memory of the server
 //! that receives the request.
 
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::time::Duration;
 use steersman_domain::usage::NodeUsage;
 use steersman_domain::{Str, Time};
@@ -60,10 +61,14 @@ type Name = (Str, Str);
 #[derive(Debug, Default)]
 pub struct UsageHistory(Mutex<BTreeMap<Name, VecDeque<UsageSample>>>);
 
+// This type was released with both traits, which `parking_lot`'s locks do not provide.
+impl UnwindSafe for UsageHistory {}
+impl RefUnwindSafe for UsageHistory {}
+
 impl UsageHistory {
     /// Records the current usage of nodes and their pods.
     pub fn record<'a>(&self, now: Time, usages: impl Iterator<Item = (&'a Str, &'a NodeUsage)>) {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         let mut add_sample = |name: Name, (cpu, memory)| {
             if all.len() >= MAX_SERIES && !all.contains_key(&name) {
                 return;
@@ -91,14 +96,11 @@ impl UsageHistory {
 
     /// Returns the samples of a pod, or of a node if the namespace is empty; oldest first.
     pub fn of(&self, namespace: &Str, name: &Str) -> Vec<UsageSample> {
-        self.lock()
+        self.0
+            .lock()
             .get(&(namespace.clone(), name.clone()))
             .map(|series| series.iter().copied().collect())
             .unwrap_or_default()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Name, VecDeque<UsageSample>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

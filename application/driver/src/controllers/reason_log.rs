@@ -1,7 +1,9 @@
 //! The latest reasons of every controller for the state of each object, for `steer why`.
 
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::Arc;
 use steersman_domain::{Key, Time};
 
 /// Maximum number of objects; the oldest are dropped first. A record takes about 300 bytes.
@@ -22,6 +24,10 @@ pub struct Reasons {
 #[derive(Clone, Debug, Default)]
 pub struct ReasonLog(Arc<Mutex<Inner>>);
 
+// This type was released with both traits, which `parking_lot`'s locks do not provide.
+impl UnwindSafe for ReasonLog {}
+impl RefUnwindSafe for ReasonLog {}
+
 #[derive(Debug, Default)]
 struct Inner {
     records: BTreeMap<Key, Vec<Reasons>>,
@@ -31,13 +37,13 @@ struct Inner {
 impl ReasonLog {
     /// Returns the latest reasons for an object, by controller.
     pub fn get(&self, key: &Key) -> Vec<Reasons> {
-        self.lock().records.get(key).cloned().unwrap_or_default()
+        self.0.lock().records.get(key).cloned().unwrap_or_default()
     }
 
     /// Drops the reasons for objects that are gone.
     #[doc(hidden)]
     pub fn forget(&self, keys: &BTreeSet<Key>) {
-        let mut inner = self.lock();
+        let mut inner = self.0.lock();
         for key in keys {
             inner.records.remove(key);
         }
@@ -49,7 +55,7 @@ impl ReasonLog {
         if reasons.is_empty() {
             return;
         }
-        let mut inner = self.lock();
+        let mut inner = self.0.lock();
         if !inner.records.contains_key(key) {
             if inner.order.len() >= MAX_KEYS
                 && let Some(oldest) = inner.order.pop_front()
@@ -64,11 +70,6 @@ impl ReasonLog {
             Some(entry) => (entry.since, entry.reasons) = (now, reasons),
             None => list.push(Reasons { controller, since: now, reasons }),
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        // Records stay consistent if a lock holder panics.
-        self.0.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 }
 

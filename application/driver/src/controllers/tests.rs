@@ -1,5 +1,5 @@
 use super::*;
-use std::sync::{Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard};
 use steersman_application::client::Write;
 use steersman_application::controllers::testing::TestCluster;
 use steersman_application::controllers::workloads::deployment::Deployments;
@@ -198,11 +198,11 @@ struct Shared {
 
 impl Shared {
     fn cluster(&self) -> MutexGuard<'_, TestCluster> {
-        self.cluster.lock().expect("no holder panics")
+        self.cluster.lock()
     }
 
     fn fails(&self, operation: &'static str) -> bool {
-        let mut failures = self.failures.lock().expect("no holder panics");
+        let mut failures = self.failures.lock();
         let at = failures.iter().position(|f| *f == operation);
         at.map(|at| failures.remove(at)).is_some()
     }
@@ -278,7 +278,7 @@ async fn loop_survives_failures_and_becomes_idle() {
             shared.changed.notify_waiters();
             clock.advance(Duration::from_millis(10));
             let done = shared.cluster().get::<Deployment>("web").status.available_replicas == 3;
-            if done && shared.failures.lock().expect("no holder panics").is_empty() {
+            if done && shared.failures.lock().is_empty() {
                 return;
             }
             tokio::task::yield_now().await;

@@ -6,8 +6,9 @@ mod outcomes;
 
 use outcomes::Outcomes;
 pub use outcomes::{Ending, Subscription};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, WriteOptions};
 use steersman_application::jobs::unique_name;
@@ -73,7 +74,7 @@ impl JobClient {
     }
 
     fn outcomes(&self, namespace: &Str) -> Arc<Outcomes> {
-        let mut all = self.outcomes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.outcomes.lock();
         all.entry(namespace.clone()).or_insert_with(|| Outcomes::start(&self.ports, namespace)).clone()
     }
 

@@ -4,8 +4,9 @@
 //! number of jobs and collect the results later, even after the finished Jobs have been cleaned up.
 
 use super::{JobPorts, stopped_error};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Selection};
 use steersman_application::jobs::{JobEnd, end};
@@ -103,12 +104,6 @@ struct Shared {
     first_list: watch::Sender<Option<Result<(), ApiError>>>,
 }
 
-impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Subscribers> {
-        self.subscribers.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// The watch on one namespace's Jobs. It ends when the last subscription and the client are dropped.
 #[derive(Debug)]
 pub(super) struct Outcomes {
@@ -121,7 +116,7 @@ struct StopGuard(Arc<Shared>);
 
 impl Drop for StopGuard {
     fn drop(&mut self) {
-        self.0.lock().stop();
+        self.0.subscribers.lock().stop();
         self.0.first_list.send_replace(Some(Err(stopped_error())));
     }
 }
@@ -140,7 +135,7 @@ impl Outcomes {
         let listed = first_list.wait_for(Option::is_some).await.ok().and_then(|listed| listed.clone());
         listed.unwrap_or_else(|| Err(stopped_error()))?;
 
-        let mut subscribers = self.shared.lock();
+        let mut subscribers = self.shared.subscribers.lock();
         if subscribers.is_stopped {
             return Err(stopped_error());
         }
@@ -177,7 +172,7 @@ async fn run(ports: JobPorts, selection: Selection, guard: StopGuard) {
 async fn list_and_watch(ports: &JobPorts, selection: &Selection, shared: &Shared) -> Result<(), ApiError> {
     let page = ports.client.list(selection).await?;
     let mut watch = ports.client.watch(selection, page.revision).await?;
-    shared.lock().observe_list(&page.items, page.revision);
+    shared.subscribers.lock().observe_list(&page.items, page.revision);
     drop(page);
     shared.first_list.send_replace(Some(Ok(())));
     loop {
@@ -185,7 +180,7 @@ async fn list_and_watch(ports: &JobPorts, selection: &Selection, shared: &Shared
             Err(StoreError::Compacted { .. }) => return Ok(()),
             changes => changes?,
         };
-        let mut subscribers = shared.lock();
+        let mut subscribers = shared.subscribers.lock();
         for change in &changes {
             match change {
                 Change::Put { after, .. } => subscribers.observe(after, false),
@@ -206,7 +201,7 @@ pub struct Subscription {
 impl Subscription {
     /// Ties the subscription to the Job that the API returned for its name.
     pub(super) fn attach(&self, job: &Stored) {
-        let mut subscribers = self.outcomes.shared.lock();
+        let mut subscribers = self.outcomes.shared.subscribers.lock();
         let Some(subscriber) = subscribers.by_name.get_mut(&self.id) else { return };
         let uid = &job.object.meta().uid;
         subscriber.job = Some((uid.clone(), job.revision));
@@ -236,6 +231,6 @@ impl Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        self.outcomes.shared.lock().by_name.remove(&self.id);
+        self.outcomes.shared.subscribers.lock().by_name.remove(&self.id);
     }
 }

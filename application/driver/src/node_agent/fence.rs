@@ -5,8 +5,9 @@
 //! describes how the cluster suspends this for a pod.
 
 use super::core::{Registry, guarded};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client};
 use steersman_application::fencing::{RECEIPTS, is_fenced, lifetime, receipt};
@@ -78,12 +79,12 @@ impl LeaseFence {
                 }
             }
         }
-        *self.receipts.lock().unwrap_or_else(PoisonError::into_inner) = receipts;
+        *self.receipts.lock() = receipts;
     }
 
     /// Lists in the lease the pods that have a deadline again, after their fencing was suspended.
     pub(super) fn add_receipts(&self, lease: &mut Lease) {
-        let receipts = self.receipts.lock().unwrap_or_else(PoisonError::into_inner).join(",");
+        let receipts = self.receipts.lock().join(",");
         if receipts.is_empty() {
             lease.metadata.annotations.remove(RECEIPTS);
         } else {

@@ -2,8 +2,10 @@
 //! stays as long as the history has the pod.
 
 use super::phase::{Outcome, Phase, WaitReason};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex};
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::Arc;
 use steersman_domain::ports::{Decision, NodeVerdict, NodeVerdicts, Placement};
 use steersman_domain::{Key, Resource, Time};
 
@@ -52,6 +54,10 @@ struct Event {
 #[derive(Clone, Debug, Default)]
 pub struct Records(Arc<Mutex<Inner>>);
 
+// This type was released with both traits, which `parking_lot`'s locks do not provide.
+impl UnwindSafe for Records {}
+impl RefUnwindSafe for Records {}
+
 #[derive(Debug, Default)]
 struct Inner {
     records: BTreeMap<Key, DetailedRecord>,
@@ -89,13 +95,13 @@ impl Records {
 
     /// Returns the record of a pod with its phase and outcomes.
     pub fn detailed(&self, pod: &Key) -> Option<DetailedRecord> {
-        self.lock().records.get(pod).cloned()
+        self.0.lock().records.get(pod).cloned()
     }
 
     /// Drops the records of objects that are gone.
     #[doc(hidden)]
     pub fn forget(&self, keys: &BTreeSet<Key>) {
-        let inner = &mut *self.lock();
+        let inner = &mut *self.0.lock();
         for key in keys {
             inner.weight -= inner.records.remove(key).map_or(0, |record| record.weight());
         }
@@ -139,7 +145,7 @@ impl Records {
     }
 
     fn update(&self, pod: &Key, event: Event, waits_for: Option<WaitReason>, verdicts: Option<NodeVerdicts>) {
-        let inner = &mut *self.lock();
+        let inner = &mut *self.0.lock();
         match inner.records.get(pod) {
             Some(existing) => inner.weight -= existing.weight(),
             None => inner.order.push_back(pod.clone()),
@@ -173,12 +179,6 @@ impl Records {
         {
             inner.weight -= inner.records.remove(&oldest).map_or(0, |record| record.weight());
         }
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, Inner> {
-        // Records stay consistent if a lock holder panics: every change ends with a single
-        // assignment.
-        self.0.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 }
 

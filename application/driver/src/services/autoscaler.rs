@@ -3,7 +3,7 @@
 use super::{PodScheduler, ScheduleError};
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::autoscaling::{HorizontalAutoScaler, remember};
 use steersman_application::client::ApiError;
@@ -53,7 +53,7 @@ pub struct AutoScaler<C> {
     scaler: Arc<dyn ports::AutoScaler>,
     metrics: Option<Arc<dyn MetricsSource>>,
     clock: Arc<dyn Clock>,
-    configs: std::sync::Mutex<BTreeMap<Name, HorizontalPodAutoscaler>>,
+    configs: parking_lot::Mutex<BTreeMap<Name, HorizontalPodAutoscaler>>,
     state: Mutex<State>,
     default_clock: PhantomData<fn() -> C>,
 }
@@ -105,7 +105,7 @@ impl<C> AutoScaler<C> {
     pub fn configure_autoscaling(&self, config: impl Into<HorizontalPodAutoscaler>) {
         let config = config.into();
         let name = (config.metadata.namespace.clone(), config.spec.scale_target_ref.name.clone());
-        self.configs.lock().unwrap_or_else(PoisonError::into_inner).insert(name, config);
+        self.configs.lock().insert(name, config);
     }
 
     /// Sets the rules as [`configure_autoscaling`](Self::configure_autoscaling) does, if they are valid.
@@ -124,7 +124,7 @@ impl<C> AutoScaler<C> {
     /// # Errors
     /// When a repository fails. The changes before that stay.
     pub async fn check_autoscaling(&self) -> Result<Vec<Scaling>, RepositoryError> {
-        let configs = self.configs.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let configs = self.configs.lock().clone();
         let mut state = self.state.lock().await;
         let usage = self.measure(&mut state).await;
         let mut deployments = BTreeMap::<Name, Vec<Arc<Pod>>>::new();

@@ -2,13 +2,13 @@
 //! take the same free room.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use steersman_domain::ports::{PodRepository, RepositoryError, RepositoryLock};
 use tokio::sync::{Mutex, MutexGuard};
 
 /// The queues of this process, by the address of their repository. Services are created independently of
 /// each other, and the repository of a host program need not have locks.
-static QUEUES: std::sync::Mutex<BTreeMap<usize, Weak<Mutex<()>>>> = std::sync::Mutex::new(BTreeMap::new());
+static QUEUES: parking_lot::Mutex<BTreeMap<usize, Weak<Mutex<()>>>> = parking_lot::Mutex::new(BTreeMap::new());
 
 /// The queue of the services of one repository.
 #[derive(Clone)]
@@ -22,7 +22,7 @@ pub(super) struct Turn<'a> {
 
 impl Turns {
     pub(super) fn of(pods: &Arc<dyn PodRepository>) -> Self {
-        let mut queues = QUEUES.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = QUEUES.lock();
         queues.retain(|_, queue| queue.strong_count() > 0);
         let entry = queues.entry(Arc::as_ptr(pods).addr()).or_default();
         let queue = entry.upgrade().unwrap_or_default();

@@ -8,7 +8,6 @@ use crate::spawner::Task;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// Interval between checks.
@@ -69,7 +68,7 @@ struct InProgress<'a> {
 
 impl Drop for InProgress<'_> {
     fn drop(&mut self) {
-        self.supervisor.activities().running.remove(&self.id);
+        self.supervisor.activities.lock().running.remove(&self.id);
     }
 }
 
@@ -106,7 +105,7 @@ impl Supervisor {
     }
 
     fn update_hangs(&self, reported: &mut BTreeMap<Work, Problem>) {
-        let hanging = self.activities().check();
+        let hanging = self.activities.lock().check();
         if hanging.iter().eq(reported.keys()) {
             return;
         }
@@ -124,15 +123,11 @@ impl Supervisor {
     }
 
     fn begin(&self, work: Work) -> InProgress<'_> {
-        let mut activities = self.activities();
+        let mut activities = self.activities.lock();
         activities.last_id += 1;
         let id = activities.last_id;
         activities.running.insert(id, Activity { work, checks: 0 });
         InProgress { supervisor: self, id }
-    }
-
-    fn activities(&self) -> MutexGuard<'_, Activities> {
-        self.activities.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -205,11 +200,11 @@ mod tests {
 
     #[test]
     fn a_loop_hangs_while_it_blocks_its_thread_and_not_while_it_waits() {
-        let checked = Arc::new(std::sync::Mutex::new(Checked::new()));
-        let supervisor = checked.lock().unwrap().supervisor.clone();
+        let checked = Arc::new(parking_lot::Mutex::new(Checked::new()));
+        let supervisor = checked.lock().supervisor.clone();
         let during_the_poll = checked.clone();
         let blocking = async move {
-            let problems = during_the_poll.lock().unwrap().after(MAX_CHECKS, CHECK_INTERVAL);
+            let problems = during_the_poll.lock().after(MAX_CHECKS, CHECK_INTERVAL);
             assert_eq!(problems, [Arc::from("the loop slow is blocked")]);
             // A problem lasts as long as any copy of its text.
             drop(problems);
@@ -218,6 +213,6 @@ mod tests {
         let mut task = supervisor.once("slow", Box::pin(blocking));
         poll(task.as_mut());
         assert_eq!(supervisor.problems(), [Arc::from("the loop slow is blocked")]);
-        assert!(checked.lock().unwrap().after(MAX_CHECKS * 2, CHECK_INTERVAL).is_empty());
+        assert!(checked.lock().after(MAX_CHECKS * 2, CHECK_INTERVAL).is_empty());
     }
 }

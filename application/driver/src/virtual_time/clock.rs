@@ -1,8 +1,10 @@
 //! A virtual clock, which advances only on request, from one timer to the next.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 use steersman_domain::Time;
@@ -24,28 +26,27 @@ struct State {
 #[derive(Clone, Debug, Default)]
 pub struct VirtualClock(Arc<Mutex<State>>);
 
-impl VirtualClock {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        // Every change completes before the lock is released.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+// This type was released with both traits, which `parking_lot`'s locks do not provide.
+impl UnwindSafe for VirtualClock {}
+impl RefUnwindSafe for VirtualClock {}
 
+impl VirtualClock {
     /// Returns the deadline of the next timer, as time since the start; `None` if there are no
     /// timers.
     pub fn next(&self) -> Option<Duration> {
-        self.lock().timers.first_key_value().map(|(&(end, _), _)| end)
+        self.0.lock().timers.first_key_value().map(|(&(end, _), _)| end)
     }
 
     /// Returns whether a timer wakes this waker.
     pub(super) fn will_wake(&self, waker: &Waker) -> bool {
-        self.lock().timers.values().any(|other| other.will_wake(waker))
+        self.0.lock().timers.values().any(|other| other.will_wake(waker))
     }
 
     /// Advances to the next timer and wakes its waiters. Returns whether there was one. Call it
     /// only when no task can run.
     pub fn jump(&self) -> bool {
         let due = {
-            let mut state = self.lock();
+            let mut state = self.0.lock();
             let Some((&(first, _), _)) = state.timers.first_key_value() else { return false };
             let now = state.now.max(first);
             state.now = now;
@@ -62,7 +63,7 @@ struct TimerGuard<'a>(&'a VirtualClock, (Duration, u64));
 
 impl Drop for TimerGuard<'_> {
     fn drop(&mut self) {
-        let waker = self.0.lock().timers.remove(&self.1);
+        let waker = self.0.0.lock().timers.remove(&self.1);
         // Dropped outside the lock: the last waker of a task may drop the task.
         drop(waker);
     }
@@ -75,18 +76,18 @@ impl Clock for VirtualClock {
     }
 
     fn monotonic(&self) -> Duration {
-        self.lock().now
+        self.0.lock().now
     }
 
     async fn sleep(&self, duration: Duration) {
         let key = {
-            let mut state = self.lock();
+            let mut state = self.0.lock();
             state.sequence += 1;
             (state.now.saturating_add(duration), state.sequence)
         };
         let guard = TimerGuard(self, key);
         poll_fn(|context| {
-            let mut state = self.lock();
+            let mut state = self.0.lock();
             if state.now >= key.0 {
                 return Poll::Ready(());
             }

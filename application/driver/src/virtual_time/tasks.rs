@@ -3,8 +3,9 @@
 //! not matter.
 
 use crate::spawner::{SpawnHandle, Spawner, Task};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Wake, Waker};
 
 /// Id of the root future of a run; spawned tasks start at 1.
@@ -78,7 +79,7 @@ pub(super) struct ReadyTask {
 impl Tasks {
     fn lock(&self) -> MutexGuard<'_, State> {
         // Only code of this file runs under the lock, and it leaves the state consistent.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn waker(&self, id: u64) -> Waker {

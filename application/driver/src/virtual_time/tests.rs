@@ -2,8 +2,9 @@
 
 use super::*;
 use crate::spawner::Spawner;
+use parking_lot::Mutex;
 use std::future::{pending, poll_fn};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 use steersman_domain::ports::Clock;
@@ -33,7 +34,7 @@ fn poll_order(order: Order) -> Vec<usize> {
             let taken = taken.clone();
             let task = async move {
                 for _ in 0..3 {
-                    taken.lock().expect("no holder panics").push(number);
+                    taken.lock().push(number);
                     yield_now().await;
                 }
             };
@@ -43,7 +44,7 @@ fn poll_order(order: Order) -> Vec<usize> {
     let clock = executor.clock().clone();
     executor.run(async move { clock.sleep(HOUR).await }).expect("it ends");
     drop(handles);
-    Arc::into_inner(taken).expect("all have ended").into_inner().expect("no holder panicked")
+    Arc::into_inner(taken).expect("all have ended").into_inner()
 }
 
 #[test]
@@ -71,14 +72,14 @@ fn time_passes_only_when_nothing_is_left_to_do() {
             for _ in 0..10 {
                 yield_now().await;
             }
-            seen.lock().expect("no holder panics").push((seconds, clock.monotonic()));
+            seen.lock().push((seconds, clock.monotonic()));
         };
         executor.spawner().spawn("sleeper", Box::pin(task)).detach();
     }
     let waits = clock.clone();
     executor.run(async move { waits.sleep(HOUR).await }).expect("it ends");
     let ends = [1, 2, 3].map(|s| (s, Duration::from_secs(s)));
-    assert_eq!(*seen.lock().expect("no holder panics"), ends);
+    assert_eq!(*seen.lock(), ends);
     assert_eq!((clock.monotonic(), clock.next()), (HOUR, None));
 }
 
@@ -130,7 +131,7 @@ struct DropRecorder(Arc<Mutex<Vec<&'static str>>>, &'static str);
 
 impl Drop for DropRecorder {
     fn drop(&mut self) {
-        self.0.lock().expect("no holder panics").push(self.1);
+        self.0.lock().push(self.1);
     }
 }
 
@@ -153,10 +154,10 @@ fn dropping_a_handle_ends_the_task_and_dropping_the_executor_ends_all() {
     spawn("second").detach();
     executor.run(async { drop(first) }).expect("it ends");
     executor.run(yield_now()).expect("it ends");
-    assert_eq!(*dropped.lock().expect("no holder panics"), ["first"]);
+    assert_eq!(*dropped.lock(), ["first"]);
     drop(executor);
     spawn("third").detach();
-    assert_eq!(*dropped.lock().expect("no holder panics"), ["first", "second", "third"]);
+    assert_eq!(*dropped.lock(), ["first", "second", "third"]);
 }
 
 #[test]

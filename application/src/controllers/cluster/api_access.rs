@@ -14,9 +14,10 @@ use crate::pod_certificates::PodSigner;
 use crate::releases::{Inquiries, RequestBoard};
 use crate::service_account::TokenSigner;
 use crate::snapshot::Snapshot;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use steersman_domain::ports::Change;
 use steersman_domain::{
@@ -65,7 +66,7 @@ pub struct ApiBoard {
 impl ApiBoard {
     /// Replaces the data.
     pub fn put(&self, access: ApiAccess) {
-        *self.access.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(access);
+        *self.access.lock() = Arc::new(access);
     }
 
     /// Sets the signer of the tokens in Secrets. Later calls have no effect.
@@ -115,12 +116,12 @@ impl ApiBoard {
     /// Replaces the number of servers.
     #[doc(hidden)]
     pub fn set_servers(&self, servers: Servers) {
-        *self.servers.lock().unwrap_or_else(PoisonError::into_inner) = Some(servers);
+        *self.servers.lock() = Some(servers);
     }
 
     /// Returns the number of servers, if they have been counted.
     pub(crate) fn servers(&self) -> Option<Servers> {
-        *self.servers.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.servers.lock()
     }
 
     /// Returns the counts of the gateways, by which releases are judged.
@@ -137,7 +138,7 @@ impl ApiBoard {
 
     /// Returns the current data.
     pub fn read(&self) -> Arc<ApiAccess> {
-        self.access.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.access.lock().clone()
     }
 }
 

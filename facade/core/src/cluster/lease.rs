@@ -1,8 +1,8 @@
 //! Resources of an open store.
 
+use parking_lot::Mutex;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Mutex, PoisonError};
 
 type Cleanup = Pin<Box<dyn Future<Output = ()> + Send>>;
 
@@ -23,7 +23,7 @@ impl StoreLease {
     }
 
     fn cleanups(&mut self) -> &mut Vec<Cleanup> {
-        self.0.get_mut().unwrap_or_else(PoisonError::into_inner)
+        self.0.get_mut()
     }
 
     /// Releases the resources once all earlier writes are complete.

@@ -6,9 +6,10 @@
 use super::{AsyncOrchestrator, StartError};
 use crate::simulation::{SimulatedCluster, Simulation, SimulationBuilder};
 use crate::{Cluster, ClusterBuilder};
+use parking_lot::Mutex;
 use std::future::Future;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 use steersman_domain::Node;
@@ -108,7 +109,7 @@ impl Live {
     pub(super) fn stop(&self) {
         self.stop.send_replace(Stop::StopPods);
         // The channel closes without a message.
-        let _ = self.ended.lock().unwrap_or_else(PoisonError::into_inner).recv();
+        let _ = self.ended.lock().recv();
     }
 
     pub(super) async fn stop_async(&self) {
@@ -165,7 +166,7 @@ async fn start(cluster: ClusterBuilder) -> Result<Cluster, StartError> {
 impl Drop for Live {
     fn drop(&mut self) {
         self.stop.send_replace(Stop::KillPods);
-        let ended = self.ended.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let ended = self.ended.get_mut();
         // The channel closes without a message. A slower shutdown completes in the background.
         let _ = ended.recv_timeout(STOP_TIMEOUT);
     }
@@ -190,12 +191,12 @@ impl Simulated {
 
     pub(super) fn stop(&self) {
         if self.call(self.cluster.stop_agents()).is_some() {
-            self.simulation.lock().unwrap_or_else(PoisonError::into_inner).take();
+            self.simulation.lock().take();
         }
     }
 
     fn call<T: Send>(&self, task: impl Future<Output = T> + Send) -> Option<T> {
-        let running_on = || self.running_on.lock().unwrap_or_else(PoisonError::into_inner);
+        let running_on = || self.running_on.lock();
         if *running_on() == Some(thread::current().id()) {
             tracing::error!(
                 "a simulated cluster cannot be called synchronously from its own tasks: use \
@@ -203,7 +204,7 @@ impl Simulated {
             );
             return None;
         }
-        let mut simulation = self.simulation.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut simulation = self.simulation.lock();
         let output = simulation.as_mut()?.run(async move |_| {
             *running_on() = Some(thread::current().id());
             let output = task.await;

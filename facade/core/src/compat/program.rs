@@ -1,9 +1,10 @@
 //! The programs that images run.
 
 use crate::functions::Registry;
+use parking_lot::RwLock;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 /// The program that an image runs: a function or command that the host program provides. If an image has the same name
 /// as a registered function, it runs that function with no extra setup.
@@ -47,13 +48,13 @@ impl Images {
     }
 
     pub(super) fn provide(&self, image: &str, program: Program) {
-        let mut provided = self.provided.write().unwrap_or_else(PoisonError::into_inner);
+        let mut provided = self.provided.write();
         provided.insert(image.to_owned(), program);
     }
 
     /// Returns the program of an image, or `None` if it runs nothing.
     pub(super) fn find(&self, image: &str) -> Option<Program> {
-        let provided = self.provided.read().unwrap_or_else(PoisonError::into_inner).get(image).cloned();
+        let provided = self.provided.read().get(image).cloned();
         provided.or_else(|| self.functions.names().iter().any(|name| name == image).then(|| Program::function(image)))
     }
 }

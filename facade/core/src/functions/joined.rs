@@ -2,9 +2,10 @@
 //! forwarded to the node's agent.
 
 use super::{Functions, Switchboard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 use steersman_apiserver::ApiServer;
@@ -66,7 +67,7 @@ impl JoinedWorkers {
 impl RemoteWorkers for JoinedWorkers {
     fn offer(&self, open: &PodNames, link: &Arc<MessageLink>) {
         let id = Arc::as_ptr(link).addr();
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         state.mailboxes.retain(|name, mailbox| {
             let stays = mailbox.link != id || open.contains(name);
             if !stays {
@@ -91,7 +92,7 @@ impl RemoteWorkers for JoinedWorkers {
 
 impl Drop for JoinedWorkers {
     fn drop(&mut self) {
-        let state = self.state.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state.get_mut();
         state.mailboxes.values().for_each(|mailbox| mailbox.forwarding.abort());
     }
 }

@@ -10,8 +10,9 @@ use crate::core::Core;
 use crate::functions::{Functions, Registry};
 use crate::nodes::declared::SimulatedNode;
 use crate::{Handle, Timeout};
+use parking_lot::{Mutex, MutexGuard};
 use std::future::Future;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_application::snapshot::Snapshot;
@@ -128,7 +129,7 @@ impl SimulatedCluster {
     }
 
     fn loops(&self) -> MutexGuard<'_, Loops> {
-        self.0.loops.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.loops.lock()
     }
 
     /// Starts a loop of the leader. `start` gets the term that fences its writes, if there is one.

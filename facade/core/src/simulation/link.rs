@@ -1,6 +1,7 @@
 //! The simulated network link between a node and the API, with latency, jitter and outages.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Selection, Write, WriteOptions};
 use steersman_domain::ports::{Change, Clock, ListPage, PodStream, StoreError, StreamRequest, WatchStream};
@@ -25,13 +26,9 @@ struct Shared {
 }
 
 impl Shared {
-    fn quality(&self) -> MutexGuard<'_, LinkQuality> {
-        self.quality.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the latency of the next message.
     fn next_latency(&self) -> Duration {
-        let LinkQuality { delay, jitter } = *self.quality();
+        let LinkQuality { delay, jitter } = *self.quality.lock();
         delay.saturating_add(self.rng.duration(jitter))
     }
 
@@ -80,7 +77,7 @@ impl NetworkLink {
 
     /// Sets the latency of every message.
     pub(super) fn set_delay(&self, delay: Duration) {
-        self.shared.quality().delay = delay;
+        self.shared.quality.lock().delay = delay;
     }
 }
 

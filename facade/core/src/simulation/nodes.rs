@@ -7,9 +7,10 @@ use super::linked_agent::LinkedAgent;
 use crate::functions::{DrainSender, Functions};
 use crate::nodes::adapters::NodeAdapters;
 use crate::nodes::declared::SimulatedNode;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::Client;
 use steersman_application::pod_certificates::SimulatedCryptography;
@@ -158,19 +159,15 @@ impl Nodes {
         &self.shared
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Machine>> {
-        self.machines.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn next_rng(&self) -> SeededRng {
-        let mut stream = self.rng_streams.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stream = self.rng_streams.lock();
         *stream += 1;
         SeededRng::of(self.shared.seed, *stream)
     }
 
     /// Returns the names of all machines, in order.
     pub(super) fn names(&self) -> Vec<String> {
-        self.lock().keys().cloned().collect()
+        self.machines.lock().keys().cloned().collect()
     }
 
     /// Adds a machine and starts its agent. An existing machine is left unchanged.
@@ -184,7 +181,7 @@ impl Nodes {
 
     /// Adds a machine without an agent, for a provisioner. Returns whether it is new.
     pub(super) fn add_idle(&self, new: SimulatedNode) -> bool {
-        let mut machines = self.lock();
+        let mut machines = self.machines.lock();
         if machines.contains_key(&new.name) {
             return false;
         }
@@ -292,7 +289,7 @@ impl Nodes {
     }
 
     fn with<T>(&self, node: &str, act: impl FnOnce(&mut Machine) -> T) -> Result<T, FaultError> {
-        let mut machines = self.lock();
+        let mut machines = self.machines.lock();
         if let Some(machine) = machines.get_mut(node) {
             return Ok(act(machine));
         }
@@ -323,7 +320,7 @@ impl Nodes {
 
     /// Returns the provisioned nodes.
     pub(super) fn fleet(&self) -> Fleet {
-        let machines = self.lock();
+        let machines = self.machines.lock();
         let provisioned = machines.iter().filter_map(|(name, machine)| {
             let ProvisionerState { start, ended } = machine.provisioned.as_ref()?;
             Some(ProvisionedNode { name: name.into(), start: *start, ended: ended.clone() })
@@ -338,7 +335,7 @@ impl Nodes {
 
     /// Starts the agent of a machine for a provisioner. With `wipe`, the machine is wiped first.
     pub(super) fn provision(&self, node: &str, start: u32, wipe: bool) -> Result<(), ProvisionError> {
-        let mut machines = self.lock();
+        let mut machines = self.machines.lock();
         let machine = machines.get_mut(node).filter(|machine| wipe || machine.provisioned.is_some());
         let machine = machine.ok_or_else(|| ProvisionError::NotFound(node.into()))?;
         machine.agent = None;
@@ -358,7 +355,7 @@ impl Nodes {
 
     /// Ends everything on a provisioned machine.
     pub(super) fn remove(&self, node: &str) {
-        if let Some(machine) = self.lock().get_mut(node).filter(|machine| machine.provisioned.is_some()) {
+        if let Some(machine) = self.machines.lock().get_mut(node).filter(|machine| machine.provisioned.is_some()) {
             (machine.agent, machine.provisioned) = (None, None);
             (machine.simulated, machine.runtimes) = self.runtimes(node, machine.first_address);
             self.generation.send_modify(|generation| *generation += 1);
@@ -399,8 +396,13 @@ impl Nodes {
     }
 
     pub(super) async fn stop_agents(&self) {
-        let agents: Vec<_> =
-            self.lock().values().filter_map(|machine| machine.agent.as_ref()).map(|agent| agent.stop.clone()).collect();
+        let agents: Vec<_> = self
+            .machines
+            .lock()
+            .values()
+            .filter_map(|machine| machine.agent.as_ref())
+            .map(|agent| agent.stop.clone())
+            .collect();
         for agent in &agents {
             agent.send_replace(Stop::StopPods);
         }
@@ -428,7 +430,7 @@ impl Nodes {
 
     /// Returns the simulated runtimes of all machines, by name.
     fn simulated(&self) -> Vec<(String, SimulatedRuntime)> {
-        self.lock().iter().map(|(name, machine)| (name.clone(), machine.simulated.clone())).collect()
+        self.machines.lock().iter().map(|(name, machine)| (name.clone(), machine.simulated.clone())).collect()
     }
 
     pub(super) fn directories(&self, node: &str) -> Result<Arc<SimulatedDirectories>, FaultError> {

@@ -1,8 +1,9 @@
 //! The store of a simulated cluster: in memory, with a record of every revision and its time.
 
 use super::trace::{Entry, Trace};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::snapshot::Snapshot;
 use steersman_domain::ports::{
@@ -76,23 +77,19 @@ impl Recorder {
         Recorder { inner: MemoryStore::new(), clock, options, record: Mutex::default(), committed: Notify::new() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Record> {
-        self.record.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns a snapshot of all objects.
     pub(super) fn snapshot(&self) -> Snapshot {
-        self.lock().snapshot.clone()
+        self.record.lock().snapshot.clone()
     }
 
     /// Returns all committed revisions.
     pub(super) fn trace(&self) -> Trace {
-        Trace::new(self.lock().entries.clone())
+        Trace::new(self.record.lock().entries.clone())
     }
 
     /// Returns the number of revisions so far.
     pub(super) fn len(&self) -> usize {
-        self.lock().count
+        self.record.lock().count
     }
 }
 
@@ -102,7 +99,7 @@ impl Store for Recorder {
         // The in-memory store never yields, so no other task runs between the commit and its
         // record.
         let results = self.inner.commit(txns).await?;
-        let mut record = self.lock();
+        let mut record = self.record.lock();
         for committed in results.iter().flatten().filter(|committed| !committed.results.is_empty()) {
             record.append(committed, &self.clock, &self.options);
         }

@@ -13,11 +13,12 @@ use super::view::{ClusterSnapshot, components_of};
 use anyhow::Context as _;
 use clap::Args;
 use hyper::StatusCode;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_core::domain::ledger::Resources;
 use steersman_core::domain::meta::condition;
@@ -84,7 +85,7 @@ impl NodeService {
     }
 
     pub(super) fn components(&self) -> BTreeMap<String, String> {
-        self.components.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.components.lock().clone()
     }
 
     /// Sends a heartbeat and returns the response of the service.

@@ -10,7 +10,7 @@ use super::view::{pod_health, state};
 use hyper::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use steersman_core::domain::Pod;
 
 const RESERVATION: &[Field] = &[
@@ -216,7 +216,7 @@ async fn set_component(node: &NodeService, call: RouteRequest) -> HandlerResult 
     let status = call.body.object.get("status").and_then(Value::as_str).unwrap_or_default().to_owned();
     let message = format!("{} is {status}", call.path_param);
     {
-        let mut components = node.components.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut components = node.components.lock();
         let known = components.keys().cloned().collect::<Vec<_>>().join(", ");
         let Some(component) = components.get_mut(&call.path_param) else {
             return Err(ErrorResponse::not_found(format!(

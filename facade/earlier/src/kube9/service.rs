@@ -9,9 +9,10 @@ use super::record::{
 };
 use super::route::ErrorResponse;
 use super::view::{ClusterSnapshot, state};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use steersman_core::application::client::ApiError;
 use steersman_core::application::driver::provisioning::Provisioning;
@@ -73,7 +74,7 @@ impl Service {
     /// Starts supervising a node process, or removes it if `wanted` is false.
     fn supervise(&self, id: u32, wanted: bool) {
         let name = Str::from(node_name(id));
-        let mut supervisors = self.supervisors.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut supervisors = self.supervisors.lock();
         // The previous supervisor ends first, so there is never more than one.
         drop(supervisors.remove(&id));
         supervisors.insert(id, self.provisioning.keep_up(&name, wanted));
@@ -82,7 +83,7 @@ impl Service {
     /// Stops supervising all nodes, so that none is restarted.
     pub(super) fn stop(&self) {
         self.is_stopping.store(true, Ordering::Relaxed);
-        self.supervisors.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.supervisors.lock().clear();
     }
 
     /// Creates a node and returns after the first heartbeat of its process. A node that fails to
@@ -130,7 +131,7 @@ impl Service {
         self.supervise(id, false);
         let is_gone = |node: Option<&Node>| node.is_none();
         self.cluster.wait_for(("", &node_name(id)), CHANGE_TIMEOUT, is_gone).await.map_err(wait_error)?;
-        drop(self.supervisors.lock().unwrap_or_else(PoisonError::into_inner).remove(&id));
+        drop(self.supervisors.lock().remove(&id));
         Ok(())
     }
 

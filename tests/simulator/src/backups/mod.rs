@@ -12,10 +12,11 @@ mod world;
 
 use crate::machines::Machines;
 use crate::plan::{Plan, Report};
-use crate::sim::{Sim, lock};
+use crate::sim::Sim;
 use ledger::Ledger;
+use parking_lot::Mutex;
 use server::BackupServer;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::ports::{Clock as _, Spawner as _};
 use steersman_driver::virtual_time::{SeededRng, TaskSpawner};
@@ -40,7 +41,7 @@ pub(crate) async fn run(plan: Plan, sim: &Arc<Sim>, spawner: &TaskSpawner, repor
         let step = Step::ALL[world.rng.below(Step::ALL.len())];
         Box::pin(world.take(step)).await?;
         report.steps += 1;
-        report.commits = lock(&world.ledger).writes;
+        report.commits = world.ledger.lock().writes;
         report.checked_backups = world.checked_backups;
     }
     Ok(())
@@ -50,7 +51,7 @@ async fn write(sim: Arc<Sim>, machines: Arc<Machines>, ledger: Arc<Mutex<Ledger>
     loop {
         sim.clock.sleep(WRITE_INTERVAL).await;
         let pods = machines.running_pods().await;
-        let result = lock(&ledger).read_and_write(&pods, &machines.disks);
+        let result = ledger.lock().read_and_write(&pods, &machines.disks);
         if let Err(violation) = result {
             return sim.violation(violation);
         }

@@ -1,10 +1,10 @@
 //! A repository and a restore queue in memory. Like restic, the repository stores equal data once, and goes on naming
 //! data that it has lost.
 
-use crate::sim::lock;
 use async_trait::async_trait;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use steersman_domain::backups::{
     ArchiveReader, ArchiveWriter, BackupStore, DataPart, Fill, FillStage, RepositoryBackup, RestoreQueue, StoreFailure,
     VolumeCopy, Written,
@@ -30,7 +30,7 @@ pub(super) struct Repository(Arc<Mutex<Contents>>);
 
 impl Repository {
     pub(super) fn contents(&self) -> MutexGuard<'_, Contents> {
-        lock(&self.0)
+        self.0.lock()
     }
 
     fn reach(&self) -> Result<MutexGuard<'_, Contents>, StoreFailure> {
@@ -156,16 +156,16 @@ impl Queue {
 #[async_trait]
 impl RestoreQueue for Queue {
     async fn pending(&self) -> Vec<(Fill, FillStage)> {
-        lock(&self.entries).values().cloned().collect()
+        self.entries.lock().values().cloned().collect()
     }
 
     async fn add(&self, fill: &Fill, stage: FillStage) -> Result<(), StoreFailure> {
-        lock(&self.entries).insert(fill.volume.clone(), (fill.clone(), stage));
+        self.entries.lock().insert(fill.volume.clone(), (fill.clone(), stage));
         Ok(())
     }
 
     async fn advance(&self, volume: &str, from: FillStage, to: Option<FillStage>) -> Result<(), StoreFailure> {
-        let mut entries = lock(&self.entries);
+        let mut entries = self.entries.lock();
         let Some((_, stage)) = entries.get_mut(volume).filter(|(_, stage)| *stage == from) else { return Ok(()) };
         match to {
             Some(to) => *stage = to,
@@ -175,7 +175,7 @@ impl RestoreQueue for Queue {
     }
 
     async fn read_archive(&self, volume: &str, _: FillStage) -> Result<Box<dyn ArchiveReader>, StoreFailure> {
-        let snapshot = lock(&self.entries).get(volume).map(|(fill, _)| fill.snapshot.clone());
+        let snapshot = self.entries.lock().get(volume).map(|(fill, _)| fill.snapshot.clone());
         self.repository.read_archive(&snapshot.ok_or(StoreFailure::Archive("no such entry".into()))?).await
     }
 }

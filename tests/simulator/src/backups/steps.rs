@@ -6,7 +6,7 @@ use super::world::{Outcome, World, claim_of, content_in, volume_of};
 use crate::disk::DAMAGED;
 use crate::machines::{self, COUNT, FIRST_ADDRESS, Machines};
 use crate::plan::Bug;
-use crate::sim::{lock, timeout};
+use crate::sim::timeout;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::backups::health::KEPT_ASIDE;
@@ -58,7 +58,7 @@ impl World {
     pub(super) async fn take(&mut self, step: Step) -> Outcome {
         let database = DATABASES[self.rng.below(DATABASES.len())];
         self.sim.trace.record(format_args!("STEP {step:?}, {database}"));
-        lock(&self.ledger).of(database).is_idle = self.rng.below(4) == 0;
+        self.ledger.lock().of(database).is_idle = self.rng.below(4) == 0;
         match step {
             Step::Save => self.save().await?,
             Step::Move => self.move_volume(database).await?,
@@ -82,7 +82,7 @@ impl World {
         }
         self.settle().await?;
         self.sim.clock.sleep(Duration::from_secs(1) + self.rng.duration(Duration::from_secs(10))).await;
-        for (name, database) in &mut lock(&self.ledger).databases {
+        for (name, database) in &mut self.ledger.lock().databases {
             if database.allowed.take().is_some() && !std::mem::take(&mut database.has_gone_back) {
                 return Err(format!("{name} has never found the files that it was to get"));
             }
@@ -91,7 +91,7 @@ impl World {
     }
 
     fn allow(&self, database: &str, content: Option<String>) {
-        lock(&self.ledger).of(database).allowed = content;
+        self.ledger.lock().of(database).allowed = content;
     }
 
     fn last_backup_of(&self, database: &str) -> Outcome<RepositoryBackup> {
@@ -151,7 +151,7 @@ impl World {
     }
 
     async fn drain_to_damaged_standby(&self) -> Outcome {
-        lock(&self.ledger).of(GUARDED).is_idle = true;
+        self.ledger.lock().of(GUARDED).is_idle = true;
         self.sim.clock.sleep(Duration::from_secs(12)).await;
         let volume = self.volume(GUARDED).await?;
         self.damage_standbys(&volume.metadata.name);
@@ -206,7 +206,7 @@ impl World {
         self.machines.crash(address);
         let is_away = async |cluster: &Cluster| cluster.get::<Node>("", &node).is_some_and(|node| !node.is_ready());
         self.until("the node is not ready", is_away).await?;
-        let volumes: Vec<String> = lock(&self.ledger).databases.values().map(|it| it.volume.clone()).collect();
+        let volumes: Vec<String> = self.ledger.lock().databases.values().map(|it| it.volume.clone()).collect();
         self.machines.disks[node.as_str()].wipe(&volumes).await.map_err(|error| error.to_string())?;
         if self.rng.below(3) == 0 {
             volumes.iter().for_each(|volume| self.damage_standbys(volume));

@@ -3,10 +3,11 @@
 use super::ledger::{DATABASES, GUARDED, Ledger};
 use super::server::{BackupServer, PERIOD};
 use crate::machines::{COUNT, Machines};
-use crate::sim::{Sim, lock};
+use crate::sim::Sim;
 use crate::volumes::administrator::Settings;
+use parking_lot::Mutex;
 use serde_json::json;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::backups::health;
 use steersman_application::client::{ApiError, Part, WriteOptions};
@@ -85,7 +86,7 @@ impl World {
         let page = self.server.running().member.list(ListQuery::default()).await.map_err(|error| error.to_string())?;
         let mut cluster = Cluster::default();
         page.items.iter().for_each(|stored| cluster.put(stored));
-        for (name, database) in &mut lock(&self.ledger).databases {
+        for (name, database) in &mut self.ledger.lock().databases {
             if let Some(volume) = volume_of(&cluster, name) {
                 database.volume = volume.metadata.name.to_string();
             }

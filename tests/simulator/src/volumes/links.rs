@@ -5,11 +5,11 @@
 
 use crate::machines::{Machines, name};
 use crate::plan::Bug;
-use crate::sim::lock;
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use steersman::simulation::hooks::Network;
 use steersman_application::client::ApiError;
@@ -55,12 +55,12 @@ impl Agents {
 
     /// Lets the servers reach an agent, whose streams run in `tasks`.
     pub(crate) fn connect(&self, address: usize, source: AgentLogs, tasks: TaskGroup) {
-        lock(&self.by_address).insert(address, Arc::new(Agent { source, tasks, rounds: Mutex::default() }));
+        self.by_address.lock().insert(address, Arc::new(Agent { source, tasks, rounds: Mutex::default() }));
     }
 
     /// Breaks the streams of an agent that has ended.
     pub(crate) fn disconnect(&self, address: usize) {
-        let removed = lock(&self.by_address).remove(&address);
+        let removed = self.by_address.lock().remove(&address);
         if let Some(agent) = removed {
             agent.tasks.kill();
         }
@@ -147,7 +147,7 @@ impl Link {
         agent: &Agent,
         volume: &Key,
     ) -> Option<()> {
-        let rounds_before = lock(&agent.rounds).get(volume).copied().unwrap_or(0);
+        let rounds_before = agent.rounds.lock().get(volume).copied().unwrap_or(0);
         loop {
             let message = messages.recv().await;
             // The end of the stream takes time too.
@@ -157,10 +157,10 @@ impl Link {
                 if self.agents.bug == Some(Bug::UnlockedStandbys) {
                     // Only slow rounds expose this bug.
                     self.agents.stall(2).await;
-                } else if lock(&agent.rounds).get(volume).is_some_and(|rounds| *rounds > rounds_before) {
+                } else if agent.rounds.lock().get(volume).is_some_and(|rounds| *rounds > rounds_before) {
                     return None;
                 }
-                lock(&agent.rounds).insert(volume.clone(), rounds_before + 1);
+                agent.rounds.lock().insert(volume.clone(), rounds_before + 1);
             }
             input.send(message).await;
         }
@@ -186,7 +186,7 @@ impl LogSource for Link {
     }
 
     async fn open_stream(&self, _: &str, volume: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
-        let agent = lock(&self.agents.by_address).get(&self.machine).cloned().ok_or_else(not_connected)?;
+        let agent = self.agents.by_address.lock().get(&self.machine).cloned().ok_or_else(not_connected)?;
         let open = self.clone().open(agent.clone(), volume.clone(), request.clone());
         self.network.run_on(&agent.tasks, open).await.ok_or_else(not_connected)?
     }

@@ -2,10 +2,11 @@
 
 use crate::client::Target;
 use crate::{median, steer};
+use parking_lot::Mutex;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 const ROUNDS: usize = 15;
@@ -27,7 +28,7 @@ impl ProbeTarget {
                 let _head = stream.read(&mut [0; 1024]);
                 let unhealthy = probed.unhealthy.load(Ordering::SeqCst);
                 if unhealthy {
-                    probed.failed_at.lock().expect("no holder panics").get_or_insert_with(Instant::now);
+                    probed.failed_at.lock().get_or_insert_with(Instant::now);
                 }
                 let status = if unhealthy { "503 Unwell" } else { "200 OK" };
                 let _sent = write!(stream, "HTTP/1.1 {status}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
@@ -37,12 +38,12 @@ impl ProbeTarget {
     }
 
     fn set(&self, unhealthy: bool) {
-        *self.failed_at.lock().expect("no holder panics") = None;
+        *self.failed_at.lock() = None;
         self.unhealthy.store(unhealthy, Ordering::SeqCst);
     }
 
     fn failed_at(&self) -> Instant {
-        self.failed_at.lock().expect("no holder panics").expect("a probe has failed")
+        self.failed_at.lock().expect("a probe has failed")
     }
 }
 

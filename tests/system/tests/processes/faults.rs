@@ -7,13 +7,14 @@
 
 use super::TIMEOUT;
 use super::durability::client;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 use steersman_application::client::{ApiError, Client, Part, WriteOptions};
 use steersman_domain::{ConfigMap, Key, Kind, ObjectMeta, Resource as _, Revision};
@@ -116,7 +117,7 @@ async fn work(clients: Vec<Arc<RemoteClient>>, number: u64, record: Arc<Mutex<Re
             _ => ClientOp::Read,
         };
         let client = &clients[usize::try_from(rng.below(SERVERS as u64)).expect("a few")];
-        let lock = || record.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || record.lock();
         let op_id = lock().invoke(&name, input);
         let result = tokio::time::timeout(Duration::from_secs(3), execute(client, &name, input)).await;
         match result {
@@ -344,7 +345,7 @@ impl Drop for Group {
         let keep = || {
             std::fs::create_dir_all(&artifacts)?;
             std::fs::write(artifacts.join("story.txt"), &self.log)?;
-            let record = self.record.lock().unwrap_or_else(PoisonError::into_inner);
+            let record = self.record.lock();
             std::fs::write(artifacts.join("clients.txt"), format!("{record:#?}"))?;
             for (server, up) in self.servers.iter().enumerate() {
                 std::fs::write(
@@ -430,7 +431,7 @@ fn responses_are_linearizable_while_servers_fail() {
             });
         })
     };
-    let answers = || record.lock().unwrap_or_else(PoisonError::into_inner).responses();
+    let answers = || record.lock().responses();
     let number = |name| std::env::var(name).ok().and_then(|number| number.parse::<u64>().ok());
     let faults = number("STEERSMAN_FAULTS").unwrap_or(FAULTS);
     let seed = number("STEERSMAN_FAULTS_SEED");
@@ -449,7 +450,7 @@ fn responses_are_linearizable_while_servers_fail() {
     }
     stop.store(true, Ordering::Relaxed);
     load.join().expect("clients end well");
-    let record = record.lock().unwrap_or_else(PoisonError::into_inner);
+    let record = record.lock();
     assert_eq!(record.violations(), Vec::<String>::new());
     assert_eq!(group.pods(), pods, "the faults affected the pods");
     assert_eq!(pods.matches(" Running 0 ;").count(), NODE_COUNT, "{pods}");

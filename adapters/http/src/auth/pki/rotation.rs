@@ -7,7 +7,7 @@ use rcgen::{Issuer, KeyPair};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 use serde::{Deserialize, Serialize};
-use std::sync::{OnceLock, PoisonError};
+use std::sync::OnceLock;
 use steersman_application::authority::Stage;
 use steersman_domain::Time;
 use tokio::sync::watch;
@@ -231,7 +231,7 @@ impl Authority {
 
     /// Stores the keys of a stage, and uses them from now on.
     pub(crate) fn enter(&self, keys: &StageKeys) -> Result<(), RotationError> {
-        let _alone = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _alone = self.writing.lock();
         let current = self.current();
         if !current.keys.may_become(&keys.api) {
             return Err(RotationError::OutOfOrder);

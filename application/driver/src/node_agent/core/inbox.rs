@@ -1,8 +1,9 @@
 //! Inbox of a pod worker. Its size is bounded: only the newest version of the object is kept, and
 //! each observation is the result of a step or concerns the only running attempt of a container.
 
+use parking_lot::Mutex;
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use steersman_application::pod::Observation;
 use steersman_domain::{Pod, Uid};
 use tokio::sync::{Notify, watch};
@@ -45,7 +46,7 @@ impl Inbox {
 
     /// Delivers a newer version of the object. Older versions are ignored.
     pub(crate) fn update_pod(&self, pod: &Arc<Pod>) {
-        let mut messages = self.lock();
+        let mut messages = self.messages.lock();
         let newer = messages.pod.as_ref().is_none_or(|p| p.metadata.resource_version < pod.metadata.resource_version);
         if newer {
             messages.pod = Some(Arc::clone(pod));
@@ -55,7 +56,7 @@ impl Inbox {
     }
 
     pub(crate) fn push(&self, observation: Observation) {
-        let mut messages = self.lock();
+        let mut messages = self.messages.lock();
         // These observations only trigger a refresh, so duplicates are dropped.
         let repeated = observation == Observation::SourcesChanged && messages.observations.contains(&observation);
         if !repeated {
@@ -71,15 +72,11 @@ impl Inbox {
     }
 
     pub(crate) fn take(&self) -> Messages {
-        std::mem::take(&mut *self.lock())
+        std::mem::take(&mut *self.messages.lock())
     }
 
     /// Waits for a message. Cancel-safe.
     pub(crate) async fn wait_for_message(&self) {
         self.notify.notified().await;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Messages> {
-        self.messages.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -3,8 +3,9 @@
 use super::inbox::Inbox;
 use super::shared_status::SharedStatus;
 use crate::spawner::SpawnHandle;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use steersman_application::pod::Observation;
 use steersman_domain::ledger::Resources;
 use steersman_domain::{Key, Pod, PodPhase, Uid};
@@ -75,39 +76,35 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    fn lock(&self) -> MutexGuard<'_, Pods> {
-        self.pods.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the inbox of a pod worker.
     pub(crate) fn inbox(&self, uid: &Uid) -> Option<Arc<Inbox>> {
-        self.lock().entries.get(uid).map(|e| Arc::clone(&e.inbox))
+        self.pods.lock().entries.get(uid).map(|e| Arc::clone(&e.inbox))
     }
 
     /// Returns all inboxes with the pods as last seen by their workers, ordered by uid.
     pub(crate) fn all(&self) -> Vec<(Arc<Inbox>, Arc<Pod>)> {
-        self.lock().entries.values().map(|e| (Arc::clone(&e.inbox), Arc::clone(&e.view.pod))).collect()
+        self.pods.lock().entries.values().map(|e| (Arc::clone(&e.inbox), Arc::clone(&e.view.pod))).collect()
     }
 
     /// Returns the states of all pods, ordered by uid.
     pub(crate) fn views(&self) -> Vec<PodView> {
-        self.lock().entries.values().map(|e| e.view.clone()).collect()
+        self.pods.lock().entries.values().map(|e| e.view.clone()).collect()
     }
 
     /// Returns whether a pod has terminated here.
     pub(crate) fn has_terminated(&self, uid: &Uid) -> bool {
-        self.lock().terminated.contains(uid)
+        self.pods.lock().terminated.contains(uid)
     }
 
     /// Returns the number of pods that have not completed.
     pub(crate) fn active_count(&self) -> usize {
-        self.lock().active
+        self.pods.lock().active
     }
 
     /// Adds a pod and starts its worker, unless it has one. The worker cannot end before it is
     /// added.
     pub(crate) fn insert(&self, inbox: Arc<Inbox>, view: PodView, start: impl FnOnce() -> SpawnHandle) {
-        let mut pods = self.lock();
+        let mut pods = self.pods.lock();
         let uid = inbox.uid().clone();
         if !pods.entries.contains_key(&uid) {
             pods.active += view.active_count();
@@ -118,7 +115,7 @@ impl Registry {
 
     /// Updates the state for log readers.
     pub(crate) fn set_view(&self, uid: &Uid, view: PodView) {
-        let mut pods = self.lock();
+        let mut pods = self.pods.lock();
         let Pods { entries, active, .. } = &mut *pods;
         if let Some(entry) = entries.get_mut(uid) {
             *active = *active + view.active_count() - entry.view.active_count();
@@ -131,7 +128,7 @@ impl Registry {
     /// Gives a pod other resources if `check` accepts the requests of all others. It holds the lock,
     /// so that two pods cannot get the same resources.
     pub(crate) fn allocate<E>(&self, pod: &Arc<Pod>, check: impl FnOnce(&Resources) -> Result<(), E>) -> Result<(), E> {
-        let mut pods = self.lock();
+        let mut pods = self.pods.lock();
         let mut others = Resources::default();
         for (_, entry) in
             pods.entries.iter().filter(|(uid, e)| **uid != pod.metadata.uid && !e.view.status.phase.is_terminal())
@@ -147,7 +144,7 @@ impl Registry {
 
     /// Reserves a claim for one pod. Returns false if only another pod holds it.
     pub(crate) fn reserve_claim(&self, uid: &Uid, claim: &Key) -> bool {
-        let mut pods = self.lock();
+        let mut pods = self.pods.lock();
         let is_held = pods.entries.values().any(|entry| entry.holds(claim));
         let Some(own) = pods.entries.get_mut(uid).filter(|own| !is_held || own.holds(claim)) else { return false };
         own.reserved_claims.insert(claim.clone());
@@ -156,12 +153,12 @@ impl Registry {
 
     /// Returns the state of a pod for log readers.
     pub(crate) fn view(&self, uid: &Uid) -> Option<PodView> {
-        self.lock().entries.get(uid).map(|e| e.view.clone())
+        self.pods.lock().entries.get(uid).map(|e| e.view.clone())
     }
 
     /// Returns whether no container is known to run.
     pub(crate) fn is_idle(&self) -> bool {
-        !self.lock().entries.values().any(|entry| entry.view.has_running_container())
+        !self.pods.lock().entries.values().any(|entry| entry.view.has_running_container())
     }
 
     /// Returns a future that ends with the next change of a pod after this call.
@@ -171,7 +168,7 @@ impl Registry {
 
     /// Removes a pod whose worker is done. The worker calls it last.
     pub(crate) fn remove(&self, uid: &Uid, object_gone: bool) {
-        let mut pods = self.lock();
+        let mut pods = self.pods.lock();
         let entry = pods.entries.remove(uid);
         pods.active -= entry.as_ref().map_or(0, |entry| entry.view.active_count());
         // The delete event may have arrived too late for the worker.
@@ -190,7 +187,7 @@ impl Registry {
     /// Reports the deletion of a pod to its worker. Holds the lock, so that a worker that is about
     /// to end is informed too.
     pub(crate) fn mark_deleted(&self, uid: &Uid) {
-        let mut pods = self.lock();
+        let mut pods = self.pods.lock();
         pods.terminated.remove(uid);
         if let Some(entry) = pods.entries.get_mut(uid) {
             entry.is_gone = true;
@@ -200,7 +197,7 @@ impl Registry {
 
     /// Drops terminated pods whose objects no longer exist.
     pub(crate) fn retain_terminated(&self, present: &BTreeSet<Uid>) {
-        self.lock().terminated.retain(|uid| present.contains(uid));
+        self.pods.lock().terminated.retain(|uid| present.contains(uid));
     }
 
     /// Waits until no deleted pod uses a claim: after a deletion without grace period, it may still
@@ -208,7 +205,7 @@ impl Registry {
     pub(crate) async fn wait_for_unused_claim(&self, claim: &Key) {
         loop {
             let changed = self.changed.notified();
-            if !self.lock().entries.values().any(|e| e.is_gone && e.uses(claim)) {
+            if !self.pods.lock().entries.values().any(|e| e.is_gone && e.uses(claim)) {
                 return;
             }
             changed.await;
@@ -220,7 +217,7 @@ impl Registry {
     pub(crate) async fn wait_until(&self, uid: &Uid, predicate: impl Fn(&Pod) -> bool) {
         loop {
             let changed = self.changed.notified();
-            if self.lock().entries.get(uid).is_none_or(|e| predicate(&e.view.pod)) {
+            if self.pods.lock().entries.get(uid).is_none_or(|e| predicate(&e.view.pod)) {
                 return;
             }
             changed.await;
@@ -231,7 +228,7 @@ impl Registry {
     pub(crate) async fn wait_until_empty(&self) {
         loop {
             let changed = self.changed.notified();
-            if self.lock().entries.is_empty() {
+            if self.pods.lock().entries.is_empty() {
                 return;
             }
             changed.await;
@@ -240,7 +237,7 @@ impl Registry {
 
     /// Aborts all workers.
     pub(crate) fn clear(&self) {
-        let entries = std::mem::take(&mut self.lock().entries);
+        let entries = std::mem::take(&mut self.pods.lock().entries);
         // Dropped outside the lock: an executor may run a worker's destructors immediately.
         drop(entries);
     }

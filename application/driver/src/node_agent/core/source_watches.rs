@@ -3,8 +3,9 @@
 
 use super::inbox::Inbox;
 use crate::spawner::{SpawnHandle, Spawner};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Selection};
 use steersman_application::pod::Observation;
@@ -116,7 +117,7 @@ impl SourceWatches {
     /// Notifies `inbox` of every change of the object, and once at the start, because a change
     /// between the read and the watch would otherwise be lost.
     pub(crate) fn subscribe(self: &Arc<Self>, key: Key, inbox: &Arc<Inbox>) {
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.lock();
         let entry = entries.entry(key.clone()).or_insert_with(|| Entry {
             subscribers: BTreeMap::new(),
             _watch: self.spawner.spawn("agent-source-watch", Box::pin(watch(Arc::clone(self), key))),
@@ -126,7 +127,7 @@ impl SourceWatches {
 
     /// Removes the subscriptions of a pod, and the watches that no other pod uses.
     pub(crate) fn unsubscribe(&self, uid: &Uid) {
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.lock();
         entries.retain(|_, entry| {
             entry.subscribers.remove(uid);
             !entry.subscribers.is_empty()
@@ -135,11 +136,11 @@ impl SourceWatches {
 
     /// Ends all watches, which hold the set.
     pub(crate) fn clear(&self) {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.entries.lock().clear();
     }
 
     fn notify(&self, key: &Key) {
-        let entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.entries.lock();
         for inbox in entries.get(key).into_iter().flat_map(|e| e.subscribers.values()) {
             inbox.push(Observation::SourcesChanged);
         }

@@ -4,8 +4,9 @@
 use super::events::{EventCorrelator, EventRecord, EventWrite};
 use super::inbox::Inbox;
 use super::shared_status::SharedStatus;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use steersman_domain::{Pod, Time, Uid};
 use tokio::sync::Notify;
 
@@ -50,14 +51,10 @@ impl WriteQueue {
         self.notify.notified().await;
     }
 
-    fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Queues a status, replacing an older one of the same pod. A worker that waited for the old
     /// one waits for the new one.
     pub(crate) fn push_status(&self, mut pending: PendingStatus) {
-        let mut queue = self.lock();
+        let mut queue = self.queue.lock();
         let uid = pending.inbox.uid().clone();
         pending.report = pending.report.or(queue.statuses.get(&uid).and_then(|older| older.report));
         queue.statuses.insert(uid, pending);
@@ -67,7 +64,7 @@ impl WriteQueue {
 
     /// Queues an event.
     pub(crate) fn push_event(&self, node: &str, pod: &Pod, event: EventRecord, now: Time, random: u64) {
-        let mut queue = self.lock();
+        let mut queue = self.queue.lock();
         let write = queue.correlator.record(node, pod, event, now, random);
         if queue.events.len() < MAX_QUEUED_EVENTS {
             queue.events.push_back(write);
@@ -81,7 +78,7 @@ impl WriteQueue {
         loop {
             let idle = self.idle.notified();
             {
-                let queue = self.lock();
+                let queue = self.queue.lock();
                 if !queue.busy && queue.statuses.is_empty() && queue.events.is_empty() {
                     return;
                 }
@@ -92,7 +89,7 @@ impl WriteQueue {
 
     /// Returns the next batch; `None`: nothing is queued.
     pub(crate) fn take(&self) -> Option<(Vec<PendingStatus>, Vec<EventWrite>)> {
-        let mut queue = self.lock();
+        let mut queue = self.queue.lock();
         let mut statuses = Vec::new();
         while statuses.len() < MAX_BATCH
             && let Some((_, pending)) = queue.statuses.pop_first()
@@ -107,7 +104,7 @@ impl WriteQueue {
     /// Requeues a failed status, unless a newer one is queued. The newer one inherits its follow-up
     /// actions.
     pub(crate) fn requeue(&self, pending: PendingStatus) {
-        let mut queue = self.lock();
+        let mut queue = self.queue.lock();
         let report = pending.report;
         let waiting = queue.statuses.entry(pending.inbox.uid().clone()).or_insert(pending);
         waiting.report = waiting.report.or(report);

@@ -13,9 +13,10 @@ mod unkept_volumes;
 use super::core::Core;
 use crate::spawner::SpawnHandle;
 pub(crate) use collection::collect;
+use parking_lot::Mutex;
 pub(crate) use provide::{Images, provide};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use steersman_application::pod::PullFailures;
 use steersman_domain::ImageReference;
 use unkept_volumes::UnkeptVolumes;
@@ -29,11 +30,11 @@ pub(crate) struct PodImages {
 
 impl PodImages {
     fn pull_failures(&self, image: &ImageReference) -> PullFailures {
-        self.pull_failures.lock().unwrap_or_else(PoisonError::into_inner).get(image).cloned().unwrap_or_default()
+        self.pull_failures.lock().get(image).cloned().unwrap_or_default()
     }
 
     fn set_pull_failures(&self, image: &ImageReference, failures: Option<PullFailures>) {
-        let mut all = self.pull_failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.pull_failures.lock();
         all.remove(image);
         all.extend(failures.map(|failures| (image.clone(), failures)));
     }

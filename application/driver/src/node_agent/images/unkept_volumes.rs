@@ -2,9 +2,9 @@
 //! the next container of a service, so many Compose files give their database no other volume.
 
 use crate::node_agent::core::{Context, EventRecord};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 use steersman_domain::compose::{UNLISTED_VOLUME, UNLISTED_VOLUME_REMEDY, VOLUMES_KEPT, has_anonymous_volumes};
 use steersman_domain::meta::set_condition;
 use steersman_domain::{Condition, Container, Pod, PodStatus, RestartPolicy, Str, Time};
@@ -38,12 +38,12 @@ impl UnkeptVolumes {
              down`"
         );
         context.record_event(EventRecord::warning(UNLISTED_VOLUME, name, format!("{cause}. {UNLISTED_VOLUME_REMEDY}")));
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(cause);
+        self.0.lock().insert(cause);
     }
 
     /// Adds the warnings to the status of their pod, since Events expire. A restarted agent leaves the condition as it is.
     pub(crate) fn report(&self, status: &mut PodStatus, now: Time) {
-        let causes = Vec::from_iter(self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned());
+        let causes = Vec::from_iter(self.0.lock().iter().cloned());
         if !causes.is_empty() {
             let condition = Condition::new(VOLUMES_KEPT, false, UNLISTED_VOLUME, causes.join("; "), now);
             set_condition(&mut status.conditions, condition);

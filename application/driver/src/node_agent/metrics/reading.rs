@@ -4,7 +4,6 @@ use super::{Metrics, usage};
 use crate::node_agent::core::PodView;
 use crate::node_agent::volumes::ClaimReading;
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
 use steersman_domain::ports::{ContainerReading, MachineReading, MetricsSource, Statistic, Statistics};
 use steersman_domain::usage::NodeUsage;
 use steersman_domain::{ContainerStatus, Key, Time};
@@ -93,6 +92,6 @@ pub(super) async fn read(metrics: &Metrics, claims: BTreeMap<Key, ClaimReading>,
         };
         pods.push(MeasuredPod { view, memory_bytes, containers });
     }
-    let window = metrics.last_usage.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let window = metrics.last_usage.lock().clone();
     Reading { at, machine, window, pods, claims }
 }

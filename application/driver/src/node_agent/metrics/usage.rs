@@ -3,7 +3,6 @@
 
 use super::Metrics;
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
 use std::time::Duration;
 use steersman_domain::ports::{MachineReading, MetricsSource, PodReading};
 use steersman_domain::usage::{ContainerUsage, MachineUsage, NodeUsage, PodUsage};
@@ -81,7 +80,7 @@ impl Sampler {
         });
         let window_ms = u64::try_from(window.as_millis()).unwrap_or(u64::MAX);
         let usage = Some(NodeUsage { at: MicroTime(core.clock.now()), window_ms, machine, pods });
-        metrics.last_usage.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&usage);
+        metrics.last_usage.lock().clone_from(&usage);
         usage
     }
 }

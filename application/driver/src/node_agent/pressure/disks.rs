@@ -3,7 +3,8 @@
 
 use crate::node_agent::core::Core;
 use crate::spawner::SpawnHandle;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use steersman_application::disk_health::{CHECK_TIMEOUT, CheckResult, DiskHealth};
 use steersman_domain::ports::{DiskCheck, Runtime};
 use steersman_domain::{Str, Uid};
@@ -44,11 +45,7 @@ impl DiskMonitor {
 
     /// Leaves the removal of a sandbox without running containers until the disk works again.
     pub(crate) fn remove_later(&self, runtime: Arc<dyn Runtime>, pod: Uid) {
-        self.leftovers().push((runtime, pod));
-    }
-
-    fn leftovers(&self) -> MutexGuard<'_, Vec<Leftover>> {
-        self.leftovers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.leftovers.lock().push((runtime, pod));
     }
 
     /// Runs until it is dropped.
@@ -122,7 +119,7 @@ impl DiskMonitor {
     }
 
     async fn remove_leftovers(&self) {
-        let leftovers = std::mem::take(&mut *self.leftovers());
+        let leftovers = std::mem::take(&mut *self.leftovers.lock());
         for (runtime, pod) in leftovers {
             if let Err(error) = runtime.remove_sandbox(&pod).await {
                 tracing::warn!(%pod, %error, "failed to remove a deleted pod's files, retrying");

@@ -1,9 +1,9 @@
 //! Simulated directories for the claims of simulated pods: names, each with a text in place of files.
 
 use super::standbys::{Disk, Files, Moment, SimulatedRound, StandbyState};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use steersman_domain::Time;
 use steersman_domain::ports::{
     PodStream, Round, RoundRequest, RuntimeError, Standby, VolumeDirectories, VolumeUsage, is_directory_name,
@@ -46,7 +46,7 @@ impl SimulatedDirectories {
     /// Sets what the measurements of a directory show. Without this call, it is not measured.
     #[doc(hidden)]
     pub fn set_usage(&self, name: &str, usage: VolumeUsage) {
-        self.usage.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned(), usage);
+        self.usage.lock().insert(name.to_owned(), usage);
     }
 
     /// Returns the content of a directory.
@@ -92,7 +92,7 @@ impl VolumeDirectories for SimulatedDirectories {
         if !self.exists(name).await? {
             return Ok(None);
         }
-        Ok(self.usage.lock().unwrap_or_else(PoisonError::into_inner).get(name).copied())
+        Ok(self.usage.lock().get(name).copied())
     }
 
     async fn make(&self, name: &str) -> Result<(), RuntimeError> {

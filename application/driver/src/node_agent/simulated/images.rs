@@ -1,8 +1,9 @@
 //! Images without content, and a registry in memory. Pulls take time by the clock.
 
 use crate::replies;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::controllers::fnv64;
 use steersman_domain::ports::{
@@ -58,7 +59,7 @@ impl SimulatedImages {
 
     /// Adds an image to the registry.
     pub fn publish(&self, reference: ImageReference, image: PublishedImage) {
-        self.lock().published.insert(reference, image);
+        self.state.lock().published.insert(reference, image);
     }
 
     /// Adds an image to the node, as from an archive. A load at another time has another content.
@@ -68,7 +69,7 @@ impl SimulatedImages {
 
     /// Returns the number of pulls that have begun.
     pub fn pulls(&self) -> usize {
-        self.lock().pulls
+        self.state.lock().pulls
     }
 
     fn add(&self, reference: &ImageReference, size_bytes: u64, origin: ImageOrigin) -> Image {
@@ -78,26 +79,22 @@ impl SimulatedImages {
         let is_loaded = origin.loaded_at.is_some();
         let image = Image { name: name.as_str().into(), id: digest("id"), digest: digest(""), size_bytes, is_loaded };
         let blobs = vec![ImageBlob::new(&image.id, size_bytes)];
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.blobs.insert(image.id.clone());
         state.present.insert(name, HeldImage::new(image.clone(), blobs, origin));
         image
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 #[async_trait::async_trait]
 impl ImageStore for SimulatedImages {
     async fn find(&self, reference: &ImageReference) -> Result<Option<Image>, ImageError> {
-        Ok(self.lock().present.get(&reference.to_string()).map(|held| held.image.clone()))
+        Ok(self.state.lock().present.get(&reference.to_string()).map(|held| held.image.clone()))
     }
 
     async fn pull(&self, request: &PullRequest, progress: &ProgressFn<'_>) -> Result<Image, ImageError> {
-        self.lock().pulls += 1;
-        let published = self.lock().published.get(&request.reference).cloned();
+        self.state.lock().pulls += 1;
+        let published = self.state.lock().published.get(&request.reference).cloned();
         let published = published.ok_or_else(|| ImageError::NotFound("manifest unknown".into()))?;
         if published.credential.as_ref().is_some_and(|needed| !request.credentials.contains(needed)) {
             return Err(ImageError::Denied("authentication required".into()));
@@ -114,7 +111,7 @@ impl ImageStore for SimulatedImages {
     async fn details(&self, image: &Image) -> Result<ImageDetails, ImageError> {
         let mut details = ImageDetails::default();
         if let Ok(reference) = image.name.parse::<ImageReference>()
-            && let Some(published) = self.lock().published.get(&reference)
+            && let Some(published) = self.state.lock().published.get(&reference)
         {
             details.check.clone_from(&published.health_check);
             details.ports.clone_from(&published.ports);
@@ -124,7 +121,7 @@ impl ImageStore for SimulatedImages {
     }
 
     async fn add_name(&self, name: &ImageReference, id: &str, further: &ImageReference) -> Result<(), ImageError> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let held = state.present.get(&name.to_string()).filter(|held| held.image.id == id).cloned();
         let mut held = held.ok_or_else(|| ImageError::NotFound(format!("{name} no longer refers to image {id}")))?;
         held.image.name = further.to_string().into();
@@ -133,11 +130,11 @@ impl ImageStore for SimulatedImages {
     }
 
     async fn list(&self) -> Result<Vec<Image>, ImageError> {
-        Ok(self.lock().present.values().map(|held| held.image.clone()).collect())
+        Ok(self.state.lock().present.values().map(|held| held.image.clone()).collect())
     }
 
     async fn remove(&self, reference: &ImageReference) -> Result<bool, ImageError> {
-        Ok(self.lock().present.remove(&reference.to_string()).is_some())
+        Ok(self.state.lock().present.remove(&reference.to_string()).is_some())
     }
 
     /// Removes nothing, since there is no disk that could fill.
@@ -146,11 +143,11 @@ impl ImageStore for SimulatedImages {
     }
 
     async fn describe(&self, reference: &ImageReference) -> Result<Option<HeldImage>, ImageError> {
-        Ok(self.lock().present.get(&reference.to_string()).cloned())
+        Ok(self.state.lock().present.get(&reference.to_string()).cloned())
     }
 
     async fn read_blob(&self, digest: &str) -> Result<Box<dyn StreamReceiver>, ImageError> {
-        if !self.lock().blobs.contains(digest) {
+        if !self.state.lock().blobs.contains(digest) {
             return Err(ImageError::NotFound(format!("layer {digest} is missing")));
         }
         Ok(replies::once(digest.to_owned().into()))
@@ -163,14 +160,14 @@ impl ImageStore for SimulatedImages {
         _: &ProgressFn<'_>,
     ) -> Result<(), ImageError> {
         for ImageBlob { digest, .. } in &image.blobs {
-            if self.lock().blobs.contains(digest) {
+            if self.state.lock().blobs.contains(digest) {
                 continue;
             }
             let mut blob = source.open(digest).await?;
             if blob.next().await != Ok(StreamOutput::Data(digest.to_string().into())) {
                 return Err(ImageError::Invalid(format!("the received content does not match the digest {digest}")));
             }
-            self.lock().blobs.insert(digest.clone());
+            self.state.lock().blobs.insert(digest.clone());
         }
         Ok(())
     }
@@ -182,7 +179,7 @@ impl ImageStore for SimulatedImages {
         progress: &ProgressFn<'_>,
     ) -> Result<Image, ImageError> {
         self.fetch_blobs(image, source, progress).await?;
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let present = state.present.entry(image.image.name.to_string()).or_insert_with(|| image.clone());
         if !present.outranks(image) {
             present.clone_from(image);

@@ -7,9 +7,10 @@ mod streams;
 
 use super::behavior::{AnnotatedBehavior, SimulatedLife};
 use crate::spawner::{SpawnHandle, Spawner};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use steersman_domain::ports::{
     Clock, ContainerRecord, ContainerSpec, ExecOutput, ExitRecord, Limits, LogQuery, LogStream, Runtime, RuntimeError,
@@ -144,7 +145,7 @@ impl SimulatedRuntime {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 
     /// Terminates a running container, like a fault. Returns whether it was running.

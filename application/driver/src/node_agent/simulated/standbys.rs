@@ -1,9 +1,10 @@
 //! Simulated rounds. The content of a volume is one text, and a round sends it whole, as a line of JSON.
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use steersman_domain::Time;
 use steersman_domain::ports::{
     PodStream, Round, RoundRequest, RuntimeError, StreamInput, StreamOutput, StreamReceiver, StreamSender,
@@ -46,7 +47,7 @@ pub(super) struct Disk(Arc<Mutex<Files>>);
 
 impl Disk {
     pub(super) fn lock(&self) -> MutexGuard<'_, Files> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Opens the stream that receives one round.

@@ -4,9 +4,10 @@
 use crate::node_agent::SimulatedImages;
 use crate::node_agent::images;
 use crate::replies;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex};
 use steersman_application::client::{ApiError, Client, DeleteOptions, Part, Selection, Write, WriteOptions};
 use steersman_application::image_sharing::{ImageCommand, Offer};
 use steersman_application::service_account::{Token, TokenRequest};
@@ -115,19 +116,19 @@ impl Objects {
 
 impl MemoryApi {
     pub(super) fn with<T>(&self, key: &Key, read: impl FnOnce(Option<&Arc<Stored>>) -> T) -> T {
-        read(self.objects.lock().unwrap().now.get(key))
+        read(self.objects.lock().now.get(key))
     }
 
     /// Performs a write as another client.
     pub(super) fn apply(&self, write: Write) -> Arc<Stored> {
-        let stored = self.objects.lock().unwrap().perform(write).expect("the test's own write");
+        let stored = self.objects.lock().perform(write).expect("the test's own write");
         self.notify.notify_waiters();
         stored
     }
 
     /// Makes the next deletes conflict with a concurrent write.
     pub(super) fn inject_conflicts(&self, times: u32) {
-        self.objects.lock().unwrap().conflicts = times;
+        self.objects.lock().conflicts = times;
     }
 
     /// Returns the number of write requests.
@@ -141,12 +142,12 @@ impl MemoryApi {
 
     /// Returns all events, ordered by name.
     pub(super) fn events(&self) -> Vec<Arc<Event>> {
-        self.objects.lock().unwrap().now.values().filter_map(|s| s.typed::<Event>().cloned()).collect()
+        self.objects.lock().now.values().filter_map(|s| s.typed::<Event>().cloned()).collect()
     }
 
     /// Returns all statuses of a pod, oldest first.
     pub(super) fn history(&self, name: &str) -> Vec<Arc<Pod>> {
-        let objects = self.objects.lock().unwrap();
+        let objects = self.objects.lock();
         let of = |c: &Change| match c {
             Change::Put { after, .. } => after.typed::<Pod>().filter(|p| p.metadata.name == name).cloned(),
             Change::Delete { .. } => None,
@@ -177,7 +178,7 @@ impl WatchStream for MemoryWatch {
             let notify = Arc::clone(&self.api.notify);
             let notified = notify.notified();
             let fresh: Vec<Change> = {
-                let objects = self.api.objects.lock().unwrap();
+                let objects = self.api.objects.lock();
                 let fresh = objects.log[self.at..].to_vec();
                 self.at = objects.log.len();
                 fresh
@@ -209,19 +210,19 @@ impl Client for ApiHandle {
         if self.0.refuses_tokens.load(Ordering::Relaxed) {
             return Err(ApiError::Forbidden { key: request.account.clone(), message: "an earlier release".into() });
         }
-        let expires = self.0.clock.lock().unwrap().now().after(request.lifetime);
+        let expires = self.0.clock.lock().now().after(request.lifetime);
         Ok(Token { text: "token".into(), expires, authority: "PEM".into() })
     }
 
     async fn open_image(&self, _: &str, _: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
-        let peer = self.0.peer.lock().unwrap().clone();
+        let peer = self.0.peer.lock().clone();
         let (node, images) = peer.ok_or_else(|| ApiError::Unavailable("an earlier release".into()))?;
         let secrets = Vec::new();
         match ImageCommand::of(&request.target) {
             Some(ImageCommand::Offers { image, .. }) => {
                 let reply = images::supply::open(&*images, ImageCommand::Describe { image, secrets }).await?;
                 let held = replies::read_json(reply, usize::MAX).await?;
-                let now = self.0.clock.lock().unwrap().now();
+                let now = self.0.clock.lock().now();
                 Ok(replies::json(&[Offer::new(&node, held, now)]))
             }
             Some(ImageCommand::Fetch { image, digest, .. }) if !self.0.loses_blobs.load(Ordering::Relaxed) => {
@@ -236,7 +237,7 @@ impl Client for ApiHandle {
     }
 
     async fn list(&self, selection: &Selection) -> Result<ListPage, ApiError> {
-        let objects = self.0.objects.lock().unwrap();
+        let objects = self.0.objects.lock();
         let items = objects.now.values().filter(|s| selected(selection, s)).cloned().collect();
         Ok(ListPage { items, revision: Revision(objects.revision), remaining: 0 })
     }
@@ -253,7 +254,7 @@ impl Client for ApiHandle {
             return writes.iter().map(|_| Err(ApiError::Unavailable("an outage".into()))).collect();
         }
         let results = {
-            let mut objects = self.0.objects.lock().unwrap();
+            let mut objects = self.0.objects.lock();
             writes.into_iter().map(|w| objects.perform(w)).collect()
         };
         self.0.notify.notify_waiters();

@@ -57,7 +57,7 @@ async fn a_directory_is_made_once_and_removed_with_its_volume() {
     assert_eq!(volume(&fixture).metadata.finalizers, [DIRECTORY]);
     let held = fixture.runtime.inner.volume(&fixture.uid("p"), "v");
     assert_eq!(held, Some(VolumeContent::Persistent { path: "/volumes/pvc-u".into() }));
-    assert!(fixture.runtime.starts.lock().unwrap()[0].mounts[0].read_only, "the claim is lent for reading");
+    assert!(fixture.runtime.starts.lock()[0].mounts[0].read_only, "the claim is lent for reading");
     fixture.delete_pod("p", None);
     fixture.until_gone("p").await;
     assert!(exists().await, "it outlives the pod");

@@ -49,7 +49,7 @@ async fn configuration_retry_is_unaffected_by_clock_changes() {
     for set in [-HOUR, HOUR] {
         let fixture = AgentFixture::new(|_| SimulatedLife::default());
         let refused = steersman_domain::ports::RuntimeError::Unavailable("the disk is full".into());
-        *fixture.runtime.refusals.lock().unwrap() = vec![refused];
+        *fixture.runtime.refusals.lock() = vec![refused];
         fixture.create_pod("p", r#"{"containers":[{"name":"a"}]}"#);
         fixture
             .until("p", |p| !waiting_reason(p, "a").is_empty() && !waiting_reason(p, "a").ends_with("Creating"))

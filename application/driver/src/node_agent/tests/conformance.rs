@@ -4,11 +4,12 @@
 use crate::node_agent::{SimulatedConfig, SimulatedLife, SimulatedRuntime, Unmeasured};
 use crate::scheduler::SchedulerMeter;
 use crate::virtual_time::{Executor, Order, SeededRng, VirtualClock};
+use parking_lot::Mutex;
 use std::future::Future;
 use std::net::Ipv4Addr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use steersman_domain::ports::*;
 use steersman_domain::testing::{self, ManualClock, SeededEntropy};
@@ -317,8 +318,7 @@ fn messenger_that_mixes_up_replies_is_detected() {
     let last = Mutex::new(serde_json::Value::Null);
     let found = run_suite(async move |clock, _| {
         let mut late = MockMessenger::new();
-        late.expect_ask()
-            .returning(move |_, value, _| Ok(std::mem::replace(&mut *last.lock().expect("no holder panics"), value)));
+        late.expect_ask().returning(move |_, value, _| Ok(std::mem::replace(&mut *last.lock(), value)));
         testing::messenger::conformance(&late, &clock, &recipients).await;
     });
     assert_fails(found, "the echo differs from the request");

@@ -45,7 +45,7 @@ async fn start_failure_is_reported_and_backs_off() {
         message: "exec: \"/no\": no such file or directory".into(),
         exit_code: 127,
     };
-    *fixture.runtime.refusals.lock().unwrap() = vec![cannot(), cannot()];
+    *fixture.runtime.refusals.lock() = vec![cannot(), cannot()];
     fixture.create_pod("p", SERVER);
     let pod = fixture.until("p", |p| waiting_reason(p, "web") == "CrashLoopBackOff").await;
     let last = pod.status.container_statuses[0].last_state.terminated.clone().expect("an end");
@@ -58,7 +58,7 @@ async fn start_failure_is_reported_and_backs_off() {
 #[tokio::test]
 async fn a_refused_setting_waits_with_its_message() {
     let fixture = AgentFixture::new(|_| SimulatedLife::default());
-    *fixture.runtime.refusals.lock().unwrap() = vec![RuntimeError::Refused("runAsUser 5: not root".into())];
+    *fixture.runtime.refusals.lock() = vec![RuntimeError::Refused("runAsUser 5: not root".into())];
     fixture.create_pod("p", SERVER);
     let pod = fixture.until("p", |p| waiting_reason(p, "web") == "CreateContainerConfigError").await;
     let waiting = pod.status.container_statuses[0].state.waiting.clone().expect("waiting");

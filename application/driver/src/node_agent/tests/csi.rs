@@ -39,7 +39,7 @@ fn volume(size: &str) -> Object {
 async fn with_driver(spec: Value) -> (AgentFixture, Arc<ScriptedDriver>) {
     let driver = Arc::new(ScriptedDriver::default());
     let fixture = AgentFixture::new(|_| SimulatedLife::default());
-    *fixture.runtime.drivers.lock().unwrap() = Some(Arc::clone(&driver) as Arc<dyn VolumeDrivers>);
+    *fixture.runtime.drivers.lock() = Some(Arc::clone(&driver) as Arc<dyn VolumeDrivers>);
     let fixture = fixture.restarted(false).await;
     fixture.create(CSI_DRIVER.object(json!({"metadata": {"name": "d"}, "spec": spec})).unwrap());
     fixture.create(claim(&json!({"capacity": {"storage": "1Gi"}})));

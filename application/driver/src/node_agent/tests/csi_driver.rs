@@ -1,9 +1,9 @@
 //! A CSI driver in memory, which checks the order of its calls and fails on request.
 
 use super::fixture::Journal;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard};
 use steersman_domain::csi::{
     Capability, Driver, DriverError, MountRequest, Publication, RegistrationSocket, VolumeDrivers,
 };
@@ -38,7 +38,7 @@ pub(super) fn status(code: usize) -> DriverError {
 
 impl ScriptedDriver {
     pub(super) fn state(&self) -> MutexGuard<'_, DriverState> {
-        self.state.lock().unwrap()
+        self.state.lock()
     }
 
     async fn perform(&self, call: &'static str, effect: impl FnOnce(&mut DriverState)) -> Result<(), DriverError> {

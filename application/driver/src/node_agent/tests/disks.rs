@@ -2,10 +2,11 @@
 
 use super::fixture::AgentFixture;
 use crate::node_agent::SimulatedLife;
+use parking_lot::Mutex;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use steersman_domain::meta::condition;
 use steersman_domain::ports::{Clock as _, DiskCheck};
@@ -30,7 +31,7 @@ struct ScriptedDisk {
 
 impl ScriptedDisk {
     fn set(&self, behavior: Behavior) {
-        *self.behavior.lock().unwrap() = behavior;
+        *self.behavior.lock() = behavior;
     }
 }
 
@@ -42,7 +43,7 @@ impl DiskCheck for ScriptedDisk {
 
     async fn check(&self) -> io::Result<()> {
         self.checks.fetch_add(1, Ordering::Relaxed);
-        let behavior = *self.behavior.lock().unwrap();
+        let behavior = *self.behavior.lock();
         match behavior {
             Behavior::Works => {}
             Behavior::Fails => return Err(io::Error::other("Input/output error")),
@@ -57,7 +58,7 @@ async fn start() -> (AgentFixture, Arc<ScriptedDisk>) {
     let fixture = AgentFixture::new(|_| SimulatedLife::default());
     let clock = fixture.clock.clone();
     let disk = Arc::new(ScriptedDisk { clock, behavior: Mutex::new(Behavior::Works), checks: AtomicUsize::new(0) });
-    fixture.runtime.disks.lock().unwrap().push(disk.clone());
+    fixture.runtime.disks.lock().push(disk.clone());
     fixture.create_pod("web", POD);
     fixture.until("web", Pod::is_ready).await;
     (fixture, disk)
@@ -97,7 +98,7 @@ async fn errors_take_the_readiness_of_the_node_and_its_pods_until_the_disk_works
     assert!(node_readiness(&fixture).is_true());
     fixture.until("late", Pod::is_ready).await;
     fixture.until("web", Pod::is_ready).await;
-    assert_eq!(fixture.runtime.starts.lock().unwrap().len(), 2, "no container was restarted");
+    assert_eq!(fixture.runtime.starts.lock().len(), 2, "no container was restarted");
 }
 
 #[tokio::test]

@@ -6,9 +6,10 @@ use crate::node_agent::{
     TrafficDrain,
 };
 use crate::spawner::{SpawnHandle, Spawner, Task};
+use parking_lot::Mutex;
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use steersman_application::client::{DeleteOptions, Write};
 use steersman_domain::csi::VolumeDrivers;
@@ -37,11 +38,11 @@ pub(super) struct Journal(Arc<Mutex<Vec<String>>>);
 
 impl Journal {
     pub(super) fn record(&self, line: impl Into<String>) {
-        self.0.lock().unwrap().push(line.into());
+        self.0.lock().push(line.into());
     }
 
     pub(super) fn lines(&self) -> Vec<String> {
-        self.0.lock().unwrap().clone()
+        self.0.lock().clone()
     }
 
     pub(super) fn position(&self, line: &str) -> usize {
@@ -98,7 +99,7 @@ impl Runtime for ScriptedRuntime {
     }
 
     fn images(&self) -> Option<Arc<dyn ImageStore>> {
-        self.images.lock().unwrap().clone()
+        self.images.lock().clone()
     }
 
     fn accepts_image_volumes(&self) -> bool {
@@ -106,7 +107,7 @@ impl Runtime for ScriptedRuntime {
     }
 
     fn disks(&self) -> Vec<Arc<dyn DiskCheck>> {
-        self.disks.lock().unwrap().clone()
+        self.disks.lock().clone()
     }
 
     async fn conditions(&self) -> Vec<Condition> {
@@ -148,11 +149,11 @@ impl Runtime for ScriptedRuntime {
 
     async fn start_container(&self, spec: &ContainerSpec) -> Result<ContainerRecord, RuntimeError> {
         self.journal.record(format!("start {} {}", spec.name, spec.attempt));
-        let refusal = self.refusals.lock().unwrap().pop();
+        let refusal = self.refusals.lock().pop();
         if let Some(refusal) = refusal {
             return Err(refusal);
         }
-        self.starts.lock().unwrap().push(spec.clone());
+        self.starts.lock().push(spec.clone());
         self.inner.start_container(spec).await
     }
 
@@ -161,7 +162,7 @@ impl Runtime for ScriptedRuntime {
         spec: &ContainerSpec,
         options: &StartOptions,
     ) -> Result<ContainerRecord, RuntimeError> {
-        self.start_options.lock().unwrap().push(options.clone());
+        self.start_options.lock().push(options.clone());
         self.start_container(spec).await
     }
 
@@ -187,7 +188,7 @@ impl Runtime for ScriptedRuntime {
     }
 
     async fn ports_open(&self, pod: &Uid, ports: &[u16]) -> Result<(), RuntimeError> {
-        let is_closed = self.closed_ports.lock().unwrap().iter().any(|port| ports.contains(port));
+        let is_closed = self.closed_ports.lock().iter().any(|port| ports.contains(port));
         if is_closed {
             std::future::pending::<()>().await;
         }
@@ -299,7 +300,7 @@ impl AgentFixture {
             accepts_credentials: AtomicBool::new(false),
         });
         let api = Arc::new(MemoryApi::default());
-        *api.clock.lock().unwrap() = Arc::clone(&clock);
+        *api.clock.lock() = Arc::clone(&clock);
         AgentFixture::from_parts(api, clock, runtime, journal, Arc::new(SimulatedDirectories::new("/volumes")))
     }
 
@@ -324,7 +325,7 @@ impl AgentFixture {
             traffic: Arc::new(JournalTraffic(journal.clone())),
             directories: Some(directories.clone()),
         };
-        let drivers = runtime.drivers.lock().unwrap().clone();
+        let drivers = runtime.drivers.lock().clone();
         let agent = Arc::new(Agent::new(config, ports).with_volume_drivers(drivers));
         let (stop, stop_rx) = watch::channel(Stop::Run);
         let (done, finished) = watch::channel(false);

@@ -3,9 +3,10 @@
 use super::fixture::{AgentFixture, waiting_reason, yield_to_tasks};
 use crate::node_agent::images;
 use crate::node_agent::{PublishedImage, SimulatedImages, SimulatedLife};
+use parking_lot::Mutex;
 use serde_json::json;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use steersman_application::client::{Part, Write};
 use steersman_application::image_sharing::{ImageCommand, TRUST_LABEL, TRUSTED};
@@ -32,7 +33,7 @@ fn with_volume(image: &str, policy: &str) -> String {
 fn fixture() -> (AgentFixture, Arc<SimulatedImages>) {
     let fixture = AgentFixture::new(|_| SimulatedLife::default());
     let images = Arc::new(SimulatedImages::new(fixture.clock.clone()));
-    *fixture.runtime.images.lock().unwrap() = Some(images.clone());
+    *fixture.runtime.images.lock() = Some(images.clone());
     (fixture, images)
 }
 
@@ -69,7 +70,7 @@ fn add_peer(fixture: &AgentFixture, trust: &str) -> Arc<SimulatedImages> {
     let mut node = Node::default();
     node.metadata.name = "first".into();
     node.metadata.labels.insert(TRUST_LABEL, trust.into());
-    *fixture.api.peer.lock().unwrap() = Some((node, images.clone()));
+    *fixture.api.peer.lock() = Some((node, images.clone()));
     images
 }
 
@@ -241,7 +242,7 @@ fn create_pod_with_health_check(fixture: &AgentFixture, name: &str, spec: &str) 
 #[tokio::test]
 async fn a_container_that_does_not_listen_is_first_checked_after_a_period() {
     let (fixture, images) = fixture();
-    fixture.runtime.closed_ports.lock().unwrap().push(5432);
+    fixture.runtime.closed_ports.lock().push(5432);
     let container = json!({"name": "a", "image": "app:1", "readinessProbe": {"exec": {"command": ["check"]}}});
     let spec = json!({"containers": [container]}).to_string();
     for (name, port) in [("initializing", 5432), ("listening", 6379)] {
@@ -259,7 +260,7 @@ async fn a_container_that_does_not_listen_is_first_checked_after_a_period() {
 async fn one_open_port_is_enough_for_a_pod_with_the_checks_of_docker() {
     let (fixture, images) = fixture();
     images.publish("app:1".parse().unwrap(), PublishedImage::default());
-    fixture.runtime.closed_ports.lock().unwrap().push(9229);
+    fixture.runtime.closed_ports.lock().push(9229);
     let ports = json!([{"containerPort": 9229}, {"containerPort": 80}]);
     let spec = json!({"containers": [{"name": "a", "image": "app:1", "ports": ports}]}).to_string();
     fixture.create_pod("plain", &spec);
@@ -274,7 +275,7 @@ async fn the_health_check_of_an_image_is_tried_early_for_pods_that_ask() {
     let life = SimulatedLife { ports_open_after: Duration::from_secs(4), ..SimulatedLife::default() };
     let fixture = AgentFixture::new(move |_| life);
     let images = Arc::new(SimulatedImages::new(fixture.clock.clone()));
-    *fixture.runtime.images.lock().unwrap() = Some(images.clone());
+    *fixture.runtime.images.lock() = Some(images.clone());
     let health_check = serde_json::from_value(json!({"exec": {"command": ["check"]}, "periodSeconds": 30})).unwrap();
     images.publish("app:1".parse().unwrap(), PublishedImage { health_check, ..PublishedImage::default() });
     images.publish("plain:1".parse().unwrap(), PublishedImage::default());
@@ -351,10 +352,10 @@ async fn the_image_of_a_volume_is_pulled_by_its_own_policy() {
         fixture.delete_pod(&name, Some(0));
         fixture.until_gone(&name).await;
     }
-    let options = fixture.runtime.start_options.lock().unwrap().remove(0);
+    let options = fixture.runtime.start_options.lock().remove(0);
     let volumes: Vec<_> = options.image_volumes.iter().map(|(name, image)| format!("{name}={}", image.name)).collect();
     assert_eq!(volumes, ["v=docker.io/library/data:1"]);
-    let spec = fixture.runtime.starts.lock().unwrap().remove(0);
+    let spec = fixture.runtime.starts.lock().remove(0);
     assert_eq!(spec.mounts.iter().map(|mount| mount.read_only).collect::<Vec<_>>(), [true, true]);
 }
 
@@ -371,7 +372,7 @@ async fn a_container_waits_for_the_image_of_its_volume() {
         let pod = fixture.until(name, |p| waiting_reason(p, "a") == reason).await;
         assert!(message(&pod).starts_with(expected), "{}", message(&pod));
     }
-    assert!(fixture.runtime.starts.lock().unwrap().is_empty());
+    assert!(fixture.runtime.starts.lock().is_empty());
     images.load(&"data:1".parse().unwrap());
     advance(&fixture, 6).await;
     fixture.until("absent", Pod::is_ready).await;
@@ -383,7 +384,7 @@ async fn a_runtime_without_images_refuses_them_as_volumes() {
     let fixture = AgentFixture::new(|_| SimulatedLife::default());
     fixture.create_pod("p", &with_volume("data:1", ""));
     fixture.until("p", |p| message(p).contains("only the runtime container mounts volumes of the type image")).await;
-    assert!(fixture.runtime.starts.lock().unwrap().is_empty());
+    assert!(fixture.runtime.starts.lock().is_empty());
 }
 
 /// A store that records its lookups.
@@ -395,7 +396,7 @@ struct Watched {
 #[async_trait::async_trait]
 impl ImageStore for Watched {
     async fn find(&self, reference: &ImageReference) -> Result<Option<Image>, ImageError> {
-        self.lookups.lock().unwrap().push(reference.to_string());
+        self.lookups.lock().push(reference.to_string());
         self.images.find(reference).await
     }
 
@@ -422,13 +423,13 @@ async fn the_images_of_a_pod_are_used_every_minute() {
     images.publish("app:1".parse().unwrap(), PublishedImage::default());
     images.publish("data:1".parse().unwrap(), PublishedImage::default());
     let watched = Arc::new(Watched { images, lookups: Mutex::default() });
-    *fixture.runtime.images.lock().unwrap() = Some(watched.clone());
+    *fixture.runtime.images.lock() = Some(watched.clone());
     fixture.create_pod("web", &with_volume("data:1", ""));
     advance(&fixture, 30).await;
     fixture.until("web", Pod::is_ready).await;
-    watched.lookups.lock().unwrap().clear();
+    watched.lookups.lock().clear();
     advance(&fixture, 120).await;
     let sent = ["default.sent.invalid/docker.io/library/app:1", "default.sent.invalid/docker.io/library/data:1"];
     let plain = ["docker.io/library/app:1", "docker.io/library/data:1"];
-    assert_eq!(*watched.lookups.lock().unwrap(), [sent, plain].concat().repeat(2));
+    assert_eq!(*watched.lookups.lock(), [sent, plain].concat().repeat(2));
 }

@@ -94,7 +94,7 @@ async fn probes_and_starts_of_the_pods_with_the_volume_wait_for_the_end_of_a_pau
     fixture.until("unrelated", |pod| pod.is_ready()).await;
     fixture.advance(Duration::from_secs(5)).await;
     assert_eq!(probes(), before);
-    assert_eq!(fixture.runtime.starts.lock().unwrap().len(), 2);
+    assert_eq!(fixture.runtime.starts.lock().len(), 2);
     drop(hold);
     fixture.until("second", |pod| pod.is_ready()).await;
     assert!(probes() > before);

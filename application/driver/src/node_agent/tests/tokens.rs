@@ -29,7 +29,7 @@ fn writes(fixture: &AgentFixture, volume: &str) -> usize {
 async fn run(fixture: &AgentFixture, spec: &str) -> bool {
     fixture.create_pod("p", spec);
     fixture.until("p", |pod| pod.status.phase == PodPhase::Running).await;
-    fixture.runtime.starts.lock().unwrap()[0].mounts.iter().any(|mount| mount.volume == CREDENTIALS_VOLUME)
+    fixture.runtime.starts.lock()[0].mounts.iter().any(|mount| mount.volume == CREDENTIALS_VOLUME)
 }
 
 #[tokio::test]
@@ -83,7 +83,7 @@ async fn tokens_are_renewed_until_the_clock_of_the_server_has_jumped_too() {
     for jump in [-86_400, 86_400] {
         let fixture = agent(None);
         let of_server = Arc::new(ManualClock::default());
-        *fixture.api.clock.lock().unwrap() = of_server.clone();
+        *fixture.api.clock.lock() = of_server.clone();
         run(&fixture, PLAIN).await;
         fixture.clock.set(jump);
         for (jump_of_server, expected) in [(0, 2), (0, 3), (jump, 4), (0, 4)] {

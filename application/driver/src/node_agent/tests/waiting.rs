@@ -34,7 +34,7 @@ async fn a_missing_config_map_is_waited_for() {
     fixture.until("p", |p| message(p) == "couldn't find key x in ConfigMap default/conf").await;
     fixture.api.apply(Write::Update(config_map(&[("x", "1")]), Part::Main));
     fixture.until("p", |p| p.is_ready()).await;
-    let starts = fixture.runtime.starts.lock().unwrap();
+    let starts = fixture.runtime.starts.lock();
     assert!(starts[0].env.contains(&("X".into(), "1".into())));
 }
 
@@ -124,7 +124,7 @@ async fn a_pod_does_not_start_without_its_devices() {
         r#"{"resourceClaims":[{"name":"gpu","resourceClaimName":"gpu"}],"containers":[{"name":"a"}]}"#,
     );
     fixture.until("p", |p| message(p) == "node n1 cannot allocate the devices of resourceClaims").await;
-    assert!(fixture.runtime.starts.lock().unwrap().is_empty());
+    assert!(fixture.runtime.starts.lock().is_empty());
 }
 
 #[tokio::test]

@@ -8,7 +8,6 @@ use crate::node_agent::health::{HookTarget, run_hook};
 use crate::node_agent::images::{self, Images};
 use crate::node_agent::volumes::{CredentialsReady, provides_credentials};
 use std::path::Path;
-use std::sync::PoisonError;
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_application::pod::config::{
@@ -158,7 +157,7 @@ async fn prepare(
 ) -> Result<(ContainerSpec, StartOptions), Block> {
     const REASON: &str = "CreateContainerConfigError";
     let context = &input.context;
-    let last_sources = || input.state.last_sources.lock().unwrap_or_else(PoisonError::into_inner);
+    let last_sources = || input.state.last_sources.lock();
     let core = &context.core;
     let pod = &context.pod;
     let container = &*start.container;

@@ -1,8 +1,9 @@
 //! Heartbeat tracker of one server: received directly while it leads, otherwise through the leader.
 //! A new leader continues to count from there.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::time::Duration;
 use steersman_domain::ports::Clock;
 use steersman_domain::{Lease, MicroTime, Str};
@@ -10,6 +11,10 @@ use steersman_domain::{Lease, MicroTime, Str};
 /// The heartbeats that a server has observed. Silence counts only while it is listening.
 #[derive(Debug, Default)]
 pub struct HeartbeatTracker(Mutex<TrackerState>);
+
+// This type was released with both traits, which `parking_lot`'s locks do not provide.
+impl UnwindSafe for HeartbeatTracker {}
+impl RefUnwindSafe for HeartbeatTracker {}
 
 #[derive(Debug, Default)]
 struct TrackerState {
@@ -39,7 +44,7 @@ impl Drop for ListenGuard<'_> {
 
 impl HeartbeatTracker {
     fn lock(&self) -> MutexGuard<'_, TrackerState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Starts to listen. The time since the last listening does not count as silence of the nodes.

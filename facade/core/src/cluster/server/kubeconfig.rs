@@ -2,8 +2,9 @@
 //! this one, and its client certificate is renewed.
 
 use crate::core::Core;
+use parking_lot::Mutex;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::Str;
 use steersman_domain::ports::Task;
@@ -39,7 +40,7 @@ impl Kubeconfig {
     }
 
     fn content(&self) -> KubeconfigContent {
-        self.content.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.content.lock().clone()
     }
 
     /// Returns the kubeconfig as YAML.
@@ -58,7 +59,7 @@ impl Kubeconfig {
 
     /// Applies a change, once the file has been written.
     fn update(&self, change: impl FnOnce(&mut KubeconfigContent)) -> Result<(), PkiError> {
-        let mut content = self.content.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut content = self.content.lock();
         let mut new = content.clone();
         change(&mut new);
         if let Some(path) = &self.path {

@@ -1,8 +1,8 @@
 //! The state of one `podCertificate` source of a pod. It is kept only in memory, so the next agent asks for a new
 //! certificate.
 
+use parking_lot::Mutex;
 use std::fmt;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use steersman_application::wall_clock::{CHECK_INTERVAL, before};
 use steersman_domain::ports::Clock;
@@ -17,11 +17,11 @@ pub(crate) struct PodCertificates(Mutex<Map<CertificateState>>);
 
 impl PodCertificates {
     pub(super) fn get(&self, source: &str) -> CertificateState {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(source).cloned().unwrap_or_default()
+        self.0.lock().get(source).cloned().unwrap_or_default()
     }
 
     pub(super) fn set(&self, source: &str, state: CertificateState) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(source, state);
+        self.0.lock().insert(source, state);
     }
 }
 

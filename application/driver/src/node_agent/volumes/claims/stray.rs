@@ -2,8 +2,8 @@
 //! those that a restore or a promotion has left or replaced. They may hold the only copy of data, so they stay.
 
 use super::ClaimDirectories;
+use parking_lot::{Mutex, MutexGuard};
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use steersman_application::backups::health::KEPT_ASIDE;
 use steersman_application::client::{ApiError, Selection};
@@ -24,7 +24,7 @@ pub(crate) struct Stray(Mutex<Option<(String, Duration)>>);
 
 impl Stray {
     fn lock(&self) -> MutexGuard<'_, Option<(String, Duration)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Returns the condition of the node, while it has such directories.

@@ -2,8 +2,8 @@
 //! `steersman_application::claims::usage` decides on warnings.
 
 use super::{ClaimDirectories, Volume};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use steersman_application::claims::usage::{RECOVERED, UsageHistory};
 use steersman_domain::ports::VolumeUsage;
@@ -27,7 +27,7 @@ pub(crate) struct Readings(Mutex<BTreeMap<Key, ClaimReading>>);
 
 impl Readings {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, ClaimReading>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn all(&self) -> BTreeMap<Key, ClaimReading> {

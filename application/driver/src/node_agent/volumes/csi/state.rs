@@ -2,18 +2,15 @@
 
 use crate::node_agent::volumes::ClaimReading;
 use crate::spawner::SpawnHandle;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use steersman_application::csi::{CsiVolume, names};
 use steersman_domain::csi::{Driver, Publication, VolumeDrivers};
 use steersman_domain::ports::VolumeContent;
 use steersman_domain::{Key, Pod, Str, Uid};
 use tokio::sync::{Notify, watch};
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// The state that a pod wants its volume to have.
 #[derive(Clone, Debug)]
@@ -62,15 +59,15 @@ pub(super) struct Mount {
 
 impl Mount {
     pub(super) fn record(&self) -> Option<Publication> {
-        lock(&self.record).clone()
+        self.record.lock().clone()
     }
 
     pub(super) fn set_record(&self, record: Option<Publication>) {
-        *lock(&self.record) = record;
+        *self.record.lock() = record;
     }
 
     pub(super) fn set_reading(&self, reading: Option<(Key, ClaimReading)>) {
-        *lock(&self.reading) = reading;
+        *self.reading.lock() = reading;
     }
 }
 
@@ -114,16 +111,16 @@ impl CsiState {
     }
 
     pub(super) fn driver(&self, name: &str) -> Option<Arc<Driver>> {
-        lock(&self.drivers).iter().find(|driver| driver.name == name).cloned()
+        self.drivers.lock().iter().find(|driver| driver.name == name).cloned()
     }
 
     pub(super) fn set_drivers(&self, drivers: Vec<Arc<Driver>>) {
-        *lock(&self.drivers) = drivers;
+        *self.drivers.lock() = drivers;
     }
 
     /// Returns a mount. `start` starts the task of a new one.
     pub(super) fn mount(&self, names: &MountName<'_>, start: impl FnOnce(Arc<Mount>) -> SpawnHandle) -> Arc<Mount> {
-        let mut mounts = lock(&self.mounts);
+        let mut mounts = self.mounts.lock();
         let key = (names.pod.clone(), names.name.clone());
         if let Some(entry) = mounts.get(&key) {
             return Arc::clone(&entry.mount);
@@ -151,16 +148,16 @@ impl CsiState {
     }
 
     fn mounts(&self) -> Vec<Arc<Mount>> {
-        lock(&self.mounts).values().map(|entry| Arc::clone(&entry.mount)).collect()
+        self.mounts.lock().values().map(|entry| Arc::clone(&entry.mount)).collect()
     }
 
     pub(super) fn has_mounts(&self) -> bool {
-        !lock(&self.mounts).is_empty()
+        !self.mounts.lock().is_empty()
     }
 
     /// Removes a mount that is undone. Its task calls this last.
     pub(super) fn remove(&self, mount: &Mount) {
-        let entry = lock(&self.mounts).remove(&(mount.pod.clone(), mount.name.clone()));
+        let entry = self.mounts.lock().remove(&(mount.pod.clone(), mount.name.clone()));
         if let Some(entry) = entry {
             entry.task.detach();
         }
@@ -196,14 +193,14 @@ impl CsiState {
     pub(crate) fn readings(&self) -> Vec<(Key, ClaimReading)> {
         let mut readings = Vec::new();
         for mount in self.mounts() {
-            readings.extend(lock(&mount.reading).clone());
+            readings.extend(mount.reading.lock().clone());
         }
         readings
     }
 
     /// Aborts the tasks of all mounts, which hold this state.
     pub(crate) fn clear(&self) {
-        let mounts = std::mem::take(&mut *lock(&self.mounts));
+        let mounts = std::mem::take(&mut *self.mounts.lock());
         // Dropped outside the lock: an executor may run the destructors of a task immediately.
         drop(mounts);
     }

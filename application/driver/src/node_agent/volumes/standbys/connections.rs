@@ -1,7 +1,7 @@
 //! The state between the leader's commands about standbys.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use steersman_domain::Str;
 use steersman_domain::ports::{PodStream, StreamOutput};
 use tokio::sync::mpsc::WeakSender;
@@ -26,18 +26,14 @@ pub(crate) struct StandbyState {
 impl StandbyState {
     /// Keeps the stream to the standby of a volume for the next round, and drops the streams of abandoned rounds.
     pub(super) fn connect(&self, volume: &Str, step: u64, stream: PodStream, server: WeakSender<StreamOutput>) {
-        let mut connected = self.connected();
+        let mut connected = self.connected.lock();
         connected.retain(|_, connection| connection.server.upgrade().is_some());
         connected.insert(volume.clone(), Connection { step, stream, server });
     }
 
     /// Takes the stream to the standby of a volume, if the stream is for this step.
     pub(super) fn take(&self, volume: &Str, step: u64) -> Option<PodStream> {
-        let connection = self.connected().remove(volume)?;
+        let connection = self.connected.lock().remove(volume)?;
         (connection.step == step).then_some(connection.stream)
-    }
-
-    fn connected(&self) -> MutexGuard<'_, BTreeMap<Str, Connection>> {
-        self.connected.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
