@@ -77,7 +77,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "steersman-http",
         &[
             "steersman-domain",
-            "steersman-alerts",
             "steersman-apiserver",
             "steersman-application",
             "steersman-diagnosis",
@@ -85,7 +84,25 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "steersman-files",
             "steersman-kubernetes",
             "steersman-network",
+            "steersman-notifications",
+            "steersman-trends",
         ],
+    ),
+    // Both run inside the API server, but reach it only through ports; ADR 0075.
+    (
+        "steersman-notifications",
+        &[
+            "steersman-alerts",
+            "steersman-application",
+            "steersman-diagnosis",
+            "steersman-domain",
+            "steersman-driver",
+            "steersman-network",
+        ],
+    ),
+    (
+        "steersman-trends",
+        &["steersman-application", "steersman-diagnosis", "steersman-domain", "steersman-driver", "steersman-files"],
     ),
     // A second listener, which forwards to the API; ADR 0029.
     ("steersman-dashboard", &["steersman-http", "steersman-network"]),

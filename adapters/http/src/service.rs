@@ -13,7 +13,6 @@ use crate::auth::user::TokenTable;
 use crate::client::peers::Peers;
 use crate::client::{ForeignClient, RemoteClient};
 use crate::fair_queues::FairQueues;
-use crate::findings::{FindingsSettings, Monitor};
 use crate::k4s::FunctionNames;
 use crate::node::links::RemoteWorkers;
 use crate::node::log_relay::LogRelay;
@@ -21,7 +20,6 @@ use crate::node::node_metrics::NodeMetrics;
 use crate::older_servers::CommonVersion;
 use crate::routing::requests::Requests;
 use crate::shares::Shares;
-use crate::trend_recorder::Recorder;
 use crate::webhook::Webhooks;
 use crate::wire::body::Body;
 use crate::wire::error::json_response;
@@ -41,8 +39,14 @@ use steersman_domain::{Str, Time};
 use steersman_driver::api::Api;
 use steersman_driver::spawner::Task;
 use steersman_driver::supervision::Supervisor;
+use steersman_notifications::{FindingsSettings, Monitor};
+use steersman_trends::Recorder;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
+
+/// The number of requested diagnoses that can run concurrently, at most one per tenant. The diagnosis for metrics and
+/// alerts does not count, so that no user can delay it.
+const DIAGNOSIS_WORKERS: usize = 4;
 
 /// Issues sign-in links to a dashboard.
 pub trait LinkIssuer: Send + Sync {
@@ -128,6 +132,7 @@ pub(crate) struct Shared {
     node_metrics: NodeMetrics,
     trends: Arc<Recorder>,
     findings: Monitor,
+    diagnosis_workers: FairQueues,
     remote_workers: OnceLock<Arc<dyn RemoteWorkers>>,
     function_names: OnceLock<FunctionNames>,
     local_nodes: OnceLock<Vec<Str>>,
@@ -164,6 +169,7 @@ impl Shared {
             node_metrics: NodeMetrics::default(),
             trends: Arc::default(),
             findings: Monitor::new(FindingsSettings::default()),
+            diagnosis_workers: FairQueues::with_single_seats(DIAGNOSIS_WORKERS),
             remote_workers: OnceLock::new(),
             function_names: OnceLock::new(),
             local_nodes: OnceLock::new(),
@@ -287,6 +293,11 @@ impl ApiService {
 
     pub(crate) fn findings(&self) -> &Monitor {
         &self.0.findings
+    }
+
+    /// Returns the queues for the diagnoses that users request.
+    pub(crate) fn diagnosis_workers(&self) -> &FairQueues {
+        &self.0.diagnosis_workers
     }
 
     pub(crate) fn trends(&self) -> &Arc<Recorder> {

@@ -55,7 +55,7 @@ impl ApiService {
             let _seat = tokio::select! {
                 biased;
                 _ = &mut abandoned => return Ok(None),
-                seat = service.findings().workers.enter(&tenant, 1, &**clock) => seat?,
+                seat = service.diagnosis_workers().enter(&tenant, 1, &**clock) => seat?,
             };
             Ok::<_, Failure>(on_own_thread(diagnosis, async move { _ = abandoned.await }).await)
         });

@@ -7,7 +7,6 @@
 
 use crate::node::request_counts::RequestCounts;
 use crate::service::{ApiService, Call};
-use crate::trends::namespaces;
 use crate::wire::body::Body;
 use http::{Response, StatusCode};
 use serde_json::json;
@@ -20,6 +19,7 @@ use steersman_application::gateway::{Entry, ServiceRef, Source, all_entries};
 use steersman_diagnosis::{RouteTraffic, Traffic, Unmatched, UnmatchedReason};
 use steersman_domain::{Key, Kind, Secret, Str, Uid};
 use steersman_driver::api::PageQuery;
+use steersman_trends::namespaces;
 
 /// The objects of one request, each of which is authorized.
 const MAX_OBJECTS: usize = 100;
@@ -118,7 +118,7 @@ impl Inquiry<'_> {
         if traffic.routes.is_empty() && unmatched.is_empty() {
             return Ok(traffic);
         }
-        let namespaces = namespaces(self.service).await?;
+        let namespaces = namespaces(self.service.api()).await?;
         if !traffic.routes.is_empty() {
             let gap = |server| format!("server {server} is not responding, or runs an earlier release");
             traffic.gaps.extend(silent.iter().map(gap));

@@ -2,7 +2,6 @@
 //! some `seconds`, in at most so many `steps`. The user must be allowed to list the pods.
 
 use crate::service::{ApiService, Call};
-use crate::trends::namespaces;
 use crate::wire::body::Body;
 use http::{Response, StatusCode};
 use serde_json::json;
@@ -14,6 +13,7 @@ use steersman_apiserver::status::Failure;
 use steersman_application::client::ApiError;
 use steersman_diagnosis::trends::{Query, Trend, Trends, WEEK};
 use steersman_domain::{Key, Kind};
+use steersman_trends::namespaces;
 
 const DEFAULT_SECONDS: u64 = 24 * 3600;
 const DEFAULT_STEPS: u64 = 96;
@@ -21,7 +21,7 @@ const DEFAULT_STEPS: u64 = 96;
 const MAX_STEPS: u64 = 7 * 24;
 
 async fn read(service: &ApiService, query: &Query) -> Result<Trends, ApiError> {
-    let namespaces = namespaces(service).await?;
+    let namespaces = namespaces(service.api()).await?;
     Ok(service.trends().history().trends(query, &namespaces, service.api().now()))
 }
 

@@ -3,13 +3,13 @@
 use super::{ApiService, Mirrored, ServiceConfig, Shared, api_server};
 use crate::audit::AuditLog;
 use crate::auth::settings::Authentication;
-use crate::findings::{FindingsSettings, Monitor};
 use crate::k4s::FunctionNames;
 use crate::node::links::RemoteWorkers;
 use std::sync::{Arc, OnceLock};
 use steersman_apiserver::ApiServer;
 use steersman_driver::api::Api;
 use steersman_driver::supervision::Supervisor;
+use steersman_notifications::{FindingsSettings, Monitor};
 
 /// The optional parts of an [`ApiService`]; see [`ApiService::builder`].
 #[must_use = "call `build` to get the service"]

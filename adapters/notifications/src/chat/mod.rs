@@ -2,9 +2,9 @@
 
 mod record;
 
-use super::delivery::{Delivery, Pause};
-use super::settings::FindingsWebhook;
-use crate::service::ApiService;
+use crate::delivery::{Delivery, Pause};
+use crate::server::Server;
+use crate::settings::FindingsWebhook;
 use http::Request;
 use std::time::Duration;
 use steersman_alerts::chat::{Announced, Chat, Message, News, Post};
@@ -13,8 +13,8 @@ use steersman_alerts::chat::{Announced, Chat, Message, News, Post};
 const SPACING: Duration = Duration::from_secs(5);
 
 /// The state of one chat during one term of this server as the leader.
-pub(super) struct Conversation<'a> {
-    service: &'a ApiService,
+pub(crate) struct Conversation<'a> {
+    server: &'a dyn Server,
     webhook: &'a FindingsWebhook,
     chat: Chat,
     /// The time of the first diagnosis of this term, on the monotonic clock.
@@ -28,9 +28,9 @@ pub(super) struct Conversation<'a> {
 }
 
 impl<'a> Conversation<'a> {
-    pub(super) fn new(service: &'a ApiService, webhook: &'a FindingsWebhook, chat: Chat) -> Self {
+    pub(crate) fn new(server: &'a dyn Server, webhook: &'a FindingsWebhook, chat: Chat) -> Self {
         Conversation {
-            service,
+            server,
             webhook,
             chat,
             began: None,
@@ -42,21 +42,21 @@ impl<'a> Conversation<'a> {
     }
 
     /// Takes the findings of the last diagnosis.
-    pub(super) async fn take(&mut self) {
+    pub(crate) async fn take(&mut self) {
         if self.began.is_none() {
-            self.announced = record::load(self.service, self.webhook).await.unwrap_or_default();
+            self.announced = record::load(self.server, self.webhook).await.unwrap_or_default();
         }
         self.save().await;
-        let open = &self.service.findings().known().open;
-        let now = self.service.api().clock().monotonic();
+        let open = &self.server.monitor().known.lock().open;
+        let now = self.server.api().clock().monotonic();
         // A finding of an earlier term gets as much time to show again as an open one does.
         let may_resolve = now.saturating_sub(*self.began.get_or_insert(now)) >= open.hold();
         self.news = self.announced.news(open, may_resolve);
     }
 
     /// Sends the next message, if one is due.
-    pub(super) async fn send(&mut self, labels: &[(&str, &str)], delivery: &mut Delivery<'_>) -> Result<(), Pause> {
-        let clock = self.service.api().clock();
+    pub(crate) async fn send(&mut self, labels: &[(&str, &str)], delivery: &mut Delivery<'_>) -> Result<(), Pause> {
+        let clock = self.server.api().clock();
         if self.news.is_empty() || clock.monotonic() < self.due {
             return Ok(());
         }
@@ -65,7 +65,7 @@ impl<'a> Conversation<'a> {
         let request =
             headers.into_iter().fold(Request::builder(), |request, (name, value)| request.header(name, value));
         delivery.post(request, body).await?;
-        self.due = clock.monotonic() + SPACING.min(self.service.findings().interval());
+        self.due = clock.monotonic() + SPACING.min(self.server.monitor().interval());
         let later: Vec<News> = self.news.drain(message.postponed).collect();
         for news in std::mem::replace(&mut self.news, later) {
             self.announced.note(news);
@@ -78,7 +78,7 @@ impl<'a> Conversation<'a> {
     /// Saves the announced findings. After a failure, the next diagnosis tries again.
     async fn save(&mut self) {
         if !self.is_saved {
-            self.is_saved = record::save(self.service, self.webhook, &self.announced).await.is_some();
+            self.is_saved = record::save(self.server, self.webhook, &self.announced).await.is_some();
         }
     }
 }

@@ -75,10 +75,10 @@ pub enum InvalidFindingsSetting {
 #[derive(Clone, PartialEq, Eq)]
 pub struct FindingsWebhook {
     /// The URL without the account.
-    pub(super) url: Uri,
-    pub(super) authorization: Option<HeaderValue>,
+    pub(crate) url: Uri,
+    pub(crate) authorization: Option<HeaderValue>,
     /// `None` for Alertmanager.
-    pub(super) chat: Option<Chat>,
+    pub(crate) chat: Option<Chat>,
 }
 
 impl fmt::Debug for FindingsWebhook {
@@ -93,7 +93,7 @@ impl FindingsWebhook {
     }
 
     /// Returns the kind of chat, the host and the port. The path of a URL may be a secret.
-    pub(super) fn receiver(&self) -> String {
+    pub(crate) fn receiver(&self) -> String {
         format!("{}{}", self.prefix(), self.url.authority().map_or("", |authority| authority.as_str()))
     }
 
@@ -176,7 +176,7 @@ pub struct AlertLabel {
 }
 
 impl AlertLabel {
-    pub(super) fn name_and_value(&self) -> (&str, &str) {
+    pub(crate) fn name_and_value(&self) -> (&str, &str) {
         (&self.name, &self.value)
     }
 }

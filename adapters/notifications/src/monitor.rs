@@ -1,9 +1,9 @@
 //! The open findings, which all scrapes and webhooks share.
 
-use super::settings::FindingsSettings;
-use crate::fair_queues::FairQueues;
-use parking_lot::{Mutex, MutexGuard};
+use crate::settings::FindingsSettings;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_alerts::OpenFindings;
@@ -11,62 +11,70 @@ use steersman_domain::Time;
 use steersman_domain::meter::Counter;
 use tokio::sync::watch;
 
-/// The diagnoses that run at once for requests, one for each tenant. The one for metrics and alerts comes on top, so no
-/// user delays it.
-const WORKERS: usize = 4;
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The result of the diagnoses so far.
-pub(super) struct MonitorState {
-    pub(super) open: OpenFindings,
+pub(crate) struct MonitorState {
+    pub(crate) open: OpenFindings,
     /// The time of the last state of the cluster that could be read.
-    pub(super) as_of: Option<Time>,
+    pub(crate) as_of: Option<Time>,
     /// The end of the diagnosis of that state, on the monotonic clock.
-    pub(super) updated: Option<Duration>,
+    pub(crate) updated: Option<Duration>,
 }
 
 impl MonitorState {
-    pub(super) fn new(interval: Duration) -> Self {
+    pub(crate) fn new(interval: Duration) -> Self {
         MonitorState { open: OpenFindings::new(interval), as_of: None, updated: None }
     }
 }
 
-pub(crate) struct Monitor {
-    pub(super) settings: watch::Sender<FindingsSettings>,
-    pub(super) failed_deliveries: Counter,
+/// A server's open findings and alert settings. As a meter, it reports the findings as metrics.
+pub struct Monitor {
+    pub(crate) settings: watch::Sender<FindingsSettings>,
+    pub(crate) failed_deliveries: Counter,
     /// The last error of each webhook that keeps failing, by its position in the settings.
-    failing_webhooks: Mutex<BTreeMap<usize, String>>,
-    /// The turns of the diagnoses that users ask for.
-    pub(super) workers: FairQueues,
-    known: Mutex<MonitorState>,
+    pub(crate) failing_webhooks: Mutex<BTreeMap<usize, String>>,
+    pub(crate) known: Mutex<MonitorState>,
     /// The earliest time of the next diagnosis, on the monotonic clock. It is locked during a diagnosis.
-    pub(super) due: Arc<tokio::sync::Mutex<Duration>>,
+    pub(crate) due: Arc<tokio::sync::Mutex<Duration>>,
+}
+
+impl fmt::Debug for Monitor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Monitor").field("settings", &self.settings()).finish_non_exhaustive()
+    }
 }
 
 impl Monitor {
-    pub(crate) fn new(mut settings: FindingsSettings) -> Self {
+    /// Creates a monitor without findings.
+    pub fn new(mut settings: FindingsSettings) -> Self {
         settings.interval = settings.interval.max(MIN_INTERVAL);
         let known = Mutex::new(MonitorState::new(settings.interval));
         Monitor {
             settings: watch::Sender::new(settings),
             failed_deliveries: Counter::default(),
             failing_webhooks: Mutex::default(),
-            workers: FairQueues::with_single_seats(WORKERS),
             known,
             due: Arc::default(),
         }
     }
 
-    pub(super) fn failing_webhooks(&self) -> MutexGuard<'_, BTreeMap<usize, String>> {
-        self.failing_webhooks.lock()
+    /// Returns a sentence for each webhook that keeps rejecting alerts or cannot be reached.
+    pub fn failing_webhooks(&self) -> Vec<String> {
+        self.failing_webhooks.lock().values().cloned().collect()
+    }
+
+    /// Returns the settings that are in effect.
+    pub fn settings(&self) -> FindingsSettings {
+        self.settings.borrow().clone()
     }
 
     /// Replaces the settings, unless they are the same.
-    pub(super) fn set(&self, mut settings: FindingsSettings) {
+    pub fn set(&self, mut settings: FindingsSettings) {
         settings.interval = settings.interval.max(MIN_INTERVAL);
         let former = self.settings.borrow().clone();
         if former.interval != settings.interval {
-            *self.known() = MonitorState::new(settings.interval);
+            *self.known.lock() = MonitorState::new(settings.interval);
             // The next diagnosis may have been planned for an hour ahead. One that runs now plans with the new interval.
             if let Ok(mut due) = self.due.try_lock() {
                 *due = Duration::ZERO;
@@ -77,11 +85,7 @@ impl Monitor {
         }
     }
 
-    pub(super) fn interval(&self) -> Duration {
+    pub(crate) fn interval(&self) -> Duration {
         self.settings.borrow().interval
-    }
-
-    pub(super) fn known(&self) -> MutexGuard<'_, MonitorState> {
-        self.known.lock()
     }
 }

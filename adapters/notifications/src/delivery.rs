@@ -1,7 +1,6 @@
 //! The requests to one webhook, and the pauses after those that fail.
 
-use super::settings::FindingsWebhook;
-use crate::webhook::tls;
+use crate::settings::FindingsWebhook;
 use bytes::Bytes;
 use http::request::Builder;
 use http::{HeaderMap, Method, StatusCode, header};
@@ -11,6 +10,7 @@ use steersman_alerts::chat::Chat;
 use steersman_domain::Backoff;
 use steersman_domain::meter::Counter;
 use steersman_network::outbound::{self, Client, Proxies};
+use steersman_network::tls::{self, Trust};
 
 /// The pauses after failed requests. The longest leaves several attempts before an alert expires.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
@@ -35,9 +35,9 @@ enum DeliveryError {
 }
 
 /// The pause that must follow a failed request.
-pub(super) struct Pause(pub(super) Duration);
+pub(crate) struct Pause(pub(crate) Duration);
 
-pub(super) struct Delivery<'a> {
+pub(crate) struct Delivery<'a> {
     webhook: &'a FindingsWebhook,
     client: Client,
     /// The failures since the last success.
@@ -47,27 +47,25 @@ pub(super) struct Delivery<'a> {
 }
 
 impl<'a> Delivery<'a> {
-    pub(super) fn new(webhook: &'a FindingsWebhook, all_failures: &'a Counter) -> Self {
-        // An empty bundle stands for the authorities of the system.
-        let client =
-            Client::builder(|| tls::config(Some(&[]), None).map(Arc::new).map_err(outbound::Error::Configuration));
+    pub(crate) fn new(webhook: &'a FindingsWebhook, all_failures: &'a Counter) -> Self {
+        let client = Client::builder(|| Ok(Arc::new(tls::client(Trust::SystemAnd(Vec::new())).with_no_client_auth())));
         let client = client.proxies(Proxies::from_environment()).build();
         Delivery { webhook, client, failures: 0, all_failures, last_error: String::new() }
     }
 
     /// Returns the last error, if so many requests in a row have failed that the webhook needs attention.
-    pub(super) fn lasting_failure(&self) -> Option<String> {
+    pub(crate) fn lasting_failure(&self) -> Option<String> {
         let receiver = self.webhook.receiver();
         (self.failures >= LASTING_FAILURES).then(|| format!("alerts are not reaching {receiver}: {}", self.last_error))
     }
 
     /// Forgets the failures, because another server now sends the alerts.
-    pub(super) fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.failures = 0;
     }
 
     /// Posts a body with the headers of a request.
-    pub(super) async fn post(&mut self, request: Builder, body: Vec<u8>) -> Result<(), Pause> {
+    pub(crate) async fn post(&mut self, request: Builder, body: Vec<u8>) -> Result<(), Pause> {
         let Err(error) = self.exchange(request, body).await else {
             self.failures = 0;
             return Ok(());

@@ -1,25 +1,34 @@
 //! Holds the metrics history and saves it to a file in this server's data directory.
 
 use parking_lot::{Mutex, MutexGuard};
+use std::fmt;
 use std::io::{self, BufWriter, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use steersman_diagnosis::trends::MetricsHistory;
 use steersman_files::{Durability, Replacement};
+use tokio::task::spawn_blocking;
 
 /// The file name in the data directory. It includes the format version, so that no release overwrites a newer format.
 const FILE: &str = "trends-1.json";
 
 /// A server's metrics history and the file that stores it.
 #[derive(Default)]
-pub(crate) struct Recorder {
+pub struct Recorder {
     history: Mutex<MetricsHistory>,
     /// Set once the file has been read, and locked while it is written.
     file: OnceLock<Mutex<PathBuf>>,
 }
 
+impl fmt::Debug for Recorder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Recorder").field("file", &self.file).finish_non_exhaustive()
+    }
+}
+
 impl Recorder {
-    pub(crate) fn history(&self) -> MutexGuard<'_, MetricsHistory> {
+    /// Locks the history.
+    pub fn history(&self) -> MutexGuard<'_, MetricsHistory> {
         self.history.lock()
     }
 
@@ -36,12 +45,16 @@ impl Recorder {
         });
     }
 
-    /// Returns whether the history is saved to a file.
-    pub(crate) fn is_kept(&self) -> bool {
-        self.file.get().is_some()
+    /// Writes the history to the data directory, if the server has one.
+    pub async fn save(self: Arc<Self>) {
+        if self.file.get().is_some()
+            && let Ok(Err(error)) = spawn_blocking(move || self.write()).await
+        {
+            tracing::warn!(%error, "failed to save workload history; keeping it in memory");
+        }
     }
 
-    pub(crate) fn write(&self) -> io::Result<()> {
+    fn write(&self) -> io::Result<()> {
         let Some(path) = self.file.get() else { return Ok(()) };
         let path = path.lock();
         let history = self.history().clone();

@@ -1,6 +1,6 @@
 //! The open findings as metrics. Their sentences are left out: they change often, and may quote logs.
 
-use super::monitor::Monitor;
+use crate::monitor::Monitor;
 use steersman_alerts::{labels, severity_label};
 use steersman_diagnosis::Severity;
 use steersman_domain::ports::{Family, Meter, Page, Value};
@@ -17,7 +17,7 @@ impl Meter for Monitor {
         if !self.settings.borrow().webhooks.is_empty() {
             page.family(&FAILURES, &mut |series| series.put(&[], Value::Count(self.failed_deliveries.get())));
         }
-        let known = self.known();
+        let known = self.known.lock();
         // Before the first diagnosis, a count of zero would claim that all is well.
         let Some(as_of) = known.as_of else { return };
         page.family(&AS_OF, &mut |series| series.put(&[], Value::Amount(as_of.secs() as f64)));
