@@ -10,6 +10,7 @@ mod custom;
 mod drivers;
 mod events;
 mod extensions;
+mod fields;
 mod networking;
 mod nodes;
 mod pods;
@@ -18,13 +19,15 @@ mod services;
 mod sets;
 mod small;
 mod storage;
+mod templates;
 mod workloads;
 
-use crate::duration::since;
 use crate::schema::Gvk;
 pub use custom::custom_table;
+use fields::{Labels, Metadata};
 use serde_json::{Value, json};
 use steersman_domain::dynamic::builtin;
+use steersman_domain::views::Condition;
 
 /// Representation of the object in each row (`includeObject`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -99,12 +102,18 @@ struct Printer {
 
 const GENERIC: Printer = Printer {
     columns: &[NAME, AGE, CREATED],
-    cells: |object, now| vec![name(object), age(object, now), object["metadata"]["creationTimestamp"].clone()],
+    cells: |object, now| {
+        let metadata = Metadata::of(object);
+        vec![metadata.name(), metadata.age(now), metadata.creation_timestamp]
+    },
 };
 
 const CREATION_TIME: Printer = Printer {
     columns: &[NAME, Column { kind: "date", priority: 0, ..CREATED }],
-    cells: |object, _| vec![name(object), object["metadata"]["creationTimestamp"].clone()],
+    cells: |object, _| {
+        let metadata = Metadata::of(object);
+        vec![metadata.name(), metadata.creation_timestamp]
+    },
 };
 
 fn printer(gvk: Gvk<'_>) -> &'static Printer {
@@ -233,48 +242,19 @@ fn assemble<'a>(
 /// Content of an empty cell.
 const NONE: &str = "<none>";
 
-fn name(object: &Value) -> Value {
-    object["metadata"]["name"].as_str().unwrap_or_default().into()
-}
-
-fn age(object: &Value, now: i64) -> Value {
-    since(&object["metadata"]["creationTimestamp"], now).into()
-}
-
-fn text<'a>(value: &'a Value, field: &str) -> &'a str {
-    value[field].as_str().unwrap_or_default()
-}
-
-/// Returns the text of a field, or a replacement if it is missing.
-fn text_or<'a>(value: &'a Value, field: &str, absent: &'a str) -> &'a str {
-    match text(value, field) {
-        "" => absent,
-        text => text,
-    }
-}
-
-fn number(value: &Value, field: &str) -> i64 {
-    value[field].as_i64().unwrap_or(0)
-}
-
-fn elements<'a>(value: &'a Value, field: &str) -> &'a [Value] {
-    value[field].as_array().map_or(&[], Vec::as_slice)
-}
-
-/// Returns a field of all elements, separated by commas.
-fn joined(list: &[Value], field: &str) -> String {
-    list.iter().map(|v| text(v, field)).collect::<Vec<_>>().join(",")
+/// Returns the text, or a replacement if the text is empty.
+fn or<'a>(text: &'a str, absent: &'a str) -> &'a str {
+    if text.is_empty() { absent } else { text }
 }
 
 /// Returns whether the condition of this type is `True`, or `None` if there is none.
-fn condition(conditions: &[Value], kind: &str) -> Option<bool> {
-    conditions.iter().find(|c| text(c, "type") == kind).map(|c| text(c, "status") == "True")
+fn condition(conditions: &[Condition], kind: &str) -> Option<bool> {
+    conditions.iter().find(|it| it.kind == kind).map(|it| it.status == "True")
 }
 
 /// Returns labels as `a=1,b=2` ordered by key, or `<none>`.
-fn labels(labels: &Value) -> String {
-    let pairs = labels.as_object().into_iter().flatten();
-    let pairs: Vec<String> = pairs.map(|(k, v)| format!("{k}={}", v.as_str().unwrap_or_default())).collect();
+fn labels(labels: &Labels) -> String {
+    let pairs: Vec<String> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
     if pairs.is_empty() { NONE.to_owned() } else { pairs.join(",") }
 }
 

@@ -62,7 +62,7 @@ pub fn if_valid<'de, D: Deserializer<'de>, T: DeserializeOwned>(field: D) -> Res
 }
 
 /// Decodes an optional struct. A value that is no JSON object counts as absent.
-pub(super) fn if_object<'de, D, T>(field: D) -> Result<Option<T>, D::Error>
+pub fn if_object<'de, D, T>(field: D) -> Result<Option<T>, D::Error>
 where
     D: Deserializer<'de>,
     T: DeserializeOwned + Default,

@@ -23,6 +23,16 @@ pub fn is_check_path(path: &str) -> bool {
 #[serde(default)]
 pub struct IngressClassSpec {
     pub controller: Str,
+    pub parameters: Option<ClassParameters>,
+}
+
+/// A reference to the object that holds an IngressClass's settings.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ClassParameters {
+    pub api_group: Str,
+    pub kind: Str,
+    pub name: Str,
 }
 
 #[derive(Default, Deserialize)]

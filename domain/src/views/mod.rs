@@ -18,6 +18,6 @@ pub mod rbac;
 mod template;
 
 pub use condition::Condition;
-pub use decode::{Verbatim, WithJson, content_of, decode, decode_text, if_valid, spec_of, status_of};
+pub use decode::{Verbatim, WithJson, content_of, decode, decode_text, if_object, if_valid, spec_of, status_of};
 pub use managed_fields::ManagedFieldsEntry;
 pub use template::VerbatimTemplate;

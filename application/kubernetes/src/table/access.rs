@@ -1,8 +1,13 @@
 //! Tables of RBAC objects, certificate requests and flow control.
 
-use super::{AGE, NAME, NONE, Printer, age, column, elements, name, number, text, text_or, wide};
+use super::fields::{ConditionsStatus, Integer, Metadata, Named, View};
+use super::{AGE, NAME, NONE, Printer, column, condition, or, wide};
 use crate::duration::human_duration;
+use serde::Deserialize;
 use serde_json::Value;
+use steersman_domain::Str;
+use steersman_domain::views::rbac::Binding;
+use steersman_domain::views::{Condition, Verbatim, decode};
 
 pub(super) const BINDING: Printer = Printer {
     columns: &[
@@ -13,26 +18,42 @@ pub(super) const BINDING: Printer = Printer {
         wide("Groups", "Groups among the subjects."),
         wide("ServiceAccounts", "Service accounts among the subjects."),
     ],
-    cells: |binding, now| {
-        let subjects = |kind: &str| {
-            let subjects = elements(binding, "subjects").iter().filter(|subject| subject["kind"] == kind);
-            let names = subjects.map(|subject| match kind {
-                "ServiceAccount" => format!("{}/{}", text(subject, "namespace"), text(subject, "name")),
-                _ => text(subject, "name").to_owned(),
-            });
-            Value::from(names.collect::<Vec<_>>().join(", "))
-        };
-        let role = format!("{}/{}", text(&binding["roleRef"], "kind"), text(&binding["roleRef"], "name"));
+    cells: |object, now| {
+        let metadata = Metadata::of(object);
+        let binding: Binding = decode(object);
         vec![
-            name(binding),
-            role.into(),
-            age(binding, now),
-            subjects("User"),
-            subjects("Group"),
-            subjects("ServiceAccount"),
+            metadata.name(),
+            format!("{}/{}", binding.role_ref.kind, binding.role_ref.name).into(),
+            metadata.age(now),
+            subjects(&binding, "User").into(),
+            subjects(&binding, "Group").into(),
+            subjects(&binding, "ServiceAccount").into(),
         ]
     },
 };
+
+fn subjects(binding: &Binding, kind: &str) -> String {
+    let names = binding.subjects.iter().filter(|subject| subject.kind == kind).map(|subject| match kind {
+        "ServiceAccount" => format!("{}/{}", subject.namespace_or(""), subject.name),
+        _ => subject.name.to_string(),
+    });
+    names.collect::<Vec<_>>().join(", ")
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct SigningRequestSpec {
+    signer_name: String,
+    username: String,
+    expiration_seconds: Integer,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct SigningRequestStatus {
+    conditions: Vec<Condition>,
+    certificate: Verbatim,
+}
 
 pub(super) const SIGNING_REQUEST: Printer = Printer {
     columns: &[
@@ -43,23 +64,37 @@ pub(super) const SIGNING_REQUEST: Printer = Printer {
         column("RequestedDuration", "Requested lifetime of the certificate."),
         column("Condition", "State of the request."),
     ],
-    cells: |request, now| {
-        let spec = &request["spec"];
-        let status = &request["status"];
-        let has = |kind: &&str| elements(status, "conditions").iter().any(|condition| condition["type"] == *kind);
+    cells: |object, now| {
+        let View { metadata, spec, status } = decode::<View<SigningRequestSpec, SigningRequestStatus>>(object);
+        let has = |kind: &&str| condition(&status.conditions, kind).is_some();
         let mut states = vec![["Denied", "Approved"].into_iter().find(has).unwrap_or("Pending")];
         states.extend(Some("Failed").filter(has));
-        states.extend(status["certificate"].is_string().then_some("Issued"));
+        states.extend(status.certificate.as_str().map(|_| "Issued"));
         vec![
-            name(request),
-            age(request, now),
-            text_or(spec, "signerName", NONE).into(),
-            text(spec, "username").into(),
-            spec["expirationSeconds"].as_i64().map_or(NONE.to_owned(), human_duration).into(),
+            metadata.name(),
+            metadata.age(now),
+            or(&spec.signer_name, NONE).into(),
+            spec.username.into(),
+            spec.expiration_seconds.0.map_or(NONE.to_owned(), human_duration).into(),
             states.join(",").into(),
         ]
     },
 };
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct FlowSchemaSpec {
+    priority_level_configuration: Named,
+    matching_precedence: Integer,
+    distinguisher_method: DistinguisherMethod,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct DistinguisherMethod {
+    #[serde(rename = "type")]
+    kind: Str,
+}
 
 pub(super) const FLOW_SCHEMA: Printer = Printer {
     columns: &[
@@ -70,19 +105,49 @@ pub(super) const FLOW_SCHEMA: Printer = Printer {
         AGE,
         column("MissingPL", "Whether the priority level is missing."),
     ],
-    cells: |schema, now| {
-        let spec = &schema["spec"];
-        let dangling = elements(&schema["status"], "conditions").iter().find(|found| found["type"] == "Dangling");
+    cells: |object, now| {
+        let View { metadata, spec, status } = decode::<View<FlowSchemaSpec, ConditionsStatus>>(object);
+        let dangling = status.conditions.iter().find(|found| found.kind == "Dangling");
         vec![
-            name(schema),
-            text(&spec["priorityLevelConfiguration"], "name").into(),
-            number(spec, "matchingPrecedence").into(),
-            text_or(&spec["distinguisherMethod"], "type", NONE).into(),
-            age(schema, now),
-            dangling.map_or("?", |condition| text(condition, "status")).into(),
+            metadata.name(),
+            spec.priority_level_configuration.name.into(),
+            spec.matching_precedence.or_zero().into(),
+            or(&spec.distinguisher_method.kind, NONE).into(),
+            metadata.age(now),
+            dangling.map_or("?", |found| found.status.as_str()).into(),
         ]
     },
 };
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct PriorityLevelSpec {
+    #[serde(rename = "type")]
+    kind: String,
+    limited: Limited,
+}
+
+/// The numbers here and in [`Queuing`] become cells unchanged.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Limited {
+    nominal_concurrency_shares: Option<Value>,
+    limit_response: LimitResponse,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct LimitResponse {
+    queuing: Queuing,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Queuing {
+    queues: Option<Value>,
+    hand_size: Option<Value>,
+    queue_length_limit: Option<Value>,
+}
 
 pub(super) const PRIORITY_LEVEL: Printer = Printer {
     columns: &[
@@ -94,18 +159,18 @@ pub(super) const PRIORITY_LEVEL: Printer = Printer {
         column("QueueLengthLimit", "Maximum number of requests in a queue."),
         AGE,
     ],
-    cells: |level, now| {
-        let limited = &level["spec"]["limited"];
-        let queuing = &limited["limitResponse"]["queuing"];
-        let or_none = |value: &Value| if value.is_null() { NONE.into() } else { value.clone() };
+    cells: |object, now| {
+        let View { metadata, spec, .. } = decode::<View<PriorityLevelSpec>>(object);
+        let queuing = spec.limited.limit_response.queuing;
+        let or_none = |value: Option<Value>| value.unwrap_or_else(|| NONE.into());
         vec![
-            name(level),
-            text(&level["spec"], "type").into(),
-            or_none(&limited["nominalConcurrencyShares"]),
-            or_none(&queuing["queues"]),
-            or_none(&queuing["handSize"]),
-            or_none(&queuing["queueLengthLimit"]),
-            age(level, now),
+            metadata.name(),
+            spec.kind.into(),
+            or_none(spec.limited.nominal_concurrency_shares),
+            or_none(queuing.queues),
+            or_none(queuing.hand_size),
+            or_none(queuing.queue_length_limit),
+            metadata.age(now),
         ]
     },
 };

@@ -1,10 +1,34 @@
 //! Tables of jobs.
 
-use super::services::containers;
-use super::workloads::{CONTAINERS, IMAGES, SELECTOR, selector};
-use super::{AGE, NAME, NONE, Printer, age, column, condition, count, elements, name, number, text, text_or};
+use super::fields::{Integer, View};
+use super::templates::{CONTAINERS, IMAGES, SELECTOR, Selector, Template};
+use super::{AGE, NAME, NONE, Printer, column, condition, count, or};
 use crate::duration::{human_duration, since, unix_seconds};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value;
+use steersman_domain::Str;
+use steersman_domain::views::{Condition, decode};
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct JobSpec {
+    completions: Integer,
+    parallelism: Integer,
+    selector: Selector,
+    template: Template,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct JobStatus {
+    conditions: Vec<Condition>,
+    succeeded: Integer,
+    start_time: Value,
+    completion_time: Value,
+}
+
+type Job = View<JobSpec, JobStatus>;
 
 pub(super) const JOB: Printer = Printer {
     columns: &[
@@ -17,20 +41,37 @@ pub(super) const JOB: Printer = Printer {
         IMAGES,
         SELECTOR,
     ],
-    cells: |job, now| {
-        let [names, images] = containers(&job["spec"]["template"]);
+    cells: |object, now| {
+        let job: Job = decode(object);
+        let [names, images] = job.spec.template.containers();
         vec![
-            name(job),
-            state(job).into(),
-            completions(job).into(),
-            duration(job, now).into(),
-            age(job, now),
+            job.metadata.name(),
+            state(&job).into(),
+            completions(&job).into(),
+            duration(&job.status, now).into(),
+            job.metadata.age(now),
             names,
             images,
-            selector(&job["spec"]["selector"]).into(),
+            job.spec.selector.text().into(),
         ]
     },
 };
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct CronJobSpec {
+    schedule: String,
+    time_zone: Str,
+    suspend: bool,
+    job_template: View<JobSpec>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct CronJobStatus {
+    active: Vec<IgnoredAny>,
+    last_schedule_time: Option<Value>,
+}
 
 pub(super) const CRON_JOB: Printer = Printer {
     columns: &[
@@ -45,35 +86,31 @@ pub(super) const CRON_JOB: Printer = Printer {
         IMAGES,
         SELECTOR,
     ],
-    cells: |cron, now| {
-        let spec = &cron["spec"];
-        let status = &cron["status"];
-        let job = &spec["jobTemplate"]["spec"];
-        let [names, images] = containers(&job["template"]);
-        let last = &status["lastScheduleTime"];
-        let last = if last.is_null() { NONE.to_owned() } else { since(last, now) };
+    cells: |object, now| {
+        let View { metadata, spec, status } = decode::<View<CronJobSpec, CronJobStatus>>(object);
+        let job = spec.job_template.spec;
+        let [names, images] = job.template.containers();
         vec![
-            name(cron),
-            text(spec, "schedule").into(),
-            text_or(spec, "timeZone", NONE).into(),
-            if spec["suspend"] == true { "True" } else { "False" }.into(),
-            elements(status, "active").len().into(),
-            last.into(),
-            age(cron, now),
+            metadata.name(),
+            spec.schedule.into(),
+            or(&spec.time_zone, NONE).into(),
+            if spec.suspend { "True" } else { "False" }.into(),
+            status.active.len().into(),
+            status.last_schedule_time.map_or_else(|| NONE.to_owned(), |time| since(&time, now)).into(),
+            metadata.age(now),
             names,
             images,
-            selector(&job["selector"]).into(),
+            job.selector.text().into(),
         ]
     },
 };
 
-fn state(job: &Value) -> &'static str {
-    let conditions = elements(&job["status"], "conditions");
-    let is = |kind| condition(conditions, kind) == Some(true);
+fn state(job: &Job) -> &'static str {
+    let is = |kind| condition(&job.status.conditions, kind) == Some(true);
     match () {
         () if is("Complete") => "Complete",
         () if is("Failed") => "Failed",
-        () if !job["metadata"]["deletionTimestamp"].is_null() => "Terminating",
+        () if job.metadata.is_deleting() => "Terminating",
         () if is("Suspended") => "Suspended",
         () if is("FailureTarget") => "FailureTarget",
         () if is("SuccessCriteriaMet") => "SuccessCriteriaMet",
@@ -81,21 +118,18 @@ fn state(job: &Value) -> &'static str {
     }
 }
 
-fn completions(job: &Value) -> String {
-    let spec = &job["spec"];
-    let succeeded = number(&job["status"], "succeeded");
-    match (spec["completions"].as_i64(), spec["parallelism"].as_i64().unwrap_or(0)) {
+fn completions(job: &Job) -> String {
+    let succeeded = job.status.succeeded.or_zero();
+    match (job.spec.completions.0, job.spec.parallelism.or_zero()) {
         (Some(desired), _) => format!("{succeeded}/{desired}"),
         (None, parallelism) if parallelism > 1 => format!("{succeeded}/1 of {parallelism}"),
         (None, _) => format!("{succeeded}/1"),
     }
 }
 
-fn duration(job: &Value, now: i64) -> String {
-    let status = &job["status"];
-    let Some(start) = unix_seconds(&status["startTime"]) else { return String::new() };
-    let ended = elements(status, "conditions").iter().find(|c| c["type"] == "Failed" && c["status"] == "True");
-    let end =
-        unix_seconds(&status["completionTime"]).or_else(|| ended.and_then(|c| unix_seconds(&c["lastTransitionTime"])));
+fn duration(status: &JobStatus, now: i64) -> String {
+    let Some(start) = unix_seconds(&status.start_time) else { return String::new() };
+    let failed = status.conditions.iter().find(|it| it.kind == "Failed" && it.status == "True");
+    let end = unix_seconds(&status.completion_time).or_else(|| unix_seconds(&failed?.last_transition_time));
     human_duration(end.unwrap_or(now) - start)
 }

@@ -1,11 +1,34 @@
 //! Tables of trust bundles and the certificate requests of pods.
 
-use super::{NAME, NONE, Printer, column, elements, labels, name, text, text_or, wide};
+use super::fields::{ConditionsStatus, Labels, View};
+use super::{NAME, NONE, Printer, column, labels, or, wide};
+use serde::Deserialize;
+use steersman_domain::Str;
+use steersman_domain::views::decode;
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct TrustBundleSpec {
+    signer_name: Str,
+}
 
 pub(super) const TRUST_BUNDLE: Printer = Printer {
     columns: &[NAME, column("SignerName", "Signer whose certificates the bundle verifies.")],
-    cells: |bundle, _| vec![name(bundle), text_or(&bundle["spec"], "signerName", NONE).into()],
+    cells: |object, _| {
+        let View { metadata, spec, .. } = decode::<View<TrustBundleSpec>>(object);
+        vec![metadata.name(), or(&spec.signer_name, NONE).into()]
+    },
 };
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct PodRequestSpec {
+    pod_name: String,
+    service_account_name: String,
+    node_name: String,
+    signer_name: String,
+    unverified_user_annotations: Labels,
+}
 
 pub(super) const POD_REQUEST: Printer = Printer {
     columns: &[
@@ -17,18 +40,18 @@ pub(super) const POD_REQUEST: Printer = Printer {
         column("State", "Pending, Issued, Denied or Failed."),
         wide("UnverifiedUserAnnotations", "Annotations that the pod passes to the signer."),
     ],
-    cells: |request, _| {
-        let spec = &request["spec"];
-        let mut conditions = elements(&request["status"], "conditions").iter().map(|condition| text(condition, "type"));
-        let state = conditions.rfind(|kind| matches!(*kind, "Issued" | "Denied" | "Failed"));
+    cells: |object, _| {
+        let View { metadata, spec, status } = decode::<View<PodRequestSpec, ConditionsStatus>>(object);
+        let mut kinds = status.conditions.iter().map(|it| it.kind.as_str());
+        let state = kinds.rfind(|kind| matches!(*kind, "Issued" | "Denied" | "Failed"));
         vec![
-            name(request),
-            text(spec, "podName").into(),
-            text(spec, "serviceAccountName").into(),
-            text(spec, "nodeName").into(),
-            text(spec, "signerName").into(),
+            metadata.name(),
+            spec.pod_name.into(),
+            spec.service_account_name.into(),
+            spec.node_name.into(),
+            spec.signer_name.into(),
             state.unwrap_or("Pending").into(),
-            labels(&spec["unverifiedUserAnnotations"]).into(),
+            labels(&spec.unverified_user_annotations).into(),
         ]
     },
 };

@@ -1,6 +1,7 @@
 //! Tables of custom resources, with the printer columns of their definition.
 
-use super::{IncludeObject, NAME, assemble, column_definition, name};
+use super::fields::Metadata;
+use super::{IncludeObject, NAME, assemble, column_definition};
 use crate::custom::{JsonPath, Version};
 use crate::duration::{since, unix_seconds};
 use serde_json::{Value, json};
@@ -23,7 +24,7 @@ pub fn custom_table(version: &Version, objects: &[Value], now: i64, include: Inc
     }
     let cells = |object: &Value| {
         let found = paths.iter().map(|(kind, path)| cell(kind, path.as_ref().and_then(|path| path.first(object)), now));
-        std::iter::once(name(object)).chain(found).collect()
+        std::iter::once(Metadata::of(object).name()).chain(found).collect()
     };
     assemble(columns, objects, cells, include)
 }

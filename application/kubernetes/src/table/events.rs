@@ -1,8 +1,12 @@
 //! Tables of events, in the core group and in `events.k8s.io`, which has other field names.
 
-use super::{Column, NAME, Printer, column, name, number, text, wide};
+use super::fields::{Integer, Metadata};
+use super::{Column, NAME, Printer, column, wide};
 use crate::duration::{since, unix_seconds};
+use serde::Deserialize;
 use serde_json::Value;
+use steersman_domain::Str;
+use steersman_domain::views::{decode, if_object};
 
 const COLUMNS: &[Column] = &[
     column("Last Seen", "Time since the last occurrence."),
@@ -17,84 +21,129 @@ const COLUMNS: &[Column] = &[
     Column { priority: 1, ..NAME },
 ];
 
-pub(super) const CORE: Printer = Printer {
-    columns: COLUMNS,
-    cells: |event, now| {
-        let names = FieldNames {
-            object: "involvedObject",
-            message: "message",
-            source: "source",
-            first: "firstTimestamp",
-            last: "lastTimestamp",
-            count: "count",
-            controller: "reportingComponent",
-        };
-        cells(event, now, &names)
-    },
-};
+pub(super) const CORE: Printer = Printer { columns: COLUMNS, cells: |object, now| cells(decode(object), now) };
 
-pub(super) const EVENTS: Printer = Printer {
-    columns: COLUMNS,
-    cells: |event, now| {
-        let names = FieldNames {
-            object: "regarding",
-            message: "note",
-            source: "deprecatedSource",
-            first: "deprecatedFirstTimestamp",
-            last: "deprecatedLastTimestamp",
-            count: "deprecatedCount",
-            controller: "reportingController",
-        };
-        cells(event, now, &names)
-    },
-};
+pub(super) const EVENTS: Printer =
+    Printer { columns: COLUMNS, cells: |object, now| cells(decode::<EventsApiEvent>(object).into(), now) };
 
-/// Field names in an API group.
-struct FieldNames {
-    object: &'static str,
-    message: &'static str,
-    source: &'static str,
-    first: &'static str,
-    last: &'static str,
-    count: &'static str,
-    controller: &'static str,
+/// An Event in the core group.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Event {
+    metadata: Metadata,
+    #[serde(rename = "type")]
+    kind: String,
+    reason: String,
+    involved_object: InvolvedObject,
+    message: String,
+    source: Source,
+    event_time: Value,
+    first_timestamp: Value,
+    last_timestamp: Value,
+    count: Integer,
+    #[serde(deserialize_with = "if_object")]
+    series: Option<Series>,
+    reporting_component: Str,
+    reporting_instance: Str,
 }
 
-fn cells(event: &Value, now: i64, names: &FieldNames) -> Vec<Value> {
-    let is_set = |time: &Value| unix_seconds(time).is_some();
-    let first = if is_set(&event[names.first]) { &event[names.first] } else { &event["eventTime"] };
-    let mut last = if is_set(&event[names.last]) { &event[names.last] } else { first };
-    // In `events.k8s.io`, an event that occurred once has no count.
-    let mut count = number(event, names.count).max(1);
-    if event["series"].is_object() {
-        last = &event["series"]["lastObservedTime"];
-        count = number(&event["series"], "count");
+/// An Event in `events.k8s.io`.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct EventsApiEvent {
+    metadata: Metadata,
+    #[serde(rename = "type")]
+    kind: String,
+    reason: String,
+    regarding: InvolvedObject,
+    note: String,
+    deprecated_source: Source,
+    event_time: Value,
+    deprecated_first_timestamp: Value,
+    deprecated_last_timestamp: Value,
+    deprecated_count: Integer,
+    #[serde(deserialize_with = "if_object")]
+    series: Option<Series>,
+    reporting_controller: Str,
+    reporting_instance: Str,
+}
+
+impl From<EventsApiEvent> for Event {
+    fn from(event: EventsApiEvent) -> Self {
+        Event {
+            metadata: event.metadata,
+            kind: event.kind,
+            reason: event.reason,
+            involved_object: event.regarding,
+            message: event.note,
+            source: event.deprecated_source,
+            event_time: event.event_time,
+            first_timestamp: event.deprecated_first_timestamp,
+            last_timestamp: event.deprecated_last_timestamp,
+            count: event.deprecated_count,
+            series: event.series,
+            reporting_component: event.reporting_controller,
+            reporting_instance: event.reporting_instance,
+        }
     }
-    let object = &event[names.object];
-    let kind = text(object, "kind").to_lowercase();
-    let target = match text(object, "name") {
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct InvolvedObject {
+    kind: Str,
+    name: Str,
+    field_path: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Source {
+    component: Str,
+    host: Str,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Series {
+    count: Integer,
+    last_observed_time: Value,
+}
+
+fn cells(event: Event, now: i64) -> Vec<Value> {
+    let is_set = |time: &Value| unix_seconds(time).is_some();
+    let first = if is_set(&event.first_timestamp) { &event.first_timestamp } else { &event.event_time };
+    let mut last = if is_set(&event.last_timestamp) { &event.last_timestamp } else { first };
+    // In `events.k8s.io`, an event that occurred once has no count.
+    let mut count = event.count.or_zero().max(1);
+    if let Some(series) = &event.series {
+        last = &series.last_observed_time;
+        count = series.count.or_zero();
+    }
+    let kind = event.involved_object.kind.as_str().to_lowercase();
+    let target = match event.involved_object.name.as_str() {
         "" => kind,
         name => format!("{kind}/{name}"),
     };
+    let source = source(&event);
     vec![
         since(last, now).into(),
-        text(event, "type").into(),
-        text(event, "reason").into(),
+        event.kind.into(),
+        event.reason.into(),
         target.into(),
-        text(object, "fieldPath").into(),
-        source(event, names).into(),
-        text(event, names.message).trim().into(),
+        event.involved_object.field_path.into(),
+        source.into(),
+        event.message.trim().into(),
         since(first, now).into(),
         count.into(),
-        name(event),
+        event.metadata.name(),
     ]
 }
 
-fn source(event: &Value, names: &FieldNames) -> String {
-    let old = &event[names.source];
-    let (component, host) = match text(old, "component") {
-        "" => (text(event, names.controller), text(event, "reportingInstance")),
-        component => (component, text(old, "host")),
+fn source(event: &Event) -> String {
+    let (component, host) = match event.source.component.as_str() {
+        "" => (event.reporting_component.as_str(), &event.reporting_instance),
+        component => (component, &event.source.host),
     };
     if host.is_empty() { component.to_owned() } else { format!("{component}, {host}") }
 }

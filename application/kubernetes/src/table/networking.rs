@@ -1,8 +1,13 @@
 //! Tables of the kinds of `networking.k8s.io`.
 
-use super::{AGE, NAME, NONE, Printer, age, column, elements, first_three, name, text, text_or, workloads};
-use serde_json::Value;
+use super::fields::{LoadBalancerStatus, View, strings};
+use super::templates::Selector;
+use super::{AGE, NAME, NONE, Printer, column, first_three, or};
+use serde::Deserialize;
 use std::collections::BTreeSet;
+use steersman_domain::Str;
+use steersman_domain::views::ingress::{IngressClassSpec, IngressSpec};
+use steersman_domain::views::{Verbatim, decode};
 
 pub(super) const INGRESS: Printer = Printer {
     columns: &[
@@ -13,19 +18,18 @@ pub(super) const INGRESS: Printer = Printer {
         column("Ports", "Ports that are open."),
         AGE,
     ],
-    cells: |ingress, now| {
-        let spec = &ingress["spec"];
-        let hosts = elements(spec, "rules").iter().map(|rule| text(rule, "host").to_owned());
+    cells: |object, now| {
+        let View { metadata, spec, status } = decode::<View<IngressSpec, LoadBalancerStatus>>(object);
+        let hosts = spec.rules.iter().map(|rule| rule.host.to_string());
         let hosts: Vec<String> = hosts.filter(|host| !host.is_empty()).collect();
-        let points = elements(&ingress["status"]["loadBalancer"], "ingress").iter();
-        let addresses: BTreeSet<&str> = points.map(|point| text_or(point, "ip", text(point, "hostname"))).collect();
+        let addresses: BTreeSet<&str> = status.addresses().collect();
         vec![
-            name(ingress),
-            text_or(spec, "ingressClassName", NONE).into(),
+            metadata.name(),
+            or(spec.ingress_class_name.as_deref().unwrap_or_default(), NONE).into(),
             first_three(&hosts, "*").into(),
             Vec::from_iter(addresses).join(",").into(),
-            if elements(spec, "tls").is_empty() { "80" } else { "80, 443" }.into(),
-            age(ingress, now),
+            if spec.tls.is_empty() { "80" } else { "80, 443" }.into(),
+            metadata.age(now),
         ]
     },
 };
@@ -37,41 +41,71 @@ pub(super) const INGRESS_CLASS: Printer = Printer {
         column("Parameters", "Object with its parameters."),
         AGE,
     ],
-    cells: |class, now| {
-        let parameters = match &class["spec"]["parameters"] {
-            Value::Null => NONE.to_owned(),
-            to => format!("{}/{}", present(to, &["kind", "apiGroup"], "."), text(to, "name")),
+    cells: |object, now| {
+        let View { metadata, spec, .. } = decode::<View<IngressClassSpec>>(object);
+        let parameters = match spec.parameters {
+            None => NONE.to_owned(),
+            Some(to) => format!("{}/{}", join_present([&to.kind, &to.api_group], "."), to.name),
         };
-        vec![name(class), text(&class["spec"], "controller").into(), parameters.into(), age(class, now)]
+        vec![metadata.name(), spec.controller.as_str().into(), parameters.into(), metadata.age(now)]
     },
 };
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct PolicySpec {
+    pod_selector: Selector,
+}
 
 pub(super) const POLICY: Printer = Printer {
     columns: &[NAME, column("Pod-Selector", "Pods to which the policy applies."), AGE],
-    cells: |policy, now| {
-        vec![name(policy), workloads::selector(&policy["spec"]["podSelector"]).into(), age(policy, now)]
+    cells: |object, now| {
+        let View { metadata, spec, .. } = decode::<View<PolicySpec>>(object);
+        vec![metadata.name(), spec.pod_selector.text().into(), metadata.age(now)]
     },
 };
 
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct IpAddressSpec {
+    parent_ref: ParentRef,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ParentRef {
+    group: Str,
+    resource: Str,
+    namespace: Str,
+    name: Str,
+}
+
 pub(super) const IP_ADDRESS: Printer = Printer {
     columns: &[NAME, column("ParentRef", "Object that has the address.")],
-    cells: |address, _| {
-        let parent = &address["spec"]["parentRef"];
-        let resource = present(parent, &["resource", "group"], ".");
-        let object = present(parent, &["namespace", "name"], "/");
-        vec![name(address), format!("{}/{object}", resource.to_lowercase()).into()]
+    cells: |object, _| {
+        let View { metadata, spec, .. } = decode::<View<IpAddressSpec>>(object);
+        let parent = spec.parent_ref;
+        let resource = join_present([&parent.resource, &parent.group], ".");
+        let name = join_present([&parent.namespace, &parent.name], "/");
+        vec![metadata.name(), format!("{}/{name}", resource.to_lowercase()).into()]
     },
 };
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ServiceCidrSpec {
+    cidrs: Vec<Verbatim>,
+}
 
 pub(super) const SERVICE_CIDR: Printer = Printer {
     columns: &[NAME, column("CIDRs", "Ranges of service addresses."), AGE],
     cells: |object, now| {
-        let ranges: Vec<&str> = elements(&object["spec"], "cidrs").iter().filter_map(Value::as_str).collect();
-        vec![name(object), ranges.join(",").into(), age(object, now)]
+        let View { metadata, spec, .. } = decode::<View<ServiceCidrSpec>>(object);
+        vec![metadata.name(), strings(&spec.cidrs).join(",").into(), metadata.age(now)]
     },
 };
 
-/// Joins those of the fields that are set.
-fn present(value: &Value, fields: &[&str], separator: &str) -> String {
-    fields.iter().map(|field| text(value, field)).filter(|text| !text.is_empty()).collect::<Vec<_>>().join(separator)
+/// Joins the parts that are not empty.
+fn join_present(parts: [&Str; 2], separator: &str) -> String {
+    parts.into_iter().map(Str::as_str).filter(|part| !part.is_empty()).collect::<Vec<_>>().join(separator)
 }

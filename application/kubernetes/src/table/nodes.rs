@@ -1,7 +1,56 @@
 //! Table of nodes.
 
-use super::{AGE, NAME, NONE, Printer, age, column, condition, elements, name, text, text_or, wide};
+use super::fields::{Labels, Metadata};
+use super::{AGE, NAME, NONE, Printer, column, condition, or, wide};
+use serde::Deserialize;
 use serde_json::Value;
+use steersman_domain::Str;
+use steersman_domain::views::{Condition, decode};
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Node {
+    metadata: NodeMetadata,
+    spec: Spec,
+    status: Status,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct NodeMetadata {
+    labels: Labels,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Spec {
+    unschedulable: bool,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Status {
+    conditions: Vec<Condition>,
+    addresses: Vec<Address>,
+    node_info: NodeInfo,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Address {
+    #[serde(rename = "type")]
+    kind: Str,
+    address: Str,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct NodeInfo {
+    kubelet_version: Str,
+    os_image: Str,
+    kernel_version: Str,
+    container_runtime_version: Str,
+}
 
 pub(super) const PRINTER: Printer = Printer {
     columns: &[
@@ -19,42 +68,43 @@ pub(super) const PRINTER: Printer = Printer {
     cells,
 };
 
-fn cells(node: &Value, now: i64) -> Vec<Value> {
-    let info = &node["status"]["nodeInfo"];
+fn cells(object: &Value, now: i64) -> Vec<Value> {
+    let metadata = Metadata::of(object);
+    let node: Node = decode(object);
+    let info = &node.status.node_info;
     vec![
-        name(node),
-        state(node).into(),
-        roles(node).into(),
-        age(node, now),
-        text(info, "kubeletVersion").into(),
-        address(node, "InternalIP").into(),
-        address(node, "ExternalIP").into(),
-        text_or(info, "osImage", "<unknown>").into(),
-        text_or(info, "kernelVersion", "<unknown>").into(),
-        text_or(info, "containerRuntimeVersion", "<unknown>").into(),
+        metadata.name(),
+        state(&node).into(),
+        roles(&node).into(),
+        metadata.age(now),
+        info.kubelet_version.as_str().into(),
+        address(&node, "InternalIP").into(),
+        address(&node, "ExternalIP").into(),
+        or(&info.os_image, "<unknown>").into(),
+        or(&info.kernel_version, "<unknown>").into(),
+        or(&info.container_runtime_version, "<unknown>").into(),
     ]
 }
 
-fn state(node: &Value) -> String {
-    let ready = match condition(elements(&node["status"], "conditions"), "Ready") {
+fn state(node: &Node) -> String {
+    let ready = match condition(&node.status.conditions, "Ready") {
         Some(true) => "Ready",
         Some(false) => "NotReady",
         None => "Unknown",
     };
-    let cordoned = if node["spec"]["unschedulable"] == true { ",SchedulingDisabled" } else { "" };
+    let cordoned = if node.spec.unschedulable { ",SchedulingDisabled" } else { "" };
     // Lifecycle state of a node with a provisioner, unless it is healthy.
-    let lifecycle =
-        elements(&node["status"], "conditions").iter().find(|c| c["type"] == "Healthy" && c["status"] == "False");
-    let lifecycle = lifecycle.map(|lifecycle| format!(",{}", text(lifecycle, "reason"))).unwrap_or_default();
+    let lifecycle = node.status.conditions.iter().find(|it| it.kind == "Healthy" && it.status == "False");
+    let lifecycle = lifecycle.map(|lifecycle| format!(",{}", lifecycle.reason())).unwrap_or_default();
     format!("{ready}{lifecycle}{cordoned}")
 }
 
-fn roles(node: &Value) -> String {
-    let labels = node["metadata"]["labels"].as_object().into_iter().flatten();
+fn roles(node: &Node) -> String {
+    let labels = node.metadata.labels.iter();
     let mut roles: Vec<&str> = labels
         .filter_map(|(key, value)| match key.strip_prefix("node-role.kubernetes.io/") {
             Some(role) => Some(role),
-            None if key == "kubernetes.io/role" => value.as_str(),
+            None if key == "kubernetes.io/role" => Some(value.as_str()),
             None => None,
         })
         .filter(|role| !role.is_empty())
@@ -64,7 +114,6 @@ fn roles(node: &Value) -> String {
     if roles.is_empty() { NONE.to_owned() } else { roles.join(",") }
 }
 
-fn address<'a>(node: &'a Value, kind: &str) -> &'a str {
-    let addresses = elements(&node["status"], "addresses");
-    addresses.iter().find(|a| text(a, "type") == kind).map_or(NONE, |a| text_or(a, "address", NONE))
+fn address<'a>(node: &'a Node, kind: &str) -> &'a str {
+    node.status.addresses.iter().find(|it| it.kind == kind).map_or(NONE, |it| or(&it.address, NONE))
 }

@@ -1,8 +1,106 @@
 //! Table of pods, with kubectl's rules for the status of a pod.
 
-use super::{AGE, Column, NAME, NONE, Printer, age, column, condition, elements, name, number, text, text_or, wide};
+use super::fields::{Integer, View};
+use super::{AGE, Column, NAME, NONE, Printer, column, condition, or, wide};
 use crate::duration::{human_duration, unix_seconds};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value;
+use steersman_domain::Str;
+use steersman_domain::views::{Condition, Verbatim, decode, if_object};
+
+type Pod = View<Spec, Status>;
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Spec {
+    node_name: Str,
+    containers: Vec<IgnoredAny>,
+    init_containers: Vec<InitContainer>,
+    readiness_gates: Vec<ReadinessGate>,
+}
+
+impl Spec {
+    fn is_sidecar(&self, status: &ContainerStatus) -> bool {
+        self.init_containers.iter().any(|container| container.name == status.name && container.is_sidecar())
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct InitContainer {
+    name: Verbatim,
+    restart_policy: Str,
+}
+
+impl InitContainer {
+    fn is_sidecar(&self) -> bool {
+        self.restart_policy == "Always"
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ReadinessGate {
+    condition_type: Str,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Status {
+    phase: Str,
+    reason: Str,
+    conditions: Vec<Condition>,
+    #[serde(rename = "podIP")]
+    pod_ip: Str,
+    #[serde(rename = "podIPs")]
+    pod_ips: Vec<PodIp>,
+    nominated_node_name: Str,
+    init_container_statuses: Vec<ContainerStatus>,
+    container_statuses: Vec<ContainerStatus>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct PodIp {
+    ip: Str,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ContainerStatus {
+    name: Verbatim,
+    ready: bool,
+    started: bool,
+    restart_count: Integer,
+    state: ContainerState,
+    last_state: ContainerState,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ContainerState {
+    waiting: Waiting,
+    #[serde(deserialize_with = "if_object")]
+    running: Option<IgnoredAny>,
+    #[serde(deserialize_with = "if_object")]
+    terminated: Option<Terminated>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Waiting {
+    reason: Str,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Terminated {
+    reason: Str,
+    signal: Integer,
+    exit_code: Integer,
+    finished_at: Value,
+}
 
 pub(super) const PRINTER: Printer = Printer {
     columns: &[
@@ -21,40 +119,36 @@ pub(super) const PRINTER: Printer = Printer {
 
 const IP: Column = wide("IP", "IP address of the pod.");
 
-fn cells(pod: &Value, now: i64) -> Vec<Value> {
-    let spec = &pod["spec"];
-    let status = &pod["status"];
-    let state = State::of(pod);
+fn cells(object: &Value, now: i64) -> Vec<Value> {
+    let pod: Pod = decode(object);
+    let state = State::of(&pod);
     let restarts = match state.last_restart {
         Some(at) if state.restarts != 0 => {
             format!("{} ({} ago)", state.restarts, human_duration(now.saturating_sub(at)))
         }
         _ => state.restarts.to_string(),
     };
-    let ip = match elements(status, "podIPs").first() {
-        Some(first) => text_or(first, "ip", NONE),
-        None => text_or(status, "podIP", NONE),
-    };
+    let ip = pod.status.pod_ips.first().map_or(&pod.status.pod_ip, |first| &first.ip);
     vec![
-        name(pod),
+        pod.metadata.name(),
         format!("{}/{}", state.ready, state.total).into(),
         state.reason.into(),
         restarts.into(),
-        age(pod, now),
-        ip.into(),
-        text_or(spec, "nodeName", NONE).into(),
-        text_or(status, "nominatedNodeName", NONE).into(),
-        readiness_gates(pod).into(),
+        pod.metadata.age(now),
+        or(ip, NONE).into(),
+        or(&pod.spec.node_name, NONE).into(),
+        or(&pod.status.nominated_node_name, NONE).into(),
+        readiness_gates(&pod).into(),
     ]
 }
 
-fn readiness_gates(pod: &Value) -> String {
-    let gates = elements(&pod["spec"], "readinessGates");
+fn readiness_gates(pod: &Pod) -> String {
+    let gates = &pod.spec.readiness_gates;
     if gates.is_empty() {
         return NONE.to_owned();
     }
-    let conditions = elements(&pod["status"], "conditions");
-    let satisfied = gates.iter().filter(|g| condition(conditions, text(g, "conditionType")) == Some(true)).count();
+    let conditions = &pod.status.conditions;
+    let satisfied = gates.iter().filter(|gate| condition(conditions, &gate.condition_type) == Some(true)).count();
     format!("{satisfied}/{}", gates.len())
 }
 
@@ -69,62 +163,53 @@ struct State {
 }
 
 impl State {
-    fn of(pod: &Value) -> Self {
-        let spec = &pod["spec"];
-        let status = &pod["status"];
-        let init = elements(spec, "initContainers");
-        let sidecars = init.iter().filter(|c| is_sidecar(c)).count();
+    fn of(pod: &Pod) -> Self {
+        let View { metadata, spec, status } = pod;
+        let sidecars = spec.init_containers.iter().filter(|container| container.is_sidecar()).count();
         let mut state = Self {
             ready: 0,
-            total: elements(spec, "containers").len() + sidecars,
-            reason: text_or(status, "reason", text_or(status, "phase", "Unknown")).to_owned(),
+            total: spec.containers.len() + sidecars,
+            reason: or(&status.reason, or(&status.phase, "Unknown")).to_owned(),
             restarts: 0,
             last_restart: None,
         };
-        let conditions = elements(status, "conditions");
-        if conditions.iter().any(|c| text(c, "type") == "PodScheduled" && text(c, "reason") == "SchedulingGated") {
+        if status.conditions.iter().any(|it| it.kind == "PodScheduled" && it.reason() == "SchedulingGated") {
             "SchedulingGated".clone_into(&mut state.reason);
         }
         let initializing = state.scan_init_containers(pod);
-        if !initializing || condition(conditions, "Initialized") == Some(true) {
+        if !initializing || condition(&status.conditions, "Initialized") == Some(true) {
             state.scan_containers(pod);
         }
-        let deleted = !pod["metadata"]["deletionTimestamp"].is_null();
-        if deleted && text(status, "reason") == "NodeLost" {
+        if metadata.is_deleting() && status.reason == "NodeLost" {
             "Unknown".clone_into(&mut state.reason);
-        } else if deleted && !matches!(text(status, "phase"), "Succeeded" | "Failed") {
+        } else if metadata.is_deleting() && !matches!(status.phase.as_str(), "Succeeded" | "Failed") {
             "Terminating".clone_into(&mut state.reason);
         }
         state
     }
 
-    fn add_restarts(&mut self, container: &Value) {
-        self.restarts += number(container, "restartCount");
-        let finished = unix_seconds(&container["lastState"]["terminated"]["finishedAt"]);
+    fn add_restarts(&mut self, container: &ContainerStatus) {
+        self.restarts += container.restart_count.or_zero();
+        let finished = container.last_state.terminated.as_ref().and_then(|last| unix_seconds(&last.finished_at));
         self.last_restart = self.last_restart.max(finished);
     }
 
     /// Returns whether an init container is still blocking the pod, and sets the reason.
-    fn scan_init_containers(&mut self, pod: &Value) -> bool {
-        let init = elements(&pod["spec"], "initContainers");
-        for (at, container) in elements(&pod["status"], "initContainerStatuses").iter().enumerate() {
+    fn scan_init_containers(&mut self, pod: &Pod) -> bool {
+        for (at, container) in pod.status.init_container_statuses.iter().enumerate() {
             self.add_restarts(container);
-            let sidecar = init.iter().any(|c| c["name"] == container["name"] && is_sidecar(c));
-            let terminated = &container["state"]["terminated"];
-            let waiting = &container["state"]["waiting"];
-            if terminated.is_object() && number(terminated, "exitCode") == 0 {
+            let ContainerState { waiting, terminated, .. } = &container.state;
+            if terminated.as_ref().is_some_and(|terminated| terminated.exit_code.or_zero() == 0) {
                 continue;
             }
-            if sidecar && container["started"] == true {
-                self.ready += usize::from(container["ready"] == true);
+            if pod.spec.is_sidecar(container) && container.started {
+                self.ready += usize::from(container.ready);
                 continue;
             }
-            self.reason = if terminated.is_object() {
-                format!("Init:{}", termination_reason(terminated))
-            } else if !matches!(text(waiting, "reason"), "" | "PodInitializing") {
-                format!("Init:{}", text(waiting, "reason"))
-            } else {
-                format!("Init:{at}/{}", init.len())
+            self.reason = match (terminated, waiting.reason.as_str()) {
+                (Some(terminated), _) => format!("Init:{}", termination_reason(terminated)),
+                (None, "" | "PodInitializing") => format!("Init:{at}/{}", pod.spec.init_containers.len()),
+                (None, reason) => format!("Init:{reason}"),
             };
             return true;
         }
@@ -132,45 +217,38 @@ impl State {
     }
 
     /// After initialization, only the restarts of regular containers and sidecars count.
-    fn scan_containers(&mut self, pod: &Value) {
+    fn scan_containers(&mut self, pod: &Pod) {
         (self.restarts, self.last_restart) = (0, None);
-        let init = elements(&pod["spec"], "initContainers");
-        for container in elements(&pod["status"], "initContainerStatuses") {
-            if init.iter().any(|c| c["name"] == container["name"] && is_sidecar(c)) {
+        for container in &pod.status.init_container_statuses {
+            if pod.spec.is_sidecar(container) {
                 self.add_restarts(container);
             }
         }
         let mut running = false;
-        for container in elements(&pod["status"], "containerStatuses").iter().rev() {
+        for container in pod.status.container_statuses.iter().rev() {
             self.add_restarts(container);
-            let terminated = &container["state"]["terminated"];
-            let waiting = &container["state"]["waiting"];
-            if !text(waiting, "reason").is_empty() {
-                text(waiting, "reason").clone_into(&mut self.reason);
-            } else if terminated.is_object() {
+            let state = &container.state;
+            if !state.waiting.reason.is_empty() {
+                state.waiting.reason.as_str().clone_into(&mut self.reason);
+            } else if let Some(terminated) = &state.terminated {
                 self.reason = termination_reason(terminated);
-            } else if container["ready"] == true && container["state"]["running"].is_object() {
+            } else if container.ready && state.running.is_some() {
                 running = true;
                 self.ready += 1;
             }
         }
         // A pod is not complete while a container is running.
         if self.reason == "Completed" && running {
-            let ready = condition(elements(&pod["status"], "conditions"), "Ready") == Some(true);
+            let ready = condition(&pod.status.conditions, "Ready") == Some(true);
             if ready { "Running" } else { "NotReady" }.clone_into(&mut self.reason);
         }
     }
 }
 
-/// An init container with restart policy `Always` is a sidecar.
-fn is_sidecar(container: &Value) -> bool {
-    text(container, "restartPolicy") == "Always"
-}
-
 /// Returns the reason, else the signal, else the exit code of a terminated container.
-fn termination_reason(terminated: &Value) -> String {
-    match (text(terminated, "reason"), number(terminated, "signal")) {
-        ("", 0) => format!("ExitCode:{}", number(terminated, "exitCode")),
+fn termination_reason(terminated: &Terminated) -> String {
+    match (terminated.reason.as_str(), terminated.signal.or_zero()) {
+        ("", 0) => format!("ExitCode:{}", terminated.exit_code.or_zero()),
         ("", signal) => format!("Signal:{signal}"),
         (reason, _) => reason.to_owned(),
     }

@@ -1,7 +1,19 @@
 //! Tables of quotas and limit ranges.
 
-use super::{AGE, NAME, Printer, age, column, name};
-use serde_json::Value;
+use super::fields::{Metadata, View};
+use super::{AGE, NAME, Printer, column};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use std::collections::BTreeMap;
+use steersman_domain::Str;
+use steersman_domain::views::{Verbatim, decode};
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct QuotaStatus {
+    hard: BTreeMap<Str, Verbatim>,
+    used: BTreeMap<Str, Verbatim>,
+}
 
 pub(super) const RESOURCE_QUOTA: Printer = Printer {
     columns: &[
@@ -10,27 +22,29 @@ pub(super) const RESOURCE_QUOTA: Printer = Printer {
         column("Limit", "Used and maximum sum of container limits."),
         AGE,
     ],
-    cells: |quota, now| {
-        let (limits, others) = used(quota);
-        vec![name(quota), others.into(), limits.into(), age(quota, now)]
+    cells: |object, now| {
+        let View { metadata, status, .. } = decode::<View<IgnoredAny, QuotaStatus>>(object);
+        let (limits, others) = used(&status);
+        vec![metadata.name(), others.into(), limits.into(), metadata.age(now)]
     },
 };
 
 pub(super) const LIMIT_RANGE: Printer = Printer {
     columns: &[NAME, column("Created At", "Creation time of the object.")],
-    cells: |range, _| vec![name(range), range["metadata"]["creationTimestamp"].clone()],
+    cells: |object, _| {
+        let metadata = Metadata::of(object);
+        vec![metadata.name(), metadata.creation_timestamp]
+    },
 };
 
 /// Returns `limits.cpu: 1/2, limits.memory: 64Mi/1Gi`, and the same for all other resources.
-fn used(quota: &Value) -> (String, String) {
-    let status = &quota["status"];
-    let text = |value: &Value| value.as_str().unwrap_or("0").to_owned();
-    let hard = status["hard"].as_object().into_iter().flatten();
-    let (limits, others): (Vec<_>, Vec<_>) = hard.partition(|(name, _)| name.starts_with("limits."));
-    let join = |list: Vec<(&String, &Value)>| {
-        let each =
-            list.into_iter().map(|(name, hard)| format!("{name}: {}/{}", text(&status["used"][name]), text(hard)));
-        each.collect::<Vec<_>>().join(", ")
-    };
-    (join(limits), join(others))
+fn used(status: &QuotaStatus) -> (String, String) {
+    let mut limits = Vec::new();
+    let mut others = Vec::new();
+    for (name, hard) in &status.hard {
+        let used = status.used.get(name).and_then(Verbatim::as_str).unwrap_or("0");
+        let list = if name.starts_with("limits.") { &mut limits } else { &mut others };
+        list.push(format!("{name}: {used}/{}", hard.as_str().unwrap_or("0")));
+    }
+    (limits.join(", "), others.join(", "))
 }

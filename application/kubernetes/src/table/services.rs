@@ -1,9 +1,36 @@
 //! Tables of services and endpoints.
 
-use super::{
-    AGE, NAME, NONE, Printer, age, column, elements, first_three, joined, labels, name, number, text, text_or, wide,
-};
-use serde_json::Value;
+use super::fields::{Integer, Labels, LoadBalancerStatus, Metadata, View, strings};
+use super::{AGE, NAME, NONE, Printer, column, first_three, labels, or, wide};
+use serde::Deserialize;
+use steersman_domain::Str;
+use steersman_domain::views::{Verbatim, decode};
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ServiceSpec {
+    #[serde(rename = "type")]
+    kind: Str,
+    #[serde(rename = "clusterIP")]
+    cluster_ip: Str,
+    #[serde(rename = "clusterIPs")]
+    cluster_ips: Vec<Str>,
+    #[serde(rename = "externalIPs")]
+    external_ips: Vec<Verbatim>,
+    external_name: Str,
+    ports: Vec<Port>,
+    selector: Labels,
+}
+
+/// A port of a Service, an Endpoints object or an EndpointSlice.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Port {
+    name: Str,
+    port: Integer,
+    protocol: Str,
+    node_port: Integer,
+}
 
 pub(super) const SERVICE: Printer = Printer {
     columns: &[
@@ -15,75 +42,100 @@ pub(super) const SERVICE: Printer = Printer {
         AGE,
         wide("Selector", "Labels that select the pods."),
     ],
-    cells: |service, now| {
-        let spec = &service["spec"];
-        let cluster_ip = match elements(spec, "clusterIPs").first().and_then(Value::as_str) {
-            Some(ip) if !ip.is_empty() => ip,
-            _ => text_or(spec, "clusterIP", NONE),
-        };
+    cells: |object, now| {
+        let View { metadata, spec, status } = decode::<View<ServiceSpec, LoadBalancerStatus>>(object);
+        let first_ip = spec.cluster_ips.first().map_or("", Str::as_str);
         vec![
-            name(service),
-            text(spec, "type").into(),
-            cluster_ip.into(),
-            external_ip(service).into(),
-            ports(spec).into(),
-            age(service, now),
-            labels(&spec["selector"]).into(),
+            metadata.name(),
+            spec.kind.as_str().into(),
+            or(first_ip, or(&spec.cluster_ip, NONE)).into(),
+            external_ip(&spec, &status).into(),
+            ports(&spec).into(),
+            metadata.age(now),
+            labels(&spec.selector).into(),
         ]
     },
 };
 
-fn external_ip(service: &Value) -> String {
-    let spec = &service["spec"];
+fn external_ip(spec: &ServiceSpec, status: &LoadBalancerStatus) -> String {
     let mut addresses: Vec<&str> = Vec::new();
     let mut absent = NONE;
-    match text(spec, "type") {
-        "ExternalName" => return text(spec, "externalName").to_owned(),
+    match spec.kind.as_str() {
+        "ExternalName" => return spec.external_name.to_string(),
         "LoadBalancer" => {
             absent = "<pending>";
-            let ingress = elements(&service["status"]["loadBalancer"], "ingress");
-            addresses.extend(ingress.iter().map(|i| text_or(i, "ip", text(i, "hostname"))));
+            addresses.extend(status.addresses());
         }
         _ => {}
     }
-    addresses.extend(elements(spec, "externalIPs").iter().filter_map(Value::as_str));
+    addresses.extend(strings(&spec.external_ips));
     if addresses.is_empty() { absent.to_owned() } else { addresses.join(",") }
 }
 
-fn ports(spec: &Value) -> String {
-    let ports = elements(spec, "ports").iter().map(|p| {
-        let port = number(p, "port");
-        let protocol = text(p, "protocol");
-        match number(p, "nodePort") {
-            0 => format!("{port}/{protocol}"),
-            node => format!("{port}:{node}/{protocol}"),
-        }
+fn ports(spec: &ServiceSpec) -> String {
+    let ports = spec.ports.iter().map(|Port { port, protocol, node_port, .. }| match node_port.or_zero() {
+        0 => format!("{}/{protocol}", port.or_zero()),
+        node => format!("{}:{node}/{protocol}", port.or_zero()),
     });
     let ports: Vec<String> = ports.collect();
     if ports.is_empty() { NONE.to_owned() } else { ports.join(",") }
 }
 
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Endpoints {
+    metadata: Metadata,
+    subsets: Vec<Subset>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Subset {
+    addresses: Vec<Address>,
+    ports: Vec<Port>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Address {
+    ip: String,
+}
+
 pub(super) const ENDPOINTS: Printer = Printer {
     columns: &[NAME, column("Endpoints", "Ready addresses."), AGE],
-    cells: |endpoints, now| {
+    cells: |object, now| {
+        let Endpoints { metadata, subsets } = decode(object);
         let mut list = Vec::new();
-        for subset in elements(endpoints, "subsets") {
-            let addresses: Vec<&str> = elements(subset, "addresses").iter().map(|a| text(a, "ip")).collect();
-            let ports = elements(subset, "ports");
+        for Subset { addresses, ports } in subsets {
             // A headless service may have no ports.
             if ports.is_empty() {
-                list.extend(addresses.iter().map(|a| (*a).to_owned()));
+                list.extend(addresses.iter().map(|address| address.ip.clone()));
             }
             for port in ports {
-                list.extend(addresses.iter().map(|a| host_port(a, number(port, "port"))));
+                list.extend(addresses.iter().map(|address| host_port(&address.ip, port.port.or_zero())));
             }
         }
-        vec![name(endpoints), first_three(&list, NONE).into(), age(endpoints, now)]
+        vec![metadata.name(), first_three(&list, NONE).into(), metadata.age(now)]
     },
 };
 
 fn host_port(address: &str, port: i64) -> String {
     if address.contains(':') { format!("[{address}]:{port}") } else { format!("{address}:{port}") }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct EndpointSlice {
+    metadata: Metadata,
+    address_type: String,
+    ports: Vec<Port>,
+    endpoints: Vec<Endpoint>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Endpoint {
+    addresses: Vec<Verbatim>,
 }
 
 pub(super) const ENDPOINT_SLICE: Printer = Printer {
@@ -94,26 +146,21 @@ pub(super) const ENDPOINT_SLICE: Printer = Printer {
         column("Endpoints", "The addresses."),
         AGE,
     ],
-    cells: |slice, now| {
-        let port = |p: &Value| match p["port"].as_i64() {
-            Some(port) => port.to_string(),
-            None => text_or(p, "name", "*").to_owned(),
-        };
-        let ports: Vec<String> = elements(slice, "ports").iter().map(port).collect();
-        let addresses = elements(slice, "endpoints").iter().flat_map(|e| elements(e, "addresses"));
-        let addresses: Vec<String> = addresses.filter_map(Value::as_str).map(str::to_owned).collect();
+    cells: |object, now| {
+        let EndpointSlice { metadata, address_type, ports, endpoints } = decode(object);
+        let ports: Vec<String> = ports.iter().map(number_or_name).collect();
+        let addresses = endpoints.iter().flat_map(|endpoint| strings(&endpoint.addresses));
+        let addresses: Vec<String> = addresses.map(str::to_owned).collect();
         vec![
-            name(slice),
-            text(slice, "addressType").into(),
+            metadata.name(),
+            address_type.into(),
             first_three(&ports, "<unset>").into(),
             first_three(&addresses, "<unset>").into(),
-            age(slice, now),
+            metadata.age(now),
         ]
     },
 };
 
-/// Returns names and images of the containers of a pod template, for the wide tables of workloads.
-pub(super) fn containers(template: &Value) -> [Value; 2] {
-    let containers = elements(&template["spec"], "containers");
-    [joined(containers, "name").into(), joined(containers, "image").into()]
+fn number_or_name(port: &Port) -> String {
+    port.port.0.map_or_else(|| or(&port.name, "*").to_owned(), |number| number.to_string())
 }

@@ -1,14 +1,44 @@
 //! Tables of volumes, claims and storage classes.
 
-use super::{AGE, Column, NAME, NONE, Printer, age, column, elements, name, text, text_or, wide};
+use super::fields::{Metadata, Named, View};
+use super::{AGE, Column, NAME, NONE, Printer, column, or, wide};
 use crate::duration::since;
+use serde::Deserialize;
 use serde_json::Value;
+use steersman_domain::Str;
+use steersman_domain::views::{decode, if_object};
 use steersman_domain::volume_copies::STANDBY_CONDITION;
 
 const CAPACITY: Column = column("Capacity", "Declared capacity.");
 const ACCESS_MODES: Column = column("Access Modes", "Access modes.");
 const STORAGE_CLASS: Column = column("StorageClass", "Storage class of the volume.");
 const VOLUME_MODE: Column = wide("VolumeMode", "File system or block device.");
+const UNSET: &str = "<unset>";
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct VolumeSpec {
+    capacity: Capacity,
+    access_modes: Vec<Str>,
+    persistent_volume_reclaim_policy: String,
+    #[serde(deserialize_with = "if_object")]
+    claim_ref: Option<Named>,
+    storage_class_name: String,
+    volume_mode: Str,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Capacity {
+    storage: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct VolumeStatus {
+    phase: Str,
+    reason: String,
+}
 
 pub(super) const VOLUME: Printer = Printer {
     columns: &[
@@ -23,29 +53,48 @@ pub(super) const VOLUME: Printer = Printer {
         AGE,
         VOLUME_MODE,
     ],
-    cells: |volume, now| {
-        let spec = &volume["spec"];
-        let status = &volume["status"];
-        let claim = &spec["claimRef"];
-        let claim = if claim.is_object() {
-            format!("{}/{}", text(claim, "namespace"), text(claim, "name"))
-        } else {
-            String::new()
-        };
+    cells: |object, now| {
+        let View { metadata, spec, status } = decode::<View<VolumeSpec, VolumeStatus>>(object);
+        let claim = spec.claim_ref.map(|Named { namespace, name }| format!("{namespace}/{name}"));
         vec![
-            name(volume),
-            text(&spec["capacity"], "storage").into(),
-            access_modes(spec).into(),
-            text(spec, "persistentVolumeReclaimPolicy").into(),
-            phase(volume).into(),
-            claim.into(),
-            text(spec, "storageClassName").into(),
-            text(status, "reason").into(),
-            age(volume, now),
-            text_or(spec, "volumeMode", UNSET).into(),
+            metadata.name(),
+            spec.capacity.storage.into(),
+            access_modes(&spec.access_modes).into(),
+            spec.persistent_volume_reclaim_policy.into(),
+            phase(&metadata, &status.phase).into(),
+            claim.unwrap_or_default().into(),
+            spec.storage_class_name.into(),
+            status.reason.into(),
+            metadata.age(now),
+            or(&spec.volume_mode, UNSET).into(),
         ]
     },
 };
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ClaimSpec {
+    volume_name: String,
+    storage_class_name: String,
+    volume_mode: Str,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ClaimStatus {
+    phase: Str,
+    capacity: Capacity,
+    access_modes: Vec<Str>,
+    conditions: Vec<ClaimCondition>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ClaimCondition {
+    #[serde(rename = "type")]
+    kind: Str,
+    last_probe_time: Option<Value>,
+}
 
 pub(super) const CLAIM: Printer = Printer {
     columns: &[
@@ -59,32 +108,52 @@ pub(super) const CLAIM: Printer = Printer {
         VOLUME_MODE,
         wide("Standby", "Age of the standby on another node: how much recent data would be lost with the node."),
     ],
-    cells: |claim, now| {
-        let spec = &claim["spec"];
-        let status = &claim["status"];
+    cells: |object, now| {
+        let View { metadata, spec, status } = decode::<View<ClaimSpec, ClaimStatus>>(object);
         // Capacity and access modes are shown only for bound claims.
-        let volume = text(spec, "volumeName");
-        let bound = if volume.is_empty() { &Value::Null } else { status };
+        let bound = if spec.volume_name.is_empty() { &ClaimStatus::default() } else { &status };
         vec![
-            name(claim),
-            phase(claim).into(),
-            volume.into(),
-            text(&bound["capacity"], "storage").into(),
-            access_modes(bound).into(),
-            text(spec, "storageClassName").into(),
-            age(claim, now),
-            text_or(spec, "volumeMode", UNSET).into(),
-            standby_age(status, now).into(),
+            metadata.name(),
+            phase(&metadata, &status.phase).into(),
+            spec.volume_name.into(),
+            bound.capacity.storage.as_str().into(),
+            access_modes(&bound.access_modes).into(),
+            spec.storage_class_name.into(),
+            metadata.age(now),
+            or(&spec.volume_mode, UNSET).into(),
+            standby_age(&status, now).into(),
         ]
     },
 };
 
-fn standby_age(status: &Value, now: i64) -> String {
-    match elements(status, "conditions").iter().find(|condition| condition["type"] == STANDBY_CONDITION) {
-        None => NONE.to_owned(),
-        Some(condition) if condition["lastProbeTime"].is_null() => "<pending>".to_owned(),
-        Some(condition) => since(&condition["lastProbeTime"], now),
-    }
+fn standby_age(status: &ClaimStatus, now: i64) -> String {
+    let Some(standby) = status.conditions.iter().find(|it| it.kind == STANDBY_CONDITION) else {
+        return NONE.to_owned();
+    };
+    standby.last_probe_time.as_ref().map_or_else(|| "<pending>".to_owned(), |time| since(time, now))
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Class {
+    metadata: ClassMetadata,
+    provisioner: String,
+    reclaim_policy: Str,
+    volume_binding_mode: Str,
+    allow_volume_expansion: bool,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ClassMetadata {
+    annotations: ClassAnnotations,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ClassAnnotations {
+    #[serde(rename = "storageclass.kubernetes.io/is-default-class")]
+    is_default: Str,
 }
 
 pub(super) const CLASS: Printer = Printer {
@@ -96,32 +165,29 @@ pub(super) const CLASS: Printer = Printer {
         column("AllowVolumeExpansion", "Whether claims can be expanded."),
         AGE,
     ],
-    cells: |class, now| {
-        let is_default = class["metadata"]["annotations"]["storageclass.kubernetes.io/is-default-class"] == "true";
-        let name = text(&class["metadata"], "name");
+    cells: |object, now| {
+        let metadata = Metadata::of(object);
+        let class: Class = decode(object);
+        let is_default = class.metadata.annotations.is_default == "true";
         vec![
-            if is_default { format!("{name} (default)").into() } else { name.into() },
-            text(class, "provisioner").into(),
-            text_or(class, "reclaimPolicy", "Delete").into(),
-            text_or(class, "volumeBindingMode", "Immediate").into(),
-            class["allowVolumeExpansion"].as_bool().unwrap_or(false).to_string().into(),
-            age(class, now),
+            if is_default { format!("{} (default)", metadata.name).into() } else { metadata.name() },
+            class.provisioner.into(),
+            or(&class.reclaim_policy, "Delete").into(),
+            or(&class.volume_binding_mode, "Immediate").into(),
+            class.allow_volume_expansion.to_string().into(),
+            metadata.age(now),
         ]
     },
 };
 
-const UNSET: &str = "<unset>";
-
-fn phase(object: &Value) -> &str {
-    let is_deleting = !object["metadata"]["deletionTimestamp"].is_null();
-    if is_deleting { "Terminating" } else { text(&object["status"], "phase") }
+fn phase<'a>(metadata: &Metadata, phase: &'a str) -> &'a str {
+    if metadata.is_deleting() { "Terminating" } else { phase }
 }
 
 /// Returns the access modes in kubectl's abbreviations, without duplicates.
-fn access_modes(value: &Value) -> String {
-    let all = elements(value, "accessModes");
+fn access_modes(all: &[Str]) -> String {
     let short =
         [("ReadWriteOnce", "RWO"), ("ReadOnlyMany", "ROX"), ("ReadWriteMany", "RWX"), ("ReadWriteOncePod", "RWOP")];
-    let present = short.iter().filter(|(mode, _)| all.iter().any(|m| m == mode));
+    let present = short.iter().filter(|(mode, _)| all.iter().any(|it| it.as_str() == *mode));
     present.map(|(_, short)| *short).collect::<Vec<_>>().join(",")
 }

@@ -279,3 +279,21 @@ fn malformed_objects_do_not_panic() {
         }
     }
 }
+
+#[test]
+fn a_field_of_the_wrong_type_affects_only_its_own_cell() {
+    let template = json!({"spec": {"containers": [7, {"name": "b", "image": "y"}]}});
+    let selector =
+        json!({"matchLabels": {"a": 1}, "matchExpressions": [{"key": "k", "operator": "In", "values": [1, "v"]}]});
+    let object = json!({"metadata": {"name": "d"}, "spec": {"replicas": "3", "template": template, "selector": selector},
+        "status": {"readyReplicas": 2, "updatedReplicas": 1.5, "availableReplicas": 5_000_000_000_i64}});
+    assert_eq!(row("apps", "Deployment", object), ["d", "2/0", "0", "5000000000", "3m20s", ",b", ",y", "a=,k in (v)"]);
+    let containers = json!([{"ready": true, "state": {"running": {}, "terminated": "no"}, "restartCount": "1"}]);
+    let status = json!({"phase": "Running", "conditions": {}, "containerStatuses": containers});
+    check_pod(pod(json!({"containers": [null]}), status), ["1/1", "Running", "0"]);
+    let budget = json!({"metadata": {"name": "b"}, "spec": {"minAvailable": true, "maxUnavailable": null}});
+    assert_eq!(row("policy", "PodDisruptionBudget", budget), ["b", "true", "N/A", "0", "3m20s"]);
+    let binding = json!({"metadata": {"name": "b"}, "roleRef": {"kind": "Role", "name": "r"},
+        "subjects": [1, {"kind": "ServiceAccount", "name": "s", "namespace": 2}]});
+    assert_eq!(row("rbac.authorization.k8s.io", "RoleBinding", binding), ["b", "Role/r", "3m20s", "", "", "/s"]);
+}

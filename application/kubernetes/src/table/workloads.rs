@@ -1,12 +1,27 @@
 //! Tables of deployments, replica sets, replication controllers, pod templates and scales.
 
-use super::services::containers;
-use super::{AGE, Column, NAME, NONE, Printer, age, column, count, elements, labels, name, number, text, wide};
-use serde_json::Value;
+use super::fields::{Integer, Labels, Metadata, View};
+use super::templates::{CONTAINERS, IMAGES, SELECTOR, Selector, Template};
+use super::{AGE, Column, NAME, Printer, column, count, labels};
+use serde::Deserialize;
+use steersman_domain::views::decode;
 
-pub(super) const CONTAINERS: Column = wide("Containers", "Names of the containers.");
-pub(super) const IMAGES: Column = wide("Images", "Images of the containers.");
-pub(super) const SELECTOR: Column = wide("Selector", "Labels that select the pods.");
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct WorkloadSpec {
+    pub(super) replicas: Integer,
+    pub(super) selector: Selector,
+    pub(super) template: Template,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct WorkloadStatus {
+    pub(super) replicas: Integer,
+    pub(super) ready_replicas: Integer,
+    pub(super) updated_replicas: Integer,
+    pub(super) available_replicas: Integer,
+}
 
 pub(super) const DEPLOYMENT: Printer = Printer {
     columns: &[
@@ -19,19 +34,18 @@ pub(super) const DEPLOYMENT: Printer = Printer {
         IMAGES,
         SELECTOR,
     ],
-    cells: |deployment, now| {
-        let spec = &deployment["spec"];
-        let status = &deployment["status"];
-        let [names, images] = containers(&spec["template"]);
+    cells: |object, now| {
+        let View { metadata, spec, status } = decode::<View<WorkloadSpec, WorkloadStatus>>(object);
+        let [names, images] = spec.template.containers();
         vec![
-            name(deployment),
-            format!("{}/{}", number(status, "readyReplicas"), number(spec, "replicas")).into(),
-            number(status, "updatedReplicas").into(),
-            number(status, "availableReplicas").into(),
-            age(deployment, now),
+            metadata.name(),
+            format!("{}/{}", status.ready_replicas.or_zero(), spec.replicas.or_zero()).into(),
+            status.updated_replicas.or_zero().into(),
+            status.available_replicas.or_zero().into(),
+            metadata.age(now),
             names,
             images,
-            selector(&spec["selector"]).into(),
+            spec.selector.text().into(),
         ]
     },
 };
@@ -47,32 +61,46 @@ pub(super) const REPLICA_SET: Printer = Printer {
         IMAGES,
         SELECTOR,
     ],
-    cells: |set, now| {
-        let spec = &set["spec"];
-        let status = &set["status"];
-        let [names, images] = containers(&spec["template"]);
+    cells: |object, now| {
+        let View { metadata, spec, status } = decode::<View<WorkloadSpec, WorkloadStatus>>(object);
+        let [names, images] = spec.template.containers();
         vec![
-            name(set),
-            number(spec, "replicas").into(),
-            number(status, "replicas").into(),
-            number(status, "readyReplicas").into(),
-            age(set, now),
+            metadata.name(),
+            spec.replicas.or_zero().into(),
+            status.replicas.or_zero().into(),
+            status.ready_replicas.or_zero().into(),
+            metadata.age(now),
             names,
             images,
-            selector(&spec["selector"]).into(),
+            spec.selector.text().into(),
         ]
     },
 };
 
+/// Unlike other workloads, a ReplicationController selects its pods with plain labels.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ReplicationControllerSpec {
+    selector: Labels,
+}
+
 pub(super) const REPLICATION_CONTROLLER: Printer = Printer {
     columns: REPLICA_SET.columns,
-    cells: |controller, now| {
-        let mut cells = (REPLICA_SET.cells)(controller, now);
+    cells: |object, now| {
+        let View { spec, .. } = decode::<View<ReplicationControllerSpec>>(object);
+        let mut cells = (REPLICA_SET.cells)(object, now);
         cells.pop();
-        cells.push(labels(&controller["spec"]["selector"]).into());
+        cells.push(labels(&spec.selector).into());
         cells
     },
 };
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct PodTemplate {
+    metadata: Metadata,
+    template: Template,
+}
 
 pub(super) const POD_TEMPLATE: Printer = Printer {
     columns: &[
@@ -82,8 +110,9 @@ pub(super) const POD_TEMPLATE: Printer = Printer {
         column("Pod Labels", "Labels of the pods."),
     ],
     cells: |object, _| {
-        let [names, images] = containers(&object["template"]);
-        vec![name(object), names, images, labels(&object["template"]["metadata"]["labels"]).into()]
+        let PodTemplate { metadata, template } = decode(object);
+        let [names, images] = template.containers();
+        vec![metadata.name(), names, images, labels(&template.metadata.labels).into()]
     },
 };
 
@@ -94,32 +123,8 @@ pub(super) const SCALE: Printer = Printer {
         count("Available", "Current number of replicas."),
         AGE,
     ],
-    cells: |scale, now| {
-        let desired = number(&scale["spec"], "replicas");
-        let current = number(&scale["status"], "replicas");
-        vec![name(scale), desired.into(), current.into(), age(scale, now)]
+    cells: |object, now| {
+        let View { metadata, spec, status } = decode::<View<WorkloadSpec, WorkloadStatus>>(object);
+        vec![metadata.name(), spec.replicas.or_zero().into(), status.replicas.or_zero().into(), metadata.age(now)]
     },
 };
-
-/// Returns a label selector in kubectl's format: `a=1,b in (x,y),!c`, ordered by key.
-pub(super) fn selector(selector: &Value) -> String {
-    let equal = selector["matchLabels"].as_object().into_iter().flatten();
-    let mut parts: Vec<(&str, String)> =
-        equal.map(|(k, v)| (k.as_str(), format!("{k}={}", v.as_str().unwrap_or_default()))).collect();
-    for expression in elements(selector, "matchExpressions") {
-        let key = text(expression, "key");
-        let mut values: Vec<&str> = elements(expression, "values").iter().filter_map(Value::as_str).collect();
-        values.sort_unstable();
-        let values = values.join(",");
-        let part = match text(expression, "operator") {
-            "In" => format!("{key} in ({values})"),
-            "NotIn" => format!("{key} notin ({values})"),
-            "DoesNotExist" => format!("!{key}"),
-            _ => key.to_owned(),
-        };
-        parts.push((key, part));
-    }
-    parts.sort_by_key(|(key, _)| *key);
-    let parts: Vec<String> = parts.into_iter().map(|(_, part)| part).collect();
-    if parts.is_empty() { NONE.to_owned() } else { parts.join(",") }
-}
