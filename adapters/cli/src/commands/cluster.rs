@@ -7,8 +7,10 @@ use crate::out;
 use crate::servers::SERVERS;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::json;
 use std::time::Duration;
+use steersman_domain::views::{Verbatim, decode, if_valid};
 use steersman_domain::{Node, PersistentVolume};
 
 /// Subcommands of `cluster`.
@@ -61,6 +63,35 @@ pub struct Remove {
     force: bool,
 }
 
+/// The response of [`SERVERS`].
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Group {
+    term: Verbatim,
+    servers: Vec<Server>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Server {
+    name: String,
+    role: String,
+    #[serde(deserialize_with = "if_valid")]
+    address: Option<String>,
+    #[serde(deserialize_with = "if_valid")]
+    behind: Option<u64>,
+    #[serde(deserialize_with = "if_valid")]
+    heard_seconds: Option<f64>,
+    #[serde(deserialize_with = "if_valid")]
+    message: Option<String>,
+}
+
+impl Group {
+    async fn fetch(api: &Api) -> anyhow::Result<Self> {
+        Ok(decode(&api.json(ApiRequest::get(SERVERS)).await?))
+    }
+}
+
 /// Runs `cluster`.
 ///
 /// # Errors
@@ -68,14 +99,14 @@ pub struct Remove {
 pub async fn run(command: Cluster) -> anyhow::Result<()> {
     match command {
         Cluster::Members(client) => {
-            let group = Api::new(&client)?.json(ApiRequest::get(SERVERS)).await?;
+            let group = Group::fetch(&Api::new(&client)?).await?;
             out::print_escaped(&table(&group))
         }
         Cluster::Status(client) => {
             let api = Api::new(&client)?;
-            let group = api.json(ApiRequest::get(SERVERS)).await?;
+            let group = Group::fetch(&api).await?;
             out::print_escaped(&summary(&group))?;
-            let names: Vec<&str> = servers(&group).map(|server| text(&server["name"])).collect();
+            let names: Vec<&str> = group.servers.iter().map(|server| server.name.as_str()).collect();
             out::print_escaped(&settings::describe(&api, &names).await)
         }
         Cluster::Add(add) => add_server(add).await,
@@ -93,13 +124,13 @@ pub async fn run(command: Cluster) -> anyhow::Result<()> {
 
 async fn remove_server(Remove { server: ServerArg { name, client }, force }: Remove) -> anyhow::Result<()> {
     let api = Api::new(&client)?;
-    let group = api.json(ApiRequest::get(SERVERS)).await?;
+    let group = Group::fetch(&api).await?;
     // A caller who may remove servers need not be allowed to read volumes.
     let claims = claims_beside(&api, &group, &name).await.unwrap_or_default();
     if !claims.is_empty() {
         let problem = format!("the machine running {name} stores the data for {}", claims.join(", "));
-        let is_only_voter = servers(&group).all(|server| (server["role"] == "learner") != (server["name"] == *name));
-        if is_only_voter && servers(&group).count() > 1 && !force {
+        let is_only_voter = group.servers.iter().all(|server| (server.role == "learner") != (server.name == name));
+        if is_only_voter && group.servers.len() > 1 && !force {
             anyhow::bail!(
                 "{problem}: move the volumes with `steer volume move` first, or leave them behind with --force"
             );
@@ -111,8 +142,9 @@ async fn remove_server(Remove { server: ServerArg { name, client }, force }: Rem
 }
 
 /// Returns the claims whose files are on a ready node with the address of a server.
-async fn claims_beside(api: &Api, group: &Value, server: &str) -> anyhow::Result<Vec<String>> {
-    let url = servers(group).find(|it| it["name"] == server).and_then(|it| it["address"].as_str()).unwrap_or_default();
+async fn claims_beside(api: &Api, group: &Group, server: &str) -> anyhow::Result<Vec<String>> {
+    let url =
+        group.servers.iter().find(|it| it.name == server).and_then(|it| it.address.as_deref()).unwrap_or_default();
     let host =
         url.trim_start_matches("https://").rsplit_once(':').map_or("", |(host, _)| host.trim_matches(['[', ']']));
     let mut nodes = Vec::new();
@@ -136,8 +168,8 @@ async fn claims_beside(api: &Api, group: &Value, server: &str) -> anyhow::Result
 
 async fn add_server(add: Add) -> anyhow::Result<()> {
     let api = Api::new(&add.client)?;
-    let group = api.json(ApiRequest::get(SERVERS)).await?;
-    let addresses: Vec<&str> = servers(&group).filter_map(|server| server["address"].as_str()).collect();
+    let group = Group::fetch(&api).await?;
+    let addresses: Vec<&str> = group.servers.iter().filter_map(|server| server.address.as_deref()).collect();
     let external = addresses.iter().find(|address| !is_loopback(address));
     let address = *external.or(addresses.first()).unwrap_or(&"https://HOST:PORT");
     // Tools that request only the token know the server's address, which may be this host.
@@ -166,36 +198,28 @@ fn is_same_machine(address: &str, other: &str) -> bool {
     address == other || is_loopback(address) && is_loopback(other)
 }
 
-fn servers(group: &Value) -> impl Iterator<Item = &Value> {
-    group["servers"].as_array().into_iter().flatten()
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
-fn format_last_heartbeat(server: &Value) -> String {
-    match server["heardSeconds"].as_f64() {
-        _ if server["role"] == "leader" => String::new(),
+fn format_last_heartbeat(server: &Server) -> String {
+    match server.heard_seconds {
+        _ if server.role == "leader" => String::new(),
         Some(seconds) if seconds < 1.0 => "now".to_owned(),
         Some(seconds) => format!("{seconds:.0}s ago"),
         None => "never".to_owned(),
     }
 }
 
-fn table(group: &Value) -> String {
-    let row = |server: &Value| {
-        let behind = server["behind"].as_u64().map_or_else(|| "?".to_owned(), |behind| behind.to_string());
+fn table(group: &Group) -> String {
+    let row = |server: &Server| {
+        let behind = server.behind.map_or_else(|| "?".to_owned(), |behind| behind.to_string());
         vec![
-            text(&server["name"]).to_owned(),
-            text(&server["role"]).to_owned(),
+            server.name.clone(),
+            server.role.clone(),
             behind,
             format_last_heartbeat(server),
-            text(&server["address"]).to_owned(),
+            server.address.clone().unwrap_or_default(),
         ]
     };
     let titles = ["NAME", "ROLE", "BEHIND", "LAST SEEN", "ADDRESS"].map(str::to_owned).to_vec();
-    let lines: Vec<_> = std::iter::once(titles).chain(servers(group).map(row)).collect();
+    let lines: Vec<_> = std::iter::once(titles).chain(group.servers.iter().map(row)).collect();
     out::columns(&lines, false)
 }
 
@@ -203,18 +227,18 @@ fn table(group: &Value) -> String {
 const MAX_LAG: u64 = 1000;
 
 /// Returns why a server does not count towards fault tolerance; `None` if it follows the leader.
-fn health_problem(server: &Value) -> Option<String> {
-    let name = text(&server["name"]);
-    if let Some(message) = server["message"].as_str() {
+fn health_problem(server: &Server) -> Option<String> {
+    let name = &server.name;
+    if let Some(message) = &server.message {
         return Some(format!("{name}: {message}"));
     }
-    if server["role"] == "leader" {
+    if server.role == "leader" {
         return None;
     }
-    if server["heardSeconds"].as_f64().is_none_or(|heartbeat_age| heartbeat_age > 3.0) {
+    if server.heard_seconds.is_none_or(|heartbeat_age| heartbeat_age > 3.0) {
         return Some(format!("{name}: unreachable"));
     }
-    match server["behind"].as_u64() {
+    match server.behind {
         Some(behind) if behind < MAX_LAG => None,
         Some(behind) => Some(format!("{name}: {behind} log entries behind")),
         None => Some(format!("{name}: replication lag unknown")),
@@ -222,15 +246,15 @@ fn health_problem(server: &Value) -> Option<String> {
 }
 
 /// Summarizes the health of the cluster in a few sentences.
-fn summary(group: &Value) -> String {
-    let voters: Vec<&Value> = servers(group).filter(|server| server["role"] != "learner").collect();
-    let leader = voters.iter().find(|server| server["role"] == "leader");
+fn summary(group: &Group) -> String {
+    let voters: Vec<&Server> = group.servers.iter().filter(|server| server.role != "learner").collect();
+    let leader = voters.iter().find(|server| server.role == "leader");
     let unhealthy = voters.iter().filter(|server| health_problem(server).is_some()).count();
     let mut lines = vec![match leader {
-        Some(leader) => format!("leader {}, term {}", text(&leader["name"]), group["term"]),
+        Some(leader) => format!("leader {}, term {}", leader.name, group.term),
         None => "no leader elected: writes and consistent reads wait for a quorum".to_owned(),
     }];
-    let all = servers(group).count();
+    let all = group.servers.len();
     let voting = voters.len();
     let tolerated = (voting.max(1) - 1) / 2;
     lines.push(format!(
@@ -244,8 +268,8 @@ fn summary(group: &Value) -> String {
         ));
     }
     // Only the leader knows which servers are reachable.
-    let known = |server: &&Value| leader.is_some() || server["message"].is_string();
-    lines.extend(servers(group).filter(known).filter_map(health_problem));
+    let known = |server: &&Server| leader.is_some() || server.message.is_some();
+    lines.extend(group.servers.iter().filter(known).filter_map(health_problem));
     lines.push(String::new());
     lines.join("\n")
 }
@@ -253,6 +277,11 @@ fn summary(group: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::Value;
+
+    fn summary(group: &Value) -> String {
+        super::summary(&decode(group))
+    }
 
     fn server(name: &str, role: &str, heartbeat_age: f64) -> Value {
         json!({"id": 1, "name": name, "role": role, "behind": 0, "heardSeconds": heartbeat_age, "address": format!("https://{name}:6443")})
@@ -272,7 +301,7 @@ mod tests {
         far["behind"] = Value::Null;
         let far = summary(&json!({"term": 4, "servers": [server("a", "leader", 0.0), far, server("c", "voter", 0.1)]}));
         assert!(far.contains("further failures tolerated: 0"), "reachable but lagging: {far}");
-        let table = table(&group);
+        let table = table(&decode(&group));
         assert!(table.lines().nth(3).is_some_and(|line| line.starts_with("c ") && line.contains("90s ago")), "{table}");
         let even = json!({"term": 4, "servers": [server("a", "leader", 0.0), server("b", "voter", 0.1)]});
         assert!(

@@ -4,10 +4,52 @@
 pub mod diff;
 pub mod history;
 
+use serde::Deserialize;
 use serde_json::Value;
+use std::fmt;
 
-fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_default().to_owned()
+/// An item in an object's history, or in the comparison of two points in time.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Change {
+    #[serde(rename = "type")]
+    kind: String,
+    resource: String,
+    object: ObjectName,
+    resource_version: String,
+    time: String,
+    by: String,
+    differences: Vec<Difference>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ObjectName {
+    namespace: String,
+    name: String,
+}
+
+/// A changed field.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Difference {
+    path: String,
+    from: Value,
+    to: Value,
+}
+
+/// A revision and the time at which it was written.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Point {
+    resource_version: String,
+    time: String,
+}
+
+impl fmt::Display for Point {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "revision {}, of {}", self.resource_version, self.time)
+    }
 }
 
 /// Formats a value on one line, shortened to `max` characters.
@@ -24,11 +66,8 @@ fn truncate(value: &Value, max: usize) -> String {
 }
 
 /// Formats a changed field on one line, with values shortened to `max` characters.
-fn format_difference(difference: &Value, max: usize) -> String {
-    let path = text(&difference["path"]);
-    let from = truncate(&difference["from"], max);
-    let to = truncate(&difference["to"], max);
-    format!("{path}: {from} -> {to}")
+fn format_difference(difference: &Difference, max: usize) -> String {
+    format!("{}: {} -> {}", difference.path, truncate(&difference.from, max), truncate(&difference.to, max))
 }
 
 #[cfg(test)]
@@ -38,7 +77,7 @@ mod tests {
 
     #[test]
     fn long_values_are_cut_between_characters() {
-        let difference = json!({"path": "data.a", "from": null, "to": "舵舵舵舵舵"});
+        let difference = Difference { path: "data.a".into(), from: Value::Null, to: "舵舵舵舵舵".into() };
         assert_eq!(format_difference(&difference, 4), "data.a: none -> 舵舵舵舵…");
         assert_eq!(format_difference(&difference, 5), "data.a: none -> 舵舵舵舵舵");
         assert_eq!(truncate(&json!({"a": [1]}), 99), r#"{"a":[1]}"#);

@@ -6,9 +6,10 @@ use crate::pods::pod_of;
 use anyhow::{Context as _, bail};
 use clap::Args;
 use futures_util::future::select_all;
-use serde_json::Value;
+use serde::Deserialize;
 use std::net::IpAddr;
 use std::sync::Arc;
+use steersman_domain::views::{Verbatim, decode, if_valid};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -32,6 +33,62 @@ pub struct PortForward {
     address: IpAddr,
 }
 
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Pod {
+    metadata: Metadata,
+    spec: PodSpec,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Metadata {
+    name: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct PodSpec {
+    containers: Vec<Container>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Container {
+    ports: Vec<ContainerPort>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ContainerPort {
+    name: Verbatim,
+    #[serde(deserialize_with = "if_valid")]
+    container_port: Option<u16>,
+}
+
+/// The object that the user named. Its spec is only read if it is a Service.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct NamedObject {
+    kind: String,
+    spec: ServiceSpec,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ServiceSpec {
+    ports: Vec<ServicePort>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ServicePort {
+    name: Verbatim,
+    #[serde(deserialize_with = "if_valid")]
+    port: Option<u16>,
+    target_port: Verbatim,
+}
+
 /// Runs `port-forward` until it is interrupted.
 ///
 /// # Errors
@@ -40,7 +97,9 @@ pub async fn run(args: PortForward) -> anyhow::Result<()> {
     let api = Arc::new(Api::new(&args.target.client)?);
     let namespace = args.target.namespace(&api.namespace);
     let (pod, named) = pod_of(&api, &namespace, &args.what).await?;
-    let name = pod["metadata"]["name"].as_str().unwrap_or_default();
+    let pod: Pod = decode(&pod);
+    let named: NamedObject = decode(&named);
+    let name = &pod.metadata.name;
     let mut listeners = Vec::new();
     for ports in &args.ports {
         let (local, remote) = ports.split_once(':').map_or((None, ports.as_str()), |(l, r)| (Some(l), r));
@@ -60,25 +119,26 @@ pub async fn run(args: PortForward) -> anyhow::Result<()> {
 }
 
 /// Returns the number of a port, and the pod's port behind it. They differ for the port of a service.
-fn resolve_port(pod: &Value, named: &Value, port: &str) -> anyhow::Result<(u16, u16)> {
-    let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
-    let number = |value: &Value| value.as_u64().and_then(|number| u16::try_from(number).ok());
-    let in_pod = |port: &str| {
-        let mut declared = list(&pod["spec"]["containers"]).into_iter().flat_map(|container| list(&container["ports"]));
-        let found = port.parse().ok().or_else(|| number(&declared.find(|p| p["name"] == port)?["containerPort"]));
-        found.filter(|number| *number > 0).with_context(|| format!("the pod has no port {port:?}"))
-    };
-    if named["kind"] != "Service" {
-        return in_pod(port).map(|number| (number, number));
+fn resolve_port(pod: &Pod, named: &NamedObject, port: &str) -> anyhow::Result<(u16, u16)> {
+    if named.kind != "Service" {
+        return pod_port(pod, port).map(|number| (number, number));
     }
-    let is_wanted = |p: &Value| p["name"] == port || port.parse().is_ok_and(|n| number(&p["port"]) == Some(n));
-    let found = list(&named["spec"]["ports"]).into_iter().find(is_wanted);
+    let number: Option<u16> = port.parse().ok();
+    let found =
+        named.spec.ports.iter().find(|it| it.name.as_str() == Some(port) || number.is_some() && it.port == number);
     let found = found.with_context(|| format!("the service has no port {port:?}"))?;
-    let own = number(&found["port"]).unwrap_or_default();
-    match &found["targetPort"] {
-        Value::String(name) => Ok((own, in_pod(name)?)),
-        target => Ok((own, number(target).unwrap_or(own))),
+    let own = found.port.unwrap_or_default();
+    match found.target_port.as_str() {
+        Some(name) => Ok((own, pod_port(pod, name)?)),
+        None => Ok((own, found.target_port.as_number().unwrap_or(own))),
     }
+}
+
+/// Resolves a port number, or the name of a container port.
+fn pod_port(pod: &Pod, port: &str) -> anyhow::Result<u16> {
+    let mut declared = pod.spec.containers.iter().flat_map(|container| &container.ports);
+    let found = port.parse().ok().or_else(|| declared.find(|it| it.name.as_str() == Some(port))?.container_port);
+    found.filter(|number| *number > 0).with_context(|| format!("the pod has no port {port:?}"))
 }
 
 async fn serve(api: Arc<Api>, listener: TcpListener, call: ApiRequest) -> anyhow::Result<()> {

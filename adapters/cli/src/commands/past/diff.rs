@@ -1,12 +1,13 @@
 //! `steer diff`: shows the differences between two points in time, for all or some objects.
 
 use super::history::Output;
-use super::{format_difference, text};
+use super::{Change, ObjectName, Point, format_difference};
 use crate::client::{self, Api, ApiRequest, Discovery, Target, TargetFlags, has_status};
 use crate::out::{self, Colour};
 use crate::point_in_time::PointInTime;
 use clap::Args;
-use serde_json::Value;
+use serde::Deserialize;
+use steersman_domain::views::decode;
 
 /// Maximum length of a value unless the output is `wide`.
 const MAX_VALUE_CHARS: usize = 80;
@@ -36,6 +37,15 @@ pub struct Diff {
     hide_secrets: bool,
 }
 
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Response {
+    items: Vec<Change>,
+    from: Point,
+    to: Point,
+    left_out: Vec<String>,
+}
+
 /// Runs `diff`.
 ///
 /// # Errors
@@ -63,23 +73,21 @@ pub async fn run(diff: Diff) -> anyhow::Result<()> {
         }
         response => response?,
     };
+    // The response is filtered as JSON, so that `-o json` keeps the fields that this client does not know.
     if let Some(items) = response["items"].as_array_mut() {
-        items.retain(|item| is_selected(item, &targets));
+        items.retain(|item| is_selected(&decode(item), &targets));
     }
     match diff.output {
         Some(Output::Json) => return out::print(format!("{response:#}\n")),
         Some(Output::Yaml) => return out::print(&out::yaml(&response)?),
         Some(Output::Wide) | None => {}
     }
-    let items = response["items"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let Response { items, from, to, left_out } = decode(&response);
     let max = if diff.output.is_some() { usize::MAX } else { MAX_VALUE_CHARS };
     items.iter().try_for_each(|item| out::print_escaped(&block(item, max, out::coloured())))?;
-    let point =
-        |of: &str| format!("revision {}, of {}", text(&response[of]["resourceVersion"]), text(&response[of]["time"]));
     let count =
         if items.len() == 1 { "1 object differs".to_owned() } else { format!("{} objects differ", items.len()) };
-    out::eprintln(format!("{count} between {} and {}.", point("from"), point("to")));
-    let left_out: Vec<String> = response["leftOut"].as_array().into_iter().flatten().map(text).collect();
+    out::eprintln(format!("{count} between {from} and {to}."));
     if !left_out.is_empty() {
         out::eprintln(format!(
             "You are not allowed to list these resources, so they were omitted: {}.",
@@ -89,31 +97,27 @@ pub async fn run(diff: Diff) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn is_selected(item: &Value, targets: &[Target]) -> bool {
-    let resource = text(&item["resource"]);
-    let name = text(&item["object"]["name"]);
+fn is_selected(item: &Change, targets: &[Target]) -> bool {
     if targets.is_empty() {
-        return !NOISE.contains(&resource.as_str());
+        return !NOISE.contains(&item.resource.as_str());
     }
-    let mut targets = targets.iter().filter(|target| target.resource.qualified() == resource);
-    targets.any(|target| target.names.is_empty() || target.names.contains(&name))
+    let mut targets = targets.iter().filter(|target| target.resource.qualified() == item.resource);
+    targets.any(|target| target.names.is_empty() || target.names.contains(&item.object.name))
 }
 
 /// Formats an object with its differences: `+` added, `-` removed, `~` changed.
-fn block(item: &Value, max: usize, colour: bool) -> String {
-    let (sign, shade) = match item["type"].as_str() {
-        Some("ADDED") => ("+", Colour::Green),
-        Some("DELETED") => ("-", Colour::Red),
+fn block(item: &Change, max: usize, colour: bool) -> String {
+    let (sign, shade) = match item.kind.as_str() {
+        "ADDED" => ("+", Colour::Green),
+        "DELETED" => ("-", Colour::Red),
         _ => ("~", Colour::Yellow),
     };
-    let namespace = Some(text(&item["object"]["namespace"])).filter(|namespace| !namespace.is_empty());
-    let location = namespace.map(|namespace| format!(" in {namespace}")).unwrap_or_default();
-    let by = Some(text(&item["by"])).filter(|by| !by.is_empty()).map(|by| format!(", by {by}")).unwrap_or_default();
+    let ObjectName { namespace, name } = &item.object;
+    let location = if namespace.is_empty() { String::new() } else { format!(" in {namespace}") };
+    let by = if item.by.is_empty() { String::new() } else { format!(", by {}", item.by) };
     let sign = if colour { shade.paint(sign) } else { sign.to_owned() };
-    let resource = text(&item["resource"]);
-    let name = text(&item["object"]["name"]);
-    let mut block = format!("{sign} {resource}/{name}{location} (revision {}{by})\n", text(&item["resourceVersion"]));
-    for difference in item["differences"].as_array().into_iter().flatten() {
+    let mut block = format!("{sign} {}/{name}{location} (revision {}{by})\n", item.resource, item.resource_version);
+    for difference in &item.differences {
         block.push_str(&format!("    {}\n", format_difference(difference, max)));
     }
     block
@@ -129,9 +133,9 @@ mod tests {
         let item = json!({"type": "MODIFIED", "resource": "deployments.apps", "resourceVersion": "9", "by": "me",
             "object": {"namespace": "shop", "name": "web"}, "differences": [{"path": "spec.replicas", "from": 2, "to": 3}]});
         let expected = "~ deployments.apps/web in shop (revision 9, by me)\n    spec.replicas: 2 -> 3\n";
-        assert_eq!(block(&item, MAX_VALUE_CHARS, false), expected);
+        assert_eq!(block(&decode(&item), MAX_VALUE_CHARS, false), expected);
         let gone = json!({"type": "DELETED", "resource": "nodes", "resourceVersion": "9", "object": {"name": "n"}});
-        assert_eq!(block(&gone, MAX_VALUE_CHARS, false), "- nodes/n (revision 9)\n");
-        assert!(is_selected(&item, &[]) && !is_selected(&json!({"resource": "events"}), &[]));
+        assert_eq!(block(&decode(&gone), MAX_VALUE_CHARS, false), "- nodes/n (revision 9)\n");
+        assert!(is_selected(&decode(&item), &[]) && !is_selected(&decode(&json!({"resource": "events"})), &[]));
     }
 }

@@ -1,10 +1,11 @@
 //! `steer history`: shows the changes of an object with their times and authors.
 
-use super::{format_difference, text};
+use super::{Change, Point, format_difference};
 use crate::client::{self, Api, ApiRequest, Discovery, TargetFlags};
 use crate::out;
 use clap::{Args, ValueEnum};
-use serde_json::Value;
+use serde::Deserialize;
+use steersman_domain::views::{decode, if_valid};
 
 /// Maximum fields per change, unless the output is `wide`.
 const MAX_FIELDS: usize = 3;
@@ -39,6 +40,21 @@ pub enum Output {
     Json,
 }
 
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Response {
+    items: Vec<Change>,
+    since: Point,
+    metadata: ListMetadata,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ListMetadata {
+    #[serde(deserialize_with = "if_valid")]
+    remaining_item_count: Option<u64>,
+}
+
 /// Runs `history`.
 ///
 /// # Errors
@@ -55,18 +71,16 @@ pub async fn run(history: History) -> anyhow::Result<()> {
         Some(Output::Yaml) => return out::print(&out::yaml(&response)?),
         Some(Output::Wide) | None => {}
     }
-    let items = response["items"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let since =
-        format!("revision {}, of {}", text(&response["since"]["resourceVersion"]), text(&response["since"]["time"]));
+    let Response { items, since, metadata } = decode(&response);
     if items.is_empty() {
         return out::println(format!(
             "{} has not changed since {since}; older changes are no longer kept",
             resource.object_ref(&name)
         ));
     }
-    out::print_escaped(&out::columns(&lines(items, history.output == Some(Output::Wide)), false))?;
-    match response["metadata"]["remainingItemCount"].as_u64().unwrap_or(0) {
-        0 if response["since"]["resourceVersion"] == "0" => {}
+    out::print_escaped(&out::columns(&lines(&items, history.output == Some(Output::Wide)), false))?;
+    match metadata.remaining_item_count.unwrap_or(0) {
+        0 if since.resource_version == "0" => {}
         0 => out::eprintln(format!("Changes before {since} are no longer kept.")),
         more => out::eprintln(format!("{more} older changes are not shown: use --limit to see them.")),
     }
@@ -74,11 +88,11 @@ pub async fn run(history: History) -> anyhow::Result<()> {
 }
 
 /// Returns changes as lines of cells, header first.
-fn lines(items: &[Value], wide: bool) -> Vec<Vec<String>> {
+fn lines(items: &[Change], wide: bool) -> Vec<Vec<String>> {
     let mut lines = vec![["REVISION", "TIME", "BY", "WHAT"].map(str::to_owned).to_vec()];
     for item in items {
-        let by = Some(text(&item["by"])).filter(|by| !by.is_empty()).unwrap_or_else(|| "<unknown>".to_owned());
-        let mut cells = vec![text(&item["resourceVersion"]), text(&item["time"]), by];
+        let by = if item.by.is_empty() { "<unknown>" } else { &item.by };
+        let mut cells = vec![item.resource_version.clone(), item.time.clone(), by.to_owned()];
         for description in describe_change(item, wide) {
             cells.push(description);
             // Further fields of the same change follow on their own lines.
@@ -89,13 +103,13 @@ fn lines(items: &[Value], wide: bool) -> Vec<Vec<String>> {
 }
 
 /// Describes a change, on one line or on one line per field.
-fn describe_change(item: &Value, wide: bool) -> Vec<String> {
-    match item["type"].as_str() {
-        Some("ADDED") => return vec!["created".to_owned()],
-        Some("DELETED") => return vec!["deleted".to_owned()],
+fn describe_change(item: &Change, wide: bool) -> Vec<String> {
+    match item.kind.as_str() {
+        "ADDED" => return vec!["created".to_owned()],
+        "DELETED" => return vec!["deleted".to_owned()],
         _ => {}
     }
-    let all = item["differences"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let all = &item.differences;
     if all.is_empty() {
         return vec!["no visible change".to_owned()];
     }
@@ -103,7 +117,7 @@ fn describe_change(item: &Value, wide: bool) -> Vec<String> {
         return all.iter().map(|difference| format_difference(difference, usize::MAX)).collect();
     }
     let mut all: Vec<_> = all.iter().collect();
-    all.sort_by_key(|difference| rank(difference["path"].as_str().unwrap_or_default()));
+    all.sort_by_key(|difference| rank(&difference.path));
     let mut shown: Vec<_> =
         all.iter().take(MAX_FIELDS).map(|difference| format_difference(difference, MAX_VALUE_CHARS)).collect();
     if all.len() > MAX_FIELDS {
@@ -134,7 +148,8 @@ mod tests {
             json!({"type": "ADDED", "resourceVersion": "7", "time": "T", "by": "me"}),
             json!({"type": "MODIFIED", "resourceVersion": "8", "time": "T", "by": "",
                 "differences": [field("metadata.d"), field("a"), field("b"), field("c")]}),
-        ];
+        ]
+        .map(|item| decode::<Change>(&item));
         let short = out::columns(&lines(&items, false), false);
         let expected = "REVISION   TIME   BY          WHAT\n7          T      me          created\n\
             8          T      <unknown>   a: 1 -> 2, b: 1 -> 2, c: 1 -> 2, 1 more\n";
