@@ -1,8 +1,8 @@
 //! The files of single runs, in the directory of a pod or in the archive.
 
-use crate::{layout, log_format};
 use crate::log_format::TIME;
 use crate::log_reader::{LineFormat, LogReader, Step};
+use crate::{layout, log_format};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fs::{self, DirBuilder, File};
