@@ -26,15 +26,15 @@ def database() -> Postgres:
 
 
 def duplicates() -> Callable[[], object]:
-    connection = database()
-    connection.execute("create table if not exists users (email text primary key)")
-
     def register() -> None:
-        try:
-            connection.execute("insert into users values ('ann@example.com')")
-        except DatabaseError as error:
-            log.warning("User exists already: %s", error)
+        with closing(database()) as connection:
+            connection.execute("create table if not exists users (email text primary key)")
+            try:
+                connection.execute("insert into users values ('ann@example.com')")
+            except DatabaseError as error:
+                log.warning("User exists already: %s", error)
 
+    database().close()
     return register
 
 
