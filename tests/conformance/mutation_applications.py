@@ -25,6 +25,7 @@ class Request:
     method: str
     path: str
     expected: str | None = None
+    status: int = 200
 
 
 @dataclass(frozen=True)
@@ -34,6 +35,8 @@ class Application:
     name: str
     files: Files
     requests: tuple[Request, ...]
+    # Further requests that begin after the first update of a healthy application, as if a bot had found the site.
+    later_requests: tuple[Request, ...] = ()
 
     @property
     def is_compose(self) -> bool:

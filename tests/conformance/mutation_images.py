@@ -15,8 +15,13 @@ MODULES = ("_ctypes", "_hashlib", "_json", "_ssl", "_typing")
 UNCHECKED = b"\x01\0\0\0"
 
 
-def sources(pattern: str) -> dict[str, Entry]:
-    return {f"app/{path.name}": Entry(path.read_bytes(), mode=0o644) for path in PROGRAMS.glob(pattern)}
+def sources(pattern: str, folder: Path = PROGRAMS) -> dict[str, Entry]:
+    return {f"app/{path.name}": Entry(path.read_bytes(), mode=0o644) for path in folder.glob(pattern)}
+
+
+def unchecked(compiled: Entry) -> Entry:
+    content = compiled.content or b""
+    return Entry(content[:4] + UNCHECKED + content[8:], mode=0o644)
 
 
 def backend() -> Image:
@@ -26,8 +31,7 @@ def backend() -> Image:
     files = stock_images.python().files | programs(f"usr/{LIBRARIES}/libpq.so.5", *modules)
     files |= data_files(*(f"{home / package}/*.py" for package in PACKAGES))
     for path, entry in data_files(*(f"{home / package}/__pycache__/*[0-9].pyc" for package in PACKAGES)).items():
-        compiled = entry.content or b""
-        files[path] = Entry(compiled[:4] + UNCHECKED + compiled[8:], mode=0o644)
+        files[path] = unchecked(entry)
     return Image(files | sources("*.py"), {"Cmd": ["python3"]})
 
 
