@@ -8,41 +8,85 @@ import ssl
 import subprocess
 import threading
 import time
-from collections.abc import Iterator
-from contextlib import ExitStack, closing, contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import stock_images
-from cluster import TIMEOUT
-from life_machines import OWN_ADDRESS, Result, Server
+from cluster import TIMEOUT, wait
+from life_machines import OWN_ADDRESS, Client, Machine, Result, Server
 from mutation_applications import COMPOSE, MANIFESTS, Application, Files, Request, as_text, identity, workloads
-from mutation_images import IMAGES
+from mutation_report import Diagnosis, clock
+from stock_images import Image
 
 # Seconds between two visits, and for a response.
 PAUSE = 2
 PATIENCE = 8
 # The last visits, of which most decide. A single one may fail on a busy machine.
 VISITS = 3
+MAX_PODS = "--max-pods=250"
+
+
+@dataclass(frozen=True)
+class Visit:
+    """The time at which a visit ended, and its problem or an empty text."""
+
+    time: float
+    problem: str
 
 
 class Site:
-    """A server with the images. It needs the network of an enclosure."""
+    """A server with a node. It needs the network of an enclosure, which is free again once the stack is closed."""
 
-    def __init__(self, stack: ExitStack, directory: Path, name: str, steer: Path) -> None:
+    def __init__(self, stack: ExitStack, directory: Path, name: str, steer: Path, *flags: str) -> None:
         subprocess.run(["ip", "link", "add", "switch", "up", "type", "bridge"], check=True)
+        stack.callback(subprocess.run, ["ip", "link", "delete", "switch"])
         subprocess.run(["ip", "address", "add", f"{OWN_ADDRESS}/24", "dev", "switch"], check=True)
         self.directory = directory
         self.server = server = Server(stack, directory, name, 1, steer)
-        server.boot("--max-pods=250")
+        stack.callback(subprocess.run, ["ip", "link", "delete", "port1"])
+        self.nodes: list[Machine] = [server]
+        # The machine on which the applications' commands run.
+        self.client: Machine = server
+        server.boot(MAX_PODS, *flags)
         server.await_ready()
-        archive = directory / "image.tar"
-        for image, make in IMAGES.items():
-            archive.write_bytes(stock_images.archive(image, make()))
-            server.steer("image", "load", archive, f"--data-dir={server.data}")
-        archive.unlink()
         self.tls = ssl.create_default_context(cafile=server.data / "ca.crt")
         self.ports = itertools.count(8100)
+
+    def add_agent(self, name: str) -> None:
+        server = self.server
+        agent = Machine(server.host.stack, self.directory, name, len(self.nodes) + 1, server.binary)
+        token = server.read("token", "create", "--token-only").output.strip()
+        flags = (f"--server=https://{server.address}:6443", f"--token={token}", f"--data-dir={agent.folder}/data")
+        agent.host.start_until("joined as", "agent", agent.binary, "agent", "--config=/dev/null", MAX_PODS, *flags)
+        self.nodes.append(agent)
+        wait(lambda: server.read("get", "nodes").output.count(" Ready ") == len(self.nodes), f"{name} is not ready")
+
+    def add_laptop(self) -> None:
+        """Runs later commands on a machine without a node. Otherwise, a published port pins its pod to the server."""
+        laptop = Client(self.server.host.stack, self.directory, "laptop", 11, self.server.binary)
+        laptop.connect(self.server, "--role=cluster-admin", "--all-namespaces")
+        self.client = laptop
+
+    def load(self, images: dict[str, Callable[[], Image]]) -> None:
+        """Loads images into every node."""
+        archive = self.directory / "image.tar"
+        for image, make in images.items():
+            archive.write_bytes(stock_images.archive(image, make()))
+            for command in [
+                node.start("image", "load", archive, f"--data-dir={node.folder}/data") for node in self.nodes
+            ]:
+                command.output()
+            archive.unlink()
+
+    def connect(self, port: int) -> socket.socket:
+        """Connects to the first node that listens on a port. A published port is open only on its pod's node."""
+        for node in self.nodes[:-1]:
+            with suppress(ConnectionRefusedError):
+                return socket.create_connection((node.address, port), PATIENCE)
+        return socket.create_connection((self.nodes[-1].address, port), PATIENCE)
 
 
 class Copy:
@@ -56,15 +100,15 @@ class Copy:
         self.folder.mkdir(parents=True)
         self.files: Files = {}
         self.is_published = "@PORT@" in str(application.files)
-        # For each visit, its problem or an empty text.
-        self.visits: list[str] = []
+        self.requests = application.requests
+        self.visits: list[Visit] = []
 
     def steer(self, *words: str) -> Result:
         """Runs a command in the folder. The result has the standard output, and after it the errors."""
-        server = self.site.server
-        command = server.host.command("env", f"--chdir={self.folder}", server.binary, *words)
+        client = self.site.client
+        command = client.host.command("env", f"--chdir={self.folder}", client.binary, *words)
         try:
-            ended = subprocess.run(command, env=server.host.environment, capture_output=True, timeout=TIMEOUT)
+            ended = subprocess.run(command, env=client.host.environment, capture_output=True, timeout=TIMEOUT)
         except subprocess.TimeoutExpired:
             return Result(-1, f"`steer {' '.join(words)}` has not ended within {TIMEOUT} s")
         return Result(ended.returncode, (ended.stdout + ended.stderr).decode(errors="replace"))
@@ -78,6 +122,10 @@ class Copy:
             return json.JSONDecoder().raw_decode(output)[0]
         except ValueError as error:
             raise RuntimeError(f"`steer {' '.join(words)}` prints no JSON: {output}") from error
+
+    def diagnose(self, *subject: str) -> Diagnosis:
+        command = " ".join(["steer why", *subject, "-n", self.name])
+        return Diagnosis(command, self.inside("why", *subject).output, self.json("why", *subject))
 
     def write(self, files: Files) -> None:
         for name in self.files.keys() - files.keys():
@@ -145,7 +193,7 @@ class Copy:
         path = request.path.format(number)
         try:
             with closing(http.client.HTTPConnection(self.host)) as connection:
-                connection.sock = socket.create_connection((self.site.server.address, port), PATIENCE)
+                connection.sock = self.site.connect(port)
                 if has_tls:
                     connection.sock = self.site.tls.wrap_socket(connection.sock, server_hostname=self.host)
                 connection.request(request.method, path)
@@ -153,21 +201,22 @@ class Copy:
                 body = response.read().decode(errors="replace")
         except (OSError, http.client.HTTPException) as error:
             return f"{request.method} {path}: {error!r}"
-        if request.expected is None or (response.status == 200 and request.expected.format(number) in body):
+        if request.expected is None or (response.status == request.status and request.expected.format(number) in body):
             return ""
         return f"{request.method} {path}: status {response.status}, {body!r:.80}"
 
     @contextmanager
-    def running(self) -> Iterator[None]:
-        """Sends the requests of the application again and again, and at the end deletes the copy."""
+    def visited(self) -> Iterator[None]:
+        """Creates the namespace, and sends the application's requests again and again."""
         ended = threading.Event()
 
         def visit() -> None:
             for number in itertools.count(1000):
                 if ended.wait(PAUSE):
                     return
-                problems = (self.send(request, number) for request in self.application.requests)
-                self.visits.append(next(filter(None, problems), ""))
+                problems = (self.send(request, number) for request in self.requests)
+                problem = next(filter(None, problems), "")
+                self.visits.append(Visit(time.time(), problem))
 
         self.create_namespace()
         threading.Thread(target=visit, daemon=True).start()
@@ -175,14 +224,28 @@ class Copy:
             yield
         finally:
             ended.set()
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        """Like `visited`, and deletes the copy at the end."""
+        try:
+            with self.visited():
+                yield
+        finally:
             self.steer("delete", f"namespace/{self.name}", "--wait=false")
+
+    def outages(self) -> list[str]:
+        """Describes each series of failed visits since the application first served."""
+        served = itertools.dropwhile(lambda visit: visit.problem, self.visits)
+        series = (list(visits) for failed, visits in itertools.groupby(served, lambda one: bool(one.problem)) if failed)
+        return [f"{len(one)} from {clock(one[0].time)} to {clock(one[-1].time)} ({one[0].problem})" for one in series]
 
     def workloads(self) -> list[Any]:
         return list(self.json("get", "deployments,statefulsets")["items"])
 
     def problem(self) -> str:
         """Returns why the application does not work, or an empty text. A rollout that is stuck counts too."""
-        failed = [problem for problem in self.visits[-VISITS:] if problem]
+        failed = [visit.problem for visit in self.visits[-VISITS:] if visit.problem]
         if len(self.visits) < VISITS or 2 * len(failed) > VISITS:
             return f"requests fail: {failed[-1] if failed else 'none has ended'}"
         for item in self.workloads():

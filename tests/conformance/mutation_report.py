@@ -3,11 +3,13 @@
 import base64
 import json
 import re
+import time
 from collections import Counter
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from enum import Enum
 from typing import Any
 
+from mutation_alerts import Alert
 from mutation_applications import COMPOSE, PASSWORD
 
 # A misspelled password keeps one of its ends.
@@ -19,7 +21,12 @@ SCORING = """Score each effective mutant by its text output:
 - **not named**: anything else, also a finding that blames the harmless change.
 - **harmful remedy**, in addition: following a remedy would break what works, lose data, or use another namespace.
 
-For a survivor or a healthy application with a finding, say whether the finding is true."""
+For a survivor or a healthy application with a finding or an alert, say whether it is true."""
+
+
+def clock(seconds: float) -> str:
+    """Returns the time of day in UTC, which alerts use too."""
+    return time.strftime("%H:%M:%S", time.gmtime(seconds))
 
 
 class Outcome(Enum):
@@ -28,6 +35,7 @@ class Outcome(Enum):
     UNSTEADY = "mutants whose check changed around the diagnosis"
     REJECTED = "rejected mutants"
     HEALTHY = "healthy applications"
+    CLUSTER = "clusters of healthy applications"
     BROKEN = "runs that went wrong"
 
 
@@ -36,6 +44,8 @@ class Diagnosis:
     command: str
     text: str
     json: Any
+    # When it was made, if the record has diagnoses from several times.
+    moment: str = ""
 
     @property
     def findings(self) -> list[Any]:
@@ -44,6 +54,14 @@ class Diagnosis:
     @property
     def output(self) -> str:
         return f"{self.text}\n{json.dumps(self.json)}"
+
+    def transcript(self) -> str:
+        block = f"```console\n$ {self.command}\n{self.text.rstrip()}\n```"
+        if not self.moment:
+            return block
+        # The text is from a second command, so it may lack a finding that was only brief.
+        findings = [f"- {one['severity']} {one['reason']}: {one['cause']}" for one in self.findings]
+        return "\n".join([f"At {self.moment}:", "", *findings, "", block])
 
 
 @dataclass
@@ -55,6 +73,7 @@ class Record:
     outcome: Outcome = Outcome.BROKEN
     facts: dict[str, str] = field(default_factory=dict)
     diagnoses: list[Diagnosis] = field(default_factory=list)
+    alerts: list[Alert] = field(default_factory=list)
 
     @property
     def findings(self) -> list[Any]:
@@ -62,7 +81,8 @@ class Record:
 
     @property
     def leaks(self) -> bool:
-        return any(leak in diagnosis.output for diagnosis in self.diagnoses for leak in LEAKS)
+        outputs = [one.output for one in self.diagnoses] + [alert.description for alert in self.alerts]
+        return any(leak in output for output in outputs for leak in LEAKS)
 
     def names_other_copy(self) -> bool:
         copies = {name for one in self.diagnoses for name in re.findall(r"\b[a-z]+-[0-9a-f]{6}\b", one.output)}
@@ -72,8 +92,12 @@ class Record:
         lines = [f"### {self.name}", "", *(f"- {name}: {fact}" for name, fact in self.facts.items())]
         if self.leaks:
             lines.append("- **The planted password shows.**")
+        for alert in self.alerts:
+            title = f"Alert from {alert.start} ({alert.severity}, {alert.reason}):"
+            lines += ["", title, "", "```text", alert.description.rstrip(), "```"]
         for diagnosis in self.diagnoses:
-            lines += ["", "```console", f"$ {diagnosis.command}", diagnosis.text.rstrip(), "```"]
+            if diagnosis.findings or not diagnosis.moment:
+                lines += ["", diagnosis.transcript()]
         return "\n".join(lines)
 
 
@@ -84,7 +108,9 @@ def counts(records: list[Record]) -> str:
         found = sum(bool(record.findings) for record in records if record.outcome is outcome)
         detail = "" if outcome in (Outcome.REJECTED, Outcome.BROKEN) else f", {found} with a finding"
         missed = f", {outcomes[outcome] - found} with none" if outcome is Outcome.EFFECTIVE else ""
-        lines.append(f"{outcome.value}: {outcomes[outcome]}{detail}{missed}")
+        alerted = sum(bool(record.alerts) for record in records if record.outcome is outcome)
+        alerts = f", {alerted} with an alert" if outcome in (Outcome.HEALTHY, Outcome.CLUSTER) else ""
+        lines.append(f"{outcome.value}: {outcomes[outcome]}{detail}{missed}{alerts}")
     lines.append(f"outputs with the planted password: {sum(record.leaks for record in records)}")
     lines.append(f"outputs that name another copy's namespace: {sum(map(Record.names_other_copy, records))}")
     findings = [json.dumps(finding) for record in records if record.is_compose for finding in record.findings]
@@ -101,10 +127,10 @@ def page(title: str, records: list[Record]) -> str:
             parts.append(f"## {outcome.value.capitalize()}")
         quiet = []
         for record in chosen:
-            if outcome in (Outcome.EFFECTIVE, Outcome.BROKEN) or record.findings or record.leaks:
+            if outcome in (Outcome.EFFECTIVE, Outcome.BROKEN) or record.findings or record.alerts or record.leaks:
                 parts.append(record.section())
             else:
-                quiet.append(f"- {record.name}: {'; '.join(record.facts.values())}")
+                quiet.append(f"- {record.name}: {'; '.join(f'{name}: {fact}' for name, fact in record.facts.items())}")
         if quiet:
             parts += ["### Without a finding", "\n".join(quiet)]
     return "\n\n".join(parts) + "\n"
@@ -112,7 +138,8 @@ def page(title: str, records: list[Record]) -> str:
 
 def as_json(records: list[Record]) -> str:
     def entry(record: Record) -> dict[str, object]:
-        outputs = {diagnosis.command: diagnosis.json for diagnosis in record.diagnoses}
-        return {"outcome": record.outcome.name.lower(), **record.facts, "leaks": record.leaks, "outputs": outputs}
+        outputs = {f"{one.command} # {one.moment}" if one.moment else one.command: one.json for one in record.diagnoses}
+        results = {"leaks": record.leaks, "outputs": outputs, "alerts": [asdict(alert) for alert in record.alerts]}
+        return {"outcome": record.outcome.name.lower(), **record.facts, **results}
 
     return json.dumps({record.name: entry(record) for record in records}, indent=1)

@@ -6,20 +6,21 @@ import sys
 import threading
 import time
 import traceback
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from functools import partial
 from pathlib import Path
 
+import mutation_healthy
 from cluster import prepare
 from enclosure import enclose
 from life_machines import Result
-from mutation_applications import Application, identity, working
+from mutation_applications import Application, working
 from mutation_copies import Copy, Site
 from mutation_faults import HALVES, Mutant, Timing, choose_decoy, generate
+from mutation_frameworks import frameworks
+from mutation_images import IMAGES
 from mutation_noise import noisy
-from mutation_report import Diagnosis, Outcome, Record, as_json, counts, page
+from mutation_report import Outcome, Record, as_json, counts, page
 
 # Seconds from a fault to its diagnosis, and between two changes of an application.
 DELAY = 45
@@ -29,8 +30,6 @@ STARTS = threading.Semaphore(6)
 # The smallest application has too few places for more mutants in one half.
 MAX_COUNT = 150
 
-Trial = Callable[[Site], Record]
-
 
 class Rejected(Exception):
     pass
@@ -39,11 +38,6 @@ class Rejected(Exception):
 def require_accepted(result: Result) -> None:
     if result.code != 0:
         raise Rejected(" ".join(line for line in result.output.splitlines() if "error" in line.lower())[:300])
-
-
-def diagnose(copy: Copy, *subject: str) -> Diagnosis:
-    command = " ".join(["steer why", *subject, "-n", copy.name])
-    return Diagnosis(command, copy.inside("why", *subject).output, copy.json("why", *subject))
 
 
 def start(copy: Copy) -> None:
@@ -91,7 +85,7 @@ def try_mutant(mutant: Mutant, site: Site) -> Record:
             began = inject(copy, mutant, record)
             time.sleep(max(0, began + DELAY - time.monotonic()))
             before = copy.problem()
-            record.diagnoses.append(diagnose(copy))
+            record.diagnoses.append(copy.diagnose())
             copy.folder.with_suffix(".log").write_text(copy.state())
             copy.await_visits()
             after = copy.problem()
@@ -106,42 +100,59 @@ def try_mutant(mutant: Mutant, site: Site) -> Record:
     return record
 
 
-def try_healthy(application: Application, site: Site) -> Record:
-    copy = Copy(site, application, application.name)
-    record = Record(application.name, application.is_compose)
-    with copy.running():
-        try:
-            start(copy)
-            started = len(copy.visits)
-            time.sleep(DELAY)
-            subjects = [f"namespace/{copy.name}", *(identity(item).lower() for item in copy.workloads())]
-            record.diagnoses = [diagnose(copy), *(diagnose(copy, subject) for subject in subjects)]
-            copy.folder.with_suffix(".log").write_text(copy.state())
-            problem = copy.problem()
-            record.facts["check"] = problem or "passes"
-            # On a machine that is too busy, some visits fail, and a finding may then be true.
-            visits = copy.visits[started:]
-            record.facts["failed visits"] = f"{sum(map(bool, visits))} of {len(visits)} since it has started"
-            record.outcome = Outcome.BROKEN if problem else Outcome.HEALTHY
-        except Exception:
-            record.facts["error"] = traceback.format_exc()
-    return record
+def is_selected(options: argparse.Namespace, name: str) -> bool:
+    return not options.only or name in options.only
 
 
-def plan(options: argparse.Namespace) -> dict[str, list[Trial]]:
-    """Returns the trials of each selected set."""
-
-    def is_selected(name: str) -> bool:
-        return not options.only or name in options.only
-
-    takes_all = not options.half and not options.healthy
-    sets: dict[str, list[Trial]] = {}
-    for half in HALVES if takes_all else options.half or ():
+def selected_mutants(options: argparse.Namespace) -> dict[str, list[Mutant]]:
+    """Returns the mutants of each selected half."""
+    halves = {}
+    for half in options.half or (() if options.healthy else HALVES):
         mutants = generate(working(), options.seed, half, options.count)
-        sets[half] = [partial(try_mutant, mutant) for mutant in mutants if is_selected(mutant.name)]
-    if takes_all or options.healthy:
-        sets["healthy"] = [partial(try_healthy, one) for one in working() + noisy() if is_selected(one.name)]
-    return {name: trials for name, trials in sets.items() if trials}
+        halves[half] = [mutant for mutant in mutants if is_selected(options, mutant.name)]
+    return {half: mutants for half, mutants in halves.items() if mutants}
+
+
+def selected_healthy(options: argparse.Namespace) -> list[Application]:
+    """Returns the Compose projects first, since `steer deploy` takes longer than an apply."""
+    applications = working() + frameworks() + noisy() if options.healthy or not options.half else []
+    return sorted((one for one in applications if is_selected(options, one.name)), key=lambda one: not one.is_compose)
+
+
+def save(output: Path, name: str, title: str, records: list[Record]) -> None:
+    (output / f"{name}.md").write_text(page(title, records))
+    (output / f"{name}.json").write_text(as_json(records))
+    print(f"{output / name}.md\n{counts(records)}", flush=True)
+
+
+def run_mutants(options: argparse.Namespace, output: Path, node: str, halves: dict[str, list[Mutant]]) -> bool:
+    """Returns whether every run went as planned."""
+    has_gone_wrong = False
+    with ExitStack() as stack:
+        site = Site(stack, output, node, options.steer.resolve())
+        site.load(IMAGES)
+        threads = ThreadPoolExecutor(options.jobs)
+        stack.callback(threads.shutdown, wait=False, cancel_futures=True)
+        print(f"-- running {sum(map(len, halves.values()))} mutants, {options.jobs} at once", flush=True)
+        futures = {half: [threads.submit(try_mutant, one, site) for one in mutants] for half, mutants in halves.items()}
+        for half, pending in futures.items():
+            records = [future.result() for future in pending]
+            save(output, half, f"The set `{half}` with the seed {options.seed}", records)
+            has_gone_wrong |= any(record.outcome is Outcome.BROKEN for record in records)
+    return not has_gone_wrong
+
+
+def run_healthy(options: argparse.Namespace, output: Path, node: str, applications: list[Application]) -> bool:
+    """Returns whether all applications worked, without a finding or an alert."""
+    print(f"-- running {len(applications)} healthy applications", flush=True)
+    records = mutation_healthy.run(output, node, options.steer.resolve(), applications)
+    failed = [record for record in records if record.outcome is Outcome.BROKEN or record.findings or record.alerts]
+    for record in failed:
+        print(f"{record.section()}\n")
+    save(output, "healthy", "The healthy applications", records)
+    if failed:
+        print(f"FAILED: {', '.join(record.name for record in failed)}", flush=True)
+    return not failed
 
 
 def arguments() -> argparse.Namespace:
@@ -151,7 +162,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--seed", type=int, default=1, help="chooses the mutants")
     parser.add_argument("--count", type=int, default=60, help="mutants in each half, with those that have no effect")
     parser.add_argument("--only", action="append", metavar="NAME", help="a mutant or an application; can be repeated")
-    parser.add_argument("--jobs", type=int, default=26, help="applications that run at once")
+    parser.add_argument("--jobs", type=int, default=26, help="mutants that run at once")
     parser.add_argument("--steer", type=Path, required=True, help="the binary, instead of a build")
     parser.add_argument("--output", type=Path, required=True, help="the directory of the results, which is emptied")
     options = parser.parse_args()
@@ -163,27 +174,17 @@ def arguments() -> argparse.Namespace:
 def main() -> None:
     options = arguments()
     output = options.output.resolve()
-    sets = plan(options)
-    if not sets:
+    halves = selected_mutants(options)
+    healthy = selected_healthy(options)
+    if not halves and not healthy:
         sys.exit("nothing is selected: the names of mutants depend on --seed and --count")
     # Cgroups have the name of their node, and must not be those of another run.
     node = f"node-{os.getpid()}"
     prepare(output)
     enclose()
-    has_gone_wrong = False
-    with ExitStack() as stack:
-        site = Site(stack, output, node, options.steer.resolve())
-        threads = ThreadPoolExecutor(options.jobs)
-        stack.callback(threads.shutdown, wait=False, cancel_futures=True)
-        print(f"-- running {sum(map(len, sets.values()))} applications, {options.jobs} at once", flush=True)
-        futures = {name: [threads.submit(trial, site) for trial in trials] for name, trials in sets.items()}
-        for name, pending in futures.items():
-            records = [future.result() for future in pending]
-            (output / f"{name}.md").write_text(page(f"The set `{name}` with the seed {options.seed}", records))
-            (output / f"{name}.json").write_text(as_json(records))
-            print(f"{output / name}.md\n{counts(records)}", flush=True)
-            has_gone_wrong |= any(record.outcome is Outcome.BROKEN for record in records)
-    sys.exit(1 if has_gone_wrong else 0)
+    mutants_passed = not halves or run_mutants(options, output, node, halves)
+    healthy_passed = not healthy or run_healthy(options, output, node, healthy)
+    sys.exit(0 if mutants_passed and healthy_passed else 1)
 
 
 if __name__ == "__main__":

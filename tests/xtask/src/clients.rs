@@ -137,7 +137,7 @@ fn python_libraries() -> Result<PathBuf> {
 }
 
 /// Installs the packages that a folder of this tree locks.
-fn node_libraries(name: &str, project: &str) -> Result<PathBuf> {
+pub(crate) fn node_libraries(name: &str, project: &str) -> Result<PathBuf> {
     let dir = tools_dir()?.join(name);
     let project = root()?.join(project);
     let lock = std::fs::read_to_string(project.join("package-lock.json"))?;

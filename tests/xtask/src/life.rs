@@ -3,15 +3,21 @@
 //! `tests/conformance` do the rest.
 
 use crate::binaries::build_steer;
+use crate::clients::node_libraries;
 use crate::packages::with_libraries;
 use crate::python;
 use crate::run::{root, run, target_dir};
-use crate::test_tools::TestTool;
+use crate::test_tools::{Environment, TestTool};
 use anyhow::Result;
 use std::process::{Command, Stdio};
 
 /// The WSGI server that the rows of `releases.py` deploy.
 const GUNICORN: &str = "gunicorn==23.0.0";
+
+/// The packages from PyPI and Debian that the healthy applications of `mutations.py` run on.
+const PYTHON_FRAMEWORKS: [&str; 6] =
+    ["Django==5.2.20", "Flask==3.1.3", GUNICORN, "pg8000==1.31.8", "starlette==1.11.2", "uvicorn==0.59.0"];
+const SERVERS: [&str; 4] = ["apache2-bin", "caddy", "libapache2-mod-php8.2", "libtomcat10-java"];
 
 /// Plays the steps that the options of `life.py` select.
 ///
@@ -40,9 +46,29 @@ pub(crate) fn deploy_speed(options: &[&str]) -> Result<()> {
 /// Measures `steer why` on the sets that the options of `mutations.py` select.
 ///
 /// # Errors
-/// When a package is not available, the build fails, or an application does not work without a fault.
+/// When a package is not available, the build fails, an application does not work without a fault, or a healthy
+/// application gets a finding or an alert.
 pub(crate) fn mutations(options: &[&str]) -> Result<()> {
-    run(script("mutations", options)?.env("PYTHONPATH", python::modules()?))
+    let mut script = script("mutations", options)?;
+    if options.contains(&"--healthy") || !options.contains(&"--half") {
+        script.envs(TestTool::Kubectl.fetch()?).envs(frameworks()?);
+    }
+    run(script.env("PYTHONPATH", python::modules()?))
+}
+
+/// Downloads the servers and frameworks of the healthy applications, and returns their variables.
+fn frameworks() -> Result<Environment> {
+    let mut variables = TestTool::Images.fetch()?;
+    for (_, roots) in &mut variables {
+        for server in SERVERS {
+            roots.push(":");
+            roots.push(with_libraries(server)?);
+        }
+    }
+    let node = node_libraries("node-frameworks", "tests/conformance/mutated/frameworks")?;
+    variables.push(("STEERSMAN_NODE_FRAMEWORKS", node.into()));
+    variables.push(("STEERSMAN_PYTHON_FRAMEWORKS", python::packages("python-frameworks", &PYTHON_FRAMEWORKS)?.into()));
+    Ok(variables)
 }
 
 fn script(name: &str, options: &[&str]) -> Result<Command> {

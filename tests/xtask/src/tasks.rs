@@ -231,8 +231,8 @@ const SUITES: &[Task] = &[
         name: "mutations",
         options: "[--half seen|unseen]... [--healthy] [--seed N] [--count N] [--only NAME]... [--jobs N] \
             [--steer FILE]",
-        about: "as root, record `steer why` for generated faults of working applications, and for healthy ones with \
-            noisy logs",
+        about: "as root, record `steer why` for generated faults of working applications, and fail if a healthy one \
+            with noisy logs gets a finding or an alert",
         run: life::mutations,
     },
     Task {
