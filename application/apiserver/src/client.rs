@@ -4,13 +4,13 @@ mod rewrite;
 
 use crate::access::user::{Identity, User};
 use crate::address::{Address, Representation};
-use crate::admission::configurations::Snapshot;
 use crate::admission::review::{Request, Review};
+use crate::admission_config::Snapshot;
+use crate::managed_fields::UpdateTracker;
 use crate::resource::{BUILTIN, Resource};
 use crate::server::ApiServer;
 use crate::status::Failure;
 use crate::write::decode::decode_object;
-use crate::write::managed_fields::UpdateTracker;
 use crate::write::{Committed, WriteContext, WriteRequest};
 use futures_util::StreamExt as _;
 use serde_json::{Value, json};

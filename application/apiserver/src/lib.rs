@@ -17,11 +17,14 @@
 pub mod access;
 pub mod address;
 pub mod admission;
+mod admission_config;
 mod client;
 pub mod custom;
+pub mod definitions;
 pub mod history;
 pub mod informer;
 pub mod k4s;
+pub mod managed_fields;
 pub mod masks;
 pub mod reader;
 pub mod resource;

@@ -1,6 +1,6 @@
 //! Resources: the built-in and custom kinds in the versions in which they are served.
 
-use crate::custom::definitions::CustomKind;
+use crate::definitions::CustomKind;
 use serde_json::Value;
 use std::sync::{Arc, LazyLock};
 use steersman_domain::dynamic::{Dynamic, DynamicKind, builtin};

@@ -2,12 +2,12 @@
 
 use crate::access::rbac::Rbac;
 use crate::access::references::References;
-use crate::admission::configurations::Configurations;
-use crate::custom::definitions::CustomKind;
+use crate::access::signer::CertificateSigner;
+use crate::admission_config::Configurations;
+use crate::definitions::CustomKind;
 use crate::informer::{Informer, Objects};
+use crate::managed_fields::UpdateTracker;
 use crate::webhook::WebhookClient;
-use crate::write::CertificateSigner;
-use crate::write::managed_fields::UpdateTracker;
 use dashmap::DashSet;
 use serde_json::Value;
 use std::sync::Arc;

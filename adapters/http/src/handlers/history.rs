@@ -11,7 +11,7 @@ use rights::Rights;
 use serde_json::{Value, json};
 use std::time::Duration;
 use steersman_apiserver::address::Address;
-use steersman_apiserver::custom::definitions::CustomKind;
+use steersman_apiserver::definitions::CustomKind;
 use steersman_apiserver::history::{item, items};
 use steersman_apiserver::informer::Objects;
 use steersman_apiserver::resource::BUILTIN;

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
-use steersman_apiserver::custom::definitions::CustomKind;
+use steersman_apiserver::definitions::CustomKind;
 use steersman_apiserver::informer::Objects;
 use steersman_apiserver::status::Failure;
 use steersman_domain::KubernetesVersion;

@@ -9,7 +9,7 @@ use serde_json::Value;
 use steersman_apiserver::address::Address;
 use steersman_apiserver::status::Failure;
 use steersman_apiserver::write::MAX_ATTEMPTS;
-use steersman_apiserver::write::managed_fields::UpdateTracker;
+use steersman_apiserver::managed_fields::UpdateTracker;
 use steersman_application::client::ApiError;
 use steersman_domain::validate::{FieldError, FieldErrorKind};
 use steersman_kubernetes::{

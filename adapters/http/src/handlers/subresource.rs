@@ -10,7 +10,7 @@ use std::time::Duration;
 use steersman_apiserver::address::Address;
 use steersman_apiserver::status::Failure;
 use steersman_apiserver::write::MAX_ATTEMPTS;
-use steersman_apiserver::write::managed_fields::UpdateTracker;
+use steersman_apiserver::managed_fields::UpdateTracker;
 use steersman_apiserver::write::scale::{SCALE, rescaled, scale_of};
 use steersman_application::client::Selection;
 use steersman_application::client::{ApiError, Client as _};

@@ -5,7 +5,7 @@ use percent_encoding::percent_decode_str;
 use std::borrow::Cow;
 use std::sync::Arc;
 use steersman_apiserver::address::Address;
-use steersman_apiserver::custom::definitions::CustomKind;
+use steersman_apiserver::definitions::CustomKind;
 use steersman_apiserver::informer::Objects;
 use steersman_apiserver::resource::{BUILTIN, Resource};
 use steersman_domain::Str;

@@ -12,6 +12,7 @@ mod escalation;
 pub mod node;
 pub mod rbac;
 pub(crate) mod references;
+pub mod signer;
 pub mod user;
 
 use crate::access::attributes::{Attributes, Decision, is_stream};

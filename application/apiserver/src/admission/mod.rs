@@ -11,7 +11,6 @@
 //! No lock is held meanwhile, so a webhook may call the API. What needs no I/O is in
 //! `steersman_kubernetes::admission`.
 
-pub(crate) mod configurations;
 mod policies;
 pub(crate) mod review;
 mod stages;

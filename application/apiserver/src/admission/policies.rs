@@ -1,8 +1,8 @@
 //! Evaluation of admission policies, with their parameters.
 
-use super::configurations::BoundPolicy;
 use super::review::{Review, Subject};
 use crate::address::Address;
+use crate::admission_config::BoundPolicy;
 use crate::resource::Resource;
 use crate::status::Failure;
 use http::StatusCode;

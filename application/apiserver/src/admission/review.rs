@@ -1,11 +1,11 @@
 //! One request on its way through admission, and what webhooks and policies both need of it.
 
-use super::configurations::{Snapshot, Stage};
 use super::versions::{decode, describe, equivalents};
 use crate::access::attributes::{Attributes as Wanted, Decision};
 use crate::access::rbac::Permission;
 use crate::access::user::{Identity, User};
 use crate::address::Address;
+use crate::admission_config::{Snapshot, Stage};
 use crate::resource::Resource;
 use crate::server::ApiServer;
 use crate::status::Failure;

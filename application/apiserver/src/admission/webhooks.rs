@@ -1,7 +1,7 @@
 //! Calls of admission webhooks.
 
-use super::configurations::Endpoint;
 use super::review::{Review, Subject};
+use crate::admission_config::Endpoint;
 use crate::status::Failure;
 use crate::webhook::{ClientConfig, WebhookClient};
 use http::StatusCode;

@@ -5,9 +5,9 @@
 
 use super::{CONCURRENT_REVIEWS, LocalClient, WriteResult};
 use crate::address::Address;
+use crate::managed_fields::UpdateTracker;
 use crate::status::Failure;
 use crate::write::WriteRequest;
-use crate::write::managed_fields::UpdateTracker;
 use futures_util::StreamExt as _;
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Part, Write, WriteOptions};

@@ -2,9 +2,9 @@
 //! that it wrote, so a write in another version is compared in that one too.
 
 use crate::address::Address;
+use crate::managed_fields;
 use crate::server::ApiServer;
 use crate::status::Failure;
-use crate::write::managed_fields;
 use serde_json::Value;
 use steersman_domain::Object;
 use steersman_kubernetes::Gvk;

@@ -1,7 +1,7 @@
 //! Objects of a custom resource in its versions. Each is stored in the storage version at the time
 //! of its last write, and converted whenever a request names another one.
 
-use crate::custom::definitions::CustomKind;
+use crate::definitions::CustomKind;
 use crate::resource::Resource;
 use crate::server::ApiServer;
 use crate::status::Failure;

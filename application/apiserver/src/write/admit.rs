@@ -3,10 +3,11 @@
 use super::commit::{Committed, MODIFIED};
 use super::decode::decode_object;
 use super::scale::{rescaled, scale_of};
-use super::{WriteRequest, definition_warnings, managed_fields};
+use super::{WriteRequest, definition_warnings};
 use crate::address::Address;
 use crate::admission::review::{Request, Review, without_empty};
 use crate::admission::versions::encode;
+use crate::managed_fields;
 use crate::status::Failure;
 use serde_json::{Map, Value};
 use std::sync::Arc;

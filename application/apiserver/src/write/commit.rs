@@ -6,8 +6,8 @@
 use super::device_taints::with_time_added;
 use super::{MAX_ATTEMPTS, WriteRequest};
 use crate::address::Address;
+use crate::managed_fields;
 use crate::status::Failure;
-use crate::write::managed_fields;
 use serde_json::Value;
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client as _, Part, WriteOptions};

@@ -1,9 +1,9 @@
 //! The JSON of a write as an object, with its defaults.
 
 use crate::address::{Address, Representation};
+use crate::managed_fields;
 use crate::status::Failure;
 use crate::versions::{autoscaling, events};
-use crate::write::managed_fields;
 use serde_json::Value;
 use steersman_application::client::ApiError;
 use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;

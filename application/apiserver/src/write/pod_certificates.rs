@@ -3,8 +3,8 @@
 //! and NodeRestriction.
 
 use super::WriteRequest;
-use super::certificates::CertificateSigner;
 use crate::access::attributes::{Attributes, Decision};
+use crate::access::signer::CertificateSigner;
 use crate::status::Failure;
 use std::collections::BTreeMap;
 use steersman_application::client::{ApiError, Client as _, Part};

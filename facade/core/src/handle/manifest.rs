@@ -5,7 +5,7 @@ use serde_json::Value;
 use std::sync::Arc;
 use steersman_apiserver::address::Address;
 use steersman_apiserver::admission::versions::encode;
-use steersman_apiserver::custom::definitions::CustomKind;
+use steersman_apiserver::definitions::CustomKind;
 use steersman_apiserver::resource::Resource;
 use steersman_apiserver::write::decode::decode_object;
 use steersman_application::client::{ApiError, Client, Part, Selection};

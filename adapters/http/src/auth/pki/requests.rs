@@ -3,8 +3,8 @@
 use super::{Authority, CERT_VALIDITY_DAYS, issued_params};
 use rcgen::{DnType, ExtendedKeyUsagePurpose, SubjectPublicKeyInfo};
 use std::sync::Arc;
+use steersman_apiserver::access::signer::{CertificateFacts, CertificateSigner, StubError};
 use steersman_apiserver::access::user::User;
-use steersman_apiserver::write::{CertificateFacts, CertificateSigner, StubError};
 use steersman_domain::Time;
 use time::Duration;
 use x509_parser::certification_request::X509CertificationRequest;

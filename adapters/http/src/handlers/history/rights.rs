@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use steersman_apiserver::access::attributes::Attributes;
 use steersman_apiserver::access::rbac::Policy;
 use steersman_apiserver::access::user::User;
-use steersman_apiserver::custom::definitions::CustomKind;
+use steersman_apiserver::definitions::CustomKind;
 use steersman_apiserver::informer::Objects;
 use steersman_apiserver::resource::BUILTIN;
 use steersman_apiserver::status::Failure;

@@ -11,28 +11,28 @@ use steersman_driver::api::Api;
 use steersman_kubernetes::admission::{Attributes, Binding, GROUP, Policy, Webhook};
 
 /// A webhook, with what this server has learnt about it.
-pub(super) struct Endpoint {
-    pub(super) webhook: Webhook,
+pub(crate) struct Endpoint {
+    pub(crate) webhook: Webhook,
     /// The monotonic time up to which writes from inside the process do not wait for it again.
-    pub(super) silent_until_ms: AtomicU64,
+    pub(crate) silent_until_ms: AtomicU64,
 }
 
 /// A policy with one of its bindings.
-pub(super) struct BoundPolicy {
-    pub(super) policy: Arc<Policy>,
-    pub(super) binding: Arc<Binding>,
-    pub(super) binding_name: Str,
+pub(crate) struct BoundPolicy {
+    pub(crate) policy: Arc<Policy>,
+    pub(crate) binding: Arc<Binding>,
+    pub(crate) binding_name: Str,
 }
 
 /// The policies and webhooks of one stage whose rules name a request, in the order of their names.
 #[derive(Default)]
-pub(super) struct Stage {
-    pub(super) policies: Vec<BoundPolicy>,
-    pub(super) webhooks: Vec<Arc<Endpoint>>,
+pub(crate) struct Stage {
+    pub(crate) policies: Vec<BoundPolicy>,
+    pub(crate) webhooks: Vec<Arc<Endpoint>>,
 }
 
 impl Stage {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.policies.is_empty() && self.webhooks.is_empty()
     }
 }
@@ -110,7 +110,7 @@ impl Informers {
 
 impl Snapshot {
     /// Returns the mutating and the validating stage of a request.
-    pub(super) fn stages(&self, request: &Attributes) -> [Stage; 2] {
+    pub(crate) fn stages(&self, request: &Attributes) -> [Stage; 2] {
         self.0.each_ref().map(|stage| stage.select(request))
     }
 }
