@@ -5,7 +5,7 @@
 //! certificates. Each node then confirms them with annotations of its Node, upon which its agent replaces the tokens
 //! and the `ca.crt` of its pods.
 
-use crate::controllers::nodes::node_lifecycle::LEASE_NAMESPACE;
+use crate::node_lease::LEASE_NAMESPACE;
 use serde::{Deserialize, Serialize};
 use steersman_domain::{Key, Kind, Time};
 

@@ -46,6 +46,7 @@ pub mod eviction;
 pub mod fencing;
 #[doc(hidden)]
 pub mod gateway;
+mod hash;
 pub mod healing;
 #[doc(hidden)]
 pub mod image_sharing;
@@ -56,6 +57,7 @@ pub mod limits;
 mod lookup;
 #[doc(hidden)]
 pub mod network;
+mod node_lease;
 #[doc(hidden)]
 pub mod pod;
 #[doc(hidden)]

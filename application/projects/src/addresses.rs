@@ -9,7 +9,7 @@ use anyhow::bail;
 use orders::{Order, last_failure};
 use serde::Deserialize;
 use std::time::Duration;
-use steersman_application::gateway::{CERTIFICATE_OPTIONAL, Step, Trace};
+use steersman_application::network::trace::{CERTIFICATE_OPTIONAL, Step, Trace};
 
 /// The endpoint that traces a request through the gateway.
 pub const TRACE_PATH: &str = "/apis/steersman.io/v1/trace";

@@ -5,9 +5,9 @@ pub(crate) mod budgets;
 #[cfg(test)]
 mod tests;
 
+use super::changes::pod_versions;
 use super::{Moment, Note, Outcome, Reconciler};
 use crate::client::{Part, Write};
-use crate::controllers::workloads::replica_set::pod_versions;
 use crate::snapshot::Snapshot;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -9,12 +9,12 @@
 //! 2. Add it to [`all_with_api`] below. The live cluster and the simulation run what is listed there.
 //! 3. Test it in its own file with the in-memory cluster of `testing.rs`.
 
+mod changes;
 pub mod cluster;
 pub mod disruption;
 pub mod endpoints;
 pub mod garbage;
 mod gateway;
-mod hash;
 pub mod healing;
 pub mod load_balancer;
 pub(crate) mod network_policy;
@@ -33,12 +33,12 @@ pub mod testing;
 mod volume_moves;
 pub mod workloads;
 
+pub use crate::hash::fnv64;
 use crate::healing::NodeFinder;
 use cluster::api_access::{ApiBoard, ApiService, RootCertificates};
 use cluster::definitions::DefinitionReconciler;
 use cluster::service_cidr::DefaultServiceCidr;
 use cluster::{housekeeping::Housekeeping, namespace::NamespaceReconciler, tokens::JoinTokens};
-pub use hash::fnv64;
 use load_balancer::LoadBalancers;
 use nodes::loopback::LoopbackAddresses;
 use nodes::{node_lifecycle::NodeLifecycle, overdue::Overdue, pod_ranges::PodRanges, recovery::Recoveries};

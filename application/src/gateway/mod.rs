@@ -6,8 +6,8 @@
 //!
 //! The controller (`controllers/gateway`) compiles each object to one [`Entry`], in which all references are resolved
 //! and all permissions checked. Entries have private keys, so they are stored as Secrets, and nodes may read no other
-//! Secret for them. A host merges the entries to a [`Table`], which finds the rule for a request. `trace` uses the same
-//! table to explain one.
+//! Secret for them. A host merges the entries to a [`Table`], which finds the rule for a request. `network::trace` uses
+//! the same table to explain one.
 //!
 //! To add a feature, add its fields to the structs in `controllers/gateway/api`, compile them to a [`Filter`] or a field
 //! of [`Options`] in the controller, and apply that in `adapters/gateway/src/filters`. A host ignores an entry that it
@@ -24,7 +24,6 @@ mod pattern;
 mod rule;
 mod stored;
 mod table;
-mod trace;
 pub mod variables;
 pub mod visit;
 
@@ -43,7 +42,6 @@ pub use rule::{
 pub use stored::{ENTRY_TYPE, GATEWAY_GROUP, all_entries};
 pub(crate) use stored::{kind_of, owned_hosts, source_of};
 pub use table::{Choice, Found, Query, Route, Table};
-pub use trace::{CERTIFICATE_OPTIONAL, Step, Subject, Trace, trace};
 
 /// The gateway's controller name in IngressClasses, GatewayClasses and statuses.
 pub const CONTROLLER: &str = "steersman.io/gateway";

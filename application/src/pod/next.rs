@@ -5,7 +5,7 @@ use super::deadlines::Deadline;
 use super::outcome::final_phase;
 use super::roles::{Role, all_containers, restarts, tcp_ports};
 use super::state::{PodRuntimeState, SandboxState};
-use super::step::{Earliest, Progress, Step, TerminationCause};
+use super::step::{EVICTION_GRACE_PERIOD, Earliest, Progress, Step, TerminationCause};
 use super::{backoff, compose, ephemeral, termination};
 use std::time::Duration;
 use steersman_domain::{Container, Pod, ProbeKind, RestartPolicy, Time};
@@ -51,9 +51,6 @@ pub fn next(pod: &Pod, observed: &PodRuntimeState, now: Time) -> Step {
         None => containers(pod, observed, now, until),
     }
 }
-
-/// Grace period of an evicted pod, as in Kubernetes.
-pub(super) const EVICTION_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Returns the grace period of a regular termination.
 pub fn grace(pod: &Pod) -> Duration {

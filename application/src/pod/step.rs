@@ -1,6 +1,10 @@
 //! Steps: the actions that the state machine returns to the agent.
 
+use std::time::Duration;
 use steersman_domain::{ProbeKind, Str, Time};
+
+/// Grace period of an evicted pod, as in Kubernetes.
+pub(super) const EVICTION_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Reason why a pod terminates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

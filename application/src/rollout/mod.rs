@@ -3,6 +3,7 @@
 //! Releases, `apply --wait`, `compose up`, `rollout status` and the diagnosis all use it. They choose only their time
 //! limits and their wording.
 
+pub(crate) mod bounds;
 mod obstacle;
 #[doc(hidden)]
 pub mod stage;

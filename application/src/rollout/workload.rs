@@ -1,7 +1,6 @@
 //! The template and the pods of a workload, and what a rollout does to its availability.
 
-use super::RolloutStatus;
-use crate::controllers::workloads::deployment::bounds;
+use super::{RolloutStatus, bounds};
 use crate::snapshot::Snapshot;
 use std::sync::Arc;
 use steersman_domain::{Object, Pod, PodTemplateSpec, REVISION_HASH, ReplicaSet};

@@ -2,11 +2,12 @@
 //! nodes.
 
 use super::demand::Demand;
+use super::free_resources::FreeResources;
 use super::index::candidate::{Candidate, pack_scores};
 use super::index::class::{Class, Group};
 use super::index::demands::FilterSelection;
 use super::index::node_info::NodeInfo;
-use super::index::order::{FreeResources, Order, PackedResources, Rank};
+use super::index::order::{Order, PackedResources, Rank};
 use super::index::ranking::{Ranking, entry};
 use super::index::siblings::Spread;
 use super::packing::Packer;

@@ -1,9 +1,9 @@
 //! Scheduling requirements of pods.
 
-use super::index::gpus::GpuRequest;
-use super::index::order::FreeResources;
-use super::index::terms::Terms;
+use super::free_resources::FreeResources;
+use super::gpus::GpuRequest;
 use super::runtime_classes::RuntimeClasses;
+use super::terms::Terms;
 use super::weight::Weight;
 use std::sync::Arc;
 use steersman_domain::ledger::{self, Resources};

@@ -21,7 +21,9 @@ mod cycle;
 mod demand;
 mod eligible;
 pub mod filters;
+mod free_resources;
 mod gang;
+mod gpus;
 mod index;
 mod packing;
 mod plugin;
@@ -34,6 +36,7 @@ mod runtime_classes;
 mod schedule;
 pub mod scores;
 mod summary;
+mod terms;
 #[cfg(test)]
 mod tests;
 mod weight;
@@ -41,11 +44,10 @@ mod weight;
 pub use budget::Budget;
 pub use context::SchedulingContext;
 pub use demand::{Demand, Load};
-pub use index::gpus::{GPU, GPU_MILLI};
+pub use gpus::{GPU, GPU_MILLI};
 pub use index::node_info::{AllocatedResources, NodeInfo};
 pub use index::nodes::Nodes;
 pub use index::ranking::Preference;
-pub use index::terms::{PodSelector, Query, Spread, Term, Terms};
 pub use index::topology::Eligible;
 pub use index::volumes::VolumeWrites;
 #[doc(hidden)]
@@ -59,6 +61,7 @@ pub use profile::{Profile, ProfileError, default_profiles};
 pub use rebalance::{Move, Plan, Rebalancing, rebalance};
 pub use runtime_classes::RuntimeClasses;
 pub use schedule::{DefaultScheduler, Scheduler, schedule};
+pub use terms::{PodSelector, Query, Spread, Term, Terms};
 pub use weight::Weight;
 
 /// Former name.

@@ -2,9 +2,9 @@
 //! nodes. Names are those of kube-state-metrics and the kubelet where they have the same metric.
 
 use super::{Api, PageQuery};
-use crate::node_agent::LEASE_NAMESPACE;
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Selection};
+use steersman_application::controllers::nodes::node_lifecycle::LEASE_NAMESPACE;
 use steersman_domain::ports::{Family, Meter, Page, Scope, Series, Value};
 use steersman_domain::usage::{ContainerUsage, NodeUsage, PodUsage};
 use steersman_domain::{Lease, Map, Node, Pod, PodPhase, Quantity, Resource, Str, Time};

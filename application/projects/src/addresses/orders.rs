@@ -3,7 +3,7 @@
 use crate::api::{ApiClient, ApiRequest};
 use crate::typed;
 use serde::Deserialize;
-use steersman_application::gateway::Step;
+use steersman_application::network::trace::Step;
 use steersman_domain::Event;
 
 /// A certificate that the cluster orders.

@@ -2,8 +2,8 @@
 
 use crate::client::{Part, Write};
 use crate::controllers::endpoints::delete_slice;
-use crate::controllers::nodes::pod_ranges::assigned_range;
 use crate::controllers::{Moment, Note, Outcome, Reconciler};
+use crate::network::pod_ranges::assigned_range;
 use crate::network::policy::{Members, PeerSlice, Policy, Query, SLICE_NAMESPACE, TooLarge};
 use crate::snapshot::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};

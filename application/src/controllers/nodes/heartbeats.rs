@@ -1,7 +1,7 @@
 //! Pod usage from the heartbeats of nodes. Each heartbeat is parsed once.
 
-use super::node_lifecycle::LEASE_NAMESPACE;
 use crate::lookup::Lookup;
+use crate::node_lease::LEASE_NAMESPACE;
 use crate::snapshot::Snapshot;
 use serde::Deserialize;
 use std::sync::Arc;

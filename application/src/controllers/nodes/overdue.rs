@@ -4,7 +4,7 @@
 //! (`QuotaV1Pod`).
 
 use crate::client::{Part, Write};
-use crate::controllers::workloads::replica_set::pod_versions;
+use crate::controllers::changes::pod_versions;
 use crate::controllers::{Moment, Outcome, Reconciler};
 use crate::snapshot::Snapshot;
 use std::sync::Arc;

@@ -8,7 +8,9 @@
 
 use crate::client::{Part, Write};
 use crate::controllers::cluster::api_access::ApiBoard;
-use crate::controllers::{Moment, Note, Outcome, Reconciler, fnv64};
+use crate::controllers::{Moment, Note, Outcome, Reconciler};
+use crate::network::pod_ranges::nth_range;
+pub use crate::network::pod_ranges::{assigned_range, provisional_range};
 use crate::snapshot::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -20,11 +22,6 @@ use steersman_domain::{Key, Kind, Namespace, Node, Pod, Resource as _, Str, Uid}
 /// A /24, by its first address.
 type Range = Ipv4Addr;
 
-/// Returns the /24 at a position in the range of a cluster. Positions wrap around.
-fn nth_range(cluster: ClusterCidr, position: u32) -> Range {
-    Ipv4Addr::from(cluster.network().to_bits() + ((position % cluster.nodes()) << 8))
-}
-
 /// Returns the position of the first range of the cluster whose Services have this CIDR: block N of a host has
 /// the Nth /20 of 127.64.0.0/13, and 32 ranges.
 fn first_position(services: &str) -> Option<u32> {
@@ -32,21 +29,6 @@ fn first_position(services: &str) -> Option<u32> {
         [127, second @ 64..68, third, _] => Some(u32::from(u16::from_be_bytes([second - 64, third])) * 2),
         _ => None,
     }
-}
-
-/// Returns the first address of a node's `spec.podCIDR`, if that is a /24. Containers can use it if it is within the
-/// [`ClusterCidr`].
-pub fn assigned_range(node: &Node) -> Option<Ipv4Addr> {
-    node.spec.pod_cidr.strip_suffix("/24")?.parse().ok().map(range_of)
-}
-
-/// Returns the first address of the /24 for a node without an [`assigned_range`], as under servers of
-/// an earlier release. It depends on the name, so that two such nodes rarely share one.
-pub fn provisional_range(node: &str) -> Ipv4Addr {
-    let [.., high, low] = fnv64(&[node]).to_be_bytes();
-    let cluster = ClusterCidr::default();
-    let half = cluster.nodes() / 2;
-    nth_range(cluster, half + u32::from(u16::from_be_bytes([high, low])) % half)
 }
 
 /// Returns whether a node needs a range. Its agent has reported by then: an earlier write would make

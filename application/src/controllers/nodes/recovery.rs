@@ -3,11 +3,11 @@
 //! joined by themselves are ignored. The node lifecycle controller handles the pods of permanently
 //! failed nodes.
 
-use super::node_lifecycle::LEASE_NAMESPACE;
 use crate::client::{DeleteOptions, Part, Write};
 use crate::controllers::{Heal, Moment, Note, Outcome, Reconciler};
 use crate::healing::RecoveryRules;
 use crate::healing::nodes::{NodeObservation, RecoveryDecision, decide_recovery};
+use crate::node_lease::LEASE_NAMESPACE;
 use crate::snapshot::Snapshot;
 use std::sync::Arc;
 use std::time::Duration;

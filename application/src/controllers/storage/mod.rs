@@ -17,9 +17,9 @@ pub mod ephemeral;
 mod tests;
 mod volume;
 
+use super::changes::pod_versions;
 use super::{Moment, Note, Outcome, Reconciler};
 use crate::claims::source::{source_key, waiting_for};
-use crate::controllers::workloads::replica_set::pod_versions;
 use crate::snapshot::Snapshot;
 use crate::storage::is_settled;
 use std::collections::{BTreeMap, BTreeSet};

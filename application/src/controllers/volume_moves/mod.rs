@@ -22,7 +22,7 @@ mod standbys;
 #[cfg(test)]
 mod tests;
 
-use super::workloads::replica_set::pod_versions;
+use super::changes::pod_versions;
 use super::{Moment, Outcome, Reconciler};
 use crate::snapshot::Snapshot;
 use fit::PodFit;

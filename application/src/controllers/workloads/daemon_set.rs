@@ -10,9 +10,10 @@ mod status;
 mod tests;
 
 use super::refusals::{has_ended_by_own_policy, wait_before_deletion};
-use super::replica_set::{is_owner_gone, pod_versions};
+use super::replica_set::is_owner_gone;
 use super::revisions::Revisions;
 use crate::client::{ApiError, DeleteOptions, Write};
+use crate::controllers::changes::pod_versions;
 use crate::controllers::ownership::claim;
 use crate::controllers::{Moment, Note, Outcome, Reconciler};
 use crate::limits::pods_per_pass;

@@ -7,8 +7,8 @@
 //! The pods of a revision that has run do not wait for the Jobs of later revisions: see `awaited_jobs`.
 
 use super::awaited_jobs::{self, Record};
-use super::replica_set::pod_versions;
 use crate::client::{Part, Write};
+use crate::controllers::changes::pod_versions;
 use crate::controllers::{Moment, Outcome, Reconciler};
 use crate::pod::{INTERRUPTED, STATUS_UNKNOWN};
 use crate::rollout::RolloutStatus;

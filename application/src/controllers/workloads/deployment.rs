@@ -3,7 +3,6 @@
 //! controller changes no pod itself. Source of the algorithm: Kubernetes
 //! `pkg/controller/deployment` (1.32).
 
-pub(crate) mod bounds;
 mod conditions;
 mod lost_sets;
 mod proportion;
@@ -17,6 +16,7 @@ mod tests;
 use super::awaited_jobs;
 use crate::client::{ApiError, Part, Write};
 use crate::controllers::{Moment, Note, Outcome, Reconciler};
+use crate::rollout::bounds;
 use crate::snapshot::Snapshot;
 use sets::Set;
 use std::collections::BTreeMap;

@@ -18,8 +18,9 @@ mod tests;
 mod verdict;
 
 use super::pod_names::PodNames;
-use super::replica_set::{is_owner_gone, pod_versions};
+use super::replica_set::is_owner_gone;
 use crate::client::{ApiError, DeleteOptions, Part, Write};
+use crate::controllers::changes::pod_versions;
 use crate::controllers::{Moment, Note, Outcome, Reconciler};
 use crate::limits::pods_per_pass;
 use crate::snapshot::Snapshot;

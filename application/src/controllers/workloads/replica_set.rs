@@ -13,6 +13,7 @@ use super::pod_names::PodNames;
 use super::refusals::{Refusals, wait_after_ends};
 use super::template::pod_of;
 use crate::client::{ApiError, DeleteOptions, Write};
+use crate::controllers::changes::pod_versions;
 use crate::controllers::ownership::claim;
 use crate::controllers::releases::gate;
 use crate::controllers::{Moment, Note, Outcome, Reconciler};
@@ -24,7 +25,7 @@ use std::time::Duration;
 use steersman_domain::ports::Change;
 use steersman_domain::selector::Selector;
 use steersman_domain::{
-    Key, Kind, Namespace, Object, ObjectMeta, OwnerReference, Pod, ReplicaSet, Resource, Stored, Str, Time, Uid,
+    Key, Kind, Namespace, Object, ObjectMeta, OwnerReference, Pod, ReplicaSet, Resource, Str, Time, Uid,
 };
 
 /// Maximum number of pods created or deleted for one ReplicaSet per pass, as in Kubernetes; the
@@ -153,15 +154,6 @@ pub(crate) fn is_owner_gone(meta: &ObjectMeta, snapshot: &Snapshot) -> bool {
         owner.key(&meta.namespace).is_some() && snapshot.owner(&meta.namespace, owner).is_none()
     };
     meta.controller().is_some_and(gone)
-}
-
-/// Returns the pod before and after a change.
-pub(crate) fn pod_versions(change: &Change) -> impl Iterator<Item = &Arc<Pod>> {
-    let (before, after): (Option<&Arc<Stored>>, Option<&Arc<Stored>>) = match change {
-        Change::Put { before, after } => (before.as_ref(), Some(after)),
-        Change::Delete { before, .. } => (Some(before), None),
-    };
-    [before, after].into_iter().flatten().filter_map(|stored| stored.typed::<Pod>())
 }
 
 /// Returns the ReplicaSets affected by a pod: its controller, or all that could adopt it.

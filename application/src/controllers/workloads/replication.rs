@@ -1,8 +1,9 @@
 //! The controller of ReplicationControllers. It runs the ReplicaSet controller on a view of each,
 //! and converts the writes back.
 
-use super::replica_set::{ReplicaSets, pod_versions};
+use super::replica_set::ReplicaSets;
 use crate::client::{ApiError, Write};
+use crate::controllers::changes::pod_versions;
 use crate::controllers::{Moment, Outcome, Reconciler};
 use crate::snapshot::Snapshot;
 use std::collections::BTreeMap;

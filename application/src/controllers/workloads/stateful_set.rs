@@ -12,9 +12,10 @@ mod tests;
 
 use super::awaited_jobs;
 use super::refusals::{has_ended_by_own_policy, is_refused, wait_before_deletion};
-use super::replica_set::{is_owner_gone, pod_versions};
+use super::replica_set::is_owner_gone;
 use super::revisions::{Revision, Revisions};
 use crate::client::{DeleteOptions, Write};
+use crate::controllers::changes::pod_versions;
 use crate::controllers::ownership::claim;
 use crate::controllers::releases::gate;
 use crate::controllers::{Moment, Note, Outcome, Reconciler};

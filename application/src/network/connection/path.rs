@@ -1,10 +1,10 @@
 //! The path from a pod to one endpoint: the route, and the policies of both ends.
 
 use super::Finding;
-use crate::controllers::nodes::pod_ranges::{assigned_range, provisional_range};
 use crate::network::attachment::Attachment;
 use crate::network::link;
 use crate::network::node_addresses::published_address;
+use crate::network::pod_ranges::{assigned_range, provisional_range};
 use crate::network::policy::{Policies, is_enforced_on};
 use crate::snapshot::Snapshot;
 use std::net::Ipv4Addr;

@@ -1,8 +1,8 @@
 //! The pods that a rule names, and the EndpointSlices that carry their addresses to the nodes.
 
 use super::gateway;
-use crate::controllers::nodes::pod_ranges::assigned_range;
 use crate::gateway::ENTRY_NAMESPACE;
+use crate::network::pod_ranges::assigned_range;
 use crate::snapshot::Snapshot;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};

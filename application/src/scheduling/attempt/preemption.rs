@@ -10,9 +10,9 @@
 use super::Attempt;
 use super::preemption_plan::{PreemptionLevel, PreemptionPlan, RankedCandidate, budget_violations, remaining_ports};
 use crate::scheduling::cycle::CycleState;
+use crate::scheduling::free_resources::free_resources;
 use crate::scheduling::index::node_info::NodeInfo;
 use crate::scheduling::index::nodes::Nodes;
-use crate::scheduling::index::order::free_resources;
 use crate::scheduling::index::placed_pod::PlacedPod;
 use crate::scheduling::index::topology::Eligible;
 use crate::scheduling::index::victim::VictimCandidate;

@@ -1,8 +1,8 @@
 //! Required affinity and anti-affinity between pods: of the pod itself and of placed pods. Source
 //! of the rules: kube-scheduler `plugins/interpodaffinity/filtering.go`.
 
-use crate::scheduling::index::terms::Term;
 use crate::scheduling::index::topology::{QueryCounts, TermEffect, TopologyDomains};
+use crate::scheduling::terms::Term;
 use crate::scheduling::{Basis, CycleInput, Demand, Filter, NodeInfo, Nodes, PreparedFilter, Reason};
 
 /// The `InterPodAffinity` filter.

@@ -1,6 +1,6 @@
 //! Rejects nodes whose free GPU capacity suffices in sum, but not on single devices.
 
-use crate::scheduling::index::gpus::{GpuRequest, WHOLE};
+use crate::scheduling::gpus::{GpuRequest, WHOLE};
 use crate::scheduling::{Basis, Demand, Filter, NodeInfo, Reason};
 
 /// The `OneDevice` filter.

@@ -2,8 +2,8 @@
 //! more than `maxSkew`. Source of the rules: kube-scheduler
 //! `plugins/podtopologyspread/filtering.go`.
 
-use crate::scheduling::index::terms::Spread;
 use crate::scheduling::index::topology::TopologyDomains;
+use crate::scheduling::terms::Spread;
 use crate::scheduling::{Basis, CycleInput, Demand, Filter, NodeInfo, PreparedFilter, Reason};
 
 /// The `PodTopologySpread` filter.

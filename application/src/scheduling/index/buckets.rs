@@ -1,7 +1,7 @@
 //! Nodes by the state of their GPUs, from which a packer draws a sample of every kind of place.
 
-use super::gpus::{GpuRequest, WHOLE};
 use super::node_info::NodeInfo;
+use crate::scheduling::gpus::{GpuRequest, WHOLE};
 use std::collections::BTreeMap;
 
 /// The size of the sample of nodes with idle GPUs, or without GPUs.

@@ -1,6 +1,6 @@
 //! The recent pods of a cluster, counted by shape.
 
-use super::gpus::GpuRequest;
+use crate::scheduling::gpus::GpuRequest;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use steersman_domain::ledger::Resources;

@@ -1,9 +1,9 @@
 //! Resource accounting of one node.
 
-use super::gpus::{Device, GpuRequest, Gpus};
-use super::order::{FreeResources, free_resources};
 use super::victim::VictimCandidate;
 use crate::scheduling::demand::Load;
+use crate::scheduling::free_resources::{FreeResources, free_resources};
+use crate::scheduling::gpus::{Device, GpuRequest, Gpus};
 use crate::scheduling::weight::Weight;
 use std::sync::Arc;
 use steersman_domain::ledger::Resources;

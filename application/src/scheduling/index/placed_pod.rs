@@ -1,8 +1,8 @@
 //! Pods that occupy resources on nodes.
 
-use super::gpus::Device;
 use crate::lookup::FoldHasher;
 use crate::scheduling::demand::{Demand, Load};
+use crate::scheduling::gpus::Device;
 use std::hash::Hasher;
 use std::sync::Arc;
 use steersman_domain::Pod;

@@ -2,9 +2,9 @@
 //! constraints use, and the topology domain of each node for every topology key. Updated with each
 //! pod.
 
-pub(crate) use super::terms::NamespaceLabels;
-use super::terms::{Query, Spread, Term, Terms};
 use crate::lookup::Lookup;
+pub(crate) use crate::scheduling::terms::NamespaceLabels;
+use crate::scheduling::terms::{Query, Spread, Term, Terms};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use steersman_domain::{Map, Pod, Str};

@@ -1,7 +1,7 @@
 //! Pods of a node as preemption sees them.
 
-use super::gpus::Device;
 use crate::scheduling::demand::Load;
+use crate::scheduling::gpus::Device;
 use std::sync::Arc;
 use steersman_domain::Time;
 

@@ -4,7 +4,7 @@
 //! Descent", USENIX ATC 2023. As there, memory does not count.
 
 use super::{Packer, Rating};
-use crate::scheduling::index::gpus::WHOLE;
+use crate::scheduling::gpus::WHOLE;
 use crate::scheduling::index::mix::{Mix, Shape, bounded};
 use crate::scheduling::{Demand, NodeInfo};
 use std::cmp::Reverse;

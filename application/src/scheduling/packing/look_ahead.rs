@@ -10,7 +10,7 @@
 //! Room is measured in GPUs. Cpu and memory count for little, so they decide only where no GPU is at stake.
 
 use super::{Packer, Rating};
-use crate::scheduling::index::gpus::WHOLE;
+use crate::scheduling::gpus::WHOLE;
 use crate::scheduling::index::mix::{Mix, Shape, bounded};
 use crate::scheduling::{Demand, NodeInfo};
 use std::cmp::Reverse;

@@ -6,7 +6,7 @@
 mod gradient;
 mod look_ahead;
 
-use super::index::gpus::Device;
+use super::gpus::Device;
 use super::index::mix::{Mix, Shape};
 use super::{Demand, NodeInfo};
 use gradient::Gradient;

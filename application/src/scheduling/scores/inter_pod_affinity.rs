@@ -3,8 +3,8 @@
 //! kube-scheduler `plugins/interpodaffinity/scoring.go`.
 
 use super::share::range;
-use crate::scheduling::index::terms::Term;
 use crate::scheduling::index::topology::{QueryCounts, TermEffect};
+use crate::scheduling::terms::Term;
 use crate::scheduling::{Basis, CycleInput, Demand, NodeInfo, PreparedScore, Score};
 
 /// The `InterPodAffinity` score.

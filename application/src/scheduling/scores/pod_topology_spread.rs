@@ -3,8 +3,8 @@
 //! which `siblings` scores. Source of the rules: kube-scheduler
 //! `plugins/podtopologyspread/scoring.go`.
 
-use crate::scheduling::index::terms::Spread;
 use crate::scheduling::index::topology::logarithm;
+use crate::scheduling::terms::Spread;
 use crate::scheduling::{Basis, CycleInput, Demand, NodeInfo, PreparedScore, Score};
 
 /// The `PodTopologySpread` score.

@@ -3,7 +3,7 @@
 use crate::client::Api;
 use hyper::Uri;
 use std::net::IpAddr;
-use steersman_application::gateway::Step;
+use steersman_application::network::trace::Step;
 use steersman_diagnosis::{Collection, Diagnosis, Finding, ObjectRef, Reader as _, Severity, Subject, examine};
 use steersman_domain::{Key, Kind, Object, Protocol};
 use steersman_projects::diagnosis::ApiReader;

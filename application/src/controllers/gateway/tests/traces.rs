@@ -3,7 +3,7 @@
 use super::World;
 use super::ingress::{annotated, ingress};
 use crate::client::Write;
-use crate::gateway::{Subject, trace};
+use crate::network::trace::{Subject, trace};
 use serde_json::json;
 use steersman_domain::{Kind, Object};
 

@@ -6,11 +6,11 @@
 #[cfg(test)]
 mod tests;
 
-use super::node_lifecycle::LEASE_NAMESPACE;
 use crate::client::{Part, Write};
 use crate::controllers::cluster::api_access::ApiBoard;
 use crate::controllers::{Moment, Outcome, Reconciler, volume_moves};
 use crate::fencing::{ONE_SERVER, RESUMING, SUSPENDED, has_receipt, suspended_seconds};
+use crate::node_lease::LEASE_NAMESPACE;
 use crate::snapshot::Snapshot;
 use crate::storage::VolumeTopology;
 use serde::Deserialize;

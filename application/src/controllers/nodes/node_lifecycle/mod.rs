@@ -22,6 +22,7 @@ use crate::client::{Part, Write};
 pub use crate::controllers::nodes::node_lifecycle::HeartbeatTracker as SignsOfLife;
 use crate::controllers::{Moment, Note, Outcome, Reconciler};
 use crate::healing::DefaultHealer;
+pub use crate::node_lease::LEASE_NAMESPACE;
 use crate::snapshot::Snapshot;
 use ages::TaintAges;
 use eviction::NodeEviction;
@@ -39,8 +40,6 @@ use steersman_domain::{
 };
 use zones::{EvictionPermit, Zones};
 
-/// Namespace of the node leases; each has the name of its node.
-pub const LEASE_NAMESPACE: &str = "kube-node-lease";
 /// Default time without a heartbeat after which a node is unreachable, as in Kubernetes: five
 /// missed renewals.
 pub const NODE_GRACE: Duration = Duration::from_secs(50);

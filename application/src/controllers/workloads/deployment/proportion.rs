@@ -1,8 +1,9 @@
 //! Scaling of a Deployment, also during a rollout or while paused: every active ReplicaSet is
 //! scaled proportionally. This keeps the share of a new version that is only partly rolled out.
 
+use super::Rollout;
 use super::revision::{DESIRED_REPLICAS, MAX_REPLICAS, count};
-use super::{Rollout, bounds};
+use crate::rollout::bounds;
 use std::cmp::Reverse;
 
 impl Rollout<'_> {

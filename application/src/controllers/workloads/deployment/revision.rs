@@ -1,12 +1,13 @@
 //! Deployment revisions: names and annotations of ReplicaSets, as used by `kubectl rollout history`
 //! and `undo`.
 
+use super::Rollout;
 use super::conditions::{self, CREATE_ERROR, NEW_SET_CREATED, NEW_SET_FOUND, PROGRESSING};
 use super::sets::Set;
-use super::{Rollout, bounds};
 use crate::controllers::ownership::controller_reference;
 use crate::controllers::workloads::awaited_jobs::{COMPLETED_JOBS, Record};
 pub(super) use crate::rollout::REVISION;
+use crate::rollout::bounds;
 use std::sync::Arc;
 use steersman_domain::{Deployment, ObjectMeta, PodTemplateSpec, ReplicaSet, Str, meta, names};
 

@@ -1,7 +1,8 @@
 //! Rollout strategies: gradually within the limits, or all at once after the old pods are gone.
 
-use super::{Rollout, bounds};
+use super::Rollout;
 use crate::controllers::workloads::awaited_jobs::Record;
+use crate::rollout::bounds;
 use steersman_domain::Pod;
 
 impl Rollout<'_> {

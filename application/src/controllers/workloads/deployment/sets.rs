@@ -1,9 +1,10 @@
 //! Working copies of a Deployment's ReplicaSets: adoption, counts and scaling.
 
-use super::{Rollout, bounds, revision};
+use super::{Rollout, revision};
 use crate::client::{DeleteOptions, Part, Write};
 use crate::controllers::Note;
 use crate::controllers::ownership::controller_reference;
+use crate::rollout::bounds;
 use std::sync::Arc;
 use steersman_domain::selector::Selector;
 use steersman_domain::{Deployment, Object, Pod, ReplicaSet, Resource};

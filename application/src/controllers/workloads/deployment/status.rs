@@ -1,10 +1,10 @@
 //! Status of a Deployment: counts over its ReplicaSets, minimum availability and rollout progress.
 
 use super::Rollout;
-use super::bounds;
 use super::conditions::{
     self, AVAILABLE, NEW_SET_AVAILABLE, PAUSED, PROGRESSING, REPLICA_FAILURE, RESUMED, SET_UPDATED, TIMED_OUT,
 };
+use crate::rollout::bounds;
 use std::time::Duration;
 use steersman_domain::{Condition, DeploymentStatus, ReplicaSet, meta};
 

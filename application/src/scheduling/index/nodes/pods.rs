@@ -2,12 +2,12 @@
 
 use super::Nodes;
 use crate::scheduling::demand::{Demand, Load};
-use crate::scheduling::index::gpus::Device;
+use crate::scheduling::gpus::Device;
 use crate::scheduling::index::node_info::NodeInfo;
 use crate::scheduling::index::placed_pod::{PlacedPod, PlacementState, hash_of};
 use crate::scheduling::index::siblings::controller;
-use crate::scheduling::index::terms::Terms;
 use crate::scheduling::runtime_classes::RuntimeClasses;
+use crate::scheduling::terms::Terms;
 use std::hint::black_box;
 use std::sync::Arc;
 use steersman_domain::compose::has_released_ports;

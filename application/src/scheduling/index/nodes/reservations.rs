@@ -3,7 +3,7 @@
 
 use super::Nodes;
 use crate::scheduling::demand::{Demand, Load};
-use crate::scheduling::index::gpus::GpuRequest;
+use crate::scheduling::gpus::GpuRequest;
 use crate::scheduling::index::placed_pod::PlacementState;
 use crate::scheduling::runtime_classes::RuntimeClasses;
 use std::sync::Arc;

@@ -1,9 +1,7 @@
 //! What a rule does with a request: its filters, and the pods of its backends.
 
 use super::Tracer;
-use crate::gateway::entry::{Entry, Problem};
-use crate::gateway::path;
-use crate::gateway::rule::{Backend, Filter, PathChange, PathMatch, Rule};
+use crate::gateway::{Backend, Entry, Filter, PathChange, PathMatch, Problem, Rule, path};
 use crate::network::connection::ready_endpoints;
 
 /// The reasons of problems that fail only the requests of some rules or hosts.

@@ -1,8 +1,7 @@
 //! The ports at which clients reach a listener. A host without the privilege for low ports binds higher ones instead.
 
 use super::Tracer;
-use crate::gateway::entry::ServiceRef;
-use crate::gateway::{BROWSER_PORT, LISTENING};
+use crate::gateway::{BROWSER_PORT, LISTENING, ServiceRef};
 use crate::network::services::ANNOUNCED;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use steersman_domain::Service;

@@ -1,9 +1,7 @@
 //! Whether visitors can reach a site although its own certificate is missing or invalid.
 
 use super::Tracer;
-use crate::gateway::entry::{Entry, Source};
-use crate::gateway::rule::Filter;
-use crate::gateway::{ENTRY_NAMESPACE, Options};
+use crate::gateway::{ENTRY_NAMESPACE, Entry, Filter, Options, Source};
 use steersman_domain::Secret;
 
 /// The reason of the step that says why a site may work without its certificate.

@@ -8,11 +8,10 @@ mod certificates;
 mod ports;
 mod rule;
 
-use super::allowance::TooCostly;
-use super::entry::{Entry, Listener, Protocol, ServiceRef, Source};
-use super::rule::Filter;
-use super::table::{Choice, Found, Query, Table};
-use super::{ENTRY_NAMESPACE, path, source_of};
+use crate::gateway::{
+    Choice, ENTRY_NAMESPACE, Entry, Filter, Found, Listener, Protocol, Query, ServiceRef, Source, Table, TooCostly,
+    path, source_of,
+};
 use crate::network::connection::Passage;
 use crate::snapshot::Snapshot;
 pub use certificates::CERTIFICATE_OPTIONAL;

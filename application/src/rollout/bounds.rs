@@ -24,7 +24,7 @@ fn fenceposts(deployment: &Deployment) -> (i32, i32) {
 }
 
 /// Returns how many pods may exist above the desired number.
-pub(super) fn max_surge(deployment: &Deployment) -> i32 {
+pub(crate) fn max_surge(deployment: &Deployment) -> i32 {
     if is_rolling(deployment) { fenceposts(deployment).0 } else { 0 }
 }
 
@@ -35,7 +35,7 @@ pub(crate) fn max_unavailable(deployment: &Deployment) -> i32 {
 }
 
 /// Returns the maximum number of pods.
-pub(super) fn max_total(deployment: &Deployment) -> i32 {
+pub(crate) fn max_total(deployment: &Deployment) -> i32 {
     deployment.replicas().saturating_add(max_surge(deployment))
 }
 

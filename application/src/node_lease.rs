@@ -1,0 +1,4 @@
+//! The Leases that nodes renew as their heartbeats.
+
+/// Namespace of the node leases; each has the name of its node.
+pub const LEASE_NAMESPACE: &str = "kube-node-lease";
