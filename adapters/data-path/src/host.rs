@@ -33,11 +33,13 @@ struct Running {
 
 /// Returns the pages of nodes whose agents register in `agents`.
 pub fn pages(nodes: &[Str], agents: &Arc<LogRegistry>, reviewer: &Reviewer) -> BTreeMap<Str, Pages> {
-    let of = |node: &Str| -> Pages {
-        let monitoring = Arc::new(Monitoring::new(node, agents.clone(), reviewer.clone()));
-        Arc::new(move |stream, peer| Box::pin(monitoring.clone().serve(stream, peer)))
-    };
-    nodes.iter().map(|node| (node.clone(), of(node))).collect()
+    nodes.iter().map(|node| (node.clone(), pages_of(node, agents, reviewer))).collect()
+}
+
+/// Returns the handler for one node's monitoring pages.
+fn pages_of(node: &Str, agents: &Arc<LogRegistry>, reviewer: &Reviewer) -> Pages {
+    let monitoring = Arc::new(Monitoring::new(node, agents.clone(), reviewer.clone()));
+    Arc::new(move |stream, peer| Box::pin(monitoring.clone().serve(stream, peer)))
 }
 
 /// Starts the network.

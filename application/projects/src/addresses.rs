@@ -145,8 +145,6 @@ async fn report(
             continue;
         }
         api.host.show(&format!("ingress/{name}: {}", summary(&traced, name)));
-        // Its pods are still starting, and the summary has said whether it has an address.
-        let is_news = |step: &Step| !step.reason.contains("Endpoints") && step.reason != "NoAddress";
         // cert-manager creates the Secret some time after the Ingress.
         let has_issuer = annotations.keys().any(|key| key.starts_with("cert-manager.io/"));
         let mut is_broken = false;
@@ -173,6 +171,12 @@ async fn report(
         }
     }
     Ok(broken)
+}
+
+/// Returns whether a failed step is worth reporting. The pods are still starting, and the summary has already said
+/// whether the Ingress has an address.
+fn is_news(step: &Step) -> bool {
+    !step.reason.contains("Endpoints") && step.reason != "NoAddress"
 }
 
 fn summary(trace: &Trace, name: &str) -> String {

@@ -148,18 +148,20 @@ async fn discover(api: &ApiClient, definitions: &[&Value]) -> anyhow::Result<Dis
     let deadline = api.host.monotonic() + DEFINITION_TIMEOUT;
     loop {
         let discovery = Discovery::load(api).await?;
-        let is_served = |definition: &&Value| {
-            let spec = &definition["spec"];
-            let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-            let versions = spec["versions"].as_array().into_iter().flatten();
-            versions.filter(|version| version["served"] == true).all(|version| {
-                let api_version = format!("{}/{}", text(&spec["group"]), text(&version["name"]));
-                discovery.of_kind(&api_version, &text(&spec["names"]["kind"])).is_ok()
-            })
-        };
-        if definitions.iter().all(is_served) || api.host.monotonic() >= deadline {
+        if definitions.iter().all(|definition| is_served(definition, &discovery)) || api.host.monotonic() >= deadline {
             return Ok(discovery);
         }
         api.host.sleep(DEFINITION_INTERVAL).await;
     }
+}
+
+/// Returns whether discovery lists every served version of a CustomResourceDefinition.
+fn is_served(definition: &Value, discovery: &Discovery) -> bool {
+    let spec = &definition["spec"];
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let versions = spec["versions"].as_array().into_iter().flatten();
+    versions.filter(|version| version["served"] == true).all(|version| {
+        let api_version = format!("{}/{}", text(&spec["group"]), text(&version["name"]));
+        discovery.of_kind(&api_version, &text(&spec["names"]["kind"])).is_ok()
+    })
 }

@@ -288,11 +288,13 @@ impl Compose {
 
     /// Returns the names under which nodes keep the known images.
     pub(crate) fn pinned_images(&self) -> BTreeSet<ImageReference> {
-        let pinned = |(key, image): (&String, &ServiceImage)| {
-            let name = steersman_compose::image_name(&self.project, key).parse().ok()?;
-            pinned_name(&name, &self.translation.namespace, image.id.as_ref()?)
-        };
-        self.options.images.iter().filter_map(pinned).collect()
+        self.options.images.iter().filter_map(|(key, image)| self.pinned_image(key, image)).collect()
+    }
+
+    /// Returns the pinned name of a service's image, if the image's ID is known.
+    fn pinned_image(&self, key: &str, image: &ServiceImage) -> Option<ImageReference> {
+        let name = steersman_compose::image_name(&self.project, key).parse().ok()?;
+        pinned_name(&name, &self.translation.namespace, image.id.as_ref()?)
     }
 }
 

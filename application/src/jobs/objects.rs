@@ -65,15 +65,6 @@ fn millis(duration: Duration) -> Str {
 
 /// Only the function's own failures use up attempts, and permanent errors are not retried.
 fn failure_policy() -> PodFailurePolicy {
-    let on_exit = |action: &str, values: &[i32]| PodFailurePolicyRule {
-        action: action.into(),
-        on_exit_codes: Some(PodFailurePolicyOnExitCodes {
-            operator: "In".into(),
-            values: values.to_vec(),
-            ..PodFailurePolicyOnExitCodes::default()
-        }),
-        ..PodFailurePolicyRule::default()
-    };
     let disrupted = PodFailurePolicyOnPodCondition {
         kind: "DisruptionTarget".into(),
         status: "True".into(),
@@ -85,6 +76,19 @@ fn failure_policy() -> PodFailurePolicy {
         PodFailurePolicyRule { action: "Ignore".into(), on_pod_conditions: vec![disrupted], ..Default::default() },
     ];
     PodFailurePolicy { rules, ..PodFailurePolicy::default() }
+}
+
+/// Returns a rule that takes an action if a container exits with one of these codes.
+fn on_exit(action: &str, values: &[i32]) -> PodFailurePolicyRule {
+    PodFailurePolicyRule {
+        action: action.into(),
+        on_exit_codes: Some(PodFailurePolicyOnExitCodes {
+            operator: "In".into(),
+            values: values.to_vec(),
+            ..PodFailurePolicyOnExitCodes::default()
+        }),
+        ..PodFailurePolicyRule::default()
+    }
 }
 
 /// Returns a Job, without a name or namespace, that runs a function once.

@@ -56,11 +56,15 @@ impl LogRetention {
     #[doc(hidden)]
     pub fn take_surplus(&self, runs: &mut Vec<KeptRun>, now: Time) -> Vec<KeptRun> {
         // A run that can never fit must not push out the other runs of its namespace first.
-        let is_beyond = |run: &mut KeptRun| now.since(run.kept.0) >= self.age || run.size() > self.bytes;
-        let mut surplus: Vec<KeptRun> = runs.extract_if(.., is_beyond).collect();
+        let mut surplus: Vec<KeptRun> = runs.extract_if(.., |run| self.rules_out(run, now)).collect();
         surplus.extend(take_above(runs, self.bytes, KeptRun::size));
         surplus.extend(take_above(runs, MAX_RUNS, |_| 1));
         surplus
+    }
+
+    /// Returns whether a run is too old, or is larger than the whole size limit.
+    fn rules_out(&self, run: &KeptRun, now: Time) -> bool {
+        now.since(run.kept.0) >= self.age || run.size() > self.bytes
     }
 }
 

@@ -23,21 +23,16 @@ const FILES_ENV: &str = "STEER_DASHBOARD_FILES";
 /// # Errors
 /// When the requested address cannot be bound.
 pub async fn bind(wanted: Option<DashboardAddress>, listen: SocketAddr) -> anyhow::Result<Option<TcpListener>> {
-    let bind = |address| async move {
-        let failed =
-            || format!("the dashboard cannot listen on {address}: set --dashboard to another address or `off`");
-        TcpListener::bind(address).await.with_context(failed)
-    };
     let free = SocketAddr::new(DEFAULT_ADDRESS.ip(), 0);
     match wanted {
         Some(DashboardAddress::Off) => Ok(None),
-        Some(DashboardAddress::At(address)) => bind(address).await.map(Some),
+        Some(DashboardAddress::At(address)) => listen_on(address).await.map(Some),
         // With `--listen` port 0, several clusters may run on this host.
-        None if listen.port() == 0 => bind(free).await.map(Some),
-        None => match bind(DEFAULT_ADDRESS).await {
+        None if listen.port() == 0 => listen_on(free).await.map(Some),
+        None => match listen_on(DEFAULT_ADDRESS).await {
             Ok(listener) => Ok(Some(listener)),
             Err(_) => {
-                let listener = bind(free).await?;
+                let listener = listen_on(free).await?;
                 out::eprintln(format!(
                     "note: {DEFAULT_ADDRESS} is in use: the dashboard listens on {}",
                     listener.local_addr()?
@@ -46,6 +41,13 @@ pub async fn bind(wanted: Option<DashboardAddress>, listen: SocketAddr) -> anyho
             }
         },
     }
+}
+
+/// Listens on an address. The error says which flag to change.
+async fn listen_on(address: SocketAddr) -> anyhow::Result<TcpListener> {
+    TcpListener::bind(address).await.with_context(|| {
+        format!("the dashboard cannot listen on {address}: set --dashboard to another address or `off`")
+    })
 }
 
 /// Serves the dashboard of a cluster until it is dropped.

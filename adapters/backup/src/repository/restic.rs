@@ -151,12 +151,16 @@ impl Session {
 
     /// Returns whether another process holds a lock, or a crashed one has left a lock that cannot be removed yet.
     pub(super) async fn has_lock(&self) -> Result<bool, BackupRepositoryError> {
-        let is_listed = async || Ok(!self.ask("list", &["--no-lock", "locks"]).await?.trim_ascii().is_empty());
-        if !is_listed().await? {
+        if !self.lists_lock().await? {
             return Ok(false);
         }
         self.unlock().await?;
-        is_listed().await
+        self.lists_lock().await
+    }
+
+    /// Returns whether restic lists any lock, including stale ones.
+    async fn lists_lock(&self) -> Result<bool, BackupRepositoryError> {
+        Ok(!self.ask("list", &["--no-lock", "locks"]).await?.trim_ascii().is_empty())
     }
 
     /// Removes snapshots, and then the data that no snapshot needs.

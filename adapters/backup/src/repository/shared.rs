@@ -57,23 +57,29 @@ impl SharedRepository {
                 self.keep
             ))
         })?;
-        let write = |name: &str, content: &[u8]| -> Result<PathBuf, BackupRepositoryError> {
-            let path = directory.join(name);
-            if !fs::read(&path).is_ok_and(|present| present == content) {
-                let created = DirBuilder::new().recursive(true).mode(0o700).create(directory);
-                let written = created.and_then(|()| write_whole(&path, |file| file.write_all(content)));
-                written.map_err(|error| BackupRepositoryError::file(&path, error))?;
-            }
-            Ok(path)
-        };
         let restic = Restic {
             address: self.address.clone(),
-            key_file: write("key", &self.key)?,
-            env_file: self.variables.as_ref().map(|variables| write("variables", variables)).transpose()?,
+            key_file: install_file(directory, "key", &self.key)?,
+            env_file: self
+                .variables
+                .as_ref()
+                .map(|variables| install_file(directory, "variables", variables))
+                .transpose()?,
             cache: None,
         };
         Ok(BackupRepository { restic, retention, binds: self.bind_mounts, data_dir: None })
     }
+}
+
+/// Writes a file in a private directory, unless it already has this content. Returns its path.
+fn install_file(directory: &Path, name: &str, content: &[u8]) -> Result<PathBuf, BackupRepositoryError> {
+    let path = directory.join(name);
+    if !fs::read(&path).is_ok_and(|present| present == content) {
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(directory);
+        let written = created.and_then(|()| write_whole(&path, |file| file.write_all(content)));
+        written.map_err(|error| BackupRepositoryError::file(&path, error))?;
+    }
+    Ok(path)
 }
 
 fn read_small(path: &Path) -> io::Result<Vec<u8>> {

@@ -46,15 +46,7 @@ fn ask_helper(helper: &str, registry: &str) -> anyhow::Result<Option<RegistryCre
         secret: String,
     }
     let program = format!("docker-credential-{helper}");
-    let run = || -> io::Result<_> {
-        let mut child = Command::new(&program).arg("get").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        if let Some(mut input) = child.stdin.take() {
-            let key = if registry == DEFAULT_REGISTRY { DEFAULT_REGISTRY_KEY } else { registry };
-            let _reported_by_its_exit = input.write_all(key.as_bytes());
-        }
-        child.wait_with_output()
-    };
-    let output = run().with_context(|| format!("cannot run {program}"))?;
+    let output = run_helper(&program, registry).with_context(|| format!("cannot run {program}"))?;
     if !output.status.success() {
         let message = String::from_utf8_lossy(&output.stdout);
         ensure!(message.contains("credentials not found"), "{program} failed for {registry}: {}", message.trim());
@@ -65,6 +57,16 @@ fn ask_helper(helper: &str, registry: &str) -> anyhow::Result<Option<RegistryCre
     let Response { username, secret } =
         response.with_context(|| format!("the output of {program} is not valid credentials"))?;
     Ok((!secret.is_empty()).then_some(RegistryCredential { username, password: secret }))
+}
+
+/// Runs a credential helper's `get` command for a registry.
+fn run_helper(program: &str, registry: &str) -> io::Result<std::process::Output> {
+    let mut child = Command::new(program).arg("get").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    if let Some(mut input) = child.stdin.take() {
+        let key = if registry == DEFAULT_REGISTRY { DEFAULT_REGISTRY_KEY } else { registry };
+        let _reported_by_its_exit = input.write_all(key.as_bytes());
+    }
+    child.wait_with_output()
 }
 
 /// Returns the credentials for each image that has any.

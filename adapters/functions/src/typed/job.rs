@@ -43,17 +43,23 @@ where
 /// Stores a value as the termination message. The value is parsed again, because some values, such as NaN, serialize to JSON
 /// that the caller could not read.
 fn stored<T: Serialize + DeserializeOwned>(code: i32, description: &str, value: &T) -> RunResult {
-    let invalid =
-        |problem: String| RunResult::error(exit::INVALID_RESULT, format!("the job's {description} {problem}"));
     match serde_json::to_string(value) {
-        Ok(json) if json.len() > MAX_PAYLOAD_BYTES => invalid(format!(
-            "is {} bytes of JSON, but the limit is {MAX_PAYLOAD_BYTES}: store it elsewhere, and return a reference to it",
-            json.len()
-        )),
+        Ok(json) if json.len() > MAX_PAYLOAD_BYTES => invalid_result(
+            description,
+            &format!(
+                "is {} bytes of JSON, but the limit is {MAX_PAYLOAD_BYTES}: store it elsewhere, and return a reference to it",
+                json.len()
+            ),
+        ),
         Ok(json) => match serde_json::from_str::<T>(&json) {
             Ok(_) => RunResult::output(code, json),
-            Err(error) => invalid(format!("cannot be read back from JSON: {error}")),
+            Err(error) => invalid_result(description, &format!("cannot be read back from JSON: {error}")),
         },
-        Err(error) => invalid(format!("cannot be converted to JSON: {error}")),
+        Err(error) => invalid_result(description, &format!("cannot be converted to JSON: {error}")),
     }
+}
+
+/// Returns the result of a job whose output or error cannot be stored.
+fn invalid_result(description: &str, problem: &str) -> RunResult {
+    RunResult::error(exit::INVALID_RESULT, format!("the job's {description} {problem}"))
 }

@@ -102,11 +102,7 @@ impl Call<'_> {
     }
 
     fn page_of_run(&self, pod: &str) -> Result<PageQuery, Failure> {
-        let required = |name: &str| match self.query.get(name) {
-            "" => Err(Failure::invalid_parameter(name, "Required value: use a value from the list of runs")),
-            value => Ok(value),
-        };
-        let attempt = required("attempt")?.parse();
+        let attempt = self.run_parameter("attempt")?.parse();
         let attempt = attempt.map_err(|_| Failure::invalid_parameter("attempt", "Invalid value: must be a number"))?;
         let until = match self.query.get("untilTime") {
             "" => None,
@@ -117,15 +113,23 @@ impl Call<'_> {
             text => Some(text.parse().map_err(|error: InvalidPosition| Failure::bad_request(error.to_string()))?),
         };
         Ok(PageQuery {
-            node: required("node")?.into(),
+            node: self.run_parameter("node")?.into(),
             pod: pod.into(),
-            run: RunId { uid: required("uid")?.into(), container: required("container")?.into(), attempt },
+            run: RunId { uid: self.run_parameter("uid")?.into(), container: self.run_parameter("container")?.into(), attempt },
             since: self.log_since()?.map(MicroTime),
             until: until.map(MicroTime),
             tail: self.number_from("tailLines", 0)?,
             timestamps: self.query.flag("timestamps")?,
             position,
         })
+    }
+
+    /// Returns a query parameter that identifies a run, or an error if it is missing.
+    fn run_parameter(&self, name: &str) -> Result<&str, Failure> {
+        match self.query.get(name) {
+            "" => Err(Failure::invalid_parameter(name, "Required value: use a value from the list of runs")),
+            value => Ok(value),
+        }
     }
 
     /// Checks the right to the logs of a pod, or without a name to those of all pods of a namespace.

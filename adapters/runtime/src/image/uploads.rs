@@ -55,10 +55,12 @@ impl<'a> Waiting<'a> {
 
     /// Returns the records of the namespace.
     fn records(&self) -> Result<Vec<Record>, ImageError> {
-        let is_own = |record: &Record| {
-            record.image.name.parse::<ImageReference>().is_ok_and(|name| owner(&name) == Some(self.namespace))
-        };
-        Ok(self.disk.records()?.into_iter().map(|(_, record)| record).filter(is_own).collect())
+        Ok(self.disk.records()?.into_iter().map(|(_, record)| record).filter(|record| self.owns(record)).collect())
+    }
+
+    /// Returns whether an image belongs to this namespace.
+    fn owns(&self, record: &Record) -> bool {
+        record.image.name.parse::<ImageReference>().is_ok_and(|name| owner(&name) == Some(self.namespace))
     }
 
     /// Returns the blobs of those records, by their [`entry_name`].
@@ -142,8 +144,7 @@ impl<'a> Waiting<'a> {
     fn accept(&self, blob: &ImageBlob) -> Result<(), ImageError> {
         let path = self.directory.join(entry_name(blob)?);
         let digest = &blob.digest;
-        let is_complete = |file: &File| file.metadata().is_ok_and(|meta| meta.len() == blob.size);
-        let Some(file) = File::open(&path).ok().filter(is_complete) else {
+        let Some(file) = File::open(&path).ok().filter(|file| is_complete(file, blob)) else {
             return Err(ImageError::NotFound(format!("the layer {digest} is not complete: send the image again")));
         };
         let failed = |error| self.disk.failed(error);
@@ -156,6 +157,11 @@ impl<'a> Waiting<'a> {
         }
         file.sync_all().and_then(|()| fs::rename(&path, self.disk.path(BLOBS, digest))).map_err(failed)
     }
+}
+
+/// Returns whether all bytes of a blob have been uploaded to its file.
+fn is_complete(file: &File, blob: &ImageBlob) -> bool {
+    file.metadata().is_ok_and(|meta| meta.len() == blob.size)
 }
 
 /// Returns the name of the file of an unfinished blob.

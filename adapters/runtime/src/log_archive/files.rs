@@ -93,14 +93,16 @@ fn first_time(mut file: &File) -> Option<MicroTime> {
 
 /// Gives the log files of a run further names in a new directory, and writes its record.
 pub(super) fn link(source: &Path, target: &Path, kept: &KeptRun) -> io::Result<()> {
-    let fill = || {
-        DirBuilder::new().recursive(true).mode(0o700).create(target)?;
-        for sequence in log_format::sequences(source)? {
-            fs::hard_link(log_format::file(source, sequence), log_format::file(target, sequence))?;
-        }
-        write_json(&target.join(RECORD), kept)
-    };
-    fill().inspect_err(|_| remove(target))
+    link_files(source, target, kept).inspect_err(|_| remove(target))
+}
+
+/// Hard-links a run's log files into a new directory, and then writes the run's record there.
+fn link_files(source: &Path, target: &Path, kept: &KeptRun) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(target)?;
+    for sequence in log_format::sequences(source)? {
+        fs::hard_link(log_format::file(source, sequence), log_format::file(target, sequence))?;
+    }
+    write_json(&target.join(RECORD), kept)
 }
 
 /// Deletes a kept run. The record goes first, so that the next start deletes whatever a crash leaves.

@@ -22,7 +22,6 @@ impl WriteRequest<'_> {
     pub(super) async fn admit_release(&self, object: Object) -> Result<Object, Failure> {
         let Release { metadata, mut spec, .. } = Release::of(&object);
         self.require_rights_of_release(&metadata.namespace).await?;
-        let is_unfinished = |other: &Object| !Release::of(other).phase().is_final();
         self.require_room(&object, MAX_UNFINISHED_RELEASES, "releases in progress", is_unfinished).await?;
         spec.author = self.identity.user.name.to_string();
         if let Some(number) = spec.rollback_to {
@@ -78,6 +77,11 @@ impl WriteRequest<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns whether a Release is pending or in progress.
+fn is_unfinished(release: &Object) -> bool {
+    !Release::of(release).phase().is_final()
 }
 
 impl ApiServer {

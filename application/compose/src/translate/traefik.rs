@@ -5,15 +5,18 @@ use std::collections::BTreeMap;
 
 /// Returns the key `x-steersman` that gives a service the first host name of its labels.
 pub(super) fn extension(labels: &BTreeMap<String, String>) -> Option<String> {
-    let values = |start: &'static str, end: &'static str| {
-        labels.iter().filter(move |(key, _)| key.starts_with(start) && key.ends_with(end)).map(|(_, value)| value)
-    };
-    let host = values("traefik.http.routers.", ".rule").find_map(|rule| host_of(rule))?;
-    let port = values("traefik.http.services.", ".loadbalancer.server.port").find_map(|port| port.parse::<u16>().ok());
+    let host = values(labels, "traefik.http.routers.", ".rule").find_map(|rule| host_of(rule))?;
+    let port =
+        values(labels, "traefik.http.services.", ".loadbalancer.server.port").find_map(|port| port.parse::<u16>().ok());
     Some(match port {
         Some(port) => format!("x-steersman: {{host: {host}, port: {port}}}"),
         None => format!("x-steersman: {{host: {host}}}"),
     })
+}
+
+/// Returns the values of the labels whose keys have this prefix and suffix.
+fn values<'a>(labels: &'a BTreeMap<String, String>, start: &str, end: &str) -> impl Iterator<Item = &'a String> {
+    labels.iter().filter(move |(key, _)| key.starts_with(start) && key.ends_with(end)).map(|(_, value)| value)
 }
 
 /// Returns the name in a rule such as ``Host(`shop.example`) && PathPrefix(`/api`)``.

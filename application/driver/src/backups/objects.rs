@@ -93,7 +93,21 @@ async fn define_releases(client: &dyn Client) -> Result<(), ApiError> {
 
 /// Gives a held Job or Release the status with which it had finished, and then hands it to its controller.
 async fn finish(client: &dyn Client, key: &Key, status: &FinalStatus) -> Result<(), ApiError> {
-    let set_status = |object: &mut Object| match status {
+    change(client, key, Part::Status, &options("restore"), &|object| set_status(object, status)).await?;
+    change(client, key, Part::Main, &options("restore"), &resume).await.map(drop)
+}
+
+/// Hands a restored object back to its controller.
+fn resume(object: &mut Object) {
+    if let Object::Job(job) = object {
+        Arc::make_mut(job).spec.suspend = Some(false);
+    }
+    object.meta_mut().annotations.remove(RESTORING);
+}
+
+/// Gives a restored Job or Release the status that it had in the backup.
+fn set_status(object: &mut Object, status: &FinalStatus) {
+    match status {
         FinalStatus::Job(status) => {
             if let Object::Job(job) = object {
                 Arc::make_mut(job).status.clone_from(status);
@@ -104,15 +118,7 @@ async fn finish(client: &dyn Client, key: &Key, status: &FinalStatus) -> Result<
                 *object = release.with_status(&serde_json::json!(status));
             }
         }
-    };
-    change(client, key, Part::Status, &options("restore"), &set_status).await?;
-    let resume = |object: &mut Object| {
-        if let Object::Job(job) = object {
-            Arc::make_mut(job).spec.suspend = Some(false);
-        }
-        object.meta_mut().annotations.remove(RESTORING);
-    };
-    change(client, key, Part::Main, &options("restore"), &resume).await.map(drop)
+    }
 }
 
 /// Returns the references to those owners that exist again.

@@ -21,24 +21,16 @@ impl Server {
     /// Changes the record. A cluster without anything to record gets no ConfigMap. A failure is only logged, since it
     /// must not keep a backup from being written.
     pub(super) async fn record(&self, edit: &(dyn Fn(&mut Health) + Sync)) {
-        let edit_map = |map: &mut ConfigMap| {
-            let before = Health::of(map);
-            let mut after = before.clone();
-            edit(&mut after);
-            if after != before {
-                after.write_to(map);
-            }
-        };
         let edit_object = |object: &mut Object| {
             if let Object::ConfigMap(map) = object {
-                edit_map(Arc::make_mut(map));
+                edit_health(Arc::make_mut(map), edit);
             }
         };
         let write = async {
             let options = options("backup");
             while !change(&*self.api, &health::key(), Part::Main, &options, &edit_object).await? {
                 let mut map = ConfigMap::default();
-                edit_map(&mut map);
+                edit_health(&mut map, edit);
                 if map.data.is_empty() {
                     break;
                 }
@@ -71,6 +63,16 @@ impl Server {
             ..Default::default()
         };
         self.event(about, "Warning", reason, message).await;
+    }
+}
+
+/// Applies an edit to the health record in a ConfigMap. The ConfigMap stays untouched if nothing changes.
+fn edit_health(map: &mut ConfigMap, edit: &dyn Fn(&mut Health)) {
+    let before = Health::of(map);
+    let mut after = before.clone();
+    edit(&mut after);
+    if after != before {
+        after.write_to(map);
     }
 }
 

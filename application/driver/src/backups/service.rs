@@ -416,11 +416,13 @@ impl Scheduled for RepositoryService {
         if let Err(error) = work.await {
             return self.record_failure(AFTER_CHANGE_SUBJECT, &error).await;
         }
-        let clear = |health: &mut Health| {
-            health.repository.failure.take_if(|failure| failure.starts_with(AFTER_CHANGE_SUBJECT));
-        };
-        self.server.record(&clear).await;
+        self.server.record(&clear_failure_after_change).await;
     }
+}
+
+/// Clears the recorded failure if it came from a backup that a change triggered.
+fn clear_failure_after_change(health: &mut Health) {
+    health.repository.failure.take_if(|failure| failure.starts_with(AFTER_CHANGE_SUBJECT));
 }
 
 impl Meter for RepositoryService {

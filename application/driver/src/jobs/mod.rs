@@ -120,11 +120,9 @@ impl JobClient {
 
     /// Returns the Job that has taken a name. If that Job is on its way out, the caller should try again.
     async fn existing(&self, key: &Key) -> Result<Arc<Stored>, ApiError> {
-        let leaving =
-            || ApiError::Conflict { key: key.clone(), message: "a job with this key is being deleted".into() };
         match self.ports.client.get(key).await {
-            Ok(stored) if stored.object.meta().is_deleting() => Err(leaving()),
-            Err(ApiError::NotFound(_)) => Err(leaving()),
+            Ok(stored) if stored.object.meta().is_deleting() => Err(being_deleted(key)),
+            Err(ApiError::NotFound(_)) => Err(being_deleted(key)),
             result => result,
         }
     }
@@ -139,4 +137,9 @@ impl JobClient {
         subscription.attach(&stored);
         Ok((stored, subscription))
     }
+}
+
+/// Returns the error for a job whose key is still held by a job that is being deleted.
+fn being_deleted(key: &Key) -> ApiError {
+    ApiError::Conflict { key: key.clone(), message: "a job with this key is being deleted".into() }
 }

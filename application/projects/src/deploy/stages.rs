@@ -29,10 +29,7 @@ impl Stages {
         for manifest in documents.iter().map(|document| &document.object) {
             let template = template_metadata(manifest);
             let dependencies = items(&template, DEPENDS_ON).into_iter().filter_map(Dependency::parse);
-            let after = |dependency: Dependency<'_>| {
-                Some(stages.services.get(dependency.name)? + u32::from(dependency.kind == Kind::Job))
-            };
-            let stage = dependencies.filter_map(after).max().unwrap_or(0);
+            let stage = dependencies.filter_map(|dependency| stages.earliest_after(dependency)).max().unwrap_or(0);
             if object_kind(manifest).1 == "Job" {
                 stages.last = stages.last.max(stage + 1);
             }
@@ -41,6 +38,11 @@ impl Stages {
             }
         }
         stages
+    }
+
+    /// Returns the earliest stage for a workload with this dependency. A Job has to finish in an earlier stage.
+    fn earliest_after(&self, dependency: Dependency<'_>) -> Option<u32> {
+        Some(self.services.get(dependency.name)? + u32::from(dependency.kind == Kind::Job))
     }
 
     pub(super) fn of_object(&self, manifest: &Value, effect: Effect) -> u32 {

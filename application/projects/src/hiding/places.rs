@@ -65,7 +65,6 @@ impl<'a> Place<'a> {
         if self.is_in_secret && (DATA.contains(&owner) || owner == "annotations") {
             return true;
         }
-        let is_reference = |text: &str| text.starts_with("$(") && text.ends_with(')');
         if value.as_str().is_some_and(|text| text.is_empty() || is_reference(text)) {
             return false;
         }
@@ -99,6 +98,11 @@ impl<'a> Place<'a> {
             _ => text.contains('\n'),
         }
     }
+}
+
+/// Returns whether a value is only a reference to another variable, as in `$(NAME)`.
+fn is_reference(text: &str) -> bool {
+    text.starts_with("$(") && text.ends_with(')')
 }
 
 /// Calls back with each string and number. It enters the JSON in strings, such as the last applied manifest.

@@ -142,14 +142,18 @@ impl Wait {
             if !self.unmet_dependencies(service, all).is_empty() {
                 continue;
             }
-            let is_held = |pod: &Pod| self.ignores_other_services && waits_for_dependency(pod) && !is_requested(pod);
-            due.extend(service.pods.iter().filter(|pod| self.resting.contains(&pod.metadata.uid) || is_held(pod)));
+            due.extend(service.pods.iter().filter(|pod| self.resting.contains(&pod.metadata.uid) || self.is_held(pod)));
         }
         for pod in &due {
             project.start(pod).await?;
             self.resting.remove(&pod.metadata.uid);
         }
         Ok(!due.is_empty())
+    }
+
+    /// Returns whether a pod is waiting only for dependencies that this start ignores.
+    fn is_held(&self, pod: &Pod) -> bool {
+        self.ignores_other_services && waits_for_dependency(pod) && !is_requested(pod)
     }
 
     fn unmet_dependencies<'a>(
@@ -339,8 +343,12 @@ fn is_ready(service: &Service) -> bool {
     if service.kind == Kind::Job {
         return service.outcome == Some(Ok(()));
     }
-    let is_ready = |pod: &&Pod| matches!(Stage::of(pod), Stage::Running { is_ready: true } | Stage::Exited(0));
-    service.pods.iter().filter(is_ready).count() >= service.replicas
+    service.pods.iter().filter(|pod| is_ready_or_done(pod)).count() >= service.replicas
+}
+
+/// Returns whether a pod is ready, or has exited successfully.
+fn is_ready_or_done(pod: &Pod) -> bool {
+    matches!(Stage::of(pod), Stage::Running { is_ready: true } | Stage::Exited(0))
 }
 
 fn is_failed_job(service: &Service) -> bool {

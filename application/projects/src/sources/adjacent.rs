@@ -131,7 +131,6 @@ fn looks_like_manifest(text: &str) -> bool {
 
 /// Drops the objects of Compose projects, which would undo later changes of the Compose file.
 fn without_converted(host: &Host, documents: Vec<Document>, file: &str) -> Vec<Document> {
-    let is_converted = |document: &Document| document.object["metadata"]["labels"].get(PROJECT_LABEL).is_some();
     let (converted, others): (Vec<_>, Vec<_>) = documents.into_iter().partition(is_converted);
     if !converted.is_empty() {
         host.note(format!(
@@ -139,6 +138,11 @@ fn without_converted(host: &Host, documents: Vec<Document>, file: &str) -> Vec<D
         ));
     }
     others
+}
+
+/// Returns whether a manifest was generated from a Compose file.
+fn is_converted(document: &Document) -> bool {
+    document.object["metadata"]["labels"].get(PROJECT_LABEL).is_some()
 }
 
 /// Drops the objects that one of the `others` describes too, since the two would replace each other in every apply.

@@ -42,16 +42,19 @@ pub fn choose<'a>(
 ) -> Result<&'a RepositoryBackup, Refusal> {
     let mut backups: Vec<&RepositoryBackup> = all.iter().collect();
     if request.backup == LATEST {
-        let has_files =
-            |backup: &&RepositoryBackup| backup.copies.iter().any(|copy| is_requested(backup, copy, request));
-        if backups.iter().any(has_files) {
-            backups.retain(has_files);
+        if backups.iter().any(|backup| has_files(backup, request)) {
+            backups.retain(|backup| has_files(backup, request));
         }
         if backups.iter().any(|backup| backup.cluster == cluster) {
             backups.retain(|backup| backup.cluster == cluster);
         }
     }
     by_name(&backups, &request.backup)
+}
+
+/// Returns whether a backup contains any of the requested files.
+fn has_files(backup: &RepositoryBackup, request: &RestoreRequest) -> bool {
+    backup.copies.iter().any(|copy| is_requested(backup, copy, request))
 }
 
 fn is_requested(backup: &RepositoryBackup, copy: &VolumeCopy, request: &RestoreRequest) -> bool {
@@ -133,9 +136,7 @@ impl Selected {
                 object => selected.objects.push(object),
             }
         }
-        let is_workload =
-            |object: &&Object| matches!(object.kind(), Kind::Deployment | Kind::StatefulSet | Kind::CronJob);
-        selected.workloads = selected.objects.iter().filter(is_workload).cloned().collect();
+        selected.workloads = selected.objects.iter().filter(|object| is_workload(object)).cloned().collect();
         if let Some(path) = &request.path {
             selected.keep_only(None, Some(path));
             return if selected.binds.is_empty() {
@@ -231,4 +232,9 @@ impl Selected {
         }
         places
     }
+}
+
+/// Returns whether an object is a Deployment, a StatefulSet or a CronJob.
+fn is_workload(object: &Object) -> bool {
+    matches!(object.kind(), Kind::Deployment | Kind::StatefulSet | Kind::CronJob)
 }

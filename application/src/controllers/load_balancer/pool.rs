@@ -136,8 +136,8 @@ impl<'a> Pool<'a> {
     /// Returns the address of a Service with the same sharing key, in the same namespace.
     fn shared_address(&self, service: &Service) -> Option<Ipv4Addr> {
         sharing_key(service)?;
-        let is_neighbour = |holder: &&Service| holder.metadata.namespace == service.metadata.namespace;
-        let shared = self.holders.iter().filter(|(_, holders)| holders.iter().any(is_neighbour));
+        let shared =
+            self.holders.iter().filter(|(_, holders)| holders.iter().any(|holder| are_neighbours(holder, service)));
         shared.map(|(address, _)| *address).find(|address| self.check_sharing(service, *address).is_ok())
     }
 
@@ -148,6 +148,11 @@ impl<'a> Pool<'a> {
         }
         self.holders.get(&address).into_iter().flatten().try_for_each(|holder| check_pair(service, holder, address))
     }
+}
+
+/// Returns whether two Services are in the same namespace.
+fn are_neighbours(one: &Service, other: &Service) -> bool {
+    one.metadata.namespace == other.metadata.namespace
 }
 
 /// Checks that a Service can share an address with one that already has it.

@@ -151,15 +151,13 @@ fn exit_problem(pod: &Pod, status: &ContainerStatus, exit: &ContainerStateTermin
 
 /// Finds a container that has ended because its node has stopped.
 fn interruption(pod: &Pod) -> Option<Problem> {
-    let was_interrupted = |status: &&ContainerStatus| {
-        status
-            .state
-            .terminated
-            .as_ref()
-            .is_some_and(|exit| [INTERRUPTED, STATUS_UNKNOWN].contains(&exit.reason.as_str()))
-    };
-    let status = containers(pod).find(was_interrupted)?;
+    let status = containers(pod).find(|status| was_interrupted(status))?;
     Some(Problem::of_container(pod, status, "was terminated when its node stopped"))
+}
+
+/// Returns whether a container ended because its node stopped.
+fn was_interrupted(status: &ContainerStatus) -> bool {
+    status.state.terminated.as_ref().is_some_and(|exit| [INTERRUPTED, STATUS_UNKNOWN].contains(&exit.reason.as_str()))
 }
 
 /// Finds a container that has ended for good with an error, or for the second time.

@@ -117,13 +117,15 @@ impl Reconciler for Releases {
     }
 
     fn answered(&mut self, key: &Key, error: Option<&ApiError>) {
-        let is_passing = |error: &ApiError| {
-            matches!(error, ApiError::Unavailable(_) | ApiError::Late(_) | ApiError::TooManyRequests { .. })
-        };
         if let Some(memory) = self.active.get_mut(key) {
-            memory.rejection = error.filter(|error| !is_passing(error)).map(ApiError::to_string);
+            memory.rejection = error.filter(|error| !is_transient(error)).map(ApiError::to_string);
         }
     }
+}
+
+/// Returns whether a write may succeed if it is simply retried.
+fn is_transient(error: &ApiError) -> bool {
+    matches!(error, ApiError::Unavailable(_) | ApiError::Late(_) | ApiError::TooManyRequests { .. })
 }
 
 /// Most replies come within milliseconds, so the interval grows with the time that one has been awaited.
@@ -145,8 +147,12 @@ fn waiting_rollback(release: &Release, snapshot: &Snapshot) -> Option<u64> {
 /// Returns the releases of the same project, including this one.
 fn of_project(release: &Release, snapshot: &Snapshot) -> Vec<Release> {
     let all = snapshot.dynamic_in(&RELEASE, &release.metadata.namespace);
-    let is_own = |name: &str| name.rsplit_once('-').is_some_and(|(project, _)| project == release.spec.project);
-    all.filter(|other| is_own(&other.meta().name)).map(Release::of).collect()
+    all.filter(|other| is_release_of(&other.meta().name, &release.spec.project)).map(Release::of).collect()
+}
+
+/// Returns whether a release name, which has the form `PROJECT-NUMBER`, belongs to a project.
+fn is_release_of(name: &str, project: &str) -> bool {
+    name.rsplit_once('-').is_some_and(|(prefix, _)| prefix == project)
 }
 
 /// Deletes the saved state of a release that has ended, and the oldest releases of its project.

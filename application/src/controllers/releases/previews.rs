@@ -173,7 +173,6 @@ fn check_new(key: &Key, name: &str, project: &Namespace, snapshot: &Snapshot) ->
 
 /// Keeps the copies equal to their originals, so that a revoked grant ends in the previews too.
 fn copy_rules(project: &Str, namespace: &str, snapshot: &Snapshot, outcome: &mut Outcome) {
-    let is_copy = |object: &Object| object.meta().labels.contains_key(PREVIEW_OF);
     let wanted: Vec<Object> = rules_in(project, snapshot).map(|rule| copy_of(rule, project, namespace)).collect();
     for live in rules_in(namespace, snapshot).filter(|live| is_copy(live) && !live.meta().is_deleting()) {
         // The role of a binding cannot be changed, so an outdated copy is deleted and created again.
@@ -183,6 +182,11 @@ fn copy_rules(project: &Str, namespace: &str, snapshot: &Snapshot, outcome: &mut
     }
     let missing = wanted.into_iter().filter(|copy| snapshot.object(&copy.key()).is_none());
     outcome.writes.extend(missing.map(Write::Create));
+}
+
+/// Returns whether an object was copied into a preview from its project.
+fn is_copy(object: &Object) -> bool {
+    object.meta().labels.contains_key(PREVIEW_OF)
 }
 
 fn copy_of(rule: &Object, project: &Str, namespace: &str) -> Object {

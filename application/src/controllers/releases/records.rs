@@ -21,8 +21,14 @@ pub(super) fn read(release: &Release, name: RecordName, snapshot: &Snapshot) -> 
 /// namespace makes it, has another uid and must not run again.
 pub(super) fn read_sent(release: &Release, snapshot: &Snapshot) -> Option<Record> {
     let mark = release.mark();
-    let is_own = |secret: &&Secret| secret.metadata.annotations.get(WRITTEN_BY).is_some_and(|found| *found == mark);
-    Record::from_secrets(secrets(release, RecordName::Manifests, snapshot).take_while(is_own))
+    Record::from_secrets(
+        secrets(release, RecordName::Manifests, snapshot).take_while(|secret| is_written_by(secret, &mark)),
+    )
+}
+
+/// Returns whether a Secret was written by the release with this mark.
+fn is_written_by(secret: &Secret, mark: &str) -> bool {
+    secret.metadata.annotations.get(WRITTEN_BY).is_some_and(|found| *found == mark)
 }
 
 /// Returns the writes that store a record. There are none if the snapshot has it.

@@ -32,11 +32,7 @@ pub(super) enum Refusal {
 
 pub(super) fn next_step(release: &Release, snapshot: &Snapshot) -> Result<Start, Refusal> {
     let all = of_project(release, snapshot);
-    let goes_first = |other: &&Release| match other.phase() {
-        Phase::Pending => other.spec.number < release.spec.number,
-        phase => !phase.is_final(),
-    };
-    if let Some(first) = all.iter().find(goes_first) {
+    if let Some(first) = all.iter().find(|other| goes_first(other, release)) {
         return Ok(Start::After(first.metadata.name.to_string()));
     }
     let mut writes = Vec::new();
@@ -59,6 +55,14 @@ pub(super) fn next_step(release: &Release, snapshot: &Snapshot) -> Result<Start,
         snapshot,
     )?);
     Ok(if writes.is_empty() { Start::Ready(target) } else { Start::Save(writes) })
+}
+
+/// Returns whether `release` has to wait for `other`, which is either in progress or pending with a lower number.
+fn goes_first(other: &Release, release: &Release) -> bool {
+    match other.phase() {
+        Phase::Pending => other.spec.number < release.spec.number,
+        phase => !phase.is_final(),
+    }
 }
 
 /// Returns the manifests of an earlier release, and removes the objects that have been added since.

@@ -74,19 +74,27 @@ pub(super) fn has_mark(object: &Object, mark: &str) -> bool {
 
 /// Returns the deletions of the Jobs of a release. A completed Job stays, so that the next attempt does not repeat it.
 pub(super) fn unfinished_jobs(namespace: &str, mark: &str, snapshot: &Snapshot) -> Vec<Write> {
-    let has_completed = |job: &Job| job.finished().is_some_and(|end| end.kind == "Complete");
     let mut writes = Vec::new();
     for object in snapshot.objects_in(Kind::Job, namespace).filter(|it| has_mark(it, mark) && !it.meta().is_deleting())
     {
         if matches!(object, Object::Job(job) if has_completed(job)) {
             continue;
         }
-        let is_its_own =
-            |it: &&Object| compose_service(it.meta()) == Some(&object.meta().name) && !it.meta().is_deleting();
         // The Service goes first, since only the Job leads to it.
-        writes.push(delete(snapshot.objects_in(Kind::Service, namespace).find(is_its_own).unwrap_or(object)));
+        let service = snapshot.objects_in(Kind::Service, namespace).find(|service| is_service_of(service, object));
+        writes.push(delete(service.unwrap_or(object)));
     }
     writes
+}
+
+/// Returns whether a Service belongs to a Job's Compose service and is not being deleted.
+fn is_service_of(service: &Object, job: &Object) -> bool {
+    compose_service(service.meta()) == Some(&job.meta().name) && !service.meta().is_deleting()
+}
+
+/// Returns whether a Job finished successfully.
+fn has_completed(job: &Job) -> bool {
+    job.finished().is_some_and(|end| end.kind == "Complete")
 }
 
 /// Returns an object as a record has it.
@@ -304,14 +312,12 @@ fn for_update(wanted: &Object, live: &Object) -> Object {
         Some((wanted, live)) => wanted.with_status_of(live),
         None => wanted.clone(),
     };
-    // If no manifest names the replicas, their number is that of `steer scale` or of an autoscaler.
-    let keeps_replicas = || [wanted, live].iter().all(|it| applied_spec(it.meta()).get("replicas").is_none());
     match (&mut object, live) {
-        (Object::Deployment(new), Object::Deployment(live)) if keeps_replicas() => {
-            Arc::make_mut(new).spec.replicas = live.spec.replicas;
+        (Object::Deployment(new), Object::Deployment(old)) if keeps_replicas(wanted, live) => {
+            Arc::make_mut(new).spec.replicas = old.spec.replicas;
         }
-        (Object::StatefulSet(new), Object::StatefulSet(live)) if keeps_replicas() => {
-            Arc::make_mut(new).spec.replicas = live.spec.replicas;
+        (Object::StatefulSet(new), Object::StatefulSet(old)) if keeps_replicas(wanted, live) => {
+            Arc::make_mut(new).spec.replicas = old.spec.replicas;
         }
         (Object::Service(new), Object::Service(live)) => take_addresses(Arc::make_mut(new), live),
         _ => {}
@@ -327,6 +333,11 @@ fn for_update(wanted: &Object, live: &Object) -> Object {
     }
     *object.meta_mut() = metadata;
     object
+}
+
+/// Returns whether neither manifest sets `replicas`. The count then belongs to `steer scale` or an autoscaler.
+fn keeps_replicas(wanted: &Object, live: &Object) -> bool {
+    [wanted, live].iter().all(|it| applied_spec(it.meta()).get("replicas").is_none())
 }
 
 /// Replaces the addresses and ports that the server has chosen for a recorded Service. They may be taken by now.
@@ -351,8 +362,12 @@ pub(super) fn unblock(set: &StatefulSet, snapshot: &Snapshot) -> Vec<Write> {
     if set.status.observed_generation < set.metadata.generation || set.spec.pod_management_policy == "Parallel" {
         return Vec::new();
     }
-    let is_outdated = |pod: &Pod| pod.metadata.labels.get(REVISION_HASH) != Some(&set.status.update_revision);
     let pods = snapshot.controlled::<Pod>(&set.metadata.uid);
-    let blocking = pods.filter(|pod| pod.is_active() && !pod.is_ready() && is_outdated(pod));
+    let blocking = pods.filter(|pod| pod.is_active() && !pod.is_ready() && is_outdated(pod, set));
     blocking.map(|pod| delete(&Object::Pod(Arc::clone(pod)))).collect()
+}
+
+/// Returns whether a pod was created from an earlier revision of its StatefulSet.
+fn is_outdated(pod: &Pod, set: &StatefulSet) -> bool {
+    pod.metadata.labels.get(REVISION_HASH) != Some(&set.status.update_revision)
 }

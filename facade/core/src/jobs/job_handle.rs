@@ -112,12 +112,7 @@ impl<R, E> JobHandle<R, E> {
         if matches!(self.subscription.ending(), Some(Ending::Finished(_) | Ending::Deleted)) {
             return Ok(());
         }
-        let cancel = |job: &mut Job| {
-            if end(job).is_none() {
-                job.metadata.annotations.insert(CANCELLED, "true".into());
-            }
-        };
-        match self.cluster.edit(&self.namespace, self.id(), cancel).await {
+        match self.cluster.edit(&self.namespace, self.id(), mark_cancelled).await {
             Ok(_) | Err(ApiError::NotFound(_)) => Ok(()),
             Err(error) => Err(error),
         }
@@ -146,5 +141,12 @@ impl<R, E> JobHandle<R, E> {
             }
         }
         Ok(logs)
+    }
+}
+
+/// Marks a Job as cancelled, unless it has already ended.
+fn mark_cancelled(job: &mut Job) {
+    if end(job).is_none() {
+        job.metadata.annotations.insert(CANCELLED, "true".into());
     }
 }

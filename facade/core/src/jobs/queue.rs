@@ -130,12 +130,14 @@ impl<P: Serialize + DeserializeOwned, R, E> JobQueue<P, R, E> {
         let mut cron = cron_job(&when.expression, &when.time_zone, job);
         cron.metadata.name = self.schedule_name(name).into();
         cron.metadata.namespace = self.namespace.clone();
-        // Other fields stay as they are, so a restart does not resume a schedule that an operator has suspended.
-        let update = |existing: &mut CronJob, new: &CronJob| {
-            existing.spec.schedule = new.spec.schedule.clone();
-            existing.spec.time_zone = new.spec.time_zone.clone();
-            existing.spec.job_template = new.spec.job_template.clone();
-        };
-        Ok(create_or_update(&self.cluster, cron, |cron| self.is_ours(&cron.metadata), update).await?)
+        Ok(create_or_update(&self.cluster, cron, |cron| self.is_ours(&cron.metadata), update_schedule).await?)
     }
+}
+
+/// Copies the schedule and the job template. Other fields stay as they are, so a restart does not resume a schedule
+/// that an operator has suspended.
+fn update_schedule(existing: &mut CronJob, new: &CronJob) {
+    existing.spec.schedule = new.spec.schedule.clone();
+    existing.spec.time_zone = new.spec.time_zone.clone();
+    existing.spec.job_template = new.spec.job_template.clone();
 }

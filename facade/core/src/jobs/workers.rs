@@ -80,12 +80,7 @@ impl<P> Workers<P> {
     {
         let mut deployment = workers(self.worker_type.name(), replicas, &encode(parameters)?);
         deployment.metadata.namespace = self.namespace.clone();
-        // Keeping the template's metadata avoids a second rollout after `kubectl rollout restart`.
-        let update = |existing: &mut Deployment, new: &Deployment| {
-            existing.spec.replicas = new.spec.replicas;
-            Arc::make_mut(&mut existing.spec.template).spec = new.spec.template.spec.clone();
-        };
-        Ok(create_or_update(&self.cluster, deployment, |existing| self.is_ours(existing), update).await?)
+        Ok(create_or_update(&self.cluster, deployment, |existing| self.is_ours(existing), update_deployment).await?)
     }
 
     /// Stops the workers and deletes their Deployment. Returns whether it existed.
@@ -95,4 +90,11 @@ impl<P> Workers<P> {
     pub async fn remove(&self) -> Result<bool, ApiError> {
         delete_ours(&self.cluster, &self.namespace, self.worker_type.name(), |existing| self.is_ours(existing)).await
     }
+}
+
+/// Copies the replica count and the pod spec. Keeping the template's metadata avoids a second rollout after `kubectl
+/// rollout restart`.
+fn update_deployment(existing: &mut Deployment, new: &Deployment) {
+    existing.spec.replicas = new.spec.replicas;
+    Arc::make_mut(&mut existing.spec.template).spec = new.spec.template.spec.clone();
 }

@@ -32,9 +32,7 @@ impl ControllerChoice {
     /// Rejects an unknown name.
     pub(crate) fn check(&self) -> Result<(), ApiError> {
         let mut known = names(&controllers::all(&Settings::default()));
-        let is_known =
-            |item: &&String| *item == "*" || known.contains(&own_name(item.strip_prefix('-').unwrap_or(item)));
-        let Some(unknown) = self.0.iter().find(|item| !is_known(item)) else { return Ok(()) };
+        let Some(unknown) = self.0.iter().find(|item| !is_known(item, &known)) else { return Ok(()) };
         known.sort_unstable();
         known.dedup();
         Err(ApiError::BadRequest(format!("`controllers`: unknown name {unknown:?}: use `*`, or {}", known.join(", "))))
@@ -56,4 +54,9 @@ impl ControllerChoice {
         });
         all
     }
+}
+
+/// Returns whether an item in the list is `*` or refers to a known controller.
+fn is_known(item: &str, known: &[&str]) -> bool {
+    item == "*" || known.contains(&own_name(item.strip_prefix('-').unwrap_or(item)))
 }

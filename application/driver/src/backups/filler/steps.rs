@@ -116,12 +116,7 @@ impl Steps<'_> {
     /// Keeps further pods from starting.
     pub(super) async fn mark(&self) -> Result<(), ApiError> {
         let api = &*self.server().api;
-        let annotate = |volume: &mut Object| {
-            if !volume.meta().annotations.contains_key(RESTORING) {
-                volume.meta_mut().annotations.insert(RESTORING, "waiting for its turn".into());
-            }
-        };
-        let exists = change(api, &self.key(), Part::Main, &options("restore"), &annotate).await?;
+        let exists = change(api, &self.key(), Part::Main, &options("restore"), &mark_as_waiting).await?;
         if let (false, Some(bind)) = (exists, &self.fill.bind) {
             api.create(Object::PersistentVolume(Arc::new(binds::stand_in(bind))), &options("restore")).await?;
         }
@@ -142,13 +137,11 @@ impl Steps<'_> {
     /// Shows the state of a marked volume in its annotation, and so in the status of the pods that wait for it.
     pub(super) async fn show(&self, state: &str) {
         self.set_progress(Progress::Running(state.to_owned()));
-        let update = |volume: &mut Object| {
-            if volume.meta().annotations.contains_key(RESTORING) {
-                volume.meta_mut().annotations.insert(RESTORING, state.into());
-            }
-        };
         let _shown_by_the_next_call =
-            change(&*self.server().api, &self.key(), Part::Main, &options("restore"), &update).await;
+            change(&*self.server().api, &self.key(), Part::Main, &options("restore"), &|volume| {
+                update_progress(volume, state)
+            })
+            .await;
     }
 
     /// Sets the progress, unless a later request has replaced this entry.
@@ -424,5 +417,19 @@ impl Steps<'_> {
         self.show(&format!("failed: {state}")).await;
         self.announce(volume.as_deref(), "Warning", RESTORE_FAILED, &format!("was not restored: {state}")).await;
         self.set_progress(Progress::Failed(state));
+    }
+}
+
+/// Updates the progress in a volume's annotation, unless the restore has already removed it.
+fn update_progress(volume: &mut Object, state: &str) {
+    if volume.meta().annotations.contains_key(RESTORING) {
+        volume.meta_mut().annotations.insert(RESTORING, state.into());
+    }
+}
+
+/// Marks a volume as waiting to be restored, unless it is already marked.
+fn mark_as_waiting(volume: &mut Object) {
+    if !volume.meta().annotations.contains_key(RESTORING) {
+        volume.meta_mut().annotations.insert(RESTORING, "waiting for its turn".into());
     }
 }

@@ -105,8 +105,7 @@ impl FunctionOffers {
     async fn hand_over_once(&self) -> Result<bool, ApiError> {
         let page = self.core.client.list(&self.core.pod_selection()).await?;
         let pods = page.items.iter().filter_map(|stored| stored.typed::<Pod>());
-        let is_open = |pod: &&Arc<Pod>| !pod.is_terminal() || pod.metadata.has_finalizer(JOB_TRACKING);
-        let open: Vec<&Arc<Pod>> = pods.filter(|pod| needs_offer(pod)).filter(is_open).collect();
+        let open: Vec<&Arc<Pod>> = pods.filter(|pod| needs_offer(pod) && is_open(pod)).collect();
         let deletions: Vec<Write> =
             open.iter().filter(|pod| !pod.is_terminal()).map(|pod| delete(pod, Some(0))).collect();
         if !deletions.is_empty() {
@@ -114,4 +113,9 @@ impl FunctionOffers {
         }
         Ok(open.is_empty())
     }
+}
+
+/// Returns whether a pod is still running, or its Job has not counted it yet.
+fn is_open(pod: &Pod) -> bool {
+    !pod.is_terminal() || pod.metadata.has_finalizer(JOB_TRACKING)
 }

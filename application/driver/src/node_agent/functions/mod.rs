@@ -81,12 +81,16 @@ impl FunctionOffers {
 /// Makes a node's function labels match `names`. This also removes labels left over from an earlier start.
 pub(super) fn set_labels(node: &mut Node, names: &FunctionNames) {
     let labels = &mut node.metadata.labels;
-    let is_stale = |label: &&Str| label.strip_prefix(OFFERED).is_some_and(|name| !names.contains(name));
-    let stale: Vec<Str> = labels.keys().filter(is_stale).cloned().collect();
+    let stale: Vec<Str> = labels.keys().filter(|label| is_stale(label, names)).cloned().collect();
     for label in stale {
         labels.remove(&label);
     }
     for name in names {
         labels.insert(offered_label(name), "true".into());
     }
+}
+
+/// Returns whether a label offers a function that the node no longer has.
+fn is_stale(label: &str, names: &FunctionNames) -> bool {
+    label.strip_prefix(OFFERED).is_some_and(|name| !names.contains(name))
 }

@@ -89,12 +89,14 @@ fn with_extended_resources(configured: Map<Quantity>, existing: &Map<Quantity>) 
 
 /// Returns whether two statuses differ in more than heartbeat times.
 pub(super) fn differs(a: &NodeStatus, b: &NodeStatus) -> bool {
-    let without_heartbeats = |s: &NodeStatus| {
-        let mut s = s.clone();
-        s.conditions.iter_mut().for_each(|c| c.last_heartbeat_time = None);
-        s
-    };
     without_heartbeats(a) != without_heartbeats(b)
+}
+
+/// Returns a copy of a status without its conditions' heartbeat times.
+fn without_heartbeats(status: &NodeStatus) -> NodeStatus {
+    let mut status = status.clone();
+    status.conditions.iter_mut().for_each(|condition| condition.last_heartbeat_time = None);
+    status
 }
 
 /// Returns the renewed node lease.

@@ -41,22 +41,24 @@ pub(super) async fn open(features: &Features, pod: &Key, request: &StreamRequest
         };
         return images::supply::open(&*store?, command).await;
     }
-    let not_running = || {
-        let of_action = ActionRequest::of(&request.target).map(|action| action.container);
-        ApiError::BadRequest(match of_action.as_ref().or(request.target.container()) {
-            Some(container) => format!("container {container:?} in pod {:?} is not running", pod.name),
-            None => format!("pod {:?} is not running", pod.name),
-        })
-    };
     // The address of an ended pod may belong to another one.
     let view = core.registry.view(&request.pod).filter(|view| !view.status.phase.is_terminal());
-    let runtime = view.and_then(|view| core.runtimes.get(view.handler?)).ok_or_else(not_running)?;
+    let runtime = view.and_then(|view| core.runtimes.get(view.handler?)).ok_or_else(|| not_running(pod, request))?;
     runtime.open_stream(request).await.map_err(|error| match error {
-        RuntimeError::NotFound(_) => not_running(),
+        RuntimeError::NotFound(_) => not_running(pod, request),
         RuntimeError::Refused(message) | RuntimeError::CannotRun { message, .. } => ApiError::BadRequest(message),
         RuntimeError::Unavailable(message) => {
             ApiError::Unavailable(format!("node {}: {message}", core.config.node_name))
         }
+    })
+}
+
+/// Returns the error for a stream to a pod or container that is not running.
+fn not_running(pod: &Key, request: &StreamRequest) -> ApiError {
+    let of_action = ActionRequest::of(&request.target).map(|action| action.container);
+    ApiError::BadRequest(match of_action.as_ref().or(request.target.container()) {
+        Some(container) => format!("container {container:?} in pod {:?} is not running", pod.name),
+        None => format!("pod {:?} is not running", pod.name),
     })
 }
 

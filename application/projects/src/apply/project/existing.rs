@@ -114,7 +114,10 @@ pub(super) fn record_files(compose: &mut Compose) {
 /// a pipeline may have another directory.
 pub(super) fn is_from_other_file(workload: &ObjectMeta, compose: &Compose) -> bool {
     let recorded = workload.annotations.get(FILES).and_then(|paths| serde_json::from_str::<Vec<PathBuf>>(paths).ok());
-    let is_read =
-        |path: &PathBuf| compose.project.compose_files.iter().any(|file| file.file_name() == path.file_name());
-    !recorded.unwrap_or_default().iter().all(is_read)
+    !recorded.unwrap_or_default().iter().all(|path| is_read(path, compose))
+}
+
+/// Returns whether one of the project's Compose files has the same file name as `path`.
+fn is_read(path: &std::path::Path, compose: &Compose) -> bool {
+    compose.project.compose_files.iter().any(|file| file.file_name() == path.file_name())
 }

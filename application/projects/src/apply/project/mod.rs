@@ -306,10 +306,7 @@ async fn find_node(project: &Project, compose: &mut Compose) -> anyhow::Result<(
 
 /// Returns the edition of the existing objects. A project that gets new containers anyway moves to the latest.
 fn edition(existing: &[LiveObject], services: &[Service], intent: &ReconcileOptions) -> Edition {
-    let is_marked = |metadata: &steersman_domain::ObjectMeta| metadata.annotations.contains_key(EDITION);
-    let is_recreated =
-        |service: &&Service| matches!(&intent.recreate, Recreate::Also(names) if names.contains(service.name()));
-    let mut staying = services.iter().filter(|service| !is_recreated(service));
+    let mut staying = services.iter().filter(|service| !is_recreated(service, intent));
     let mut claims = existing.iter().filter(|object| object.kind() == CLAIM).peekable();
     let is_first = if services.is_empty() {
         // `steer delete -f` leaves only the claims. No script of an earlier release calls `steer compose`.
@@ -318,6 +315,16 @@ fn edition(existing: &[LiveObject], services: &[Service], intent: &ReconcileOpti
         staying.any(|service| !is_marked(&service.metadata))
     };
     if is_first { Edition::First } else { Edition::Second }
+}
+
+/// Returns whether the user asked to recreate this service.
+fn is_recreated(service: &Service, intent: &ReconcileOptions) -> bool {
+    matches!(&intent.recreate, Recreate::Also(names) if names.contains(service.name()))
+}
+
+/// Returns whether an object records the edition that created it.
+fn is_marked(metadata: &steersman_domain::ObjectMeta) -> bool {
+    metadata.annotations.contains_key(EDITION)
 }
 
 fn is_applied(object: &Object, before: &[Service], intent: &ReconcileOptions) -> bool {

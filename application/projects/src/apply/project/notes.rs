@@ -52,10 +52,9 @@ pub(super) fn check_host_paths(compose: &Compose) -> anyhow::Result<()> {
 pub(super) fn check_other_projects(compose: &Compose, own: &[Service], foreign: &[LiveObject]) -> anyhow::Result<()> {
     let translation = &compose.translation;
     let wanted: BTreeSet<(&str, &str)> = translation.objects.iter().map(|it| (it.kind(), it.name())).collect();
-    let is_meant = |object: &LiveObject| {
-        object.kind() == CLAIM && translation.named_volumes.iter().any(|volume| volume.claim == object.name())
-    };
-    let taken = foreign.iter().find(|object| wanted.contains(&(object.kind(), object.name())) && !is_meant(object));
+    let taken = foreign
+        .iter()
+        .find(|object| wanted.contains(&(object.kind(), object.name())) && !is_named_volume(object, compose));
     let name = &compose.project.name;
     let namespace = &translation.namespace;
     let cause = match (taken, foreign.first()) {
@@ -78,6 +77,11 @@ pub(super) fn check_other_projects(compose: &Compose, own: &[Service], foreign: 
     }
     compose.host().note(format!("Warning: {cause}: {remedy}"));
     Ok(())
+}
+
+/// Returns whether an object is the claim of a volume that the project refers to by name.
+fn is_named_volume(object: &LiveObject, compose: &Compose) -> bool {
+    object.kind() == CLAIM && compose.translation.named_volumes.iter().any(|volume| volume.claim == object.name())
 }
 
 /// Prints the warnings that are due before the objects are applied.
@@ -135,10 +139,9 @@ async fn warn_of_named_volumes(project: &Project, compose: &Compose) {
 fn warn_of_users_without_root(compose: &Compose) {
     for service in compose.project.services.values() {
         let user = service.user.as_deref().and_then(|user| user.split(':').next());
-        let is_root = |user: &&str| matches!(*user, "" | "0" | "root");
         let (place, remedy) = match (user, service.environment.get("PUID").map(String::as_str)) {
-            (Some(user), _) if !is_root(&user) => (service.keys.of("user"), "remove `user`"),
-            (_, Some(user)) if !is_root(&user) => (service.keys.of("environment"), "set PUID and PGID to 0"),
+            (Some(user), _) if !is_root(user) => (service.keys.of("user"), "remove `user`"),
+            (_, Some(user)) if !is_root(user) => (service.keys.of("environment"), "set PUID and PGID to 0"),
             _ => continue,
         };
         if let Some(mount) = service.volumes.iter().find(|mount| mount.kind == MountKind::Bind && !mount.read_only) {
@@ -149,6 +152,11 @@ fn warn_of_users_without_root(compose: &Compose) {
             ));
         }
     }
+}
+
+/// Returns whether a `user` or `PUID` value means root.
+fn is_root(user: &str) -> bool {
+    matches!(user, "" | "0" | "root")
 }
 
 /// Names the objects that an apply leaves, although the files no longer have them.

@@ -135,18 +135,22 @@ fn adapt_service(spec: &mut Value) -> bool {
 
 /// Puts the name of the preview before each host name.
 fn adapt_ingress(preview: &str, spec: &mut Value) -> Result<(), Refusal> {
-    let rename = |host: Option<&mut Value>| match host {
+    if spec.get("defaultBackend").is_some() {
+        return Err(Refusal::AnyHost);
+    }
+    items(spec, "rules").try_for_each(|rule| prefix_host(preview, rule.get_mut("host")))?;
+    items(spec, "tls").flat_map(|tls| items(tls, "hosts")).try_for_each(|host| prefix_host(preview, Some(host)))
+}
+
+/// Prefixes a host name with the preview's name. Refuses a missing or wildcard host.
+fn prefix_host(preview: &str, host: Option<&mut Value>) -> Result<(), Refusal> {
+    match host {
         Some(Value::String(host)) if !host.is_empty() && !host.starts_with('*') => {
             *host = format!("{preview}.{host}");
             Ok(())
         }
         _ => Err(Refusal::AnyHost),
-    };
-    if spec.get("defaultBackend").is_some() {
-        return Err(Refusal::AnyHost);
     }
-    items(spec, "rules").try_for_each(|rule| rename(rule.get_mut("host")))?;
-    items(spec, "tls").flat_map(|tls| items(tls, "hosts")).try_for_each(|host| rename(Some(host)))
 }
 
 #[cfg(test)]

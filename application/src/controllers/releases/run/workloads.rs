@@ -4,7 +4,7 @@ use super::{Run, Verdict, plain};
 use crate::controllers::releases::backends::are_containers_ready;
 use crate::controllers::releases::gate;
 use crate::controllers::releases::health::{self, Health, Problem};
-use crate::controllers::releases::target::{Target, has_mark, unblock};
+use crate::controllers::releases::target::{Stamp, Target, has_mark, unblock};
 use crate::releases::{Reference, WRITTEN_BY};
 use crate::rollout::current_pods;
 use std::time::Duration;
@@ -44,11 +44,17 @@ impl<'a> Run<'a> {
     /// since that would block the very release that fixes another.
     pub(super) fn judged(&self, workloads: &[&'a Object]) -> Vec<&'a Object> {
         let stamp = self.stamp();
-        // A rollback that interrupts a release also waits for the workloads that the undo has restored.
+        let mut deciding = workloads.to_vec();
+        deciding.retain(|it| it.kind() == Kind::Job || self.has_changed(it, &stamp));
+        let judges_all = stamp.undoes.is_none() && deciding.iter().all(|it| it.kind() == Kind::Job);
+        if judges_all { workloads.to_vec() } else { deciding }
+    }
+
+    /// Returns whether this release changed a workload. A rollback that interrupts a release also waits for the
+    /// workloads that the undo restored.
+    fn has_changed(&self, workload: &Object, stamp: &Stamp) -> bool {
         let is_rollback = self.release.spec.rollback_to.is_some() && stamp.undoes.is_none();
-        let is_changed = |workload: &Object| has_mark(workload, &stamp.mark) || (is_rollback && was_undone(workload));
-        let judges_all = stamp.undoes.is_none() && !workloads.iter().any(|it| it.kind() != Kind::Job && is_changed(it));
-        workloads.iter().copied().filter(|it| judges_all || it.kind() == Kind::Job || is_changed(it)).collect()
+        has_mark(workload, &stamp.mark) || (is_rollback && was_undone(workload))
     }
 
     pub(super) fn health(&self, workload: &Object) -> Health {
@@ -69,10 +75,10 @@ impl<'a> Run<'a> {
         if is_unsettled {
             self.memory.unsettled_at = self.now.time.truncated();
         }
-        // A program may exit until its database is there, so such an exit decides nothing.
-        let is_settled_at = |exit: Time| !is_unsettled && exit >= self.memory.unsettled_at;
         let mut failures = states.iter().filter_map(|state| state.failure.as_ref());
-        if let Some(failure) = failures.find(|failure| failure.retried_after.is_none_or(is_settled_at)) {
+        if let Some(failure) =
+            failures.find(|failure| failure.retried_after.is_none_or(|exit| self.is_settled_at(exit, is_unsettled)))
+        {
             return Verdict::Failed(failure.problem.clone());
         }
         for workload in &workloads {
@@ -85,6 +91,12 @@ impl<'a> Run<'a> {
         let mut waiting: Vec<Health> = awaited.map(|(_, state)| state).filter(|it| it.waits.is_some()).collect();
         waiting.sort_by_key(|state| (state.failure.is_none(), !state.is_starting));
         waiting.into_iter().find_map(|state| state.waits).map_or(Verdict::Ready, Verdict::Waiting)
+    }
+
+    /// Returns whether a container exited after all workloads had finished starting. A program may keep exiting until
+    /// its database is up, so an earlier exit decides nothing.
+    fn is_settled_at(&self, exit: Time, is_unsettled: bool) -> bool {
+        !is_unsettled && exit >= self.memory.unsettled_at
     }
 
     /// Returns whether a verdict is `Ready`, and an error if the step has failed or has used up its time.

@@ -39,12 +39,16 @@ pub(super) fn failure_cause(job: &Job, counts: &PodCounts<'_>) -> Option<Cause> 
     if jobs::is_cancelled(job) {
         return Some(Cause { reason: CANCELLED_REASON.into(), message: "the job was cancelled".into() });
     }
-    let has_crashed = |pod: &&&Arc<Pod>| terminated(pod).any(|(_, end)| end.reason == STATUS_UNKNOWN);
-    if counts.ignored.iter().filter(has_crashed).count() < MAX_CRASHES {
+    if counts.ignored.iter().filter(|pod| has_crashed(pod)).count() < MAX_CRASHES {
         return None;
     }
     let message = format!("the host program crashed {MAX_CRASHES} times while running this job");
     Some(Cause { reason: "TooManyCrashes".into(), message })
+}
+
+/// Returns whether the host program crashed while it was running this pod.
+fn has_crashed(pod: &Pod) -> bool {
+    terminated(pod).any(|(_, end)| end.reason == STATUS_UNKNOWN)
 }
 
 /// Copies the deciding attempt's result or error to the Job, where it outlives the pod and its node.

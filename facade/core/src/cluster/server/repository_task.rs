@@ -10,7 +10,9 @@ use steersman_application::backups::contents::KINDS;
 use steersman_application::backups::protocol::{RepositoryReply, RepositoryRequest};
 use steersman_backup::{DiskQueue, ResticStore, objects_of};
 use steersman_domain::backups::Report;
-use steersman_domain::ports::{ClusterAdmin, ClusterAdminError, Consensus, Meter, Page, SavedSecrets, Task};
+use steersman_domain::ports::{
+    ClusterAdmin, ClusterAdminError, Consensus, Meter, Page, SavedSecrets, SavedState, Task,
+};
 use steersman_driver::backups::{Filler, RepositoryService, RepositorySettings, SavedStates, StateWithObjects, Stores};
 use steersman_http::{ApiService, BackupRequests};
 use steersman_store::StateFile;
@@ -101,16 +103,18 @@ struct States(Arc<dyn ClusterAdmin>);
 impl SavedStates for States {
     async fn save(&self) -> Result<StateWithObjects, ClusterAdminError> {
         let state = self.0.save(SavedSecrets::Plain).await?;
-        let decode = move || -> io::Result<StateWithObjects> {
-            let chunks: Vec<_> = state.collect();
-            let text = String::from_utf8(chunks.concat()).map_err(io::Error::other)?;
-            let file = StateFile::read(&text).map_err(io::Error::other)?;
-            let objects = objects_of(&file, |kind| KINDS.contains(&kind))?;
-            Ok(StateWithObjects { text: Box::new(chunks.into_iter()), objects })
-        };
-        let decoded = tokio::task::spawn_blocking(decode).await.map_err(io::Error::from).flatten();
+        let decoded = tokio::task::spawn_blocking(move || decode_state(state)).await.map_err(io::Error::from).flatten();
         decoded.map_err(|error| ClusterAdminError::Unavailable(error.to_string()))
     }
+}
+
+/// Reads a saved state to its end, and decodes the objects that a backup needs. Blocks.
+fn decode_state(state: SavedState) -> io::Result<StateWithObjects> {
+    let chunks: Vec<_> = state.collect();
+    let text = String::from_utf8(chunks.concat()).map_err(io::Error::other)?;
+    let file = StateFile::read(&text).map_err(io::Error::other)?;
+    let objects = objects_of(&file, |kind| KINDS.contains(&kind))?;
+    Ok(StateWithObjects { text: Box::new(chunks.into_iter()), objects })
 }
 
 /// The endpoint of `steer backup repository`.

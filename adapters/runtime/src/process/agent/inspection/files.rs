@@ -67,11 +67,7 @@ impl<'a> Files<'a> {
         }
         let open_layers = || root.layers.iter().map(tree::open).collect::<io::Result<Vec<_>>>();
         let image = Tree { layers: open_layers()?, mounts: Vec::new() };
-        let without_links = |target: &PathBuf| match image.find(target) {
-            Ok(found) => found.path.components().chain(found.missing.components()).collect(),
-            Err(_) => target.clone(),
-        };
-        let targets: Vec<PathBuf> = root.mounts.iter().map(|mount| without_links(&mount.target)).collect();
+        let targets: Vec<PathBuf> = root.mounts.iter().map(|mount| without_links(&image, &mount.target)).collect();
         // The files of the kernel look different from the host, and reading one can have an effect.
         let unseen = |target: &str| Mount { target: target.into(), ..Mount::default() };
         let mut mounts = vec![unseen("/proc"), unseen("/sys")];
@@ -155,6 +151,14 @@ impl<'a> Files<'a> {
         {
             interpreter.clone_into(&mut facts.missing_interpreter);
         }
+    }
+}
+
+/// Resolves the image's symbolic links in a mount target. Returns the target unchanged if that fails.
+fn without_links(image: &Tree, target: &Path) -> PathBuf {
+    match image.find(target) {
+        Ok(found) => found.path.components().chain(found.missing.components()).collect(),
+        Err(_) => target.to_owned(),
     }
 }
 

@@ -36,8 +36,12 @@ pub(super) async fn inspect(inner: &Inner, pod: Arc<Pod>, query: Query) -> Optio
 
 /// Returns whether the ID of a container's process is still its own. Call it after a read of `/proc/PID`.
 fn is_running(container: &ContainerState) -> bool {
-    let is_same = |stat: ProcessStat| stat.start_time == container.start_time && !matches!(stat.state, b'Z' | b'X');
-    container.exit.is_none() && ProcessStat::read(container.pid).is_ok_and(is_same)
+    container.exit.is_none() && ProcessStat::read(container.pid).is_ok_and(|stat| is_live_process_of(&stat, container))
+}
+
+/// Returns whether a process is the container's own, and is still alive.
+fn is_live_process_of(stat: &ProcessStat, container: &ContainerState) -> bool {
+    stat.start_time == container.start_time && !matches!(stat.state, b'Z' | b'X')
 }
 
 fn sockets_of(pod: &Pod) -> Option<Sockets> {

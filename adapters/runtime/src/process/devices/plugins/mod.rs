@@ -217,29 +217,38 @@ async fn accept(listener: UnixListener, plugins: Weak<Plugins>) {
             continue;
         };
         let plugins = plugins.clone();
-        let register = move |request: &[u8]| {
-            let registered = plugins.upgrade().ok_or("the node is shutting down")?.register(request);
-            registered.inspect_err(|reason| tracing::warn!("refused a device plugin: {}", reason.escape_debug()))
-        };
-        connections.spawn(tokio::time::timeout(CALL_TIMEOUT, registration::serve(stream, register)));
+        let serving = registration::serve(stream, move |request: &[u8]| register(&plugins, request));
+        connections.spawn(tokio::time::timeout(CALL_TIMEOUT, serving));
     }
+}
+
+/// Handles a plugin's registration request, and logs the reason if it is refused.
+fn register(plugins: &Weak<Plugins>, request: &[u8]) -> Result<(), String> {
+    let registered = plugins.upgrade().ok_or("the node is shutting down")?.register(request);
+    registered.inspect_err(|reason| tracing::warn!("refused a device plugin: {}", reason.escape_debug()))
 }
 
 /// Keeps a resource's devices up to date until its plugin goes away.
 async fn follow(plugins: Weak<Plugins>, name: Str, socket: PathBuf) {
     let own = tokio::task::id();
-    let set_status = |status: Status| {
-        let Some(plugins) = plugins.upgrade() else { return };
-        let mut state = plugins.state.lock();
-        // An aborted task can still be running when its successor starts.
-        let is_current = |resource: &&mut Resource| resource.watch.as_ref().is_some_and(|task| task.0.id() == own);
-        if let Some(resource) = state.resources.get_mut(&name).filter(is_current) {
-            resource.status = status;
-        }
-    };
-    let result = watch(&socket, |connection| set_status(Status::Connected(connection))).await;
+    let result = watch(&socket, |connection| set_status(&plugins, &name, own, Status::Connected(connection))).await;
     tracing::info!(resource = %name, "the device plugin disconnected: {}", result.err().unwrap_or("it exited".into()));
-    set_status(Status::Missing { since: Instant::now() });
+    set_status(&plugins, &name, own, Status::Missing { since: Instant::now() });
+}
+
+/// Sets a resource's status, unless another task has taken over from the task `own`.
+fn set_status(plugins: &Weak<Plugins>, name: &Str, own: tokio::task::Id, status: Status) {
+    let Some(plugins) = plugins.upgrade() else { return };
+    let mut state = plugins.state.lock();
+    if let Some(resource) = state.resources.get_mut(name).filter(|resource| is_watched_by(resource, own)) {
+        resource.status = status;
+    }
+}
+
+/// Returns whether `task` is the one that watches the resource. An aborted task can still be running when its successor
+/// starts.
+fn is_watched_by(resource: &Resource, task: tokio::task::Id) -> bool {
+    resource.watch.as_ref().is_some_and(|watch| watch.0.id() == task)
 }
 
 async fn watch(socket: &Path, update: impl Fn(Connection)) -> Result<(), String> {
@@ -251,14 +260,19 @@ async fn watch(socket: &Path, update: impl Fn(Connection)) -> Result<(), String>
     }
     let options: wire::Options = call(socket, "GetDevicePluginOptions", &wire::Empty {}).await?;
     let stream = connect(socket).await.map_err(|error| error.to_string())?;
-    let receive = |message: bytes::Bytes| {
-        let list = wire::DeviceList::decode(message).map_err(|error| GrpcError::Failed(error.to_string()))?;
-        let devices = list.devices.into_iter().map(|device| (device.id, device.health == "Healthy")).collect();
-        let needs_pre_start = options.pre_start_required;
-        update(Connection { socket: socket.to_owned(), needs_pre_start, devices: Arc::new(devices) });
-        Ok(())
-    };
-    grpc::call_streaming(stream, &uri("ListAndWatch"), &[], receive).await.map_err(describe)
+    grpc::call_streaming(stream, &uri("ListAndWatch"), &[], |message| {
+        decode_connection(socket, &options, message).map(&update)
+    })
+    .await
+    .map_err(describe)
+}
+
+/// Decodes a message from a plugin's `ListAndWatch` stream.
+fn decode_connection(socket: &Path, options: &wire::Options, message: bytes::Bytes) -> Result<Connection, GrpcError> {
+    let list = wire::DeviceList::decode(message).map_err(|error| GrpcError::Failed(error.to_string()))?;
+    let devices = list.devices.into_iter().map(|device| (device.id, device.health == "Healthy")).collect();
+    let needs_pre_start = options.pre_start_required;
+    Ok(Connection { socket: socket.to_owned(), needs_pre_start, devices: Arc::new(devices) })
 }
 
 fn uri(method: &str) -> String {
