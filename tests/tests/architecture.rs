@@ -2,7 +2,6 @@
 //! detects violations.
 
 use serde_json::Value;
-use std::collections::BTreeSet;
 use std::process::Command;
 use std::sync::OnceLock;
 use steersman_tests::tree::{self, File};
@@ -58,19 +57,16 @@ fn there_are_no_large_import_cycles() {
     assert_none(&errors);
 }
 
-/// Each line of `folder_cycles.txt` has a crate and the members of a cycle that is older than this test. Remove a module
-/// from its line when you free it from the cycle, and never add one.
 #[test]
-fn no_import_cycle_between_folders_is_new_or_has_grown() {
-    let known = BTreeSet::from_iter(include_str!("../src/folder_cycles.txt").lines().map(str::to_owned));
-    let mut found = BTreeSet::new();
+fn there_are_no_large_import_cycles_between_folders() {
+    let mut errors = Vec::new();
     for root in crate_roots() {
-        let folder = root.split_once("/src/").map_or(root, |(folder, _)| folder);
-        found.extend(cycles::folder_cycles(files(), root).iter().map(|cycle| format!("{folder} {}", cycle.join(" "))));
+        for cycle in cycles::folder_cycles(files(), root) {
+            let names = cycle.join(", ");
+            errors.push(format!("{root}: the modules {names} import each other: move what they share below them"));
+        }
     }
-    let new = found.difference(&known).map(|cycle| format!("these modules import each other: {cycle}"));
-    let gone = known.difference(&found).map(|cycle| format!("tests/src/folder_cycles.txt is out of date: {cycle}"));
-    assert_none(&Vec::from_iter(new.chain(gone)));
+    assert_none(&errors);
 }
 
 #[test]

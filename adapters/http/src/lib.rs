@@ -17,6 +17,8 @@
 mod aggregation;
 mod audit;
 pub mod auth;
+mod authorizer;
+mod call;
 pub mod client;
 mod deprecated;
 mod dispatch;
@@ -32,6 +34,8 @@ pub(crate) mod node;
 mod older_servers;
 mod permits;
 mod release_inquiries;
+mod request_metrics;
+mod request_sampling;
 pub(crate) mod routing;
 pub mod serve;
 mod serve_waiting;
@@ -58,8 +62,6 @@ pub use crate::handlers::connect::WithoutStreams;
 pub use crate::node::links::{MessageLink, PodNames, RemoteWorkers, Uplink};
 pub use crate::node::log_relay::LogRelay;
 #[doc(hidden)]
-pub use crate::node::request_counts::sample_requests;
-#[doc(hidden)]
 pub use crate::release_inquiries::answer_inquiries;
 #[doc(hidden)]
 pub use crate::streams::volume::open_volume_restore;
@@ -76,6 +78,8 @@ pub use handlers::diagnosis::reader;
 #[doc(hidden)]
 pub use in_process::InProcess;
 pub use mount::HttpApi;
+#[doc(hidden)]
+pub use request_sampling::sample_requests;
 pub use service::builder::ApiServiceBuilder;
 pub use service::{ApiService, LinkIssuer, ServiceConfig};
 #[doc(hidden)]

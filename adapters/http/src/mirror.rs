@@ -1,8 +1,9 @@
 //! The API of a read-only copy of another cluster: it refuses writes, fetches logs and usage from the source, and warns
 //! where the copy is incomplete.
 
+use crate::call::Call;
 use crate::routing::endpoints::Route;
-use crate::service::{Call, Mirrored};
+use crate::service::Mirrored;
 use crate::wire::body::Body;
 use bytes::Bytes;
 use http::{Method, Request, Response, header};

@@ -1,8 +1,8 @@
 //! Answers the release controller's inquiries: a node makes each visit, and this server runs each diagnosis.
 
 use crate::handlers::diagnosis::{reader_of, reader_within};
-use crate::node::trials;
 use crate::service::ApiService;
+use crate::streams::trials;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;

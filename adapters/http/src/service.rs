@@ -1,11 +1,12 @@
-//! State of the API service, and the request that handlers work on.
+//! The state that all requests to the API service share.
 
+pub(crate) mod aggregator;
 pub(crate) mod builder;
 mod deprecated;
+pub(crate) mod function_names;
+pub(crate) mod outdated;
 
-use crate::aggregation::state::Aggregator;
 use crate::audit::AuditLog;
-use crate::auth::outdated::OutdatedClients;
 use crate::auth::pki::Authority;
 use crate::auth::pki::requests::Signer;
 use crate::auth::tokens::Tokens;
@@ -13,26 +14,22 @@ use crate::auth::user::TokenTable;
 use crate::client::peers::Peers;
 use crate::client::{ForeignClient, RemoteClient};
 use crate::fair_queues::FairQueues;
-use crate::k4s::FunctionNames;
 use crate::node::links::RemoteWorkers;
 use crate::node::log_relay::LogRelay;
 use crate::node::node_metrics::NodeMetrics;
 use crate::older_servers::CommonVersion;
-use crate::routing::requests::Requests;
+use crate::request_metrics::Requests;
 use crate::shares::Shares;
 use crate::webhook::Webhooks;
-use crate::wire::body::Body;
-use crate::wire::error::json_response;
-use crate::wire::negotiate::Format;
-use crate::wire::query::Query;
-use futures_util::future::{BoxFuture, join, join_all};
-use http::{HeaderMap, Method, Response, StatusCode, Uri};
+use aggregator::Aggregator;
+use function_names::FunctionNames;
+use futures_util::future::{join, join_all};
+use outdated::OutdatedClients;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use steersman_apiserver::ApiServer;
-use steersman_apiserver::access::user::{Identity, User};
-use steersman_apiserver::status::Failure;
+use steersman_apiserver::access::user::User;
 use steersman_domain::meter::{Meters, MetricsSnapshot};
 use steersman_domain::ports::{ClusterAdmin, Membership, Messenger, Meter as _};
 use steersman_domain::{Str, Time};
@@ -375,39 +372,5 @@ impl ApiService {
     /// Returns a receiver that becomes true once the service stops.
     pub(crate) fn stopping(&self) -> watch::Receiver<bool> {
         self.0.stop.subscribe()
-    }
-}
-
-/// Response of a handler, once it is ready.
-pub(crate) type ResponseFuture<'a> = BoxFuture<'a, Result<Response<Body>, Failure>>;
-
-/// One request by one user, after routing.
-pub(crate) struct Call<'a> {
-    pub(crate) service: &'a ApiService,
-    pub(crate) identity: &'a Identity,
-    /// User of the identity.
-    pub(crate) user: &'a User,
-    pub(crate) method: &'a Method,
-    pub(crate) uri: &'a Uri,
-    pub(crate) headers: &'a HeaderMap,
-    pub(crate) extensions: &'a http::Extensions,
-    pub(crate) query: Query<'a>,
-    pub(crate) format: Format,
-    pub(crate) warnings: &'a mut Vec<String>,
-    /// `None` without an audit log.
-    pub(crate) record: Option<&'a mut crate::audit::Record>,
-}
-
-impl Call<'_> {
-    pub(crate) fn api(&self) -> &Arc<Api> {
-        self.service.api()
-    }
-
-    pub(crate) fn server(&self) -> &ApiServer {
-        self.service.server()
-    }
-
-    pub(crate) fn json(&self, code: StatusCode, value: &serde_json::Value) -> Response<Body> {
-        json_response(code, value)
     }
 }

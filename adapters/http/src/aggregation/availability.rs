@@ -1,7 +1,7 @@
 //! Checks of the aggregated servers: their resources for discovery, and the condition `Available`.
 
-use super::state::{FRONT_PROXY, RemoteApi};
 use crate::service::ApiService;
+use crate::service::aggregator::{FRONT_PROXY, RemoteApi};
 use crate::webhook::SendError;
 use crate::wire::body::Body;
 use bytes::Bytes;

@@ -6,4 +6,3 @@
 
 mod availability;
 mod proxy;
-pub(crate) mod state;

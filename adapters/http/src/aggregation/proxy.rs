@@ -1,9 +1,9 @@
 //! Requests of clients to aggregated servers.
 
-use super::state::RemoteApi;
 use crate::auth::attributes::verb;
+use crate::call::Call;
 use crate::routing::route::segments;
-use crate::service::Call;
+use crate::service::aggregator::RemoteApi;
 use crate::wire::body::Body;
 use futures_util::StreamExt as _;
 use http::{HeaderName, Request, Response, StatusCode, header};

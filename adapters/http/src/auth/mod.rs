@@ -1,12 +1,9 @@
-//! Authentication and authorization: certificates, tokens, and the access rules of users and nodes.
+//! Authentication: certificates, tokens, and the credentials of joining nodes and servers.
 
-pub(crate) mod access;
 pub(crate) mod attributes;
-pub(crate) mod authorizer;
 pub(crate) mod join;
 pub(crate) mod jwt;
 pub(crate) mod oidc;
-pub(crate) mod outdated;
 pub mod pki;
 pub(crate) mod registration;
 pub(crate) mod settings;

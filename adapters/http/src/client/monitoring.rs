@@ -1,7 +1,7 @@
 //! Requests for monitoring: of an agent for its pages, and of a server for the counts and logs of another one.
 
 use super::{RemoteClient, connection};
-use crate::handlers::node_proxy::{Access, AccessRequest};
+use crate::node::port_access::{Access, AccessRequest};
 use crate::node::request_counts::RequestCounts;
 use crate::wire::body::Body;
 use bytes::Bytes;

@@ -1,6 +1,6 @@
 //! The authorization of [actions](steersman_domain::container_action), which can do more than a plain `exec`.
 
-use crate::service::Call;
+use crate::call::Call;
 use std::sync::Arc;
 use steersman_apiserver::address::Address;
 use steersman_apiserver::status::Failure;

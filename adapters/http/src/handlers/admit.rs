@@ -1,7 +1,7 @@
 //! The hand-over of a request to the API server, which admits and performs it.
 
+use crate::call::Call;
 use crate::handlers::proxy::path_below_proxy;
-use crate::service::Call;
 use percent_encoding::percent_decode_str;
 use serde_json::json;
 use std::sync::Arc;

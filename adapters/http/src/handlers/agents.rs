@@ -1,9 +1,9 @@
 //! Endpoints of node agents: logs, metrics and messages. Agents open all connections, so that a
 //! server need not reach them.
 
+use crate::call::Call;
 use crate::node::links::accept_link;
 use crate::node::log_relay::Features;
-use crate::service::Call;
 use crate::wire::body::Body;
 use crate::wire::error::json_response;
 use http::{HeaderValue, Method, Response, StatusCode, header};

@@ -1,14 +1,14 @@
 //! Server-side apply to an object, its status or its scale. A missing object is created.
 
-use crate::service::Call;
+use crate::call::Call;
+use crate::call::decode::{media_type, parse, parse_yaml};
 use crate::wire::body::Body;
-use crate::wire::decode::{media_type, parse, parse_yaml};
 use http::{Method, Response, StatusCode};
 use serde_json::{Value, json};
 use steersman_apiserver::address::Address;
-use steersman_apiserver::status::Failure;
 use steersman_apiserver::managed_fields;
 use steersman_apiserver::managed_fields::{ApplyTracker, MAX_OBJECT_BYTES};
+use steersman_apiserver::status::Failure;
 use steersman_apiserver::write::scale::{self, SCALE, rescaled, scale_of};
 use steersman_apiserver::write::{Committed, MAX_ATTEMPTS};
 use steersman_application::client::{ApiError, Client as _, WriteOptions};

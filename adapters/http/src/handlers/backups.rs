@@ -1,6 +1,6 @@
 //! `POST /apis/steersman.io/v1/backups`: writes, lists and restores the backups in the server's repository.
 
-use crate::service::Call;
+use crate::call::Call;
 use crate::wire::body::Body;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};

@@ -3,7 +3,7 @@
 //! that encrypts Secrets. Servers that share a store first distribute the new key to each other
 //! through the same path.
 
-use crate::service::Call;
+use crate::call::Call;
 use crate::wire::body::Body;
 use http::{HeaderValue, Method, Response, StatusCode, header};
 use serde::Deserialize;

@@ -2,7 +2,7 @@
 //! monitoring tools still read them. Here all components run in one process, so each is as healthy
 //! as its dependencies.
 
-use crate::service::Call;
+use crate::call::Call;
 use crate::wire::body::Body;
 use crate::wire::negotiate::Format;
 use http::{Response, StatusCode};

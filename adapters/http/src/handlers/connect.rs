@@ -1,8 +1,8 @@
 //! The subresources `exec`, `attach` and `portforward` of pods, and the endpoints through which
 //! agents and other servers take part in their streams.
 
+use crate::call::Call;
 use crate::node::stream_link::LinkBuilder;
-use crate::service::Call;
 use crate::streams::channels::{V1, V1_BASE64, V4, V4_BASE64, V5};
 use crate::streams::command::Command;
 use crate::streams::dialer::Dialer;

@@ -1,8 +1,8 @@
 //! Sign-in links to this server's dashboard, which has its own listener.
 
-use crate::service::Call;
+use crate::call::Call;
+use crate::call::decode::{media_type, parse};
 use crate::wire::body::Body;
-use crate::wire::decode::{media_type, parse};
 use crate::wire::error::json_response;
 use http::{Response, StatusCode};
 use serde_json::json;

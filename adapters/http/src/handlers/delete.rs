@@ -1,9 +1,9 @@
 //! Deletes an object or a collection, with options from the body or the query.
 
+use crate::call::Call;
+use crate::call::decode::{media_type, parse};
 use crate::routing::route::address;
-use crate::service::Call;
 use crate::wire::body::Body;
-use crate::wire::decode::{media_type, parse};
 use crate::wire::error::json_response;
 use crate::wire::{REQUEST, prefer};
 use http::{Response, StatusCode};

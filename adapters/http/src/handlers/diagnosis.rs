@@ -1,8 +1,9 @@
 //! `/apis/steersman.io/v1/diagnosis`: what is wrong in the cluster, or in each `namespace`, now or `at` a revision. It
 //! reads only what the user may read.
 
+use crate::call::Call;
 use crate::client::peers::Peers;
-use crate::service::{ApiService, Call, Mirrored};
+use crate::service::{ApiService, Mirrored};
 use crate::wire::body::Body;
 use bytes::Bytes;
 use http::{Response, StatusCode};

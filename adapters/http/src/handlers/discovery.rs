@@ -2,7 +2,7 @@
 
 mod catalog;
 
-use crate::service::Call;
+use crate::call::Call;
 use crate::wire::body::Body;
 use crate::wire::error::bytes_response;
 use crate::wire::negotiate::{self, Format};

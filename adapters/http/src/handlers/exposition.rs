@@ -1,7 +1,8 @@
 //! `/metrics`: all metrics in the text formats of Prometheus. Meters provide the values, this
 //! module encodes them.
 
-use crate::service::{ApiService, Call};
+use crate::call::Call;
+use crate::service::ApiService;
 use crate::wire::body::Body;
 use crate::wire::error::bytes_response;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};

@@ -3,9 +3,9 @@
 //! one succeeds. Clients do not notice. Each request is forwarded at most once, after its user is
 //! authorized.
 
+use crate::call::Call;
 use crate::client::RemoteClient;
 use crate::client::peers::Peers;
-use crate::service::Call;
 use crate::wire::body::Body;
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode, header};

@@ -1,6 +1,6 @@
 //! `/healthz`, `/livez` and `/readyz`, with any individual check below them.
 
-use crate::service::Call;
+use crate::call::Call;
 use crate::wire::body::Body;
 use crate::wire::error::bytes_response;
 use http::{Response, StatusCode};

@@ -4,7 +4,7 @@
 
 mod rights;
 
-use crate::service::Call;
+use crate::call::Call;
 use crate::wire::body::Body;
 use http::{Response, StatusCode};
 use rights::Rights;

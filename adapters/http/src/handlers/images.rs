@@ -1,8 +1,8 @@
 //! `/apis/steersman.io/v1/namespaces/NAMESPACE/images`: the images that users send to a namespace. A user who may create
 //! pods there chooses their programs anyway, so that right admits to all steps.
 
+use crate::call::Call;
 use crate::routing::path::PathParams;
-use crate::service::Call;
 use crate::wire::body::Body;
 use bytes::Bytes;
 use flate2::read::GzDecoder;

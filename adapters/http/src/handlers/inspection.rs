@@ -1,7 +1,7 @@
 //! `/apis/steersman.io/v1/namespaces/NAMESPACE/inspections/POD`: the sockets of a pod, or with `container` the facts of
 //! its program and of each `path`.
 
-use crate::service::Call;
+use crate::call::Call;
 use crate::wire::body::Body;
 use http::{Response, StatusCode};
 use serde_json::json;

@@ -3,9 +3,9 @@
 
 use crate::auth::join::{Joins, check_join_token, create_join_token};
 use crate::auth::registration::{NodeConnection, Replacement};
-use crate::service::Call;
+use crate::call::Call;
+use crate::call::decode::{media_type, parse};
 use crate::wire::body::Body;
-use crate::wire::decode::{media_type, parse};
 use crate::wire::error::json_response;
 use http::{Response, StatusCode};
 use serde_json::json;

@@ -2,7 +2,8 @@
 
 mod hidden;
 
-use crate::service::{ApiService, Call};
+use crate::call::Call;
+use crate::service::ApiService;
 use crate::wire::body::{Body, BoxError};
 use bytes::Bytes;
 use futures_util::stream;

@@ -3,7 +3,7 @@
 //!
 //! No server knows where a deleted pod ran, so the list asks every node.
 
-use crate::service::Call;
+use crate::call::Call;
 use crate::wire::body::Body;
 use futures_util::{StreamExt as _, stream};
 use http::{Response, StatusCode};
@@ -115,7 +115,11 @@ impl Call<'_> {
         Ok(PageQuery {
             node: self.run_parameter("node")?.into(),
             pod: pod.into(),
-            run: RunId { uid: self.run_parameter("uid")?.into(), container: self.run_parameter("container")?.into(), attempt },
+            run: RunId {
+                uid: self.run_parameter("uid")?.into(),
+                container: self.run_parameter("container")?.into(),
+                attempt,
+            },
             since: self.log_since()?.map(MicroTime),
             until: until.map(MicroTime),
             tail: self.number_from("tailLines", 0)?,

@@ -3,7 +3,8 @@
 //! …/servers/NAME/lead` transfers the leadership. A server that has presented a join token gets its
 //! configuration from `/apis/steersman.io/v1/inheritance`.
 
-use crate::service::{ApiService, Call};
+use crate::call::Call;
+use crate::service::ApiService;
 use crate::wire::body::Body;
 use http::{Method, Response, StatusCode};
 use serde_json::json;

@@ -1,7 +1,7 @@
 //! Messages to functions: `POST …/pods/NAME/ask` and `…/services/NAME/send`, with the value as the
 //! JSON body. `ask` returns the function's response.
 
-use crate::service::Call;
+use crate::call::Call;
 use crate::wire::body::Body;
 use crate::wire::error::json_response;
 use http::{Response, StatusCode};

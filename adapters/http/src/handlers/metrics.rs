@@ -1,8 +1,8 @@
 //! `metrics.k8s.io/v1beta1`: resource usage of pods and nodes, for `kubectl top` and autoscalers.
 //! It is computed from the nodes' heartbeats, and nothing is stored under this group.
 
+use crate::call::Call;
 use crate::routing::path::PathParams;
-use crate::service::Call;
 use crate::wire::body::Body;
 use http::{Method, Response, StatusCode};
 use serde_json::{Value, json};

@@ -3,12 +3,13 @@
 
 use super::exposition::metrics_response;
 use super::proxy::{Target, path_below_proxy};
-use crate::service::{ApiService, Call};
+use crate::call::Call;
+use crate::node::port_access::{Access, AccessRequest};
+use crate::service::ApiService;
 use crate::wire::body::Body;
 use crate::wire::error::json_response;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 use steersman_apiserver::access::attributes::{Attributes, Decision};
 use steersman_apiserver::access::user::User;
@@ -49,24 +50,6 @@ pub(crate) fn page_response(headers: &HeaderMap, content: PageContent) -> Result
         PageContent::Metrics(metrics) if metrics.is_well_named() => Ok(metrics_response(headers, metrics)),
         _ => Err(Failure::internal("the node sent an invalid page")),
     }
-}
-
-/// A request at the port of a node.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct AccessRequest {
-    /// User and groups of the client certificate.
-    pub(crate) certificate: Option<(String, Vec<String>)>,
-    /// The header `Authorization`.
-    pub(crate) authorization: Option<String>,
-    pub(crate) subresource: String,
-}
-
-/// A server's decision about an [`AccessRequest`].
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Access {
-    Granted,
-    Unauthorized,
-    Forbidden(String),
 }
 
 impl ApiService {

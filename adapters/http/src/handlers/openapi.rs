@@ -1,6 +1,6 @@
 //! OpenAPI documents of the built-in and custom resources.
 
-use crate::service::Call;
+use crate::call::Call;
 use crate::wire::body::Body;
 use crate::wire::error::bytes_response;
 use bytes::Bytes;

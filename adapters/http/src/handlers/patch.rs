@@ -1,15 +1,15 @@
 //! Patches: applied to the stored object, then written as an update. After a conflict, a patch
 //! without a revision is applied to the new version and retried.
 
-use crate::service::Call;
+use crate::call::Call;
+use crate::call::decode::media_type;
 use crate::wire::body::Body;
-use crate::wire::decode::media_type;
 use http::{Response, StatusCode};
 use serde_json::Value;
 use steersman_apiserver::address::Address;
+use steersman_apiserver::managed_fields::UpdateTracker;
 use steersman_apiserver::status::Failure;
 use steersman_apiserver::write::MAX_ATTEMPTS;
-use steersman_apiserver::managed_fields::UpdateTracker;
 use steersman_application::client::ApiError;
 use steersman_domain::validate::{FieldError, FieldErrorKind};
 use steersman_kubernetes::{

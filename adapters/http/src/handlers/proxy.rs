@@ -1,7 +1,7 @@
 //! The subresource `proxy` of pods and services. The target is always a pod object, and its own node
 //! opens the connection. So no address in a status or an endpoint can direct the server elsewhere.
 
-use crate::service::Call;
+use crate::call::Call;
 use crate::streams::dialer::Dialer;
 use crate::streams::links::{rewrite_page, through_proxy};
 use crate::streams::proxy;

@@ -1,9 +1,9 @@
 //! Reads: single objects, and lists with selectors, pagination and revisions.
 
-use crate::service::Call;
+use crate::call::Call;
+use crate::call::render::Renderer;
 use crate::wire::body::Body;
 use crate::wire::continuation::{Continuation, expired};
-use crate::wire::render::Renderer;
 use http::{Response, StatusCode};
 use steersman_apiserver::address::Address;
 use steersman_apiserver::masks::Masks;

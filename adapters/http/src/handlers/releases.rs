@@ -1,7 +1,7 @@
 //! `POST /apis/steersman.io/v1/releasekinds?namespace=NAME`: defines the kinds Release and Preview, for a user who may
 //! create releases in that namespace. A cluster gets them with its first release, and a grant may create no definition.
 
-use crate::service::Call;
+use crate::call::Call;
 use crate::wire::body::Body;
 use http::{Response, StatusCode};
 use serde_json::json;

@@ -2,9 +2,9 @@
 //! autoscalers read them. Clients read them here, and report values with a `POST` of `{"value":
 //! "12"}` to the same path.
 
+use crate::call::Call;
 use crate::routing::path::PathParams;
 use crate::routing::route::described_kind;
-use crate::service::Call;
 use crate::wire::body::Body;
 use http::{Method, Response, StatusCode};
 use serde::Deserialize;

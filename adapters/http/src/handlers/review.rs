@@ -1,7 +1,7 @@
 //! Reviews of a user's identity, access and rules: the user's own, or with a SubjectAccessReview
 //! those of another. They are not stored. The results come from the same rules that authorize requests.
 
-use crate::service::Call;
+use crate::call::Call;
 use crate::wire::body::Body;
 use crate::wire::negotiate::{self, Format};
 use http::{Response, StatusCode};
@@ -263,7 +263,7 @@ fn node_rules(node: &str) -> Vec<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::auth::authorizer::node_always_allowed;
+    use crate::authorizer::node_always_allowed;
 
     #[test]
     fn reported_node_rules_match_the_authorizer() {

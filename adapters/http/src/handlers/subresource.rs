@@ -1,16 +1,16 @@
 //! The subresources `scale` and `explain`.
 
+use crate::call::Call;
 use crate::handlers::patch::apply;
-use crate::service::Call;
 use crate::wire::body::Body;
 use bytes::Bytes;
 use http::{Method, Response, StatusCode};
 use serde_json::Value;
 use std::time::Duration;
 use steersman_apiserver::address::Address;
+use steersman_apiserver::managed_fields::UpdateTracker;
 use steersman_apiserver::status::Failure;
 use steersman_apiserver::write::MAX_ATTEMPTS;
-use steersman_apiserver::managed_fields::UpdateTracker;
 use steersman_apiserver::write::scale::{SCALE, rescaled, scale_of};
 use steersman_application::client::Selection;
 use steersman_application::client::{ApiError, Client as _};

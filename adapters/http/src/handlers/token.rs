@@ -3,7 +3,7 @@
 
 use crate::auth::attributes::attributes;
 use crate::auth::tokens::TokenError;
-use crate::service::Call;
+use crate::call::Call;
 use crate::wire::body::Body;
 use crate::wire::error::bytes_response;
 use http::{Response, StatusCode, header};

@@ -5,8 +5,8 @@
 //! | `trace` | follows a request through the gateway, for `url` or for the rules of an `object` (`KIND/NAMESPACE/NAME`) | read the object whose rules apply |
 //! | `trials` | tries connections from the `pod` in a `namespace` | run commands in that pod, which could open the same connections |
 
-use crate::node::trials::ask;
-use crate::service::Call;
+use crate::call::Call;
+use crate::streams::trials::ask;
 use crate::wire::body::Body;
 use futures_util::future::join_all;
 use http::{Response, StatusCode, Uri};
@@ -18,8 +18,8 @@ use steersman_apiserver::status::Failure;
 use steersman_application::client::{Client as _, Selection};
 use steersman_application::cluster_settings::{Record, Setting, record_key};
 use steersman_application::gateway::{Entry, Order, Source, all_entries};
-use steersman_application::network::trace::Subject;
 use steersman_application::network::connection::{Finding, Passage, Reachability};
+use steersman_application::network::trace::Subject;
 use steersman_application::network::trial::{MAX_TRIALS, Trial, TrialRequest};
 use steersman_application::snapshot::Snapshot;
 use steersman_diagnosis::Collection;

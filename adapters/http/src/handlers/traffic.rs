@@ -5,8 +5,9 @@
 //! Each server has the metrics of only some nodes, so it asks the other servers for theirs with `local=true`. A server
 //! that can read the requests without a rule adds `unmatched=true`.
 
+use crate::call::Call;
 use crate::node::request_counts::RequestCounts;
-use crate::service::{ApiService, Call};
+use crate::service::ApiService;
 use crate::wire::body::Body;
 use http::{Response, StatusCode};
 use serde_json::json;

@@ -1,7 +1,8 @@
 //! `/apis/steersman.io/v1/trends`: the past of the workloads of a `namespace`, or of all, with any `name`. It covers
 //! some `seconds`, in at most so many `steps`. The user must be allowed to list the pods.
 
-use crate::service::{ApiService, Call};
+use crate::call::Call;
+use crate::service::ApiService;
 use crate::wire::body::Body;
 use http::{Response, StatusCode};
 use serde_json::json;

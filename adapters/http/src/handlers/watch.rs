@@ -3,10 +3,11 @@
 //! sent. A watcher that does not read therefore holds a page of references and a few chunks of
 //! text, never the whole list.
 
-use crate::routing::requests::OpenWatch;
-use crate::service::{ApiService, Call};
+use crate::call::Call;
+use crate::call::render::Renderer;
+use crate::request_metrics::OpenWatch;
+use crate::service::ApiService;
 use crate::wire::body::{Body, BoxError};
-use crate::wire::render::Renderer;
 use crate::wire::{negotiate, prefer};
 use bytes::Bytes;
 use futures_util::stream;

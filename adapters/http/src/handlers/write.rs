@@ -1,15 +1,15 @@
 //! Creates and updates objects.
 
-use crate::service::Call;
+use crate::call::Call;
 use crate::wire::REQUEST;
 use crate::wire::body::Body;
 use http::{Method, Response, StatusCode, header};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use steersman_apiserver::address::Address;
-use steersman_apiserver::status::Failure;
 use steersman_apiserver::managed_fields;
 use steersman_apiserver::managed_fields::UpdateTracker;
+use steersman_apiserver::status::Failure;
 use steersman_apiserver::write::scale::scale_of;
 use steersman_application::client::{ApiError, Client as _, IdempotencyKey, Part, WriteOptions};
 use steersman_application::controllers::nodes::node_lifecycle::LEASE_NAMESPACE;

@@ -2,7 +2,7 @@
 //! delete the resulting objects, in the format of the documents. The query parameter `namespace`
 //! replaces `default`.
 
-use crate::service::Call;
+use crate::call::Call;
 use crate::wire::body::Body;
 use crate::wire::error::json_response;
 use http::{Method, Response, StatusCode};

@@ -1,20 +1,18 @@
 //! Picks the requests of each route from the metrics of the gateways, for `steer why`, releases and trends.
 
+use super::node_metrics::NodeMetrics;
 use super::outcomes::{self, FlowCounts, Flows, gateway_of, label, service_of};
 use super::unmatched::{self, Streak, Streaks};
-use crate::service::ApiService;
-use futures_util::future::{BoxFuture, join_all};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
-use steersman_application::controllers::cluster::api_access::ApiBoard;
 use steersman_application::releases::{self, Flow, GatewayCounts, RequestSample};
 use steersman_application::traffic::{Outcome, Outcomes};
 use steersman_diagnosis::Unmatched;
 use steersman_diagnosis::trends::Reading;
+use steersman_domain::Time;
+use steersman_domain::meter::Meters;
 use steersman_domain::ports::{Family, Labels, Meter as _, Page, Series, Value};
-use steersman_domain::{Str, Time};
 
 /// The metric that every gateway has for a route with requests.
 const TOTAL: &str = "steersman_gateway_requests";
@@ -22,8 +20,6 @@ const TOTAL: &str = "steersman_gateway_requests";
 const RECENT: &str = "steersman_gateway_recent_requests";
 /// The metric that also names the Service. Only the gateways of 0.1.4 and later have it.
 const BY_SERVICE: &str = "steersman_gateway_service_requests";
-/// The interval of the samples while a release is in progress.
-const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Count {
@@ -98,7 +94,7 @@ pub(crate) struct RequestCounts {
 impl RequestCounts {
     /// Adds the counts of another server. A node that has just changed its server is known to both, and counts once:
     /// with the higher total, which is the later one.
-    fn merge(&mut self, other: RequestCounts) {
+    pub(crate) fn merge(&mut self, other: RequestCounts) {
         let total = |count: &Option<Count>| count.as_ref().map(|count| count.total.requests);
         self.unmatched.extend(other.unmatched);
         for (route, nodes) in other.routes {
@@ -136,39 +132,18 @@ impl RequestCounts {
         RequestCounts { unmatched: Vec::new(), ..self }
     }
 
-    /// Returns the counts of the gateways of a server and of its agents.
-    pub(crate) fn of_server(service: &ApiService) -> Self {
+    /// Reads the counts from a server's own meters, and from the metrics that its agents have pushed.
+    pub(crate) fn read(meters: &Meters, agents: &NodeMetrics, now: Duration) -> Self {
         let mut own = Reader::default();
-        service.config().meters.record().read(&mut own);
+        meters.record().read(&mut own);
         let mut pushed = Reader { is_delayed: true, ..Reader::default() };
-        service.node_metrics().read(service.api().clock().monotonic(), &mut pushed);
+        agents.read(now, &mut pushed);
         let mut counts = pushed.finish();
         counts.merge(own.finish());
         counts
     }
 
-    /// Returns the counts of all gateways, and the servers that have not responded in time.
-    pub(crate) async fn of_cluster(service: &ApiService) -> (Self, Vec<Str>) {
-        Self::of_server(service).with_other_servers(service).await
-    }
-
-    /// Adds the counts of the other servers, and returns those that have not responded in time.
-    pub(crate) async fn with_other_servers(self, service: &ApiService) -> (Self, Vec<Str>) {
-        let mut counts = self;
-        let mut silent = Vec::new();
-        let Some(peers) = &service.config().peers else { return (counts, silent) };
-        let others = peers.all_others().await;
-        let asked = others.iter().map(|(_, client)| async move { client.as_ref().ok()?.request_counts().await });
-        for ((server, _), response) in others.iter().zip(join_all(asked).await) {
-            match response {
-                Some(of_server) => counts.merge(of_server),
-                None => silent.push(server.clone()),
-            }
-        }
-        (counts, silent)
-    }
-
-    fn into_sample(self, is_partial: bool) -> RequestSample {
+    pub(crate) fn into_sample(self, is_partial: bool) -> RequestSample {
         let mut sample = RequestSample { is_partial, ..RequestSample::default() };
         for (route, nodes) in self.routes {
             for (node, count) in nodes {
@@ -183,20 +158,6 @@ impl RequestCounts {
         }
         sample
     }
-}
-
-/// Returns the loop that gives the counts of all gateways to the controller of releases, while it asks for them.
-#[doc(hidden)]
-pub fn sample_requests(service: ApiService, board: Arc<ApiBoard>) -> BoxFuture<'static, ()> {
-    Box::pin(async move {
-        loop {
-            if board.requests().take_demand() {
-                let (counts, silent) = RequestCounts::of_cluster(&service).await;
-                board.requests().put(counts.into_sample(!silent.is_empty()));
-            }
-            service.api().clock().sleep(SAMPLE_INTERVAL).await;
-        }
-    })
 }
 
 /// The sums of one metric, by route and node, and then by Service.

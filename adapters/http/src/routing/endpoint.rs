@@ -1,9 +1,9 @@
 //! A row in the table of [`endpoints`](crate::routing::endpoints).
 
-use crate::auth::access::Access;
+use super::access::Access;
+use crate::call::{Call, ResponseFuture};
+use crate::request_metrics::EndpointLabel;
 use crate::routing::path::PathParams;
-use crate::routing::requests::EndpointLabel;
-use crate::service::{Call, ResponseFuture};
 use crate::wire::body::Body;
 use http::Method;
 

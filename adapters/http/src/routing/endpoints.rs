@@ -29,9 +29,9 @@ mod kubernetes;
 mod nodes;
 mod steersman;
 
+use crate::request_metrics::{EndpointLabel, MAX_ENDPOINTS};
 use crate::routing::endpoint::Endpoint;
 use crate::routing::path::PathParams;
-use crate::routing::requests::{EndpointLabel, MAX_ENDPOINTS};
 use crate::routing::route::{address, segments};
 use steersman_apiserver::access::user::User;
 use steersman_apiserver::address::Address;

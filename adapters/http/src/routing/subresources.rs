@@ -3,9 +3,9 @@
 //! among the [`Attributes`](steersman_apiserver::access::attributes::Attributes). Discovery lists the subresources
 //! in the schema of their kind.
 
+use crate::call::{Call, ResponseFuture};
+use crate::request_metrics::{MAX_SUBRESOURCES, SubresourceLabel};
 use crate::routing::endpoint::{ANY, GET, POST, has_method};
-use crate::routing::requests::{MAX_SUBRESOURCES, SubresourceLabel};
-use crate::service::{Call, ResponseFuture};
 use crate::wire::body::Body;
 use http::{Method, Response};
 use steersman_apiserver::address::Address;

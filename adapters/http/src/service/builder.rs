@@ -1,9 +1,9 @@
 //! The builder of an API service.
 
+use super::function_names::FunctionNames;
 use super::{ApiService, Mirrored, ServiceConfig, Shared, api_server};
 use crate::audit::AuditLog;
 use crate::auth::settings::Authentication;
-use crate::k4s::FunctionNames;
 use crate::node::links::RemoteWorkers;
 use std::sync::{Arc, OnceLock};
 use steersman_apiserver::ApiServer;

@@ -1,10 +1,10 @@
 //! The setters that the builder has replaced. They stay for programs that were written for earlier
 //! versions, and are the reason why these parts of the service can be set after its creation.
 
+use super::function_names::FunctionNames;
 use super::{ApiService, Mirrored};
 use crate::audit::AuditLog;
 use crate::auth::settings::Authentication;
-use crate::k4s::FunctionNames;
 use crate::node::links::RemoteWorkers;
 use std::sync::Arc;
 

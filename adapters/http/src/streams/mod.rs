@@ -19,4 +19,5 @@ pub(crate) mod ports;
 pub(crate) mod proxy;
 pub(crate) mod socket;
 pub(crate) mod spdy;
+pub(crate) mod trials;
 pub(crate) mod volume;

@@ -1,6 +1,7 @@
 //! The files of volumes, for backups.
 
-use crate::service::{ApiService, Call};
+use crate::call::Call;
+use crate::service::ApiService;
 use crate::streams::channels::V5;
 use crate::streams::command::Command;
 use crate::streams::dialer::Dialer;

@@ -3,7 +3,8 @@
 
 use crate::auth::pki::Peer;
 use crate::client::RemoteClient;
-use crate::handlers::node_proxy::{Access, AccessRequest, find_page, page_response};
+use crate::handlers::node_proxy::{find_page, page_response};
+use crate::node::port_access::{Access, AccessRequest};
 use crate::service::ApiService;
 use crate::wire::body::Body;
 use crate::wire::error::failure_response;

@@ -22,7 +22,7 @@ struct Entry {
 }
 
 /// Returns a pod of containers without its `runtimeClassName`, if `program` has created it and no client has set the field.
-pub(super) fn for_creator(stored: &Stored, program: &str) -> Option<Stored> {
+pub(crate) fn for_creator(stored: &Stored, program: &str) -> Option<Stored> {
     let pod = stored.typed::<Pod>().filter(|pod| pod.spec.runtime_class_name == "container")?;
     let managed = pod.metadata.extra.get("managedFields")?;
     // The search spares most readers of a list the parsing.

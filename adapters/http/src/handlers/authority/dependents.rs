@@ -1,9 +1,9 @@
 //! Everything that the next stage of the authority would break.
 
-use crate::auth::outdated::MEMORY;
 use crate::auth::pki::Authority;
+use crate::call::Call;
 use crate::client::authority::ServerReport;
-use crate::service::Call;
+use crate::service::outdated::MEMORY;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::future::join_all;

@@ -1,12 +1,12 @@
 //! The endpoints that a kube-apiserver has too: health, discovery, reviews and metrics.
 
 use super::may_use;
-use crate::auth::access::{Access, Users};
 use crate::handlers::metrics::MetricsPath;
 use crate::handlers::reported::ReportedPath;
 use crate::handlers::review::Review;
+use crate::request_metrics::OTHER;
+use crate::routing::access::{Access, Users};
 use crate::routing::endpoint::{ANY, Endpoint, POST, READ, READ_AND_REPORT};
-use crate::routing::requests::OTHER;
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {

@@ -1,6 +1,6 @@
 //! Steersman's endpoints below the path of a node. Most of them serve the agent of that node.
 
-use crate::auth::access::{Access, Users};
+use crate::routing::access::{Access, Users};
 use crate::routing::endpoint::{Endpoint, POST, READ_AND_POST};
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[

@@ -1,6 +1,6 @@
 //! Steersman's own endpoints, except for those of a single node.
 
-use crate::auth::access::{Access, Users};
+use crate::routing::access::{Access, Users};
 use crate::routing::endpoint::{ANY, Endpoint, POST, READ, READ_AND_POST};
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[

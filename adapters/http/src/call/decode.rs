@@ -1,7 +1,7 @@
 //! Decodes request bodies to objects: JSON, YAML and protobuf, field validation, defaults, and
 //! warnings about fields that have no effect here.
 
-use crate::service::Call;
+use crate::call::Call;
 use crate::wire::body::Body;
 use bytes::Bytes;
 use http::{HeaderMap, Method, header};

@@ -16,7 +16,7 @@ impl FunctionNames {
     }
 
     /// Returns an error if a document runs a function that does not exist.
-    pub(super) fn check(&self, document: &Value) -> Result<(), String> {
+    pub(crate) fn check(&self, document: &Value) -> Result<(), String> {
         let Some(wanted) = function(document) else { return Ok(()) };
         let names = (self.0)();
         if names.contains(&wanted) {

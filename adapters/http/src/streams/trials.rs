@@ -1,6 +1,6 @@
 //! Asks a node for trials, through whichever server its agent is connected to.
 
-use super::stream_link::UNKNOWN_STREAM;
+use crate::node::stream_link::UNKNOWN_STREAM;
 use crate::service::ApiService;
 use crate::streams::dialer::Dialer;
 use std::time::Duration;

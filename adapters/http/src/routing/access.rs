@@ -1,5 +1,5 @@
 //! Access rules of endpoints. Access to objects is decided by
-//! [`decide`](crate::service::ApiService::decide) instead.
+//! [`decide`](steersman_apiserver::ApiServer::decide) instead.
 
 use crate::routing::path::PathParams;
 use steersman_apiserver::access::user::User;

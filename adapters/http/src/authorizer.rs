@@ -4,7 +4,7 @@ mod endpoint;
 mod impersonate;
 
 use crate::auth::attributes::{attributes, verb};
-use crate::service::Call;
+use crate::call::Call;
 use steersman_apiserver::access::attributes::Decision;
 use steersman_apiserver::access::node;
 use steersman_apiserver::address::Address;

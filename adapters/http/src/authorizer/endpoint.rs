@@ -1,10 +1,10 @@
 //! Authorization of the endpoints that are not objects: by the groups in their row, else by RBAC.
 
-use crate::auth::access::Equivalent;
 use crate::auth::attributes::verb;
+use crate::call::Call;
+use crate::routing::access::Equivalent;
 use crate::routing::endpoint::Endpoint;
 use crate::routing::path::PathParams;
-use crate::service::Call;
 use http::Method;
 use steersman_apiserver::access::attributes::{Attributes, Decision};
 use steersman_apiserver::access::rbac::Permission;

@@ -13,20 +13,20 @@ use steersman_domain::dynamic::builtin::API_SERVICE;
 use steersman_domain::{Stored, Str};
 
 /// Common name of the front-proxy certificate.
-pub(super) const FRONT_PROXY: &str = "front-proxy-client";
+pub(crate) const FRONT_PROXY: &str = "front-proxy-client";
 
 /// An APIService with a Service.
 #[derive(Debug)]
 pub(crate) struct RemoteApi {
     pub(crate) group: Str,
     pub(crate) version: Str,
-    pub(super) config: ClientConfig,
+    pub(crate) config: ClientConfig,
     /// The `APIResourceList` of the server, if its last check succeeded.
-    pub(super) resources: Mutex<Option<Arc<Value>>>,
+    pub(crate) resources: Mutex<Option<Arc<Value>>>,
     /// The condition `Available`.
-    pub(super) is_available: bool,
+    pub(crate) is_available: bool,
     /// True if this server responds in its place.
-    pub(super) is_builtin: bool,
+    pub(crate) is_builtin: bool,
 }
 
 impl RemoteApi {
@@ -47,7 +47,7 @@ impl RemoteApi {
 pub(crate) struct Aggregator {
     pub(crate) apis: Informer<RemoteApi>,
     /// True once the task that checks the servers runs.
-    pub(super) is_checking: AtomicBool,
+    pub(crate) is_checking: AtomicBool,
     identity: Mutex<Option<Identity>>,
 }
 
@@ -63,7 +63,7 @@ impl Default for Aggregator {
 
 impl Aggregator {
     /// Returns the front-proxy certificate, which is renewed when it is due. Its key never leaves the memory.
-    pub(super) fn identity(&self, authority: Option<&Authority>) -> Option<Identity> {
+    pub(crate) fn identity(&self, authority: Option<&Authority>) -> Option<Identity> {
         let authority = authority?;
         let mut identity = self.identity.lock();
         if identity.as_ref().is_none_or(|identity| authority.is_due(&identity.certificate)) {

@@ -1,7 +1,7 @@
 //! Encodes objects and lists in the requested representation. A plain object is sent as its stored
 //! bytes.
 
-use crate::service::Call;
+use crate::call::Call;
 use crate::wire::as_written;
 use crate::wire::body::Body;
 use crate::wire::continuation::Continuation;
