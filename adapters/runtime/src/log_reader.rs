@@ -1,8 +1,7 @@
 //! A reader of log files: forwards from a position, in order over all files of one container
 //! attempt.
 
-use crate::log_format;
-use crate::log_format::TIME;
+use crate::log_format::{self, TIME};
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::FileExt;

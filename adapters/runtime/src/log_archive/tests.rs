@@ -1,6 +1,5 @@
 use super::*;
-use crate::log_format;
-use crate::log_format::Stream;
+use crate::log_format::{self, Stream};
 use std::time::Duration;
 use steersman_domain::{MicroTime, Time};
 

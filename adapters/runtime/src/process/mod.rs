@@ -4,7 +4,7 @@
 //! starts the containers, writes their logs, rewrites wildcard binds to the pod's address, and
 //! writes a durable record of every exit. The *agent* side ([`ProcessRuntime`]) manages addresses,
 //! volumes and limits, and connects to the shims over Unix sockets. Both share the modules `record`
-//! (files), `wire` (messages) and `layout` (paths).
+//! (files), `wire` (messages) and `crate::layout` (paths).
 //!
 //! `nodes` runs whole nodes as processes: agents that use this runtime.
 //!

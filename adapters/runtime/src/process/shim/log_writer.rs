@@ -1,7 +1,6 @@
 //! Writes the output of a container to its log files, and rotates them when they are full.
 
-use crate::log_format;
-use crate::log_format::{MAX_ENTRY, Stream};
+use crate::log_format::{self, MAX_ENTRY, Stream};
 use crate::process::node_logs::PublishedLog;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
