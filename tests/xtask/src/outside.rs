@@ -7,7 +7,7 @@ use crate::cache::{Cache, REPORT_CRATES, UsedCrates};
 use crate::files::write;
 use crate::guides;
 use crate::packages::with_libraries;
-use crate::run::{Steps, capture, cargo, git, is_root, root, run, target_dir};
+use crate::run::{DEV_PROFILE, Steps, capture, cargo, git, is_root, root, run, target_dir};
 use anyhow::{Context, Result};
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -15,16 +15,6 @@ use std::process::Command;
 
 /// The features that the guides name, each checked without the default ones.
 const FEATURES: [&str; 3] = ["raft", "raft,testing", "kube,redis,sqlite"];
-
-/// The profile of our workspace, so that the hosts and the installation share most of their build.
-const PROFILE: &str = r#"
-[profile.dev]
-debug = false
-debug-assertions = false
-overflow-checks = false
-incremental = false
-package."*".codegen-units = 1
-"#;
 
 /// A temporary folder outside the checkout, where cargo finds neither our workspace nor our configuration.
 struct Folder(PathBuf);
@@ -102,7 +92,7 @@ tokio = {{ version = "1", features = ["rt-multi-thread"] }}
 
 [features]
 default = ["steersman/default"]
-{PROFILE}"#
+{DEV_PROFILE}"#
     );
     std::fs::create_dir(dir.join("src"))?;
     std::fs::write(dir.join("Cargo.toml"), manifest)?;
@@ -126,7 +116,7 @@ toml = {{ version = "1", optional = true }}
 
 [features]
 all = ["steersman/postgres", "steersman/raft", "dep:openraft", "dep:toml"]
-{PROFILE}"#
+{DEV_PROFILE}"#
     );
     std::fs::create_dir_all(dir.join("src/bin"))?;
     write(&dir.join("Cargo.toml"), manifest)?;

@@ -4,7 +4,7 @@
 //! on after an interruption, a failure, or a commit that changes only documents.
 
 use crate::files::write;
-use crate::released::COMMITS;
+use crate::released::NEWEST;
 use crate::run::{git, run, target_dir};
 use crate::stopwatch::Stopwatch;
 use anyhow::{Context, Result, bail, ensure};
@@ -59,12 +59,15 @@ pub(crate) fn qualify() -> Result<()> {
 }
 
 /// Returns the checks, with the short ones first.
+///
+/// Only the newest release shares a cluster with this tree, since building the others would take another hour. The stored
+/// data and the programs of every release are checked by `test --suite released`.
 fn checks() -> Vec<Check> {
-    let of_code = |line: &str| Check { line: line.to_owned(), reads_documents: false };
-    let mut checks = vec![of_code("semver"), of_code("vm"), of_code("outside")];
-    checks.extend(["suite guides", "verify --all"].map(|line| Check { line: line.to_owned(), reads_documents: true }));
-    checks.extend(COMMITS.iter().rev().map(|commit| of_code(&format!("suite released --commit {commit}"))));
-    checks
+    let mixed = format!("suite released --commit {NEWEST}");
+    let of_code = ["test --suite released", "semver", "vm", &mixed, "outside"].map(|line| (line, false));
+    let of_documents = ["suite guides", "verify --all"].map(|line| (line, true));
+    let all = of_code.into_iter().chain(of_documents);
+    all.map(|(line, reads_documents)| Check { line: line.to_owned(), reads_documents }).collect()
 }
 
 fn clean_commit() -> Result<String> {

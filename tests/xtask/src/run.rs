@@ -7,6 +7,16 @@ use anyhow::{Context, Result, bail};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+/// The `dev` profile of our workspace, for generated workspaces that should share their builds of third-party crates.
+pub(crate) const DEV_PROFILE: &str = r#"
+[profile.dev]
+debug = false
+debug-assertions = false
+overflow-checks = false
+incremental = false
+package."*".codegen-units = 1
+"#;
+
 /// Returns the root of the workspace, based on the location of this crate.
 ///
 /// # Errors

@@ -51,8 +51,8 @@ const TASKS: &[Task] = &[
     Task {
         name: "qualify",
         options: "",
-        about: "run the checks of a release that CI leaves out: verify --all, semver, outside, vm, and the suites \
-            guides and released. A second call goes on with those that have not passed",
+        about: "run the checks that are due before a release: verify --all, semver, outside, vm, the guides, the data and \
+            programs of every release, and mixed clusters with the latest one. A second call runs only what has not passed",
         run: |options| without(options, qualify::qualify),
     },
     Task {
