@@ -49,6 +49,8 @@ pub mod gateway;
 mod hash;
 pub mod healing;
 #[doc(hidden)]
+pub mod hiding;
+#[doc(hidden)]
 pub mod image_sharing;
 #[doc(hidden)]
 pub mod jobs;
@@ -75,6 +77,8 @@ pub mod snapshot;
 pub mod storage;
 #[doc(hidden)]
 pub mod traffic;
+#[doc(hidden)]
+pub mod trends;
 #[doc(hidden)]
 pub mod volume_jobs;
 #[doc(hidden)]

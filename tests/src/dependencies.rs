@@ -100,10 +100,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "steersman-network",
         ],
     ),
-    (
-        "steersman-trends",
-        &["steersman-application", "steersman-diagnosis", "steersman-domain", "steersman-driver", "steersman-files"],
-    ),
+    ("steersman-trends", &["steersman-application", "steersman-domain", "steersman-driver", "steersman-files"]),
     // A second listener, which forwards to the API; ADR 0029.
     ("steersman-dashboard", &["steersman-http", "steersman-network"]),
     // The clock, entropy and tasks of the machine, which the small library needs without a runtime of containers.

@@ -4,7 +4,7 @@ use crate::node::request_counts::RequestCounts;
 use crate::service::ApiService;
 use futures_util::future::BoxFuture;
 use std::path::PathBuf;
-use steersman_diagnosis::trends::Reading;
+use steersman_application::trends::Reading;
 use steersman_trends::Gateways;
 use tokio::task::spawn_blocking;
 

@@ -2,7 +2,7 @@
 //!
 //! Every server records the whole cluster independently. Nothing is written to the store, and a new leader already has
 //! the history. A server owns a [`Recorder`] and runs [`record`] as a background task. The history's data structure
-//! and queries are in `steersman_diagnosis::trends`.
+//! and queries are in `steersman_application::trends`.
 
 #![warn(missing_docs)]
 

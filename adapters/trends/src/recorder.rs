@@ -5,7 +5,7 @@ use std::fmt;
 use std::io::{self, BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
-use steersman_diagnosis::trends::MetricsHistory;
+use steersman_application::trends::MetricsHistory;
 use steersman_files::{Durability, Replacement};
 use tokio::task::spawn_blocking;
 

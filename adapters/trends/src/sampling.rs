@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Selection};
 use steersman_application::gateway::all_entries;
-use steersman_diagnosis::trends::{ClusterSample, KINDS, Reading};
+use steersman_application::trends::{ClusterSample, KINDS, Reading};
 use steersman_domain::ports::Scope;
 use steersman_domain::usage::NodeUsage;
 use steersman_domain::{Kind, Lease, Stored, Str, Uid};

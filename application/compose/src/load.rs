@@ -62,7 +62,7 @@ fn load_with_tree(input: &Input, files: &dyn Files) -> Result<(Project, Node), L
     match read(input, &mut reader) {
         Ok((project, tree)) => {
             let warnings = without_repeats(reader.budget.warnings);
-            Ok((Project { files: reader.paths, warnings, ..project }, tree))
+            Ok((Project { files: reader.paths, warnings, interpolated: reader.budget.interpolated, ..project }, tree))
         }
         Err(error) => Err(blame_unset_variable(error, reader.budget.warnings)),
     }

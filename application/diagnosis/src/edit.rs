@@ -2,9 +2,9 @@
 
 use crate::cost::BYTES_PER_STEP;
 use crate::finding::{named, one_line, shortened};
-use crate::hiding::{Mask, confidential_part, is_confidential, outline};
 use serde::Deserialize;
 use serde_json::Value;
+use steersman_application::hiding::{Mask, confidential_part, is_confidential, outline};
 use steersman_domain::compose::{IMAGE_ID, IMAGE_SOURCE};
 use steersman_domain::{Key, Kind, Time};
 

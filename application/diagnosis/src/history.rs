@@ -85,10 +85,7 @@ pub(crate) fn last_change_of_data(view: &View<'_>, object: &Key, key: Option<&St
 
 /// Returns the edits of an object, oldest first.
 pub(crate) fn edits<'a>(view: &View<'a>, key: &Key) -> &'a [Edit] {
-    let Some(edits) = view.scene.edits.get(key) else {
-        view.want(Want::History(key.clone()));
-        return &[];
-    };
+    let Some(edits) = view.answer(&view.scene.edits, key.clone(), Want::History) else { return &[] };
     // The edits before the last creation belong to an earlier object with the same name.
     let creation = edits.iter().rposition(Edit::is_creation).unwrap_or(0);
     &edits[creation..]
@@ -96,12 +93,9 @@ pub(crate) fn edits<'a>(view: &View<'a>, key: &Key) -> &'a [Edit] {
 
 /// Returns the objects of a key's kind and namespace that have changed or were deleted since a time, oldest first.
 pub(crate) fn changed<'a>(view: &View<'a>, like: &Key, since: Time) -> &'a [Key] {
-    let asked = (Collection::of(like), since);
-    let Some(keys) = view.scene.changed.get(&asked) else {
-        view.want(Want::Changed(asked.0, asked.1));
-        return &[];
-    };
-    keys
+    let keys =
+        view.answer(&view.scene.changed, (Collection::of(like), since), |(kind, since)| Want::Changed(kind, since));
+    keys.map_or(&[], Vec::as_slice)
 }
 
 /// Reconstructs the last edit of a workload from the difference between its last two templates up to a time.

@@ -25,8 +25,6 @@ mod edit;
 mod examine;
 mod facts;
 mod finding;
-#[doc(hidden)]
-pub mod hiding;
 mod history;
 mod kinds;
 mod labels;
@@ -38,8 +36,6 @@ mod scene;
 mod survey;
 mod tracker;
 mod traffic;
-#[doc(hidden)]
-pub mod trends;
 mod view;
 
 pub use checks::{repository_failure, server_not_live, server_trouble};

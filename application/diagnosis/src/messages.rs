@@ -44,3 +44,24 @@ pub(crate) fn before<'m>(message: &'m str, phrase: &str) -> &'m str {
 pub(crate) fn after<'m>(message: &'m str, phrase: &str) -> &'m str {
     message.split_once(phrase).map_or(message, |(_, rest)| rest)
 }
+
+/// Returns the last quotation in a line, which is usually what the line complains about. A quotation of fewer than 3
+/// bytes occurs in a setting by chance, and one of more than 100 is a sentence.
+pub(crate) fn last_quoted(line: &str) -> Option<&str> {
+    let end = line.rfind(['"', '\''])?;
+    let start = line[..end].rfind(&line[end..=end])?;
+    Some(line[start + 1..end].trim_end_matches('\\')).filter(|word| (3..=100).contains(&word.len()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_quotation_is_the_subject() {
+        assert_eq!(last_quoted(r#"connection to "db" failed: database "shop" does not exist"#), Some("shop"));
+        assert_eq!(last_quoted("can't open 'app.ini'"), Some("app.ini"));
+        assert_eq!(last_quoted("can't connect"), None);
+        assert_eq!(last_quoted(r#""GET / HTTP/1.1" 500 "-""#), None);
+    }
+}

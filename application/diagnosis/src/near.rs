@@ -73,6 +73,13 @@ pub(crate) fn labels<'a, T>(
     Some(NearMiss { owner, has: nearest.description })
 }
 
+/// Keeps the candidates that meet a condition, unless none does.
+pub(crate) fn prefer<T>(candidates: &mut Vec<T>, condition: impl Fn(&T) -> bool) {
+    if candidates.iter().any(&condition) {
+        candidates.retain(condition);
+    }
+}
+
 /// Returns labels in the form of a selector, such as `app=web,tier=front`.
 pub(crate) fn text(labels: &Map<Str>) -> String {
     let entries: Vec<String> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();

@@ -2,13 +2,13 @@
 
 use crate::edit::Edit;
 use crate::traffic::Traffic;
-use crate::trends::Trend;
 use async_trait::async_trait;
 use serde::Deserialize;
 use serde_json::Value;
 use std::time::Duration;
 use steersman_application::client::{Client, Selection};
 use steersman_application::snapshot::Snapshot;
+use steersman_application::trends::Trend;
 use steersman_domain::dynamic::{DynamicKind, builtin};
 use steersman_domain::inspection::{Inspection, Query};
 use steersman_domain::object::DecodeError;

@@ -1,15 +1,15 @@
 //! All that is known for a diagnosis.
 
 use crate::edit::Edit;
-use crate::hiding::secret_values;
 use crate::logs::Digest;
 use crate::reader::{Collection, Log, Predecessor, Reader, Usage};
 use crate::traffic::Traffic;
-use crate::trends::Trend;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use steersman_application::gateway::{ENTRY_TYPE, Entry, Problem};
+use steersman_application::hiding::secret_values;
 use steersman_application::snapshot::Snapshot;
+use steersman_application::trends::Trend;
 use steersman_domain::inspection::{Inspection, Query};
 use steersman_domain::{Key, Object, Resource as _, Str, Time};
 

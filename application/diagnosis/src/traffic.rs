@@ -8,11 +8,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use steersman_application::gateway::{ServiceRef, Source};
-use steersman_domain::Time;
+use steersman_application::trends::RECENT;
+pub use steersman_application::trends::{Backend, Slice};
 pub use unmatched::{Unmatched, UnmatchedReason};
-
-/// The time for which a failed request matters to a diagnosis.
-pub(crate) const RECENT: Duration = Duration::from_secs(600);
 
 /// The longest time between a request and the end of its slice. A joined node reports every ten seconds, a server
 /// samples every five, and the rest allows for slow responses.
@@ -47,31 +45,6 @@ pub struct RouteTraffic {
     /// Its hosts whose requests match no rule. A route that was deleted has nothing else.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unmatched: Vec<Unmatched>,
-}
-
-/// The requests that a route has sent to one Service.
-#[doc(hidden)]
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Backend {
-    /// The Service, as `NAMESPACE/NAME`; empty if the requests have reached none, or the gateway does not name it.
-    pub service: String,
-    /// Up to a week of requests, oldest first.
-    pub slices: Vec<Slice>,
-    /// The status of its recent failures, if they are not 5xx. 499 stands for no response.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub status: Option<u16>,
-}
-
-/// The requests since the slice before: of some seconds if they are recent, and of up to an hour if they are old.
-#[doc(hidden)]
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct Slice {
-    /// The time by which they had ended.
-    pub end: Time,
-    /// The number of all requests.
-    pub requests: u64,
-    /// The number of those that got a 5xx, or were part of a run of unanswered or regressed requests.
-    pub failures: u64,
 }
 
 impl Traffic {

@@ -2,13 +2,15 @@
 //!
 //! A value is recognised by its [`Place`] in an object, or because it is [`KnownSecrets`] from the objects of its namespace.
 
+mod interpolated;
 mod known;
 mod places;
 
+pub(crate) use interpolated::record_confidential_text;
 pub use known::KnownSecrets;
 pub use places::Place;
 use serde_json::Value;
-use steersman_diagnosis::hiding::{HIDDEN, Mask};
+use steersman_application::hiding::{HIDDEN, Mask};
 
 /// Hides all that is confidential in texts and objects.
 #[derive(Default)]

@@ -57,7 +57,8 @@ impl Concern {
                 "Delete data, or enlarge the disk. Once the disk is full, writes to every volume on it fail."
             }
             Concern::OverRequest => {
-                "Raise the claim's request, or delete data. Nothing stops the volume from filling the disk."
+                "Delete data, or raise the claim's request if the namespace's limits allow it. Nothing stops the volume \
+                 from filling the disk."
             }
             Concern::LargerThanDisk => {
                 "Enlarge the disk before the data needs it, or create the claim with its real size."

@@ -34,7 +34,7 @@ use std::time::Duration;
 use steersman::Snapshot;
 use steersman::simulation::{Order, SimulatedCluster, Simulation, size};
 use steersman_application::client::DeleteOptions;
-use steersman_diagnosis::trends::Trend;
+use steersman_application::trends::Trend;
 use steersman_diagnosis::{Collection, Diagnosis, Edit, Log, Predecessor, Reader, Subject, Traffic, Usage, examine};
 use steersman_domain::dynamic::builtin;
 use steersman_domain::inspection::{Inspection, Query};

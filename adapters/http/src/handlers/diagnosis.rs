@@ -14,7 +14,7 @@ use steersman_apiserver::ApiServer;
 use steersman_apiserver::access::user::User;
 use steersman_apiserver::reader::{OtherServers, ServerReader};
 use steersman_apiserver::status::Failure;
-use steersman_diagnosis::trends::Trend;
+use steersman_application::trends::Trend;
 use steersman_diagnosis::{Collection, Edit, Log, Predecessor, Reader, Subject, Traffic, Usage, examine};
 use steersman_domain::inspection::{Inspection, Query};
 use steersman_domain::{Key, Kind, Object, Revision, Str, Time};

@@ -12,7 +12,7 @@ use steersman_apiserver::access::attributes::{Attributes, Decision};
 use steersman_apiserver::reader::ServerReader;
 use steersman_apiserver::status::Failure;
 use steersman_application::client::ApiError;
-use steersman_diagnosis::trends::{Query, Trend, Trends, WEEK};
+use steersman_application::trends::{Query, Trend, Trends, WEEK};
 use steersman_domain::{Key, Kind};
 use steersman_trends::namespaces;
 

@@ -6,20 +6,23 @@
 use super::error::{LoadError, MAX_MIB};
 use super::node::{Node, Value};
 use crate::model::{Place, Warning};
+use std::collections::BTreeSet;
 
 /// The first allocation of a mapping, which has room for several entries.
 const MAPPING_BYTES: usize = 1024;
 
-/// The memory that is left for a project, and its warnings so far.
+/// The memory that is left for a project, and the warnings and variables that loading has met so far.
 #[derive(Debug)]
 pub(crate) struct Budget {
     remaining_bytes: usize,
     pub(crate) warnings: Vec<Warning>,
+    /// The name and the value of each variable that was filled in.
+    pub(crate) interpolated: BTreeSet<(String, String)>,
 }
 
 impl Default for Budget {
     fn default() -> Self {
-        Budget { remaining_bytes: MAX_MIB << 20, warnings: Vec::new() }
+        Budget { remaining_bytes: MAX_MIB << 20, warnings: Vec::new(), interpolated: BTreeSet::new() }
     }
 }
 

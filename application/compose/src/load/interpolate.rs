@@ -72,7 +72,12 @@ impl Interpolation<'_> {
         }
         match (operation.split_at_checked(1), value) {
             (Some(("-" | "?", _)), Some(value)) => Ok(value),
-            (Some(("-", text)), None) | (Some(("+", text)), Some(_)) => self.text(text),
+            (Some(("-", text)), None) => {
+                let default = self.text(text)?;
+                self.budget.interpolated.insert((name.to_owned(), default.clone()));
+                Ok(default)
+            }
+            (Some(("+", text)), Some(_)) => self.text(text),
             (Some(("+", _)), None) => Ok(String::new()),
             (Some(("?", reason)), None) => {
                 let reason = if reason.is_empty() { None } else { Some(self.text(reason)?) };
@@ -85,6 +90,7 @@ impl Interpolation<'_> {
     pub(crate) fn value(&mut self, name: &str) -> Result<Option<String>, LoadError> {
         let value = self.sources.iter().find_map(|variables| variables.get(name));
         self.budget.charge(value.map_or(0, String::len), self.place)?;
+        self.budget.interpolated.extend(value.map(|value| (name.to_owned(), value.clone())));
         Ok(value.cloned())
     }
 

@@ -3,7 +3,7 @@
 use super::keys::{Extension, Key, Keys, Place};
 use super::service::Service;
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 /// The active services, with the networks, volumes, secrets and configs that they use.
@@ -40,6 +40,9 @@ pub struct Project {
     /// The warnings that the command has to show.
     #[serde(skip)]
     pub warnings: Vec<Warning>,
+    /// The name and the value of each variable that was filled into the files.
+    #[serde(skip)]
+    pub interpolated: BTreeSet<(String, String)>,
     #[serde(skip)]
     pub keys: Keys,
 }

@@ -317,8 +317,8 @@ impl Clues {
         let mask = (!is_of_other_namespace(key, &self.namespace)).then(|| edit.mask());
         let mut sentences = Vec::new();
         for (field, _) in self.ranked_fields(key, edit) {
-            sentences
-                .push(field.sentence(key, if is_password_of_pod(view, key, field) { None } else { mask.as_ref() }));
+            let is_withheld = is_password_of_pod(view, key, field) || view.has_earlier_password(key, edit.time, field);
+            sentences.push(field.sentence(key, if is_withheld { None } else { mask.as_ref() }));
         }
         sentences
     }

@@ -46,39 +46,40 @@ pub(super) fn candidates(view: &View<'_>, finding: &Finding, since: Time) -> Vec
     let named = finding.suspects.iter();
     let mut candidates: Vec<Candidate> =
         named.map(|it| Candidate { key: it.key.clone(), relation: Relation::Named, before: it.before }).collect();
-    let mut add = |relation: Relation, mut keys: Vec<Key>| {
-        limit(view, &mut keys, since);
-        candidates.extend(keys.into_iter().map(|key| Candidate { key, relation, before: None }));
-    };
+    let mut groups = Vec::new();
     if let Some(pod) = view.witness(finding) {
         // Before a container has started, only the check knows what the pod is waiting for.
         if has_started(pod) {
-            add(Relation::Used, used_by(pod));
+            groups.push((Relation::Used, used_by(pod)));
             for service in called_services(view, pod, finding) {
-                add(Relation::Called, parts_of(view, service));
+                groups.push((Relation::Called, parts_of(view, service)));
             }
-            add(Relation::Governing, view.services_of(pod));
-            add(Relation::Governing, policies_for(view, pod));
+            groups.push((Relation::Governing, view.services_of(pod)));
+            groups.push((Relation::Governing, policies_for(view, pod)));
         }
         match pod.spec.node_name.as_str() {
-            "" => add(Relation::Governing, all_of(view, &Key::cluster(Kind::Node, ""))),
-            node => add(Relation::Governing, vec![Key::cluster(Kind::Node, node)]),
+            "" => groups.push((Relation::Governing, all_of(view, &Key::cluster(Kind::Node, "")))),
+            node => groups.push((Relation::Governing, vec![Key::cluster(Kind::Node, node)])),
         }
     }
     if let Some(workload) = finding.suspects.iter().find(|suspect| has_template(suspect.key.kind)) {
         let namespace = &workload.key.namespace;
-        add(Relation::Governing, vec![Key::cluster(Kind::Namespace, namespace)]);
-        add(Relation::Governing, all_of(view, &Key::new(Kind::LimitRange, namespace, "")));
-        add(Relation::Governing, all_of(view, &Key::new(Kind::ResourceQuota, namespace, "")));
-        add(Relation::Governing, all_of(view, &MUTATING_WEBHOOK_CONFIGURATION.key("", "")));
+        groups.push((Relation::Governing, vec![Key::cluster(Kind::Namespace, namespace)]));
+        groups.push((Relation::Governing, all_of(view, &Key::new(Kind::LimitRange, namespace, ""))));
+        groups.push((Relation::Governing, all_of(view, &Key::new(Kind::ResourceQuota, namespace, ""))));
+        groups.push((Relation::Governing, all_of(view, &MUTATING_WEBHOOK_CONFIGURATION.key("", ""))));
         // These can only refuse a pod.
         if finding.witness.is_none() {
             for kind in
                 [&VALIDATING_WEBHOOK_CONFIGURATION, &VALIDATING_ADMISSION_POLICY, &VALIDATING_ADMISSION_POLICY_BINDING]
             {
-                add(Relation::Governing, all_of(view, &kind.key("", "")));
+                groups.push((Relation::Governing, all_of(view, &kind.key("", ""))));
             }
         }
+    }
+    for (relation, mut keys) in groups {
+        limit(view, &mut keys, since);
+        candidates.extend(keys.into_iter().map(|key| Candidate { key, relation, before: None }));
     }
     let mut seen = BTreeSet::new();
     candidates.retain(|candidate| seen.insert(candidate.key.clone()));

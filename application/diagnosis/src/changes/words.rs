@@ -2,8 +2,8 @@
 
 use crate::edit::{Field, setting_of};
 use crate::finding::Finding;
-use crate::hiding::words_of;
 use std::collections::BTreeSet;
+use steersman_application::hiding::words_of;
 
 /// Shorter words agree by chance.
 const MIN_LETTERS: usize = 3;

@@ -28,6 +28,8 @@ pub(crate) use pods::alterations::add_alterations;
 pub(crate) use pods::consequences::fold_consequences;
 use pods::lifecycle;
 pub(crate) use pods::ready::{check_in_depth, check_ready_pods};
+use steersman_application::backups::health;
+use steersman_application::cluster_settings::record_key;
 use steersman_domain::dynamic::{DynamicKind, builtin, definition};
 use steersman_domain::{Key, Kind, Object, Resource};
 pub(crate) use storage::claim_usage::usage_of_mounted_claims;
@@ -77,9 +79,11 @@ pub(crate) fn check_all(view: &View<'_>, namespace: &str) -> Vec<Finding> {
             findings.extend(check(view, object));
         }
     }
-    findings.extend(backups::check_backups(view, namespace));
+    // The servers record the state of backups and of their settings in ConfigMaps.
+    for key in [health::key(), record_key()].iter().filter(|key| namespace.is_empty() || key.namespace == namespace) {
+        findings.extend(view.object(key).map(|record| check_by_kind(view, record)).unwrap_or_default());
+    }
     findings.extend(backups::check_lost_versions(view, namespace));
-    findings.extend(settings::check_settings(view, namespace));
     findings
 }
 

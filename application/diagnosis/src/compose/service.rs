@@ -1,5 +1,6 @@
 //! A service of a Compose project, as its objects show it.
 
+use crate::labels::pod_template;
 use crate::view::View;
 use steersman_domain::compose::{
     ALIASES, EDITION, FILES, LINES, Lines, PROJECT_LABEL, SERVICE_KEY, SERVICE_LABEL, items,
@@ -28,12 +29,7 @@ impl<'a> ComposeService<'a> {
         if meta.annotations.contains_key(EDITION) && !meta.annotations.contains_key(FILES) {
             return None;
         }
-        let template: &PodTemplateSpec = match workload {
-            Object::Deployment(deployment) => &deployment.spec.template,
-            Object::StatefulSet(set) => &set.spec.template,
-            Object::Job(job) => &job.spec.template,
-            _ => return None,
-        };
+        let template = if WORKLOAD_KINDS.contains(&workload.kind()) { pod_template(workload)? } else { return None };
         Some(ComposeService { workload, template, project })
     }
 

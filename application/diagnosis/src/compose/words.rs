@@ -102,11 +102,11 @@ pub(super) fn shared_entry(view: &View<'_>, object: &ObjectRef) -> Option<String
 
 /// Replaces the words of a text, without the punctuation around them.
 fn replace_words(text: &str, replacement: impl Fn(&str) -> Option<String>) -> String {
-    let replace = |token: &str| {
+    let replaced = text.split(' ').map(|token| {
         let word = token.trim_start_matches('(').trim_end_matches(['.', ',', ';', ':', '?', ')']);
         replacement(word).map_or_else(|| token.to_owned(), |new| token.replacen(word, &new, 1))
-    };
-    Vec::from_iter(text.split(' ').map(replace)).join(" ")
+    });
+    Vec::from_iter(replaced).join(" ")
 }
 
 /// The words for the findings of one service.

@@ -5,8 +5,8 @@ use super::environment;
 use super::environment::Environment;
 use crate::cost::BYTES_PER_STEP;
 use crate::finding::named;
-use crate::hiding::is_confidential;
 use crate::view::View;
+use steersman_application::hiding::is_confidential;
 use steersman_domain::{Container, Key, Kind, Pod, Volume, VolumeMount};
 
 /// The size up to which a file is searched. Larger ones are data, such as dashboards.
@@ -31,11 +31,8 @@ impl File<'_> {
 
     /// Returns whether it may have settings by name, as opposed to one value or a certificate.
     pub(crate) fn has_keys(&self) -> bool {
-        (self.text.contains(['=', ':', ';']) || self.text.trim().contains('\n')) && !self.is_certificate()
-    }
-
-    pub(crate) fn is_certificate(&self) -> bool {
-        self.text.trim_start().starts_with("-----BEGIN CERTIFICATE")
+        let is_certificate = self.text.trim_start().starts_with("-----BEGIN CERTIFICATE");
+        (self.text.contains(['=', ':', ';']) || self.text.trim().contains('\n')) && !is_certificate
     }
 
     pub(crate) fn is_secret(&self) -> bool {
@@ -54,7 +51,7 @@ pub(crate) struct Setting<'a> {
 
 pub(crate) struct Configuration<'a> {
     pub(crate) environment: Environment<'a>,
-    container: &'a Container,
+    pub(crate) container: &'a Container,
     pub(crate) files: Vec<File<'a>>,
     /// False if the container has further settings, such as the files of a host, or some that the user may not read.
     pub(crate) is_complete: bool,
@@ -62,10 +59,16 @@ pub(crate) struct Configuration<'a> {
 
 /// Returns whether a text has a word, other than as a part of a longer one.
 pub(crate) fn has_word(text: &str, word: &str) -> bool {
-    let continues = |letter: char| letter.is_alphanumeric() || letter == '_';
-    let is_alone =
-        |start: usize| !text[..start].ends_with(continues) && !text[start + word.len()..].starts_with(continues);
-    !word.is_empty() && text.match_indices(word).any(|(start, _)| is_alone(start))
+    let mut matches = text.match_indices(word).map(|(start, _)| [&text[..start], &text[start + word.len()..]]);
+    !word.is_empty() && matches.any(|[before, after]| !before.ends_with(is_in_word) && !after.starts_with(is_in_word))
+}
+
+fn is_in_word(letter: char) -> bool {
+    letter.is_alphanumeric() || letter == '_'
+}
+
+pub(crate) fn volume_of<'p>(pod: &'p Pod, mount: &VolumeMount) -> Option<&'p Volume> {
+    pod.spec.volumes.iter().find(|volume| volume.name == mount.name).map(|volume| &**volume)
 }
 
 /// Returns the files of a mount, or `None` if it may have settings that cannot be read.
@@ -102,7 +105,7 @@ impl<'a> Configuration<'a> {
         let mut is_complete = environment.is_complete;
         let mut files = Vec::new();
         for mount in container.volume_mounts.iter().take(MAX_FILES) {
-            let Some(volume) = pod.spec.volumes.iter().find(|volume| volume.name == mount.name) else { continue };
+            let Some(volume) = volume_of(pod, mount) else { continue };
             let mounted = if view.has_budget(namespace) { files_of(view, namespace, mount, volume) } else { None };
             is_complete &= mounted.is_some();
             files.extend(mounted.unwrap_or_default());
@@ -131,8 +134,8 @@ impl<'a> Configuration<'a> {
             return Some(Setting { place: "its command line".to_owned(), text, is_secret: false });
         }
         self.files.iter().find_map(|file| {
-            let is_comment = |text: &str| text.trim_start().starts_with('#');
-            let (index, text) = file.text.lines().enumerate().find(|(_, text)| !is_comment(text) && is_wanted(text))?;
+            let mut settings = file.text.lines().enumerate().filter(|(_, text)| !text.trim_start().starts_with('#'));
+            let (index, text) = settings.find(|(_, text)| is_wanted(text))?;
             Some(Setting {
                 place: format!("line {} of {}", index + 1, file.title()),
                 text,

@@ -53,6 +53,13 @@ pub(crate) fn entries<'a>(view: &View<'a>, source: &Key) -> Option<Vec<(&'a str,
     Some(entries)
 }
 
+/// Returns the entries of a source, and clears `is_complete` if they cannot be read.
+fn read<'a>(view: &View<'a>, source: &Key, is_complete: &mut bool) -> Vec<(&'a str, &'a str)> {
+    let entries = if view.has_budget(&source.namespace) { entries(view, source) } else { None };
+    *is_complete &= entries.is_some();
+    entries.unwrap_or_default()
+}
+
 /// Drops the values that do not fit into [`MAX_BYTES`]. Returns whether all fit.
 fn limit_size(variables: &mut [Variable<'_>]) -> bool {
     let mut room = MAX_BYTES;
@@ -74,16 +81,13 @@ impl<'a> Environment<'a> {
         let namespace = &pod.metadata.namespace;
         let mut all = Vec::new();
         let mut is_complete = true;
-        let mut read = |source: &Key| {
-            let entries = if view.has_budget(namespace) { entries(view, source) } else { None };
-            is_complete &= entries.is_some();
-            entries.unwrap_or_default()
-        };
         for from in &container.env_from {
             for (kind, source) in [(Kind::ConfigMap, &from.config_map_ref), (Kind::Secret, &from.secret_ref)] {
                 let Some(source) = source else { continue };
                 let source = Key::new(kind, namespace, &source.name);
-                for (key, value) in read(&source).into_iter().take(MAX_VARIABLES.saturating_sub(all.len())) {
+                for (key, value) in
+                    read(view, &source, &mut is_complete).into_iter().take(MAX_VARIABLES.saturating_sub(all.len()))
+                {
                     let name = format!("{}{key}", from.prefix);
                     all.push(Variable { name, value: Some(value), source: Some(source.clone()) });
                 }
@@ -98,7 +102,10 @@ impl<'a> Environment<'a> {
                 {
                     let Some(selector) = source else { continue };
                     let source = Key::new(kind, namespace, &selector.name);
-                    variable.value = read(&source).into_iter().find(|(key, _)| selector.key == *key).map(|it| it.1);
+                    variable.value = read(view, &source, &mut is_complete)
+                        .into_iter()
+                        .find(|(key, _)| selector.key == *key)
+                        .map(|it| it.1);
                     variable.source = Some(source);
                 }
             }

@@ -43,29 +43,28 @@ pub(crate) enum Miss {
     Nowhere,
 }
 
+/// Returns whether others reach a pod's socket. A process pod's own address is on the loopback.
+fn is_reached(pod: &Pod, address: &SocketAddr) -> bool {
+    !address.ip().is_loopback() || pod.status.pod_ip.parse() == Ok(address.ip())
+}
+
 impl Miss {
     /// Returns `None` if the pod accepts connections to its address on the port.
     pub(crate) fn of(pod: &Pod, sockets: &Sockets, port: Port) -> Option<Self> {
         if port.protocol == Protocol::Sctp {
             return None;
         }
-        let own: Option<IpAddr> = pod.status.pod_ip.parse().ok();
-        let is_reached = |address: &SocketAddr| {
-            let ip = address.ip();
-            // A process has an address on the loopback, and a node may have several others.
-            ip.is_unspecified() || Some(ip) == own || !ip.is_loopback()
-        };
         let of_protocol = sockets.listeners.iter().filter(|listener| listener.protocol == port.protocol);
         let (same, mut others): (Vec<SocketAddr>, Vec<SocketAddr>) =
             of_protocol.map(|listener| listener.address).partition(|address| address.port() == port.number);
         if let Some(first) = same.first() {
-            return if same.iter().any(is_reached) { None } else { Some(Miss::Local(*first)) };
+            return if same.iter().any(|it| is_reached(pod, it)) { None } else { Some(Miss::Local(*first)) };
         }
         if port.protocol == Protocol::Udp {
             others.retain(|address| address.port() < FIRST_EPHEMERAL);
         }
         // One address stands for both families, and those that others reach come first.
-        others.sort_by_key(|address| (!is_reached(address), address.port()));
+        others.sort_by_key(|address| (!is_reached(pod, address), address.port()));
         let mut seen = BTreeSet::new();
         others.retain(|address| seen.insert(address.port()));
         Some(if others.is_empty() { Miss::Nowhere } else { Miss::Elsewhere(others) })

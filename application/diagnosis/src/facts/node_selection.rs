@@ -4,7 +4,7 @@ use crate::labels::has_labels;
 use crate::near::{self, Candidate};
 use steersman_domain::jobs::OFFERED;
 use steersman_domain::selector::Requirement;
-use steersman_domain::{LabelSelectorRequirement, Node, NodeSelectorTerm, PodSpec};
+use steersman_domain::{LabelSelectorRequirement, Node, PodSpec};
 
 /// Returns whether a node meets the nodeSelector and the required nodeAffinity of a pod.
 pub(crate) fn is_selected(spec: &PodSpec, node: &Node) -> bool {
@@ -41,44 +41,22 @@ pub(crate) fn unselected(spec: &PodSpec, nodes: &[&Node]) -> String {
 /// Names the expression of a required nodeAffinity that the closest node fails, and what that node has.
 fn unmet_term(spec: &PodSpec, nodes: &[&Node]) -> Option<String> {
     let required = spec.affinity.as_ref()?.node_affinity.as_ref()?.required.as_ref()?;
-    let mut misses = Vec::new();
-    for term in &required.node_selector_terms {
-        misses.extend(nodes.iter().filter_map(|node| UnmetTerm::of(term, node)).min());
-    }
-    misses.into_iter().min().map(|miss| miss.description)
+    let pairs = required.node_selector_terms.iter().flat_map(|term| nodes.iter().map(move |node| (term, *node)));
+    let misses =
+        pairs.map(|(term, node)| (Vec::from_iter(term.match_expressions.iter().filter(|it| fails(node, it))), node));
+    // Of equally close nodes, one that has the label says more.
+    let (failed, node) = misses.min_by_key(|(failed, node)| {
+        (failed.len(), failed.first().is_none_or(|first| !node.metadata.labels.contains_key(&first.key)))
+    })?;
+    let LabelSelectorRequirement { key, operator, values, .. } = failed.first()?;
+    let labels = &node.metadata.labels;
+    let similar = near::name(key, labels.keys().map(|own| own.as_str()));
+    let has = similar.and_then(|own| Some(format!("{own}={}", labels.get(own)?))).unwrap_or("no such label".to_owned());
+    let list = if values.is_empty() { String::new() } else { format!(" [{}]", values.join(", ")) };
+    Some(format!("{key} {operator}{list}; node {} has {has}", node.metadata.name))
 }
 
-/// The way in which a node fails a term of a nodeAffinity. The closest node has the smallest value.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct UnmetTerm {
-    failed_expressions: usize,
-    is_unrelated: bool,
-    description: String,
-}
-
-impl UnmetTerm {
-    fn of(term: &NodeSelectorTerm, node: &Node) -> Option<Self> {
-        let labels = &node.metadata.labels;
-        let mut failed = term.match_expressions.iter().filter(|expression| {
-            !Requirement::new(&expression.key, &expression.operator, &expression.values)
-                .is_ok_and(|it| it.matches(labels))
-        });
-        let LabelSelectorRequirement { key, operator, values, .. } = failed.next()?;
-        let (similar, has) = match labels.get(key) {
-            Some(own) => {
-                let similar = values.iter().find(|value| operator == "In" && near::is_typo(value, own));
-                (similar.map(|value| format!("{own} instead of {value}")), format!("{key}={own}"))
-            }
-            None => {
-                let similar = near::name(key, labels.keys().map(|own| own.as_str()));
-                (similar.map(|own| format!("the label {own} instead of {key}")), "no such label".to_owned())
-            }
-        };
-        let list = if values.is_empty() { String::new() } else { format!(" [{}]", values.join(", ")) };
-        Some(UnmetTerm {
-            failed_expressions: 1 + failed.count(),
-            is_unrelated: similar.is_none(),
-            description: format!("{key} {operator}{list}; node {} has {}", node.metadata.name, similar.unwrap_or(has)),
-        })
-    }
+fn fails(node: &Node, expression: &LabelSelectorRequirement) -> bool {
+    let LabelSelectorRequirement { key, operator, values, .. } = expression;
+    !Requirement::new(key, operator, values).is_ok_and(|it| it.matches(&node.metadata.labels))
 }

@@ -54,6 +54,10 @@ pub(crate) struct Explanation {
 }
 
 impl Explanation {
+    pub(crate) fn new(why: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Explanation { why: why.into(), remedy: remedy.into() }
+    }
+
     pub(crate) fn added_to(self, finding: Finding) -> Finding {
         finding.explained(&self.why).remedy(self.remedy)
     }

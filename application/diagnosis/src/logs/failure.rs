@@ -93,15 +93,15 @@ impl Stretch {
 
     /// Returns the index of the last gap between two repetitions in which the program has clearly worked.
     pub(super) fn last_break(gaps: &[Stretch]) -> Option<usize> {
-        let median = |field: fn(&Stretch) -> usize| {
-            let mut values: Vec<usize> = gaps.iter().map(field).collect();
-            values.sort_unstable();
-            values.get(values.len().saturating_sub(1) / 2).copied().unwrap_or(0)
-        };
-        let routine = median(|gap| gap.routine);
-        let recoveries = median(|gap| gap.recoveries);
+        let routine = median(gaps.iter().map(|gap| gap.routine).collect());
+        let recoveries = median(gaps.iter().map(|gap| gap.recoveries).collect());
         gaps.iter().rposition(|gap| gap.routine >= BREAK * (routine + 1) || (gap.recoveries > 0 && recoveries == 0))
     }
+}
+
+fn median(mut values: Vec<usize>) -> usize {
+    values.sort_unstable();
+    values.get(values.len().saturating_sub(1) / 2).copied().unwrap_or(0)
 }
 
 /// The current state of a logged failure.

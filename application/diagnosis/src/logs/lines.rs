@@ -260,7 +260,7 @@ fn root_of_chain<'l>(log: &[&'l str]) -> Option<&'l str> {
 pub(crate) fn is_error(line: &str) -> bool {
     match Level::of(line) {
         Some(level) => level == Level::Error,
-        None => complains(line, SYSTEM_ERRORS) || is_exception(line) || is_server_error(line),
+        None => complains(line, SYSTEM_ERRORS) || is_exception(line) || is_failed_request(line),
     }
 }
 
@@ -293,8 +293,11 @@ pub(crate) fn is_failed_connection(line: &str) -> bool {
 
 /// Returns whether a line only says that something else does not answer, or answers with an error.
 pub(crate) fn is_passed_on(line: &str) -> bool {
-    let is_failed_request = Request::parse(line).is_some_and(|request| request.status >= 500);
-    is_failed_connection(line) || is_failed_lookup(line) || is_failed_request || mentions(line, BAD_RESPONSE)
+    is_failed_connection(line) || is_failed_lookup(line) || is_failed_request(line) || mentions(line, BAD_RESPONSE)
+}
+
+fn is_failed_request(line: &str) -> bool {
+    Request::parse(line).is_some_and(|request| request.status >= 500)
 }
 
 /// Returns whether a line says that a request has got a status 4xx.
@@ -305,11 +308,6 @@ pub(crate) fn is_rejected(line: &str) -> bool {
 pub(super) fn is_exception(line: &str) -> bool {
     let signs = ["Exception: ", "Error: ", "Segmentation fault"];
     !line.starts_with([' ', '\t']) && signs.iter().any(|sign| line.contains(sign))
-}
-
-/// Returns whether a line of an access log has a status from 500 to 509.
-fn is_server_error(line: &str) -> bool {
-    line.contains(" HTTP/") && line.split('"').nth(2).is_some_and(|rest| rest.starts_with(" 50"))
 }
 
 pub(super) fn is_recovery(line: &str) -> bool {

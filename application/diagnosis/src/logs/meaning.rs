@@ -75,6 +75,10 @@ pub(super) struct Request<'l> {
     pub(super) status: u16,
 }
 
+fn status_in(word: &str) -> Option<u16> {
+    word.parse().ok().filter(|status| word.len() == 3 && (100..600).contains(status))
+}
+
 impl<'l> Request<'l> {
     /// Finds a method, a path and a status, as the common servers and frameworks write them.
     pub(super) fn parse(line: &'l str) -> Option<Self> {
@@ -85,19 +89,16 @@ impl<'l> Request<'l> {
         let parts: Vec<&str> = line.split(is_separator).filter(|part| !part.is_empty()).collect();
         let method = parts.iter().position(|part| METHODS.contains(part))?;
         let path = method + parts[method..].iter().position(|part| part.starts_with('/'))?;
-        let status_at = |index: usize| {
-            let part = parts.get(index).filter(|part| part.len() == 3)?;
-            part.parse::<u16>().ok().filter(|status| (100..600).contains(status))
-        };
         let named = parts.iter().position(|part| ["status", "status_code", "statusCode", "code"].contains(part));
         let status = match named {
-            Some(name) => status_at(name + 1),
+            Some(name) => status_in(parts.get(name + 1)?),
             // Gin puts the status first, between bars.
-            None if line.contains(" | ") => (0..method).rev().find_map(status_at),
+            None if line.contains(" | ") => parts[..method].iter().rev().find_map(|part| status_in(part)),
             // A query and the protocol may come between the path and the status.
-            None => (path + 1..parts.len())
-                .find(|index| parts[*index].starts_with("HTTP/"))
-                .map_or_else(|| (path + 1..path + 4).find_map(status_at), |protocol| status_at(protocol + 1)),
+            None => match parts[path..].iter().position(|part| part.starts_with("HTTP/")) {
+                Some(protocol) => status_in(parts.get(path + protocol + 1)?),
+                None => parts[path + 1..].iter().take(3).find_map(|part| status_in(part)),
+            },
         };
         Some(Request { path: parts[path].split('?').next()?, status: status? })
     }

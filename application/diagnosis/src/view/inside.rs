@@ -8,12 +8,7 @@ use steersman_domain::{Pod, Resource as _};
 impl<'a> View<'a> {
     /// Returns the answer of a pod's node, or `None` if there is none, as on Kubernetes.
     pub(crate) fn inspect(&self, pod: &Pod, query: Query) -> Option<&'a Inspection> {
-        let asked = (pod.key(), query);
-        let Some(inspection) = self.scene.inspections.get(&asked) else {
-            self.want(Want::Inspection(asked.0, asked.1));
-            return None;
-        };
-        inspection.as_ref()
+        self.answer(&self.scene.inspections, (pod.key(), query), |(pod, query)| Want::Inspection(pod, query))?.as_ref()
     }
 
     /// Returns the sockets of a running pod, if its node shows them.

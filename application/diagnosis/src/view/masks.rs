@@ -2,16 +2,18 @@
 
 use super::index::Index;
 use super::{ROOT_CERTIFICATE, View};
-use crate::edit::setting_of;
+use crate::edit::{Field, setting_of};
 use crate::finding::{Finding, one_line};
-use crate::hiding::{HIDDEN, Mask, confidential_part, confidential_variables, is_confidential};
+use crate::labels::pod_template;
 use crate::scene::Want;
+use serde_json::Value;
 use std::collections::BTreeSet;
 use std::rc::Rc;
-use steersman_domain::{ConfigMap, Key, Kind, Pod, Resource as _};
+use steersman_application::hiding::{HIDDEN, Mask, confidential_part, confidential_variables, is_confidential};
+use steersman_domain::compose::{CONFIDENTIAL, ConfidentialText, PROJECT_LABEL};
+use steersman_domain::{ConfigMap, Key, Kind, Object, Pod, Resource as _, Time};
 
 /// A key of a ConfigMap.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct MapKey<'a> {
     map: &'a str,
     key: &'a str,
@@ -24,6 +26,16 @@ fn passwords_in_maps(pod: &Pod) -> impl Iterator<Item = MapKey<'_>> {
         let selector = variable.value_from.as_ref()?.config_map_key_ref.as_ref()?;
         is_confidential(&variable.name).then_some(MapKey { map: &selector.name, key: &selector.key })
     })
+}
+
+/// Returns the text at some positions in the first container of a workload.
+fn values_in(workload: &Object, text: &ConfidentialText) -> Vec<String> {
+    pod_template(workload).and_then(|it| it.spec.containers.first()).map(|it| text.values(it)).unwrap_or_default()
+}
+
+/// Returns the confidential part of a ConfigMap's value. `passwords` are the keys behind confidential variables.
+fn password_in<'v>(passwords: &BTreeSet<&str>, key: &str, value: &'v str) -> Option<&'v str> {
+    if passwords.contains(key) { Some(value) } else { confidential_part(key, value) }
 }
 
 impl<'a> View<'a> {
@@ -54,7 +66,9 @@ impl<'a> View<'a> {
         if let Some(mask) = self.masks.borrow().get(&pod.key()) {
             return mask.clone();
         }
-        let mut values: Vec<&str> = confidential_variables(pod).collect();
+        let interpolated = self.interpolated_into(&[pod]);
+        let mut values: Vec<&str> = confidential_variables(&pod.spec).collect();
+        values.extend(interpolated.iter().map(String::as_str));
         for key in pod.references() {
             if key.kind == Kind::Secret {
                 values.extend(self.secret_values(&key).iter().map(|(_, value)| value.as_str()));
@@ -77,9 +91,37 @@ impl<'a> View<'a> {
         let objects =
             if namespace.is_empty() { Vec::new() } else { self.peek_all(&Key::new(Kind::Pod, namespace, "")) };
         let pods = Vec::from_iter(objects.into_iter().filter_map(Pod::from_object).map(|pod| &**pod));
-        let mask = self.new_mask(namespace, pods.iter().flat_map(|pod| confidential_variables(pod)).collect(), &pods);
+        let interpolated = self.interpolated_into(&pods);
+        let values = pods.iter().flat_map(|pod| confidential_variables(&pod.spec));
+        let mask = self.new_mask(namespace, values.chain(interpolated.iter().map(String::as_str)).collect(), &pods);
         self.masks.borrow_mut().insert(key, mask.clone());
         mask
+    }
+
+    /// Returns the values of confidential variables that Compose files filled into the workloads of some pods.
+    fn interpolated_into(&self, pods: &[&Pod]) -> Vec<String> {
+        let of_projects = pods.iter().filter(|pod| pod.metadata.labels.contains_key(PROJECT_LABEL));
+        let workloads = BTreeSet::from_iter(of_projects.map(|pod| self.workload(pod)));
+        let workloads = workloads.iter().filter_map(|key| self.peek(key));
+        workloads.flat_map(|workload| values_in(workload, &ConfidentialText::of(workload.meta()))).collect()
+    }
+
+    /// Returns whether a changed field may hold a password from a Compose variable that its workload no longer has, so
+    /// that no mask knows it.
+    pub(crate) fn has_earlier_password(&self, key: &Key, time: Time, field: &Field) -> bool {
+        let Some(workload) = self.scene.snapshot.object(key).filter(|it| pod_template(it).is_some()) else {
+            return false;
+        };
+        let edits = self.scene.edits.get(key).into_iter().flatten().filter(|edit| edit.time >= time);
+        let later = Vec::from_iter(edits.flat_map(|edit| &edit.differences));
+        self.spend(&key.namespace, later.len());
+        let records = later.iter().filter(|it| it.annotation() == Some(CONFIDENTIAL)).flat_map(|it| [&it.from, &it.to]);
+        if records.filter_map(Value::as_str).any(|text| !ConfidentialText::parse(text).within(&field.path).is_empty()) {
+            return true;
+        }
+        let current = values_in(workload, &ConfidentialText::of(workload.meta()).within(&field.path));
+        let [from, to] = [&field.from, &field.to].map(Value::to_string);
+        current.iter().any(|value| !from.contains(value) || !to.contains(value))
     }
 
     /// The names of Services, containers and images are known to all. Hiding one would tell that it is a password.
@@ -100,24 +142,19 @@ impl<'a> View<'a> {
     /// Returns the confidential values that a pod gets from a ConfigMap, or may have got before a change.
     fn confidential_entries(&self, pod: &Pod, source: &Key) -> Vec<&'a str> {
         let Some(map) = self.peek(source).and_then(ConfigMap::from_object) else { return Vec::new() };
-        let passwords = BTreeSet::from_iter(passwords_in_maps(pod));
-        let part = |key: &str, value: &'a str| {
-            let is_password = passwords.contains(&MapKey { map: &source.name, key });
-            if is_password { Some(value) } else { confidential_part(key, value) }
-        };
-        let mut values: Vec<&str> = map.data.iter().filter_map(|(key, value)| part(key, value)).collect();
+        let passwords = BTreeSet::from_iter(passwords_in_maps(pod).filter(|it| source.name == it.map).map(|it| it.key));
+        let mut values = Vec::from_iter(map.data.iter().filter_map(|(key, value)| password_in(&passwords, key, value)));
         if values.is_empty() {
             return values;
         }
-        let Some(edits) = self.scene.edits.get(source) else {
-            self.want(Want::History(source.clone()));
-            return values;
-        };
+        let Some(edits) = self.answer(&self.scene.edits, source.clone(), Want::History) else { return values };
         self.spend(&source.namespace, edits.len());
         for field in edits.iter().flat_map(|edit| &edit.differences) {
             let Some(key) = setting_of(&field.path) else { continue };
             // The history is read after the ConfigMap, so it may have a newer value too.
-            values.extend([&field.from, &field.to].into_iter().filter_map(|value| part(key, value.as_str()?)));
+            values.extend(
+                [&field.from, &field.to].into_iter().filter_map(|value| password_in(&passwords, key, value.as_str()?)),
+            );
         }
         values
     }

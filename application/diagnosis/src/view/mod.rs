@@ -15,7 +15,6 @@ mod pods;
 mod selectors;
 
 use crate::finding::Finding;
-use crate::hiding::Mask;
 use crate::reader::Log;
 use crate::scene::{Scene, Subject, Want};
 use index::Indexes;
@@ -24,6 +23,7 @@ use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
+use steersman_application::hiding::Mask;
 use steersman_application::network::policy::Policies;
 use steersman_domain::ledger::Resources;
 use steersman_domain::{Event, Key, Object, Pod, Service, Time};
@@ -123,6 +123,15 @@ impl<'a> View<'a> {
         if wants.last() != Some(&want) {
             wants.push(want);
         }
+    }
+
+    /// Returns the result of a read, and asks for that read if the scene lacks it.
+    pub(crate) fn answer<K: Ord, V>(&self, answers: &'a BTreeMap<K, V>, key: K, want: fn(K) -> Want) -> Option<&'a V> {
+        let answer = answers.get(&key);
+        if answer.is_none() {
+            self.want(want(key));
+        }
+        answer
     }
 
     /// Returns the wants in the order in which they were noted. A want can occur several times.

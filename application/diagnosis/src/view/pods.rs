@@ -8,8 +8,8 @@ use crate::labels::has_labels;
 use crate::logs::Digest;
 use crate::reader::{Log, Predecessor, Usage};
 use crate::scene::{PodPort, Want};
-use crate::trends::Trend;
 use std::time::Duration;
+use steersman_application::trends::Trend;
 use steersman_domain::pod_logs::owner;
 use steersman_domain::{Kind, Map, Pod, Resource as _, Str, Time, Uid};
 
@@ -76,11 +76,7 @@ impl<'a> View<'a> {
         let symptom = Symptom { owner: owner.clone(), description: format!("{container} {symptom}") };
         let own = Log { pod: pod.key(), container: container.clone(), previous: run == Run::Previous, max_age: None };
         let sample = self.sample_logs.borrow_mut().entry(symptom).or_insert(own).clone();
-        let Some(text) = self.scene.logs.get(&sample) else {
-            self.want(Want::Log(sample));
-            return Vec::new();
-        };
-        let text = text.as_deref().unwrap_or_default();
+        let text = self.answer(&self.scene.logs, sample, Want::Log).and_then(Option::as_deref).unwrap_or_default();
         self.spend(&pod.metadata.namespace, text.len() / LOG_BYTES_PER_STEP);
         text.lines().filter(|line| !line.trim().is_empty()).collect()
     }
@@ -88,11 +84,7 @@ impl<'a> View<'a> {
     /// Returns the failures in the recent lines of a running container, or `None` if those have not been read.
     pub(crate) fn recent_log(&self, pod: &Pod, container: &Str) -> Option<&'a Digest> {
         let log = Log { pod: pod.key(), container: container.clone(), previous: false, max_age: Some(RECENT) };
-        let Some(digest) = self.scene.digests.get(&log) else {
-            self.want(Want::Log(log));
-            return None;
-        };
-        digest.as_ref()
+        self.answer(&self.scene.digests, log, Want::Log)?.as_ref()
     }
 
     /// Returns the failures that the same container has logged in its last run before a time, if a node has kept that
@@ -105,11 +97,7 @@ impl<'a> View<'a> {
             owner: owner(workload.kind_names().kind, workload.object_name()),
             container: container.clone(),
         };
-        let Some(digest) = self.scene.earlier_digests.get(&predecessor) else {
-            self.want(Want::EarlierLog(predecessor));
-            return None;
-        };
-        digest.as_ref()
+        self.answer(&self.scene.earlier_digests, predecessor, Want::EarlierLog)?.as_ref()
     }
 
     /// Returns the pod that shows the failure of a finding.
@@ -120,42 +108,35 @@ impl<'a> View<'a> {
 
     /// Returns the CPU and memory that a pod uses, or `None` if that is not known.
     pub(crate) fn usage(&self, pod: &Pod) -> Option<&'a Usage> {
-        let Some(usage) = self.scene.usages.get(&pod.key()) else {
-            self.want(Want::Usage(pod.key()));
-            return None;
-        };
-        usage.as_ref()
+        self.answer(&self.scene.usages, pod.key(), Want::Usage)?.as_ref()
     }
 
     /// Returns the last week of a pod's workload, or `None` if that is not known.
     pub(crate) fn trend(&self, pod: &Pod) -> Option<&'a Trend> {
-        let workload = self.workload(pod);
-        let Some(trend) = self.scene.trends.get(&workload) else {
-            self.want(Want::Trend(workload));
-            return None;
-        };
-        trend.as_ref()
+        self.answer(&self.scene.trends, self.workload(pod), Want::Trend)?.as_ref()
+    }
+
+    /// Returns the pods that the checks have reached.
+    pub(crate) fn checked_pods(&self) -> Vec<&'a Pod> {
+        let checked = self.checked.borrow();
+        checked
+            .keys()
+            .filter(|key| key.kind == Kind::Pod)
+            .filter_map(|key| self.get(&key.namespace, &key.name))
+            .collect()
     }
 
     /// Returns the pods that have been checked without an error, and are neither ending nor have ended.
     pub(crate) fn pods_without_error(&self) -> Vec<&'a Pod> {
-        let mut pods = Vec::new();
-        for (key, findings) in self.checked.borrow().iter() {
-            if key.kind == Kind::Pod && findings.iter().all(|finding| finding.severity != Severity::Error) {
-                pods.extend(self.get::<Pod>(&key.namespace, &key.name));
-            }
-        }
+        let mut pods = self.checked_pods();
+        let checked = self.checked.borrow();
         pods.retain(|pod| !pod.is_terminal() && !pod.metadata.is_deleting());
+        pods.retain(|pod| checked[&pod.key()].iter().all(|finding| finding.severity != Severity::Error));
         pods
     }
 
     /// Returns whether a pod accepts TCP connections on a port, or `None` if that is not known.
     pub(crate) fn is_listening(&self, pod: &Pod, number: u16) -> Option<bool> {
-        let port = PodPort { pod: pod.key(), number };
-        let Some(is_listening) = self.scene.ports.get(&port) else {
-            self.want(Want::Port(port));
-            return None;
-        };
-        *is_listening
+        *self.answer(&self.scene.ports, PodPort { pod: pod.key(), number }, Want::Port)?
     }
 }

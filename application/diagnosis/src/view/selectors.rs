@@ -2,30 +2,18 @@
 
 use super::index::Index;
 use super::{View, controller_key};
-use crate::labels::has_labels;
+use crate::labels::{has_labels, pod_labels};
 use steersman_domain::{Key, Kind, Map, Object, Pod, Resource as _, Service, Str};
 
 const WORKLOADS: [Kind; 5] = [Kind::Deployment, Kind::StatefulSet, Kind::DaemonSet, Kind::Job, Kind::CronJob];
-
-/// Returns the labels that a workload gives to its pods.
-fn pod_labels(workload: &Object) -> Option<&Map<Str>> {
-    let template = match workload {
-        Object::Deployment(deployment) => &deployment.spec.template,
-        Object::StatefulSet(set) => &set.spec.template,
-        Object::DaemonSet(set) => &set.spec.template,
-        // The Jobs of a CronJob have its labels.
-        Object::Job(job) if controller_key(&job.metadata).is_none() => &job.spec.template,
-        Object::CronJob(cron_job) => &cron_job.spec.job_template.spec.template,
-        _ => return None,
-    };
-    Some(&template.metadata.labels)
-}
 
 impl<'a> View<'a> {
     /// Returns the workloads of a namespace, each with the labels that it gives to its pods.
     pub(crate) fn templates(&self, namespace: &str) -> Vec<(&'a Object, &'a Map<Str>)> {
         let workloads = WORKLOADS.into_iter().flat_map(|kind| self.objects(&Key::new(kind, namespace, "")));
-        workloads.filter_map(|workload| Some((workload, pod_labels(workload)?))).collect()
+        // The Jobs of a CronJob have its labels.
+        let edited = workloads.filter(|it| it.kind() != Kind::Job || controller_key(it.meta()).is_none());
+        edited.filter_map(|workload| Some((workload, pod_labels(workload)?))).collect()
     }
 
     /// Returns the workloads whose pods a selector matches. An empty selector matches none.
@@ -40,8 +28,8 @@ impl<'a> View<'a> {
         let with_each_label = selector.iter().map(|(key, value)| index.get(key, value));
         let candidates = with_each_label.min_by_key(|workloads| workloads.len()).unwrap_or_default();
         self.spend(namespace, candidates.len());
-        let matches = |workload: &Object| pod_labels(workload).is_some_and(|labels| has_labels(labels, selector));
-        candidates.iter().filter(|workload| matches(workload)).map(|workload| workload.key()).collect()
+        let matching = candidates.iter().filter(|it| pod_labels(it).is_some_and(|labels| has_labels(labels, selector)));
+        matching.map(|workload| workload.key()).collect()
     }
 
     /// Returns the Services that select a pod. A refused list is not reported.

@@ -7,7 +7,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use steersman_application::claims::usage::RECOVERED;
-use steersman_diagnosis::trends::{self, Trend};
+use steersman_application::trends::{self, Trend};
 use steersman_diagnosis::{Collection, Edit, Log, Predecessor, Reader, Subject, Traffic, Usage};
 use steersman_domain::dynamic::{DynamicKind, builtin};
 use steersman_domain::inspection::{Inspection, Query};

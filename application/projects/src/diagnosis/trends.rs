@@ -2,7 +2,7 @@
 
 use crate::api::{ApiClient, ApiRequest, has_status};
 use anyhow::anyhow;
-use steersman_diagnosis::trends::{Query, Trends};
+use steersman_application::trends::{Query, Trends};
 
 pub async fn fetch(api: &ApiClient, query: &Query) -> anyhow::Result<Trends> {
     let mut request = ApiRequest::get(Query::PATH);

@@ -1,9 +1,9 @@
 //! The progress of one workload, from its status.
 
 use super::rollout;
+use steersman_application::hiding::{Mask, confidential_variables};
 use steersman_application::pod::PULL_PROGRESS;
 use steersman_application::rollout::{Obstacle, RolloutFailure, RolloutState, RolloutStatus};
-use steersman_diagnosis::hiding::{Mask, confidential_variables};
 use steersman_domain::{Kind, Object, Pod, PodPhase};
 
 /// The kinds that have a progress. ReplicaSets also connect pods with deployments. A CronJob is ready as soon as it
@@ -94,7 +94,7 @@ pub(super) fn problem(pod: &Pod) -> Option<String> {
 pub(crate) fn describe_problem(pod: &Pod, reason: &str, message: &str) -> String {
     // The message of a killed container is its own output, which can have the values of Secrets. The diagnosis quotes it.
     let message =
-        if reason == "OOMKilled" { String::new() } else { Mask::new(confidential_variables(pod)).apply(message) };
+        if reason == "OOMKilled" { String::new() } else { Mask::new(confidential_variables(&pod.spec)).apply(message) };
     let detail = if message.is_empty() { String::new() } else { format!(" ({})", message.replace('\n', " ")) };
     format!("{}: {reason}{detail}", pod.metadata.name)
 }

@@ -1,12 +1,13 @@
 //! The confidential values of a namespace, as far as the user may read them.
 
 use super::Filter;
+use super::interpolated::recorded_values;
 use super::places::{Place, visit};
 use crate::api::{ApiClient, ApiRequest, encode, has_status};
 use crate::{lists, typed};
 use serde_json::Value;
 use std::collections::BTreeSet;
-use steersman_diagnosis::hiding::{Mask, secret_values, url_password};
+use steersman_application::hiding::{Mask, secret_values, url_password};
 use steersman_domain::{Kind, Pod, Secret};
 
 /// The size of the values that are kept. The shortest ones stay, since a long one is rarely a password.
@@ -19,14 +20,17 @@ struct Listed {
     plural: &'static str,
 }
 
-/// The kinds with values or names. The last two have the variables of earlier pods, whose logs may still be kept.
-const LISTED: [Listed; 6] = [
+/// The kinds with values or names. ReplicaSets and ControllerRevisions have the variables of earlier pods, whose logs may
+/// still be kept. Workloads record the passwords that a Compose file filled into their commands.
+const LISTED: [Listed; 8] = [
     Listed { version: "/api/v1", plural: "secrets" },
     Listed { version: "/api/v1", plural: "pods" },
     Listed { version: "/api/v1", plural: "configmaps" },
     Listed { version: "/api/v1", plural: "services" },
     Listed { version: "/apis/apps/v1", plural: "replicasets" },
     Listed { version: "/apis/apps/v1", plural: "controllerrevisions" },
+    Listed { version: "/apis/apps/v1", plural: "statefulsets" },
+    Listed { version: "/apis/batch/v1", plural: "jobs" },
 ];
 
 /// Values that are hidden wherever they appear.
@@ -106,6 +110,7 @@ impl KnownSecrets {
                 self.add_name(&container.image);
             }
         }
+        recorded_values(&metadata, &object).iter().for_each(|value| self.add(value));
         self.add_part(&mut object, Place::default());
     }
 

@@ -1,7 +1,7 @@
 //! The places of values in objects of any kind, and what their names say about them.
 
 use serde_json::Value;
-use steersman_diagnosis::hiding::is_confidential;
+use steersman_application::hiding::is_confidential;
 
 /// The maps whose keys a user chooses, and whose values can be whole files.
 const DATA: [&str; 3] = ["data", "stringData", "binaryData"];

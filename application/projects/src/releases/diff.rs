@@ -6,13 +6,14 @@ use crate::hiding::{Filter, KnownSecrets, Place};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use steersman_application::releases::{Entry, Record, Reference};
+use steersman_domain::compose::{CONFIDENTIAL, FILES};
 use steersman_kubernetes::{Difference, differences};
 
 /// A longer value, such as a file in a ConfigMap, is only reported as changed.
 const MAX_VALUE_CHARS: usize = 200;
 const REPLICAS: &str = "/spec/replicas";
 /// Annotations that describe the release rather than the object.
-const OMITTED: [&str; 2] = ["kubernetes.io/change-cause", "steersman.io/compose-files"];
+const OMITTED: [&str; 3] = ["kubernetes.io/change-cause", FILES, CONFIDENTIAL];
 
 /// Returns the lines for all objects that differ: `+` added, `-` removed, `~` changed.
 pub(super) fn lines(from: &Record, to: &Record) -> Vec<String> {

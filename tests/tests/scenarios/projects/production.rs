@@ -70,6 +70,28 @@ fn a_rollback_names_the_secrets_that_it_reverts_and_can_keep_them() {
     check(Setup { life, ..Setup::default() }, scenario, |_| {});
 }
 
+/// Returns a project whose password appears only in a command, where nothing but its origin marks it as one.
+fn with_interpolated_password(image: &str, password: &str) -> String {
+    let command = format!("redis-cli -a ${{CACHE_PASSWORD:-{password}}} monitor");
+    format!("services: {{web: {{image: '{image}', restart: always, command: '{command}'}}}}")
+}
+
+#[test]
+fn a_password_from_a_variable_is_hidden_in_the_changes_of_a_release() {
+    let scenario = async |env: &mut TestEnv| {
+        let output = Arc::<MemoryOutput>::default();
+        release(&client(env, &with_interpolated_password("web:1", "old-hunter"), &output)).await.expect("released");
+        let api = client(env, &with_interpolated_password("web:crashing", "new-hunter"), &output);
+        release(&api).await.expect_err("a bad release");
+        let history = History { api: &api, namespace: "shop", project: "shop" };
+        let status = history.list().await.expect("listed").pop().and_then(|release| release.status);
+        for text in [output.take(), serde_json::json!(status).to_string()] {
+            assert!(text.contains("args") && !text.contains("hunter"), "{text}");
+        }
+    };
+    check(Setup { life, ..Setup::default() }, scenario, |_| {});
+}
+
 #[test]
 fn a_migration_runs_again_only_when_its_database_gets_a_new_volume() {
     let scenario = async |env: &mut TestEnv| {

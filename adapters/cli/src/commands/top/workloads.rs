@@ -7,7 +7,7 @@ use crate::{lookup, out};
 use anyhow::ensure;
 use std::cmp::Reverse;
 use std::time::Duration;
-use steersman_diagnosis::trends::{Mark, Point, Query, Trend, Trends, WEEK};
+use steersman_application::trends::{Mark, Point, Query, Trend, Trends, WEEK};
 use steersman_domain::Time;
 use steersman_projects::diagnosis::trends::fetch;
 

@@ -186,7 +186,7 @@ pub(crate) fn failed_condition(view: &View<'_>, object: &Object, conditions: &[C
     let telling = *failures.iter().max_by_key(|failure| (!failure.message.is_empty(), failure.kind != "Ready"))?;
     let reason = telling.reason.as_ref().unwrap_or(&telling.kind);
     let mut finding = Finding::error(&key, reason, format!("its condition {}", describe(telling)))
-        .remedy("Resolve the problem described in the message, or check its controller's log.")
+        .remedy("Check its controller's log.")
         .since(since(object, telling))
         .suspect(&key);
     for failure in failures {

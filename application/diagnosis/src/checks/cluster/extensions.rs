@@ -5,12 +5,14 @@ use crate::checks::network::services;
 use crate::facts::admitters::{Creation, Webhooks};
 use crate::facts::calls;
 use crate::finding::{Finding, named};
+use crate::labels::pod_labels;
 use crate::messages::{mentions, quoted_after};
+use crate::near::prefer;
 use crate::view::View;
 use steersman_domain::dynamic::builtin::{MUTATING_WEBHOOK_CONFIGURATION, VALIDATING_WEBHOOK_CONFIGURATION};
 use steersman_domain::views::extensions::{ClientConfigSpec, ServiceReference, WebhookConfiguration, WebhookSpec};
 use steersman_domain::views::{WithJson, content_of, spec_of};
-use steersman_domain::{Key, Kind, Map, Object, Service, Str};
+use steersman_domain::{Key, Kind, Object, Service};
 
 /// Checks the Service of each webhook in a configuration.
 pub(crate) fn check_webhooks(view: &View<'_>, object: &Object) -> Vec<Finding> {
@@ -50,26 +52,6 @@ impl Configured<'_> {
     }
 }
 
-/// Keeps the webhooks that meet a condition, unless none does.
-fn prefer(webhooks: &mut Vec<Configured<'_>>, condition: impl Fn(&Configured<'_>) -> bool) {
-    if webhooks.iter().any(&condition) {
-        webhooks.retain(condition);
-    }
-}
-
-fn labels_of_pods(workload: &Object) -> Option<&Map<Str>> {
-    let template = match workload {
-        Object::Deployment(deployment) => &deployment.spec.template,
-        Object::ReplicaSet(set) => &set.spec.template,
-        Object::StatefulSet(set) => &set.spec.template,
-        Object::DaemonSet(set) => &set.spec.template,
-        Object::Job(job) => &job.spec.template,
-        Object::CronJob(cron_job) => &cron_job.spec.job_template.spec.template,
-        _ => return None,
-    };
-    Some(&template.metadata.labels)
-}
-
 /// Returns the webhooks that a message can mean. The name of a webhook is unique only within its configuration.
 fn meant_webhooks<'a>(view: &View<'a>, workload: &Key, name: &str, message: &str) -> Vec<Configured<'a>> {
     let mut meant = Vec::new();
@@ -80,7 +62,7 @@ fn meant_webhooks<'a>(view: &View<'a>, workload: &Key, name: &str, message: &str
             meant.extend(webhook.map(|webhook| Configured { configuration, webhook }));
         }
     }
-    if let Some(labels) = view.peek(workload).and_then(labels_of_pods) {
+    if let Some(labels) = view.peek(workload).and_then(pod_labels) {
         let creation = Creation::of_pod(view, &workload.namespace, labels);
         prefer(&mut meant, |it| creation.reaches(&it.webhook));
     }

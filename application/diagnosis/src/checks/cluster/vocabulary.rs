@@ -1,5 +1,6 @@
 //! The meaning of the words that operators use in the types and reasons of conditions, and in states.
 
+use steersman_application::hiding::words_of;
 use steersman_domain::views::Condition;
 
 /// A condition whose type ends with one of these words should be true.
@@ -61,21 +62,6 @@ const PAUSED: &[&str] = &["paused", "suspended", "stopped", "hibernated", "hiber
 /// A state that is one of these words says that the object as a whole is fine.
 const FINE: &[&str] = &["ready", "healthy", "succeeded", "completed", "available", "green"];
 
-/// Splits a name such as `FailedScale` or `HEALTH_ERR` into its words, in lower case.
-fn words(name: &str) -> Vec<String> {
-    let mut spaced = String::new();
-    let mut letters = name.chars().peekable();
-    let mut follows_lower_case = false;
-    while let Some(letter) = letters.next() {
-        if letter.is_uppercase() && (follows_lower_case || letters.peek().is_some_and(|next| next.is_lowercase())) {
-            spaced.push(' ');
-        }
-        spaced.push(if letter.is_alphanumeric() { letter.to_ascii_lowercase() } else { ' ' });
-        follows_lower_case = letter.is_lowercase();
-    }
-    spaced.split_whitespace().map(str::to_owned).collect()
-}
-
 fn has_any(words: &[String], known: &[&str]) -> bool {
     words.iter().any(|word| known.contains(&word.as_str()))
 }
@@ -87,7 +73,7 @@ fn ends_well(words: &[String]) -> bool {
 /// Returns whether a name speaks of a failure, as `UpdateFailed` and `NotReady` do. `NoErrors` and
 /// `FailureDomainsReady` do not.
 fn is_bad(name: &str) -> bool {
-    let words = words(name);
+    let words = words_of(name);
     if has_any(&words, NEGATIONS) {
         ends_well(&words) || has_any(&words[..1], BAD)
     } else {
@@ -97,16 +83,16 @@ fn is_bad(name: &str) -> bool {
 
 /// Works like [`is_bad`], and also counts a state such as `HEALTH_WARN`. As a condition, a warning is mostly a hint.
 pub(super) fn is_bad_state(state: &str) -> bool {
-    is_bad(state) || has_any(&words(state), &["warn", "warning"])
+    is_bad(state) || has_any(&words_of(state), &["warn", "warning"])
 }
 
 /// Returns whether a name says only that something good has not happened yet, as `NotReady` does.
 pub(super) fn is_negated(name: &str) -> bool {
-    has_any(&words(name), NEGATIONS)
+    has_any(&words_of(name), NEGATIONS)
 }
 
 pub(super) fn is_paused(name: &str) -> bool {
-    let words = words(name);
+    let words = words_of(name);
     has_any(&words, PAUSED) && !has_any(&words, NEGATIONS) && !has_any(&words, BAD)
 }
 
@@ -116,7 +102,7 @@ pub(super) fn is_fine(state: &str) -> bool {
 
 /// Returns whether a condition reports a failure, by its type or else by its reason.
 pub(super) fn is_failure(condition: &Condition) -> bool {
-    let kind = words(&condition.kind);
+    let kind = words_of(&condition.kind);
     // Neither value of a condition such as UpgradeAvailable is a failure.
     let is_offer = has_any(&kind, &["upgrade", "update", "updates"]) && has_any(&kind, &["available", "ready"]);
     if is_offer || (condition.severity == "Info" && condition.kind != "Ready") {

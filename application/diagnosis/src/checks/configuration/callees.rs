@@ -3,30 +3,27 @@
 use crate::facts::calls;
 use crate::facts::configured::Configuration;
 use crate::finding::named;
+use crate::logs::FailureState;
 use crate::logs::lines::{is_passed_on, is_rejected};
-use crate::logs::{Failure, FailureState};
-use crate::messages::mentions;
-use crate::view::{GRACE, View};
+use crate::messages::last_quoted;
+use crate::view::View;
 use std::time::Duration;
-use steersman_domain::{Key, Kind, PersistentVolumeClaim, Pod, Resource as _};
+use steersman_domain::{Key, Kind, Pod};
 
 /// The time within which the errors of a client and of its server belong together.
 const SAME_TIME: Duration = Duration::from_secs(30);
+/// A pod that is this much younger than its claim cannot be the first one on that claim.
+const FIRST_POD_TIME: Duration = Duration::from_secs(3);
 /// The number of called Services that are looked at for one line.
 const MAX_CALLEES: usize = 3;
-
-/// The phrases by which a client refuses the certificate of a server.
-const BAD_CERTIFICATE: &[&str] = &["x509:", "certificate verify", "certificate has expired", "cert_", "pkix path"];
 
 /// Returns a clause about a called workload.
 pub(super) fn lead(view: &View<'_>, pod: &Pod, line: &str) -> Option<String> {
     let mut callees = callees(view, pod, line).into_iter();
-    if mentions(line, BAD_CERTIFICATE) {
-        callees.find_map(|callee| certificate(view, callee))
-    } else if is_passed_on(line) || is_rejected(line) {
+    if is_passed_on(line) || is_rejected(line) {
         callees.find_map(|callee| complaint(view, callee))
     } else {
-        callees.find_map(|callee| replaced_claim(view, callee))
+        callees.find_map(|callee| older_data(view, callee, line))
     }
 }
 
@@ -43,36 +40,23 @@ fn callees<'a>(view: &View<'a>, pod: &Pod, line: &str) -> Vec<&'a Pod> {
 /// Quotes the error that a server logs while the calls of its client fail.
 fn complaint(view: &View<'_>, callee: &Pod) -> Option<String> {
     let failures = &view.recent_log(callee, &callee.spec.containers.first()?.name)?.failures;
-    let goes_on = |it: &&Failure| it.count > 1 && it.last.is_some() && !view.is_older(it.last, SAME_TIME);
-    let failure = failures.iter().filter(goes_on).find(|it| it.state(view.scene.now) != FailureState::Recovered)?;
+    let mut repeated =
+        failures.iter().filter(|it| it.count > 1 && it.last.is_some() && !view.is_older(it.last, SAME_TIME));
+    let failure = repeated.find(|it| it.state(view.scene.now) != FailureState::Recovered)?;
     Some(format!("meanwhile {} logs: {}", named(&view.workload(callee)), view.mask_of(callee).apply(&failure.line)))
 }
 
-fn certificate(view: &View<'_>, callee: &Pod) -> Option<String> {
-    let given = Configuration::of(view, callee, callee.spec.containers.first()?);
-    let file = given.files.iter().find(|file| file.is_certificate() && !file.key.starts_with("ca"))?;
-    Some(format!("the program calls {}, whose certificate is in {}", named(&view.workload(callee)), file.title()))
-}
-
-/// Names a claim that a server has got after its creation, while an older claim is left without a pod.
-fn replaced_claim(view: &View<'_>, callee: &Pod) -> Option<String> {
-    let namespace = &callee.metadata.namespace;
+/// Points out a server whose setting a line quotes, although its data dates from before its pod. Many images create
+/// their database or user from a variable only while their volume is empty.
+fn older_data(view: &View<'_>, callee: &Pod, line: &str) -> Option<String> {
+    let word = last_quoted(line)?;
     let (_, name) = callee.claims().next()?;
-    let workload = view.workload(callee);
-    let claims = view.peek_all(&Key::new(Kind::PersistentVolumeClaim, namespace, ""));
-    let mut claims = claims.into_iter().filter_map(PersistentVolumeClaim::from_object);
-    let new = claims.clone().find(|claim| claim.metadata.name == name)?;
-    let first_apply = view.peek(&workload)?.meta().creation_timestamp?.after(GRACE);
-    if new.metadata.creation_timestamp? <= first_apply {
+    let claim = view.peek(&Key::new(Kind::PersistentVolumeClaim, &callee.metadata.namespace, &name))?.meta();
+    if callee.metadata.creation_timestamp? < claim.creation_timestamp?.after(FIRST_POD_TIME) {
         return None;
     }
-    let is_unused = |name| view.scene.snapshot.pods_with(namespace, name).all(|pod| pod.is_terminal());
-    let old = claims
-        .find(|claim| claim.metadata.creation_timestamp <= Some(first_apply) && is_unused(&claim.metadata.name))?;
-    Some(format!(
-        "the program calls {}, which now uses the new {}, so its data may still be in the older, unused {}",
-        named(&workload),
-        named(&new.key()),
-        named(&old.key())
-    ))
+    let given = Configuration::of(view, callee, callee.spec.containers.first()?);
+    let place = given.find(|text| text == word).filter(|setting| !setting.is_secret)?.place;
+    let server = named(&view.workload(callee));
+    Some(format!("{server} has {word} in {place}, but may have read that only when the claim {name} was still empty"))
 }

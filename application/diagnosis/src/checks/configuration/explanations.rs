@@ -1,8 +1,8 @@
 //! Joins a message of a program with the part of its pod that explains the message.
 
-use super::{callees, files, first_start, inspected_files, origins, passwords, variables};
+use super::{callees, files, inspected_files, origins, passwords, variables};
 use crate::checks::cluster::access;
-use crate::checks::network::{compose_projects, pod_network};
+use crate::checks::network::{compose_projects, localhost, pod_network};
 use crate::checks::scheduling::rollout_conflicts;
 use crate::facts::configured::Configuration;
 use crate::facts::observed::{Explanation, Observed};
@@ -11,8 +11,8 @@ use crate::view::View;
 
 /// Returns the explanation of a line of a container's log, or of the message of its runtime.
 pub(crate) fn of_line(view: &View<'_>, container: Observed<'_>, line: &str) -> Option<Explanation> {
-    first_start::explain(view, container.pod, line)
-        .or_else(|| compose_projects::explain(view, container, line))
+    localhost::explain(view, container.pod, line)
+        .or_else(|| compose_projects::started_too_early(view, container, line))
         .or_else(|| variables::explain(view, container, line))
         .or_else(|| inspected_files::explain(view, container, line))
         .or_else(|| rollout_conflicts::explain(view, container, line))

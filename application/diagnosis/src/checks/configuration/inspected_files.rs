@@ -1,7 +1,9 @@
 //! Explains a file error by inspecting the container's files on its node.
 
+use super::files::{ABSENT, DENIED, FULL, MAX_PATHS_OF_LINE, paths_in, remedy_for_access};
 use super::origins::LOCAL_SOCKET;
 use crate::cost::COMPARISON;
+use crate::facts::configured::volume_of;
 use crate::facts::observed::{Explanation, Observed};
 use crate::finding::named;
 use crate::messages::mentions;
@@ -10,25 +12,9 @@ use crate::view::View;
 use steersman_domain::Volume;
 use steersman_domain::inspection::{Account, FileFacts, FileType, Inspection, MAX_PATH_BYTES, MAX_PATHS, Query};
 
-const ABSENT: &[&str] = &[
-    "no such file",
-    "enoent",
-    "not found",
-    "does not exist",
-    "notfound",
-    "cannot find",
-    "can't open",
-    "could not find",
-    "no module named",
-    "cannot load such file",
-    "unable to access",
-    "nonexistent",
-];
 /// The phrases in [`ABSENT`] that can only refer to a file.
 const NO_FILE: &[&str] = &["no such file", "enoent", "filenotfound", "can't open", "cannot find module", "nonexistent"];
 const WRONG_TYPE: &[&str] = &["is a directory", "eisdir", "not a directory", "enotdir", "not a file", "not a regular"];
-const DENIED: &[&str] = &["permission denied", "eacces", "not writable"];
-const FULL: &[&str] = &["no space left", "enospc"];
 /// What web servers log for a directory without an index page.
 const NO_INDEX: &[&str] = &["directory index of", "no matching directoryindex"];
 /// What shells print for a line that ends with a carriage return, in addition to the phrases for a missing file.
@@ -38,8 +24,6 @@ const PACKAGE_DIRECTORIES: &[&str] = &["node_modules", "vendor", ".venv", "venv"
 /// Phrases that indicate a failure to load a package or to start one of its programs.
 const NO_PACKAGE: &[&str] = &["module", "package", "autoload", "gem", ": not found", "executable file not found"];
 
-/// Maximum number of paths taken from a message.
-const MAX_PATHS_OF_LINE: usize = 4;
 /// Maximum number of entries listed for a directory.
 const MAX_NAMES: usize = 5;
 /// The free space below which a file system counts as full.
@@ -92,18 +76,6 @@ fn content(directory: &FileFacts) -> Option<String> {
     }
 }
 
-/// Returns the words that may be paths: absolute paths first, and each group in reverse order.
-fn paths_in(text: &str) -> Vec<&str> {
-    let words = text.split(|letter: char| letter.is_whitespace() || "'\"`‘’:,;=()[]\\".contains(letter));
-    let mut paths: Vec<&str> = words.rev().map(|word| word.trim_end_matches('.')).collect();
-    // Parts of a URL may contain a password, which must not end up in a request's query string.
-    paths.retain(|word| !word.starts_with("//") && !word.contains(['@', '?']) && word.len() <= MAX_PATH_BYTES);
-    paths.retain(|word| word.starts_with('/') || word.starts_with("./") || has_extension(word));
-    paths.sort_by_key(|path| !path.starts_with('/'));
-    paths.truncate(MAX_PATHS_OF_LINE);
-    paths
-}
-
 impl<'a> FileError<'a> {
     fn inspect<'v: 'a>(view: &View<'v>, container: Observed<'a>, line: &'a str) -> Option<Self> {
         if ![ABSENT, WRONG_TYPE, DENIED, FULL, BAD_SCRIPT, NO_INDEX].iter().any(|words| mentions(line, words)) {
@@ -132,15 +104,15 @@ impl<'a> FileError<'a> {
 
     /// Returns the inspection result and the volume for each mount point.
     fn mounts(&self) -> impl Iterator<Item = (&'a FileFacts, &'a Volume)> {
-        let is_mount = |facts: &&FileFacts| facts.exists() && is_same_path(&facts.path, &facts.mount);
-        self.inspection.files.iter().filter(is_mount).filter_map(move |facts| Some((facts, self.volume(facts)?)))
+        let points = self.inspection.files.iter().filter(|it| it.exists() && is_same_path(&it.path, &it.mount));
+        points.filter_map(move |facts| Some((facts, self.volume(facts)?)))
     }
 
     /// Returns the volume that contains a file.
     fn volume(&self, facts: &FileFacts) -> Option<&'a Volume> {
         let Observed { pod, spec, .. } = self.container;
         let mount = spec.volume_mounts.iter().find(|mount| is_same_path(&mount.mount_path, &facts.mount))?;
-        pod.spec.volumes.iter().find(|volume| volume.name == mount.name).map(|volume| &**volume)
+        volume_of(pod, mount)
     }
 
     /// Explains a mount that is an empty directory where a file was expected.
@@ -222,11 +194,15 @@ impl<'a> FileError<'a> {
         if !mentions(self.line, ABSENT) || !mentions(self.line, NO_PACKAGE) {
             return None;
         }
-        let is_wanted = |name: &&String| {
-            let stem = name.split('.').next().unwrap_or_default();
-            PACKAGE_DIRECTORIES.contains(&name.as_str()) || self.line.contains(&format!("'{stem}'"))
-        };
-        self.mounts().find_map(|(facts, volume)| Some(hidden(facts, volume, facts.hidden.iter().find(is_wanted)?)))
+        self.mounts().find_map(|(facts, volume)| {
+            Some(hidden(facts, volume, facts.hidden.iter().find(|name| self.is_package(name))?))
+        })
+    }
+
+    /// Returns whether a directory entry holds installed packages, or is the module that the message quotes.
+    fn is_package(&self, name: &str) -> bool {
+        let stem = name.split('.').next().unwrap_or_default();
+        PACKAGE_DIRECTORIES.contains(&name) || self.line.contains(&format!("'{stem}'"))
     }
 
     /// Explains a file or directory whose mode denies access to the container's user.
@@ -252,21 +228,11 @@ impl<'a> FileError<'a> {
             _ => return None,
         };
         let id = user.id;
-        let remedy = match self.volume(facts) {
-            Some(Volume { host_path: Some(host), .. }) => {
-                format!("Give user {id} access to {} on the host.", host.path)
-            }
-            Some(_) => "Set securityContext.fsGroup on the pod, or fix the file's owner and mode.".into(),
-            None => format!(
-                "Give user {id} access to that path in the image, or run the container as the user that \
-                 the image expects."
-            ),
-        };
         let why = format!(
             "the container runs as user {id}, who is not allowed to {lacking} {found} (owner {owner}:{group}, \
                  mode {mode:04o})"
         );
-        Some(Explanation { why, remedy })
+        Some(Explanation { why, remedy: remedy_for_access(self.volume(facts), id) })
     }
 
     /// Explains a mounted site without an index page. The message also includes the request path, which is not a file.
@@ -371,10 +337,4 @@ fn hidden(directory: &FileFacts, volume: &Volume, name: &str) -> Explanation {
         why: format!("the image has {path}, but the mount of {source} at {} hides it", directory.mount),
         remedy,
     }
-}
-
-/// Returns whether a word ends like a file name, such as `app.yaml`.
-fn has_extension(word: &str) -> bool {
-    let extension = word.rsplit_once('.').map_or("", |(_, extension)| extension);
-    (2..=4).contains(&extension.len()) && extension.bytes().all(|letter| letter.is_ascii_lowercase())
 }

@@ -3,7 +3,6 @@
 mod callees;
 pub(super) mod explanations;
 mod files;
-mod first_start;
 mod inspected_files;
 mod origins;
 mod passwords;

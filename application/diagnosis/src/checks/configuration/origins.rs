@@ -2,21 +2,18 @@
 
 use crate::cost::COMPARISON;
 use crate::facts::addresses::{evident_addresses, port_in, possible_addresses};
-use crate::facts::configured::{Configuration, File, Setting, has_word};
+use crate::facts::configured::{Configuration, File, Setting, has_word, volume_of};
 use crate::facts::observed::Observed;
 use crate::logs::lines::is_failed_connection;
-use crate::messages::mentions;
+use crate::messages::{last_quoted, mentions};
 use crate::near;
 use crate::view::View;
 use serde::de::IgnoredAny;
 use std::net::Ipv4Addr;
 use std::path::Path;
-use steersman_domain::{Pod, VolumeMount};
 
 /// A shorter word occurs in a setting by chance.
 const MIN_WORD: usize = 3;
-/// A longer quotation is a sentence.
-const MAX_WORD: usize = 100;
 /// The number of files or variables that a clause names. With more, it says nothing. The last-resort hints (empty
 /// variables, unmounted volumes and configuration files) are given only if there are fewer than this.
 const MAX_NAMED: usize = 3;
@@ -25,7 +22,7 @@ const MAX_VOLUMES: usize = 100;
 
 /// The phrases by which a program misses a key of its settings.
 const NO_KEY: &[&str] = &["keyerror", "missing", "required", "no section", "no option", "no such key", "reading '"];
-/// The phrases of the clients of databases for a server on the same machine.
+/// The phrases of database clients for a server on the same machine.
 pub(super) const LOCAL_SOCKET: &[&str] = &["server on socket", "through socket"];
 /// The phrases for an address that the pod does not have.
 const FOREIGN_ADDRESS: &[&str] = &["cannot assign requested address", "eaddrnotavail", "failed listening"];
@@ -41,13 +38,6 @@ const NO_TLS: &[&str] = &[
 const ASKS_FOR_TLS: &[&str] = &["https://", "rediss://", "amqps://", "sslmode=require", "sslmode=verify"];
 /// The phrases for a lack of memory, and for a child process that the kernel has killed.
 const NO_MEMORY: &[&str] = &["out of memory", "outofmemory", "memoryerror", "signal 9", "sigkill"];
-
-/// Returns the last quotation of a line, which is mostly the subject of its complaint.
-fn last_quoted(line: &str) -> Option<&str> {
-    let end = line.rfind(['"', '\''])?;
-    let start = line[..end].rfind(&line[end..=end])?;
-    Some(line[start + 1..end].trim_end_matches('\\')).filter(|word| (MIN_WORD..=MAX_WORD).contains(&word.len()))
-}
 
 fn is_separator(letter: char) -> bool {
     !letter.is_alphanumeric() && !"_-".contains(letter)
@@ -195,13 +185,8 @@ fn named_file(container: Observed<'_>, given: &Configuration<'_>, line: &str) ->
         if !is_file || !has_word(line, &mount.mount_path) {
             return None;
         }
-        Some(format!("that file is the host path {}", host_path(container.pod, mount)?))
+        Some(format!("that file is the host path {}", volume_of(container.pod, mount)?.host_path.as_ref()?.path))
     })
-}
-
-fn host_path<'p>(pod: &'p Pod, mount: &VolumeMount) -> Option<&'p str> {
-    let volume = pod.spec.volumes.iter().find(|volume| volume.name == mount.name)?;
-    Some(&volume.host_path.as_ref()?.path)
 }
 
 /// Returns a clause that names the files with a container's settings, if there are few.
@@ -211,7 +196,8 @@ pub(super) fn files_of_settings(container: Observed<'_>, given: &Configuration<'
     let mut titles = Vec::from_iter(files.filter(|file| file.has_keys()).map(File::title));
     let mounts = container.spec.volume_mounts.iter().take(MAX_VOLUMES);
     for mount in mounts.filter(|mount| mount.read_only && mount.mount_path.starts_with("/etc/")) {
-        titles.extend(host_path(container.pod, mount).map(|path| format!("the host path {path}")));
+        let source = volume_of(container.pod, mount).and_then(|volume| volume.host_path.as_ref());
+        titles.extend(source.map(|source| format!("the host path {}", source.path)));
     }
     (1..MAX_NAMED).contains(&titles.len()).then(|| format!("the program's settings include {}", titles.join(" and ")))
 }
@@ -235,17 +221,4 @@ fn unbindable_address(container: Observed<'_>, text: &str) -> Option<Ipv4Addr> {
     let addresses = possible_addresses(text).filter(|address| container.pod.status.pod_ip != address.host);
     let mut addresses = addresses.filter_map(|address| address.host.parse::<Ipv4Addr>().ok());
     addresses.find(|address| !address.is_unspecified() && !address.is_loopback())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_last_quotation_is_the_subject() {
-        assert_eq!(last_quoted(r#"connection to "db" failed: database "shop" does not exist"#), Some("shop"));
-        assert_eq!(last_quoted("can't open 'app.ini'"), Some("app.ini"));
-        assert_eq!(last_quoted("can't connect"), None);
-        assert_eq!(last_quoted(r#""GET / HTTP/1.1" 500 "-""#), None);
-    }
 }

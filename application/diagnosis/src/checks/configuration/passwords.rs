@@ -1,17 +1,18 @@
-//! Logins that are refused. The passwords of both sides are compared, and never shown.
+//! Logins that a server rejects. The credentials of both sides are compared, and never shown.
 
 use super::sources;
 use crate::facts::calls;
-use crate::facts::configured::Configuration;
-use crate::facts::environment::{Environment, Variable};
+use crate::facts::configured::{Configuration, has_word, volume_of};
+use crate::facts::environment::Variable;
 use crate::facts::observed::{Explanation, Observed};
 use crate::finding::named;
-use crate::hiding::{confidential_part, is_confidential, words_of};
 use crate::messages::mentions;
+use crate::near::prefer;
 use crate::view::View;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use steersman_domain::{Container, Pod, Resource as _, Service};
+use steersman_application::hiding::{confidential_flags, confidential_part};
+use steersman_domain::{Pod, Service};
 
 /// The phrases by which databases and brokers refuse a password.
 const WRONG_PASSWORD: &[&str] = &[
@@ -35,98 +36,18 @@ const NO_PASSWORD: &[&str] = &["noauth", "no password supplied", "using password
 /// The phrases by which an API refuses any credential.
 const WRONG_CREDENTIAL: &[&str] =
     &["unauthorized", "invalid credentials", "bad credentials", "invalid token", "invalid api key", "signature"];
-/// The first words of the variables by which the images of servers set their own passwords.
-const SERVERS: &[&str] = &["postgres", "postgresql", "mysql", "mariadb", "mongo", "mongodb", "redis", "rabbitmq"];
 /// A shorter text is valid base64 of another text by chance.
 const MIN_ENCODED: usize = 8;
-/// The number of Services whose passwords are compared.
-const MAX_SERVICES: usize = 10;
+/// The number of called Services, and of credentials on each side, that are compared.
+const MAX_COMPARED: usize = 10;
 
 pub(super) fn is_refused_login(line: &str) -> bool {
     mentions(line, WRONG_PASSWORD) || mentions(line, WRONG_CREDENTIAL)
 }
 
-/// A password that a server demands.
-struct Demanded<'a> {
-    /// The variable or the flag that sets it.
-    setting: String,
-    value: &'a str,
-}
-
-/// The pod behind a Service that the failing container calls.
-struct Server<'a> {
-    service: &'a Service,
-    pod: &'a Pod,
-    passwords: Vec<Demanded<'a>>,
-}
-
-fn is_password(name: &str) -> bool {
-    is_confidential(name) && mentions(name, &["pass", "pwd"])
-}
-
-/// Returns the passwords that a container sets for its own program, or `None` if some of them cannot be read.
-fn demanded_by<'a>(view: &'a View<'_>, pod: &Pod, container: &'a Container) -> Option<Vec<Demanded<'a>>> {
-    let environment = Environment::of(view, pod, container);
-    let mut passwords = Vec::new();
-    for variable in environment.variables().filter(|variable| is_password(&variable.name)) {
-        let program = words_of(&variable.name).into_iter().next()?;
-        if SERVERS.contains(&program.as_str()) || container.image.contains(&program) {
-            passwords.push(Demanded { setting: variable.title(), value: variable.value? });
-        }
-    }
-    let words = container.command.iter().chain(&container.args).flat_map(|argument| argument.split_whitespace());
-    if let Some(word) = words.skip_while(|word| *word != "--requirepass").nth(1) {
-        let word = word.trim_matches(['"', '\'']);
-        let value = match word.strip_prefix('$') {
-            Some(reference) => environment.get(reference.trim_matches(['(', ')', '{', '}']))?.value?,
-            None => word,
-        };
-        passwords.push(Demanded { setting: "the option requirepass".to_owned(), value });
-    }
-    environment.is_complete.then_some(passwords)
-}
-
-/// Returns the servers with passwords that a container calls in its own namespace. If the line names some of them, the
-/// others are left out.
-fn servers<'a>(view: &'a View<'_>, client: &Pod, environment: &Environment<'_>, line: &str) -> Vec<Server<'a>> {
-    let mut texts = vec![line];
-    texts.extend(environment.variables().filter_map(|variable| variable.value).filter(|it| it.contains("://")));
-    let mut servers = Vec::new();
-    for service in calls::called_by(view, client, &texts).into_iter().take(MAX_SERVICES) {
-        if service.metadata.namespace == client.metadata.namespace
-            && let Some(&pod) = view.selected(&service.metadata.namespace, &service.spec.selector).first()
-            && view.workload(pod) != view.workload(client)
-            && let Some(passwords) = pod.spec.containers.first().and_then(|first| demanded_by(view, pod, first))
-            && !passwords.is_empty()
-        {
-            servers.push(Server { service, pod, passwords });
-        }
-    }
-    if servers.iter().any(|server| is_named_in(server, line)) {
-        servers.retain(|server| is_named_in(server, line));
-    }
-    servers
-}
-
-/// Returns whether a container has a password: as a value, within a URL, on its command line, or in a file.
-fn has_password(container: &Container, given: &Configuration<'_>, password: &str) -> bool {
-    let in_url = format!(":{password}@");
-    // A URL has other characters than these in an encoded form.
-    let may_be_encoded = !password.chars().all(char::is_alphanumeric);
-    let has = |value: &str| {
-        value == password || value.contains(&in_url) || (may_be_encoded && value.contains("://") && value.contains('%'))
-    };
-    let arguments = container.command.iter().chain(&container.args).map(|argument| argument.as_str());
-    let texts = arguments.chain(given.files.iter().map(|file| file.text));
-    let mut words = texts.flat_map(|text| text.split([' ', '=', '"', '\'', '\n']));
-    // The name of a user or of a database often equals a simple password.
-    let mut credentials = given.environment.variables().filter(|variable| is_credential(variable));
-    credentials.any(|variable| variable.value.is_some_and(has)) || words.any(has)
-}
-
 /// A password, a token or a key that a container is given.
 struct Credential<'a> {
-    /// The variable or the file that has it.
+    /// The variable, flag or file that holds it.
     title: String,
     value: &'a str,
 }
@@ -135,18 +56,111 @@ fn credentials<'a>(given: &Configuration<'a>) -> Vec<Credential<'a>> {
     let variables = given.environment.variables().filter_map(|variable| {
         Some(Credential { title: variable.title(), value: confidential_part(&variable.name, variable.value?)? })
     });
+    let flags = confidential_flags(given.container).into_iter();
+    let flags = flags.map(|(flag, value)| Credential { title: format!("the option {flag}"), value });
     let files = given.files.iter().filter(|file| file.is_secret() && !file.text.trim().contains('\n'));
-    variables.chain(files.map(|file| Credential { title: file.title(), value: file.text.trim() })).collect()
+    let files = files.map(|file| Credential { title: file.title(), value: file.text.trim() });
+    variables.chain(flags).chain(files).collect()
 }
 
-/// Returns a clause that names the only password of a container whose login is refused.
-pub(super) fn lead(given: &Configuration<'_>, line: &str) -> Option<String> {
-    let [only] = &credentials(given)[..] else { return None };
-    mentions(line, WRONG_PASSWORD).then(|| format!("the container's password is in {}", only.title))
+/// One side of a login.
+struct Party<'a> {
+    pod: &'a Pod,
+    given: Configuration<'a>,
+    credentials: Vec<Credential<'a>>,
 }
 
-fn is_credential(variable: &Variable<'_>) -> bool {
-    is_confidential(&variable.name) || variable.value.is_some_and(|value| value.contains("://") && value.contains('@'))
+impl<'a> Party<'a> {
+    fn new(pod: &'a Pod, given: Configuration<'a>) -> Self {
+        Party { pod, credentials: credentials(&given), given }
+    }
+
+    /// Returns whether all of its variables are known, and it has few enough credentials to compare.
+    fn is_comparable(&self) -> bool {
+        self.given.environment.is_complete && self.credentials.len() <= MAX_COMPARED
+    }
+
+    /// Returns the place in which it has the other side's credential. A username often equals a simple password, so
+    /// other variables count only if none of them looks like a credential.
+    fn place_of(&self, value: &str) -> Option<String> {
+        // A URL holds special characters in percent-encoded form.
+        let may_be_encoded = !value.chars().all(char::is_alphanumeric);
+        let own = self.credentials.iter().find(|own| own.value == value || (may_be_encoded && own.value.contains('%')));
+        match own {
+            Some(own) => Some(own.title.clone()),
+            None if self.credentials.is_empty() => Some(self.given.with_word(value)?.place),
+            None => Some(self.given.files.iter().find(|file| has_word(file.text, value))?.title()),
+        }
+    }
+
+    /// Returns the place in which it has a credential that the other side also has.
+    fn shared_with(&self, other: &Party<'_>) -> Option<String> {
+        let of_other = other.credentials.iter().find_map(|theirs| self.place_of(theirs.value));
+        of_other
+            .or_else(|| Some(self.credentials.iter().find(|own| other.place_of(own.value).is_some())?.title.clone()))
+    }
+
+    fn titles(&self) -> String {
+        Vec::from_iter(self.credentials.iter().map(|credential| credential.title.as_str())).join(" or ")
+    }
+}
+
+/// Returns whether a line includes the name or the address of a Service.
+fn is_named_in(service: &Service, line: &str) -> bool {
+    let mut words = line.split(|letter: char| !letter.is_ascii_alphanumeric() && !"-.".contains(letter));
+    words.any(|word| service.spec.cluster_ip == word || word.split('.').next() == Some(service.metadata.name.as_str()))
+}
+
+/// Returns the workloads in the client's namespace that may have rejected its login.
+fn servers<'a>(view: &'a View<'_>, client: &Party<'_>, line: &str) -> Vec<Party<'a>> {
+    let namespace = &client.pod.metadata.namespace;
+    let values = client.given.environment.variables().filter_map(|variable| variable.value);
+    let texts = Vec::from_iter(values.filter(|value| value.contains("://")).chain([line]));
+    let mut services = calls::called_by(view, client.pod, &texts);
+    services.retain(|service| service.metadata.namespace == *namespace);
+    prefer(&mut services, |service| is_named_in(service, line));
+    let mut servers = Vec::new();
+    for service in services.into_iter().take(MAX_COMPARED) {
+        if let Some(&pod) = view.selected(namespace, &service.spec.selector).first()
+            && view.workload(pod) != view.workload(client.pod)
+            && let Some(container) = pod.spec.containers.first()
+        {
+            servers.push(Party::new(pod, Configuration::of(view, pod, container)));
+        }
+    }
+    if mentions(line, WRONG_PASSWORD) {
+        prefer(&mut servers, |server| !server.credentials.is_empty());
+        // A workload that calls others holds their passwords, and does not require one itself.
+        prefer(&mut servers, |server| calls::called_by(view, server.pod, &[]).is_empty());
+    } else if servers.len() > 1 {
+        servers.clear();
+    }
+    servers.retain(Party::is_comparable);
+    servers
+}
+
+pub(super) fn explain(view: &View<'_>, container: Observed<'_>, line: &str) -> Option<Explanation> {
+    if !is_refused_login(line) {
+        return None;
+    }
+    if let Some(explanation) = sources::outdated_password(view, container) {
+        return Some(explanation);
+    }
+    let client = Party::new(container.pod, Configuration::of(view, container.pod, container.spec));
+    if let [only] = &client.credentials[..]
+        && only.value.is_empty()
+    {
+        let why = format!("{} is empty", only.title);
+        return Some(Explanation { why, remedy: "Set the value that the server accepts.".to_owned() });
+    }
+    let servers = if client.is_comparable() { servers(view, &client, line) } else { Vec::new() };
+    let (agreeing, others): (Vec<_>, Vec<_>) = servers.iter().partition(|it| client.shared_with(it).is_some());
+    match (&agreeing[..], &others[..]) {
+        ([server], []) => with_right_password(view, &client, server, line),
+        ([_, ..], []) => None,
+        _ => (client.given.environment.variables().find_map(encoded_twice))
+            .or_else(|| others.iter().find_map(|server| mismatch(view, &client, server, line))),
+    }
 }
 
 fn encoded_twice(variable: &Variable<'_>) -> Option<Explanation> {
@@ -160,137 +174,74 @@ fn encoded_twice(variable: &Variable<'_>) -> Option<Explanation> {
     })
 }
 
-fn other_password(view: &View<'_>, server: &Server<'_>, given: &Configuration<'_>) -> Explanation {
-    let settings = Vec::from_iter(server.passwords.iter().map(|password| password.setting.as_str())).join(" and ");
-    let theirs = format!("{settings} of {}", named(&view.workload(server.pod)));
-    let mut own = credentials(given);
-    if own.iter().any(|credential| mentions(&credential.title, &["pass", "pwd"])) {
-        own.retain(|credential| mentions(&credential.title, &["pass", "pwd"]));
-    }
-    let why = match &own[..] {
-        [only] => format!("the password in {} differs from {theirs}", only.title),
-        _ => format!("none of the container's settings contains the password from {theirs}"),
-    };
-    // A new password of the server would lock out its other clients.
-    let remedy = format!(
-        "Give the container the password that {} accepts. A database may still use the password from its first start.",
-        named(&server.service.key())
-    );
-    Explanation { why, remedy }
-}
-
-/// Explains a refusal by a server of any kind, if the client calls no other and shares no credential with it.
-fn unshared(view: &View<'_>, client: &Pod, given: &Configuration<'_>, line: &str) -> Option<Explanation> {
-    let namespace = &client.metadata.namespace;
-    let mut services = calls::called_by(view, client, &[line]);
-    services.retain(|service| service.metadata.namespace == *namespace);
-    let [service] = services[..] else { return None };
-    let pod = *view.selected(namespace, &service.spec.selector).first()?;
-    let theirs = Configuration::of(view, pod, pod.spec.containers.first()?);
-    let own = credentials(given);
-    if !theirs.is_complete || own.len() > MAX_SERVICES || own.iter().any(|it| theirs.with_word(it.value).is_some()) {
+/// Explains a rejection by a server that shares no credential with its client.
+fn mismatch(view: &View<'_>, client: &Party<'_>, server: &Party<'_>, line: &str) -> Option<Explanation> {
+    let name = named(&view.workload(server.pod));
+    // Either side may read a token from a file that is not visible here, such as one on the host.
+    let are_known = server.given.is_complete && (client.given.is_complete || !client.credentials.is_empty());
+    if !are_known && (server.credentials.is_empty() || !mentions(line, WRONG_PASSWORD)) {
         return None;
     }
-    let server = named(&view.workload(pod));
-    let why = match &own[..] {
-        [] if given.is_complete => {
-            format!("the program calls {server}, but none of its variables holds a password, a token or a key")
-        }
-        [only] => {
-            format!("the value of {} does not appear in the settings of {server}, which the program calls", only.title)
-        }
-        _ => return None,
+    let why = match (client.titles().as_str(), server.titles().as_str()) {
+        ("", "") => format!("the program calls {name}, but none of its variables holds a password, a token or a key"),
+        ("", theirs) => format!("none of the container's settings contains the value of {theirs} of {name}"),
+        (own, "") => format!("the value of {own} does not appear in the settings of {name}, which the program calls"),
+        (own, theirs) => format!("the credential in {own} differs from {theirs} of {name}"),
     };
-    Some(Explanation {
-        why,
-        remedy: format!("If the rejection comes from {server}, give the container the value that {server} accepts."),
-    })
+    // Changing the server's value would lock out its other clients.
+    let remedy = format!("If the rejection comes from {name}, give the container the value that {name} accepts.");
+    Some(Explanation { why, remedy })
 }
 
-/// Explains a refusal of a user that the server's settings do not have.
-fn other_user(view: &View<'_>, server: &Server<'_>, given: &Configuration<'_>, line: &str) -> Option<Explanation> {
+/// Explains a rejected password that both sides agree on.
+fn with_right_password(view: &View<'_>, client: &Party<'_>, server: &Party<'_>, line: &str) -> Option<Explanation> {
+    if !mentions(line, WRONG_PASSWORD) {
+        return None;
+    }
+    let name = named(&view.workload(server.pod));
+    let (why, remedy) = if mentions(line, NO_PASSWORD) {
+        (
+            format!("the program sends no password, although the right one is in {}", client.shared_with(server)?),
+            "Check that the program reads the password from there, and fix the name or the option.",
+        )
+    } else if let Some(user) = unknown_user(server, line) {
+        let place = client.given.with_word(user).filter(|setting| !setting.is_secret).map(|setting| setting.place);
+        let origin = place.map(|place| format!(", which is in {place}")).unwrap_or_default();
+        (
+            format!("the password matches, but {name} is not configured with the user {user}{origin}"),
+            "If that is the wrong user, set one that exists on the server.",
+        )
+    } else {
+        (
+            format!("{name} has the same password, but may still use an older one from {}", storage_of(server.pod)?),
+            "Many servers read their credentials only at their first start. If you changed them later, make the same \
+             change inside the server, or restore the old values.",
+        )
+    };
+    Some(Explanation { why, remedy: remedy.to_owned() })
+}
+
+/// Returns the username in a line, if neither the server's settings nor its image name mention that user.
+fn unknown_user<'l>(server: &Party<'_>, line: &'l str) -> Option<&'l str> {
     let user = line.split_once("for user ")?.1.trim_start_matches('\\').split(['"', '\'', '\\']).nth(1)?;
-    let container = server.pod.spec.containers.first()?;
-    let is_default = container.image.contains(user) || (user == "root" && !container.image.contains("postg"));
-    if is_default || Configuration::of(view, server.pod, container).with_word(user).is_some() {
-        return None;
-    }
-    let is_user = |word: &str| word.trim_start_matches("//") == user;
-    let origin = match given.find(|text| text.split([' ', '=', ':', '@', '"', '\'']).any(is_user)) {
-        Some(setting) if setting.is_secret => "its settings include that user".to_owned(),
-        Some(setting) => format!("that user is in {}", setting.place),
-        None => "none of its settings contains that user, so the program chose it".to_owned(),
-    };
-    Some(Explanation {
-        why: format!(
-            "{origin}, but {} is not configured with that user, although the password matches",
-            named(&view.workload(server.pod))
-        ),
-        remedy: "If that is the wrong user, set one that exists on the server.".to_owned(),
-    })
+    // A server with a variable such as `DB_ROOT_PASSWORD` has that user.
+    let is_known = server.given.container.image.contains(user)
+        || mentions(&server.titles(), &[&user.to_lowercase()])
+        || server.given.with_word(user).is_some();
+    (!is_known).then_some(user)
 }
 
-pub(super) fn explain(view: &View<'_>, container: Observed<'_>, line: &str) -> Option<Explanation> {
-    if !is_refused_login(line) {
-        return None;
+/// Returns the first place in which a pod keeps data, such as `the claim data`.
+fn storage_of(pod: &Pod) -> Option<String> {
+    if let Some((_, claim)) = pod.claims().next() {
+        return Some(format!("the claim {claim}"));
     }
-    if let Some(explanation) = sources::outdated_password(view, container) {
-        return Some(explanation);
-    }
-    let given = &Configuration::of(view, container.pod, container.spec);
-    let environment = &given.environment;
-    if let [only] = &credentials(given)[..]
-        && only.value.is_empty()
-    {
-        let why = format!("{} is empty", only.title);
-        return Some(Explanation { why, remedy: "Set the value that the server accepts.".to_owned() });
-    }
-    let is_comparable = environment.is_complete && mentions(line, WRONG_PASSWORD);
-    let servers = if is_comparable { servers(view, container.pod, environment, line) } else { Vec::new() };
-    let agrees = |server: &&Server<'_>| server.passwords.iter().any(|it| has_password(container.spec, given, it.value));
-    if let Some(explanation) = environment.variables().filter(|it| !is_demanded(&servers, it)).find_map(encoded_twice) {
-        return Some(explanation);
-    }
-    if let Some(server) = servers.iter().find(|server| !agrees(server)) {
-        return Some(other_password(view, server, given));
-    }
-    match &servers[..] {
-        [] => unshared(view, container.pod, given, line),
-        [server] if mentions(line, NO_PASSWORD) => {
-            let place = server.passwords.iter().find_map(|password| given.with_word(password.value))?.place;
-            Some(Explanation {
-                why: format!("the program sends no password, although the right one is in {place}"),
-                remedy: "Check that the program reads the password from there, and fix the name or the option."
-                    .to_owned(),
-            })
-        }
-        [server] => other_user(view, server, given, line).or_else(|| first_password(view, server)),
-        _ => None,
-    }
+    let mut writable = pod.spec.containers.first()?.volume_mounts.iter().filter(|mount| !mount.read_only);
+    writable.find_map(|mount| Some(format!("the host path {}", volume_of(pod, mount)?.host_path.as_ref()?.path)))
 }
 
-fn first_password(view: &View<'_>, server: &Server<'_>) -> Option<Explanation> {
-    let (_, claim) = server.pod.claims().next()?;
-    let workload = named(&view.workload(server.pod));
-    let remedy = "If the password was changed after the database first started, change it inside the database too, \
-         or restore the old one.";
-    Some(Explanation {
-        why: format!(
-            "{workload} is configured with the same password, but may still use an older one stored in the \
-             claim {claim}"
-        ),
-        remedy: remedy.to_owned(),
-    })
-}
-
-/// Returns whether a line has the name or the address of a server's Service.
-fn is_named_in(server: &Server<'_>, line: &str) -> bool {
-    let Service { metadata, spec, .. } = server.service;
-    let mut words = line.split(|letter: char| !letter.is_ascii_alphanumeric() && !"-.".contains(letter));
-    words.any(|word| spec.cluster_ip == word || word.split('.').next() == Some(metadata.name.as_str()))
-}
-
-/// Returns whether a variable has the password of one of the servers.
-fn is_demanded(servers: &[Server<'_>], variable: &Variable<'_>) -> bool {
-    servers.iter().flat_map(|server| &server.passwords).any(|password| Some(password.value) == variable.value)
+/// Returns a clause that says where the only password of a container is set, if its login is rejected.
+pub(super) fn lead(given: &Configuration<'_>, line: &str) -> Option<String> {
+    let [only] = &credentials(given)[..] else { return None };
+    mentions(line, WRONG_PASSWORD).then(|| format!("the container's password is in {}", only.title))
 }

@@ -4,11 +4,11 @@ use super::passwords;
 use crate::facts::environment::{Environment, MIN_QUOTED, Variable};
 use crate::facts::observed::{Explanation, Observed};
 use crate::finding::named;
-use crate::hiding::{URL_DELIMITERS, is_confidential, url_password};
 use crate::logs::lines::{is_failed_connection, is_failed_lookup};
 use crate::messages::mentions;
 use crate::near;
 use crate::view::View;
+use steersman_application::hiding::{URL_DELIMITERS, is_confidential, url_password};
 use steersman_domain::{Key, Kind, Resource as _, Service};
 
 /// The number of references in one value that are looked for in a message.
@@ -114,7 +114,7 @@ fn stray_characters(variable: &Variable<'_>, line: &str) -> Option<Explanation> 
 }
 
 /// Explains a reference such as `$(DB_HOST)` that has reached the program as it was written.
-fn unexpanded(environment: &Environment<'_>, variable: &Variable<'_>, line: &str) -> Option<Explanation> {
+fn unexpanded(variable: &Variable<'_>, line: &str) -> Option<Explanation> {
     // A part of a password must not be shown as a name.
     if variable.is_from_secret() || is_confidential(&variable.name) {
         return None;
@@ -126,18 +126,8 @@ fn unexpanded(environment: &Environment<'_>, variable: &Variable<'_>, line: &str
         if name.len() < MIN_QUOTED || !line.contains(&format!("${opening}{name}")) {
             continue;
         }
-        let remedy = if variable.source.is_some() {
-            format!(
-                "Variables in ConfigMap values are not expanded: set {} in env instead, and refer to $({name}) there.",
-                variable.name
-            )
-        } else if opening != "(" {
-            format!("Only the form $({name}) is expanded, and only for a variable that comes earlier in env.")
-        } else if environment.get(name).is_some() {
-            format!("Put {name} before {} in env.", variable.name)
-        } else {
-            format!("Set {name} before {} in env, or correct the name.", variable.name)
-        };
+        let remedy =
+            format!("Only the form $({name}) is expanded, and only in env: set {name} there before {}.", variable.name);
         return Some(Explanation {
             why: format!("the reference to {name} in {} is not expanded", variable.title()),
             remedy,
@@ -183,9 +173,7 @@ fn unset(view: &View<'_>, container: Observed<'_>, environment: &Environment<'_>
     if !mentions(line, UNSET) {
         return None;
     }
-    let is_variable =
-        |word: &&str| word.starts_with(char::is_uppercase) && word.chars().filter(|it| it.is_lowercase()).count() <= 1;
-    let name = names_in(line).filter(is_variable).find(|word| word.len() > 2 && stands_out(word, line))?;
+    let name = names_in(line).find(|word| is_used_as_variable(word, line))?;
     if let Some(variable) = environment.get(name) {
         let source = variable.source.as_ref()?;
         // Without the right to list its kind, an optional source only seems to be absent.
@@ -216,13 +204,16 @@ fn unset(view: &View<'_>, container: Observed<'_>, environment: &Environment<'_>
 fn of_value(environment: &Environment<'_>, variable: &Variable<'_>, line: &str) -> Option<Explanation> {
     nul_byte(variable, line)
         .or_else(|| stray_characters(variable, line))
-        .or_else(|| unexpanded(environment, variable, line))
+        .or_else(|| unexpanded(variable, line))
         .or_else(|| unencoded_password(environment, variable, line))
         .or_else(|| set_twice(environment, variable, line))
 }
 
 /// Returns whether a line uses a word as the name of a variable. A level such as ERROR is in capitals too.
-fn stands_out(word: &str, line: &str) -> bool {
+fn is_used_as_variable(word: &str, line: &str) -> bool {
+    if word.len() <= 2 || !word.starts_with(char::is_uppercase) || word.matches(char::is_lowercase).count() > 1 {
+        return false;
+    }
     let forms = [format!("'{word}'"), format!("\"{word}\""), format!("{word}: parameter"), format!("{word}: unbound")];
     word.contains('_') || forms.iter().any(|form| line.contains(form))
 }

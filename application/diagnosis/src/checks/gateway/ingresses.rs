@@ -21,7 +21,7 @@ fn of_problem(ingress: &Key, problem: &Problem) -> Finding {
         "HostConflict" => "Use another host, or ask the host's owner to share it.",
         "InvalidCertificate" => "Put a valid certificate and its key into the Secret.",
         TOO_LARGE => TOO_LARGE_REMEDY,
-        _ => "Correct the Ingress.",
+        _ => "",
     };
     Finding::error(ingress, &problem.reason, &problem.message)
         .warning_if(problem.reason == "AnnotationIgnored")

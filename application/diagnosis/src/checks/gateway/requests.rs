@@ -4,7 +4,7 @@ use super::unmatched;
 use crate::compose::ComposeService;
 use crate::facts::{blame, intended};
 use crate::finding::{Finding, ObjectRef, Severity, argument, named};
-use crate::labels::has_labels;
+use crate::labels::{has_labels, pod_labels};
 use crate::scene::{Subject, Want};
 use crate::traffic::{Backend, DELAY, ErrorRate, Failures, LASTING, RouteTraffic, Slice, error_rate_of};
 use crate::view::View;
@@ -319,14 +319,11 @@ fn entrances(view: &View<'_>) -> Vec<Key> {
 /// Returns the objects through which requests reach an object: that object itself, or the Services of its pods.
 fn entrances_of(view: &View<'_>, object: &Object) -> Vec<Key> {
     let key = object.key();
-    let labels = match object {
-        Object::Pod(pod) => &pod.metadata.labels,
-        Object::Deployment(deployment) => &deployment.spec.template.metadata.labels,
-        Object::ReplicaSet(set) => &set.spec.template.metadata.labels,
-        Object::StatefulSet(set) => &set.spec.template.metadata.labels,
-        Object::DaemonSet(set) => &set.spec.template.metadata.labels,
+    let labels = match (object, pod_labels(object)) {
         _ if key.kind == Kind::Service || is_route(&key) => return vec![key],
-        _ => return Vec::new(),
+        (Object::Pod(pod), _) => &pod.metadata.labels,
+        (Object::Job(_) | Object::CronJob(_), _) | (_, None) => return Vec::new(),
+        (_, Some(labels)) => labels,
     };
     let mut services = view.all::<Service>(&key.namespace);
     services.retain(|service| !service.spec.selector.is_empty() && has_labels(labels, &service.spec.selector));

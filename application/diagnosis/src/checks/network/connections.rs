@@ -3,18 +3,15 @@
 use super::reachability;
 use crate::facts::addresses::{Address, evident_addresses, port_in, possible_addresses};
 use crate::facts::calls::Call;
-use crate::facts::ports::declares;
 use crate::facts::{addresses, blame, calls, peers};
 use crate::finding::{Finding, named};
-use crate::labels::has_labels;
 use crate::logs::lines::{is_failed_connection, is_failed_lookup, is_information};
-use crate::messages::mentions;
 use crate::reader::Collection;
 use crate::view::View;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use steersman_domain::compose::PROJECT_LABEL;
-use steersman_domain::{Key, Kind, ObjectMeta, Pod, Resource as _, Service};
+use steersman_domain::{Key, Kind, ObjectMeta, Pod};
 
 /// The words that programming languages put in place of a value that is not set.
 const UNSET_VALUES: &[&str] = &["undefined", "null", "none", "nil"];
@@ -100,34 +97,7 @@ pub(crate) fn failed_connection(view: &View<'_>, pod: &Pod, line: &str) -> Vec<F
         calls.push(Call { service, port: address.port });
     }
     let obstacles = calls.into_iter().flat_map(|call| reachability::obstacles(view, pod, call));
-    let mut findings: Vec<Finding> = obstacles.map(Finding::into_error).collect();
-    if findings.is_empty() && mentions(line, &["refused"]) {
-        findings.extend(logged.into_iter().find_map(|address| calls_itself(view, pod, address)));
-    }
-    findings
-}
-
-/// Explains a pod that looks on localhost for a program which runs behind a Service.
-fn calls_itself(view: &View<'_>, pod: &Pod, address: Address<'_>) -> Option<Finding> {
-    let port = address.port?;
-    // With several containers, the program may be one of them that has not started yet. A project has its own check.
-    let is_alone = pod.spec.containers.len() == 1 && !pod.spec.host_network() && !is_of_project(&pod.metadata);
-    if !is_loopback(address) || !is_alone || declares(pod, port) {
-        return None;
-    }
-    let mut services = view.all::<Service>(&pod.metadata.namespace);
-    services.retain(|service| service.spec.ports.iter().any(|offered| offered.port == i32::from(port)));
-    let [service] = services[..] else { return None };
-    if has_labels(&pod.metadata.labels, &service.spec.selector) {
-        return None;
-    }
-    let cause = format!(
-        "the connection to {}:{port} is refused, because that address is the pod itself. That port belongs to {}",
-        address.host,
-        named(&service.key())
-    );
-    let finding = blame::of_pod(view, pod, "CallsLocalhost", cause);
-    Some(finding.remedy(format!("Did you mean {}:{port}?", service.metadata.name)))
+    obstacles.map(Finding::into_error).collect()
 }
 
 /// Explains a line of a pod's log about a name that does not resolve. The name means a Service that does not exist
@@ -137,14 +107,8 @@ pub(crate) fn failed_lookup(view: &View<'_>, pod: &Pod, line: &str) -> Vec<Findi
         return Vec::new();
     }
     let configured = addresses::configured_addresses(view, pod);
-    // Without a name in the line, the only name of the settings that does not exist is meant.
-    let only_missing = || {
-        let hosts = BTreeSet::from_iter(configured.iter().map(|address| address.host));
-        let is_missing = |host: &&str| missing_service(view, pod, host).is_some();
-        let missing = Vec::from_iter(hosts.into_iter().filter(is_missing).take(2));
-        if let [host] = missing[..] { Some(host) } else { None }
-    };
-    let mut calls = if let Some(host) = unknown_host(&configured, line).or_else(only_missing) {
+    let mut calls = if let Some(host) = unknown_host(&configured, line).or_else(|| only_missing(view, pod, &configured))
+    {
         // A program that handles the errors of others quotes their names.
         if is_information(line) && configured.iter().all(|address| address.host != host) {
             return Vec::new();
@@ -165,6 +129,13 @@ pub(crate) fn failed_lookup(view: &View<'_>, pod: &Pod, line: &str) -> Vec<Findi
     calls.retain(|call| call.service.is_headless() && !calls::has_ready_pod(view, call.service));
     calls.extend(calls::name_server(view));
     calls.into_iter().flat_map(|call| reachability::obstacles(view, pod, call)).map(Finding::into_error).collect()
+}
+
+/// Returns the only configured hostname that does not exist. A line that mentions no name must mean that one.
+fn only_missing<'t>(view: &View<'_>, pod: &Pod, configured: &[Address<'t>]) -> Option<&'t str> {
+    let hosts = BTreeSet::from_iter(configured.iter().map(|address| address.host));
+    let mut missing = hosts.into_iter().filter(|host| missing_service(view, pod, host).is_some());
+    if let (Some(host), None) = (missing.next(), missing.next()) { Some(host) } else { None }
 }
 
 /// Explains a pod that cannot resolve the name of a Service because it asks another name server.
@@ -195,21 +166,20 @@ fn missing_service(view: &View<'_>, pod: &Pod, host: &str) -> Option<Finding> {
         ));
     }
     // A Service of that name elsewhere may be another stage of the same application, with other data.
-    let is_namesake = |service: &&Service| service.metadata.name == key.name && !is_of_project(&service.metadata);
     if is_of_project(&pod.metadata) || host.contains('.') || finding.remedy.starts_with("Did you mean") {
         return Some(finding);
     }
     let all = view.peek_all(&Key::new(Kind::Service, "", ""));
     view.spend(&pod.metadata.namespace, all.len());
-    let mut namesakes = all.into_iter().filter_map(Service::from_object).map(|it| &**it).filter(is_namesake);
+    let mut namesakes =
+        all.into_iter().map(|service| service.meta()).filter(|it| it.name == key.name && !is_of_project(it));
     let (Some(namesake), None) = (namesakes.next(), namesakes.next()) else { return Some(finding) };
     // A namespace with a workload like the caller surely is another stage.
     let caller = view.workload(pod);
-    if view.peek(&Collection::of(&caller).within(&namesake.metadata.namespace).key_of(caller.object_name())).is_some() {
+    if view.peek(&Collection::of(&caller).within(&namesake.namespace).key_of(caller.object_name())).is_some() {
         return Some(finding);
     }
-    let question =
-        format!("Or did you mean the Service of that name in the namespace {}?", namesake.metadata.namespace);
+    let question = format!("Or did you mean the Service of that name in the namespace {}?", namesake.namespace);
     Some(finding.remedy(format!("Create {} in the namespace {}. {question}", named(&key), key.namespace)))
 }
 

@@ -3,6 +3,7 @@
 pub(super) mod compose_projects;
 pub(super) mod connections;
 mod listening;
+pub(super) mod localhost;
 pub(super) mod neighbours;
 pub(super) mod network_policies;
 pub(super) mod pod_network;

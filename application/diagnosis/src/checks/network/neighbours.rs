@@ -4,18 +4,16 @@ use super::reachability;
 use crate::checks::check_key;
 use crate::facts::selectors;
 use crate::finding::Finding;
-use crate::labels::has_labels;
+use crate::labels::{has_labels, pod_labels};
 use crate::view::View;
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::{HorizontalPodAutoscaler, Key, Map, Object, Pod, Resource as _, Service, Str};
 
 pub(crate) fn check_neighbours(view: &View<'_>, object: &Object) -> Vec<Finding> {
-    let labels = match object {
+    let labels = match (object, pod_labels(object)) {
         _ if object.meta().is_deleting() => return Vec::new(),
-        Object::Service(service) => return blocked_callers(view, service),
-        Object::Deployment(deployment) => &deployment.spec.template.metadata.labels,
-        Object::StatefulSet(set) => &set.spec.template.metadata.labels,
-        Object::DaemonSet(set) => &set.spec.template.metadata.labels,
+        (Object::Service(service), _) => return blocked_callers(view, service),
+        (Object::Deployment(_) | Object::StatefulSet(_) | Object::DaemonSet(_), Some(labels)) => labels,
         _ => return Vec::new(),
     };
     let workload = object.key();

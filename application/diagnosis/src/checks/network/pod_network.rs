@@ -1,6 +1,6 @@
 //! Settings of a pod or a Service by which an address does not lead where a program expects.
 
-use crate::facts::addresses::{configured_addresses, evident_addresses};
+use crate::facts::addresses::{configured_addresses, evident_addresses, possible_addresses};
 use crate::facts::calls;
 use crate::facts::observed::{Explanation, Observed};
 use crate::finding::{Finding, named};
@@ -43,16 +43,16 @@ fn shared_port(container: Observed<'_>) -> Option<Explanation> {
 
 /// Explains a failed connection to a name that `hostAliases` takes away from a Service.
 fn aliased_service(view: &View<'_>, pod: &Pod, line: &str) -> Option<Explanation> {
-    let has =
-        |text: &str| line.split(|it: char| !it.is_ascii_alphanumeric() && !"-.".contains(it)).any(|it| it == text);
     if pod.spec.host_aliases.is_empty() {
         return None;
     }
     // Many libraries do not say which connection has failed.
     let configured = if evident_addresses(line).is_empty() { configured_addresses(view, pod) } else { Vec::new() };
-    let is_configured = |host: &str| configured.iter().any(|address| address.host == host);
+    let meant = Vec::from_iter(possible_addresses(line).chain(configured).map(|address| address.host));
     for alias in &pod.spec.host_aliases {
-        for host in alias.hostnames.iter().filter(|host| has(host) || has(&alias.ip) || is_configured(host)) {
+        for host in
+            alias.hostnames.iter().filter(|host| meant.contains(&host.as_str()) || meant.contains(&alias.ip.as_str()))
+        {
             let Some(key) = calls::service_key(view, &pod.metadata.namespace, host) else { continue };
             if view.peek(&key).and_then(Service::from_object).is_some_and(|it| it.spec.cluster_ip != alias.ip) {
                 return Some(Explanation {

@@ -1,5 +1,6 @@
 //! Finds out why a pod cannot reach the Services that it calls.
 
+use super::target_ports::Use;
 use super::{listening, network_policies, pod_network, services, target_ports};
 use crate::checks::check_each;
 use crate::cost::COMPARISON;
@@ -102,7 +103,7 @@ pub(super) fn obstacles(view: &View<'_>, pod: &Pod, call: Call<'_>) -> Vec<Findi
         (None, [only]) => Some(only),
         (None, _) => None,
     };
-    Vec::from_iter(port.and_then(|port| target_ports::wrong_target_port(view, service, port, &pods)))
+    Vec::from_iter(port.and_then(|port| target_ports::check_port(view, service, port, &pods, Use::Called)))
 }
 
 fn calls_absent_port(view: &View<'_>, pod: &Pod, call: Call<'_>) -> Option<Finding> {

@@ -7,7 +7,6 @@ use crate::facts::observed::Observed;
 use crate::facts::{addresses, calls};
 use crate::finding::{Finding, ObjectRef, named};
 use crate::view::View;
-use std::net::SocketAddr;
 use steersman_domain::Pod;
 use steersman_domain::inspection::Sockets;
 
@@ -32,7 +31,14 @@ fn failed_connections(view: &View<'_>, pod: &Pod, sockets: &Sockets) -> Vec<Find
     let workload = view.workload(pod);
     let mut findings = Vec::new();
     for address in &sockets.unanswered {
-        let mut causes = obstacles(view, pod, &calls_to(view, pod, *address));
+        let host = address.ip().to_string();
+        let mut calls = calls::calls_of(view, pod, &[Address { host: &host, port: Some(address.port()) }]);
+        if calls.is_empty() {
+            // An IP address is looked up only in the pod's own namespace.
+            calls = calls::calls_of(view, pod, &addresses::configured_addresses(view, pod));
+            calls.retain(|call| call.service.spec.cluster_ip == host.as_str());
+        }
+        let mut causes = obstacles(view, pod, &calls);
         causes.extend(compose_projects::unanswered(view, pod, *address));
         if causes.is_empty() {
             // The program may do without it, as with a server for updates or statistics.
@@ -54,22 +60,4 @@ fn failed_connections(view: &View<'_>, pod: &Pod, sockets: &Sockets) -> Vec<Find
 
 fn obstacles(view: &View<'_>, pod: &Pod, calls: &[Call<'_>]) -> Vec<Finding> {
     calls.iter().flat_map(|call| reachability::obstacles(view, pod, *call)).map(Finding::into_error).collect()
-}
-
-/// Returns the calls that may lead to an address: that of a Service, or of a pod behind a headless one.
-fn calls_to<'a>(view: &View<'a>, pod: &Pod, address: SocketAddr) -> Vec<Call<'a>> {
-    let host = address.ip().to_string();
-    let port = Some(address.port());
-    let of_service = calls::calls_of(view, pod, &[Address { host: &host, port }]);
-    if !of_service.is_empty() {
-        return of_service;
-    }
-    let mut configured = calls::calls_of(view, pod, &addresses::configured_addresses(view, pod));
-    configured.retain(|call| {
-        let Call { service, .. } = call;
-        let pods = view.selected(&service.metadata.namespace, &service.spec.selector);
-        service.spec.cluster_ip == host.as_str()
-            || (service.is_headless() && pods.iter().any(|pod| pod.status.pod_ip == host.as_str()))
-    });
-    configured.into_iter().map(|call| Call { port, ..call }).collect()
 }

@@ -2,6 +2,7 @@
 
 use crate::facts::blame;
 use crate::facts::listeners::{Miss, Port};
+use crate::facts::observed::Explanation;
 use crate::facts::ports::{declared_ports, declares, target_port};
 use crate::finding::{Finding, ObjectRef, named, one_line};
 use crate::near;
@@ -26,7 +27,7 @@ fn title(port: &ContainerPort) -> String {
 
 /// The sign that a port of a Service is in use.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Use {
+pub(super) enum Use {
     /// Only the Service lists it. Charts list ports for features that are turned off.
     Listed,
     Called,
@@ -34,28 +35,29 @@ enum Use {
 
 /// Checks all ports of a Service against the pods that the Service selects.
 pub(super) fn check_ports(view: &View<'_>, service: &Service, pods: &[&Pod]) -> Vec<Finding> {
-    let is_entrance = |kind: &str| kind == "Ingress" || kind.ends_with("Route");
-    let is_asked_for = view.is_subject(&service.key())
-        || view.subject.object().is_some_and(|object| is_entrance(object.key().kind_names().kind));
+    let subject = view.subject.object().map(|object| object.key());
+    let kind = subject.as_ref().map_or("", |key| key.kind_names().kind);
+    let is_asked_for = view.is_subject(&service.key()) || kind == "Ingress" || kind.ends_with("Route");
     let used = if is_asked_for { Use::Called } else { Use::Listed };
     service.spec.ports.iter().filter_map(|port| check_port(view, service, port, pods, used)).collect()
 }
 
-/// Checks a port of a Service that a pod calls.
-pub(super) fn wrong_target_port(
+fn is_serving(pod: &Pod) -> bool {
+    pod.is_ready() && !pod.metadata.is_deleting() && !is_stopped(pod)
+}
+
+/// Checks one port of a Service.
+pub(super) fn check_port(
     view: &View<'_>,
     service: &Service,
     port: &ServicePort,
     pods: &[&Pod],
+    used: Use,
 ) -> Option<Finding> {
-    check_port(view, service, port, pods, Use::Called)
-}
-
-fn check_port(view: &View<'_>, service: &Service, port: &ServicePort, pods: &[&Pod], used: Use) -> Option<Finding> {
     // One pod stands for all. During a rollout they differ, so this takes the one that is most likely to work.
-    let is_serving = |pod: &Pod| pod.is_ready() && !pod.metadata.is_deleting() && !is_stopped(pod);
-    let rank = |pod: &Pod| (target_port(port, pod).is_some(), is_serving(pod), pod.metadata.creation_timestamp);
-    let pod = pods.iter().max_by_key(|pod| rank(pod))?;
+    let pod = pods
+        .iter()
+        .max_by_key(|it| (target_port(port, it).is_some(), is_serving(it), it.metadata.creation_timestamp))?;
     let Some(number) = target_port(port, pod) else {
         let target = format!("the port named {}, which its pods do not have", port.target_port.as_ref()?);
         return Some(leads_nowhere(view, service, port, pod, &target));
@@ -70,7 +72,6 @@ fn check_port(view: &View<'_>, service: &Service, port: &ServicePort, pods: &[&P
     let can_be_tried = is_serving(pod) && port.protocol == Protocol::Tcp && !has_just_restarted(view, pod);
     let is_listening = if is_worth_trying && can_be_tried { view.is_listening(pod, number) } else { None };
     match is_listening {
-        Some(false) if declares(pod, number) => Some(not_listening(view, service, port, pod, number)),
         Some(false) => {
             let target = format!("port {number}, on which its pods do not listen");
             Some(leads_nowhere(view, service, port, pod, &target))
@@ -118,14 +119,11 @@ fn missed_port(view: &View<'_>, way: &Way<'_>, sockets: &Sockets, used: Use) -> 
         miss.remedy("targetPort", target.number)
     };
     let cause = cause + &miss.origin(view, pod, target.number);
-    let finding =
-        wrong_pods(view, service, pod).unwrap_or_else(|| Finding::error(&key, "TargetPort", cause).remedy(remedy));
-    let finding = finding.part(port.port).suspect(&key);
-    Some(blame::template(view, finding, pod))
+    Some(wrong_target(view, service, port, pod, Explanation { why: cause, remedy }))
 }
 
 /// Explains a Service whose port misses its pods because it selects another workload than the one with its name.
-fn wrong_pods(view: &View<'_>, service: &Service, pod: &Pod) -> Option<Finding> {
+fn wrong_pods(view: &View<'_>, service: &Service, pod: &Pod) -> Option<Explanation> {
     let key = service.key();
     let selected = view.workloads_with(&key.namespace, &service.spec.selector);
     let mut workloads = view.templates(&key.namespace).into_iter().map(|(workload, _)| workload.key());
@@ -138,32 +136,24 @@ fn wrong_pods(view: &View<'_>, service: &Service, pod: &Pod) -> Option<Finding> 
     );
     let remedy =
         format!("If the Service should target {}, fix the selector. Otherwise, fix targetPort.", named(&namesake));
-    Some(Finding::error(&key, "TargetPort", cause).remedy(remedy))
-}
-
-/// Explains a port on which the Service and its pods agree, but not their program.
-fn not_listening(view: &View<'_>, service: &Service, port: &ServicePort, pod: &Pod, number: u16) -> Finding {
-    let workload = named(&view.workload(pod));
-    let cause = format!("the program in {workload} does not listen on its declared port {number}");
-    let finding = Finding::error(&service.key(), "TargetPort", cause).part(port.port).remedy(format!(
-        "Make the program listen on 0.0.0.0:{number}, or set containerPort and targetPort to the port that it \
-         actually uses."
-    ));
-    blame::template(view, finding, pod)
+    Some(Explanation { why: cause, remedy })
 }
 
 fn leads_nowhere(view: &View<'_>, service: &Service, port: &ServicePort, pod: &Pod, target: &str) -> Finding {
-    let key = service.key();
     let mut cause = format!("its port {} leads to {target}", port.port);
     let declared: Vec<String> = declared_ports(pod).map(title).collect();
     if !declared.is_empty() {
         cause = format!("{cause}; they declare {}", declared.join(", "));
     }
-    let remedy = "Set targetPort to the port on which the program listens.";
-    let finding =
-        wrong_pods(view, service, pod).unwrap_or_else(|| Finding::error(&key, "TargetPort", cause).remedy(remedy));
-    let finding = finding.part(port.port).suspect(&key);
-    blame::template(view, finding, pod)
+    let remedy =
+        "Set targetPort to the port on which the program listens, or make the program listen on the target port.";
+    wrong_target(view, service, port, pod, Explanation::new(cause, remedy))
+}
+
+fn wrong_target(view: &View<'_>, service: &Service, port: &ServicePort, pod: &Pod, usual: Explanation) -> Finding {
+    let key = service.key();
+    let Explanation { why, remedy } = wrong_pods(view, service, pod).unwrap_or(usual);
+    blame::template(view, Finding::error(&key, "TargetPort", why).remedy(remedy).part(port.port).suspect(&key), pod)
 }
 
 /// Returns whether a container may be between two crashes, so that a closed port says nothing about the Service.

@@ -8,11 +8,11 @@ use crate::facts::ends::{ENDED_BY_NODE, SIGSEGV, length_of_run, looks_stopped, s
 use crate::facts::observed::Observed;
 use crate::facts::{intended, observed};
 use crate::finding::{Finding, shortened};
-use crate::hiding::outline;
 use crate::logs::lines::{is_error, last_lines, telling_line, with_report};
 use crate::messages::mentions;
 use crate::view::{Run, View, last_seen};
 use std::time::Duration;
+use steersman_application::hiding::outline;
 use steersman_domain::compose::RestartLimit;
 use steersman_domain::meta::condition;
 use steersman_domain::{ContainerStateTerminated, Node, Pod, Resource as _, RestartPolicy};

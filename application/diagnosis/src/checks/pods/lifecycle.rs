@@ -32,15 +32,10 @@ impl FailedStep {
                 remedy: "Only one node can use the volume. Run one replica with strategy.type: Recreate. If each \
                      replica can start with an empty volume, give each its own claim.",
             },
-            // These are the words of agents up to 0.1.2.
-            "FailedMount" if warning.message.contains("has the unsupported type image") => FailedStep {
+            // Agents up to 0.1.2 report this, and nodes that run the pod as a process or a function.
+            "FailedMount" if warning.message.contains("type image") => FailedStep {
                 action: "mount an image",
-                remedy: "Update steer on the pod's node: its release is too old for image volumes.",
-            },
-            "FailedMount" if warning.message.contains("mounts volumes of the type image") => FailedStep {
-                action: "mount an image",
-                remedy: "Processes and functions do not support such volumes: run the pod in containers, or use \
-                     another volume type.",
+                remedy: "Image volumes work only for containers. If the pod runs in containers, update steer on its node.",
             },
             "FailedMount" if warning.message.contains("is not registered on node") => FailedStep {
                 action: "reach the CSI driver of its volume",

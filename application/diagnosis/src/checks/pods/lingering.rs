@@ -4,34 +4,9 @@ use crate::facts::ends::length_of_run;
 use crate::facts::observed;
 use crate::facts::observed::Observed;
 use crate::finding::{Finding, ObjectRef};
-use crate::messages::{mentions, word_after};
 use crate::view::{GRACE, LONG_GRACE, View};
 use steersman_domain::cron::{Cron, time_zone};
-use steersman_domain::{Container, CronJob, Key, Kind, Pod, Time};
-
-/// The words in the name or the image of a container that only serves the others.
-const HELPER_WORDS: &[&str] =
-    &["proxy", "sidecar", "envoy", "istio", "linkerd", "agent", "exporter", "fluent", "collector", "tunnel"];
-/// The commands by which a container does nothing for good.
-const IDLE_COMMANDS: &[&str] = &["sleep inf", "tail -f", "while true", "while :"];
-/// A container that sleeps for this many seconds has no work.
-const IDLE_SECONDS: u64 = 3600;
-
-/// Returns whether the argument of `sleep` is an hour or more.
-fn is_long(span: &str) -> bool {
-    span.ends_with(['h', 'd']) || span.parse::<u64>().is_ok_and(|seconds| seconds >= IDLE_SECONDS)
-}
-
-/// Returns whether a container looks as if it never ends by itself.
-fn is_helper(container: &Container, completed: &Container) -> bool {
-    let command = Vec::from_iter(container.command.iter().chain(&container.args).map(|word| word.as_str())).join(" ");
-    !container.ports.is_empty()
-        || container.readiness_probe.is_some()
-        || word_after(&command, "sleep ").is_some_and(is_long)
-        || mentions(&command, IDLE_COMMANDS)
-        || mentions(&container.name, HELPER_WORDS)
-        || (container.image != completed.image && mentions(&container.image, HELPER_WORDS))
-}
+use steersman_domain::{CronJob, Key, Kind, Pod, Time};
 
 /// Returns whether the CronJob's next run after this pod's run is more than two minutes overdue.
 fn outlasts_schedule(view: &View<'_>, pod: &Pod) -> bool {
@@ -41,9 +16,6 @@ fn outlasts_schedule(view: &View<'_>, pod: &Pod) -> bool {
 
 /// Explains the pod of a Job in which a container has completed and another one keeps running. That one may just have
 /// more to do, so without a further sign this is only a note.
-///
-/// Nothing is reported for the first minute. If the user named the object, the note becomes a warning once the wait
-/// exceeds five minutes plus twice the completed container's run time.
 pub(super) fn lingering_container(view: &View<'_>, pod: &Pod) -> Option<Finding> {
     pod.metadata.controller().filter(|owner| owner.kind == "Job")?;
     let mut containers = Observed::all(pod);
@@ -61,8 +33,11 @@ pub(super) fn lingering_container(view: &View<'_>, pod: &Pod) -> Option<Finding>
         view.age(end.finished_at),
         done.title()
     );
-    let are_helpers = running.iter().all(|container| is_helper(container.spec, done.spec));
-    let is_asked_for = view.is_named() && view.is_older(end.finished_at, LONG_GRACE + length_of_run(end) * 2);
+    // A server never ends by itself.
+    let are_helpers = running.iter().all(|it| !it.spec.ports.is_empty() || it.spec.readiness_probe.is_some());
+    // A second copy of the same program is more likely to have work left.
+    let patience = if left.spec.image == done.spec.image { LONG_GRACE } else { GRACE };
+    let is_asked_for = view.is_named() && view.is_older(end.finished_at, patience + length_of_run(end) * 2);
     if !are_helpers && !is_asked_for && !outlasts_schedule(view, pod) {
         let workload = ObjectRef::from(&view.workload(pod)).with_namespace();
         view.note(

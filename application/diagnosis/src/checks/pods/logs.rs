@@ -2,11 +2,11 @@
 
 use crate::checks::cluster::access;
 use crate::checks::configuration::explanations;
-use crate::checks::network::{compose_projects, connections};
+use crate::checks::network::{compose_projects, connections, localhost};
 use crate::facts::observed::Observed;
 use crate::facts::{observed, served};
 use crate::finding::{Finding, ObjectRef, named};
-use crate::logs::lines::{last_lines, telling_line};
+use crate::logs::lines::{is_failed_connection, last_lines, telling_line};
 use crate::logs::{Digest, Failure, FailureState, Weight};
 use crate::reader::Log;
 use crate::view::{GRACE, View};
@@ -88,7 +88,7 @@ pub(super) fn logged_failures(view: &View<'_>, container: Observed<'_>) -> Vec<F
     // Beside a known cause, the other errors are mostly its consequences.
     if findings.is_empty() {
         if let Some(&first) = failing.first()
-            && failing.iter().all(|failure| is_isolated(view, container, failure))
+            && failing.iter().all(|it| is_isolated(view, container, it) || is_failed_over(view, pod, it))
         {
             noted = Some((first, FailureState::Mixed));
             failing.clear();
@@ -114,6 +114,12 @@ fn is_isolated(view: &View<'_>, container: Observed<'_>, failure: &Failure) -> b
         && !failure.is_fatal()
         && !served::has_failing_requests(view, container.pod)
         && explanations::of_line(view, container, &failure.line).is_none()
+}
+
+/// Returns whether a program keeps serving its requests although a connection fails, as a proxy does with one dead
+/// upstream.
+fn is_failed_over(view: &View<'_>, pod: &Pod, failure: &Failure) -> bool {
+    is_failed_connection(&failure.line) && failure.served >= failure.count && !served::has_failing_requests(view, pod)
 }
 
 /// A site that succeeds as often as usual is healthy, however noisy its log is. Failed requests in an access log still
@@ -239,8 +245,9 @@ pub(super) fn began_in_earlier_pod(view: &View<'_>, container: Observed<'_>, lin
 }
 
 fn cause_in_line(view: &View<'_>, pod: &Pod, line: &str) -> Vec<Finding> {
-    if let Some(finding) =
-        access::forbidden(view, pod, line).or_else(|| compose_projects::cause_in_line(view, pod, line))
+    if let Some(finding) = access::forbidden(view, pod, line)
+        .or_else(|| localhost::calls_localhost(view, pod, line))
+        .or_else(|| compose_projects::cause_in_line(view, pod, line))
     {
         return vec![finding];
     }

@@ -4,9 +4,9 @@ use crate::facts::ends::{ENDED_BY_NODE, length_of_run};
 use crate::facts::observed;
 use crate::facts::observed::Observed;
 use crate::finding::{Finding, ObjectRef};
-use crate::trends::Point;
 use crate::view::View;
 use std::time::Duration;
+use steersman_application::trends::Point;
 use steersman_domain::{ContainerStateTerminated, RestartPolicy, Time};
 use steersman_kubernetes::human_duration;
 

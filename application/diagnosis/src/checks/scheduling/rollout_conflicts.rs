@@ -3,9 +3,9 @@
 
 use crate::facts::observed::{Explanation, Observed};
 use crate::finding::Finding;
-use crate::hiding::words_of;
 use crate::logs::lines::is_address_in_use;
 use crate::view::View;
+use steersman_application::hiding::words_of;
 use steersman_domain::{Object, Pod, ReplicaSet, Volume};
 
 const REMEDY: &str = "Let the old pod stop first: set maxUnavailable: 1 or strategy.type: Recreate. With a single \

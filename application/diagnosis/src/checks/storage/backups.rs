@@ -20,15 +20,6 @@ pub(crate) fn kept_aside(node: &Node) -> Option<Finding> {
     Some(Finding::warning(&node.key(), KEPT_ASIDE, &kept.message).remedy(remedy).since(kept.last_transition_time))
 }
 
-/// Returns the findings from the record of the servers, if a namespace has it. The empty one stands for all.
-pub(crate) fn check_backups(view: &View<'_>, namespace: &str) -> Vec<Finding> {
-    let key = health::key();
-    if !namespace.is_empty() && namespace != key.namespace {
-        return Vec::new();
-    }
-    view.get::<ConfigMap>(&key.namespace, &key.name).map(|map| check_backup_record(view, map)).unwrap_or_default()
-}
-
 /// Returns a finding for each namespace in which nodes ran pods that are missing from a restored backup.
 pub(crate) fn check_lost_versions(view: &View<'_>, namespace: &str) -> Vec<Finding> {
     let mut by_namespace: BTreeMap<&str, Vec<&Event>> = BTreeMap::new();

@@ -48,8 +48,7 @@ const REFUSALS: &[Refusal] = &[
     Refusal { phrases: &["is invalid"], reason: "InvalidTemplate", remedy: "Fix that field in the template." },
 ];
 
-const UNKNOWN_REFUSAL: Refusal =
-    Refusal { phrases: &[], reason: "FailedCreate", remedy: "Resolve the problem described in the message." };
+const UNKNOWN_REFUSAL: Refusal = Refusal { phrases: &[], reason: "FailedCreate", remedy: "" };
 
 /// Reports the resources of a quota that are used up.
 pub(crate) fn exhausted(quota: &ResourceQuota) -> Vec<Finding> {

@@ -1,17 +1,16 @@
 //! The metrics history of every namespace, and the size limits that the namespaces share.
 
+use super::backend::{Backend, Slice};
 use super::counters::{Counters, Reading};
 use super::record::Record;
 use super::report::{Query, Trend, Trends, WEEK};
 use super::sample::{ClusterSample, NamespaceSample};
 use super::series::{minute_of, saturated, start_of, width_at};
-use crate::labels::has_labels;
-use crate::traffic::{Backend, Slice};
+use crate::gateway::Source;
+use crate::releases::Count;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use steersman_application::gateway::Source;
-use steersman_application::releases::Count;
 use steersman_domain::{Str, Time, Uid};
 
 /// Maximum number of records on a server. A record takes 13 KB after a week, and under 30 KB with the maximum number of
@@ -174,7 +173,7 @@ impl MetricsHistory {
         for (service, count) in pending_requests.unwrap_or_default() {
             let Some(selector) = namespace_sample.selectors.get(service.as_str()) else { continue };
             for (name, workload) in &namespace_sample.workloads {
-                if workload.labels.is_some_and(|labels| has_labels(labels, selector)) {
+                if workload.labels.is_some_and(|labels| selector.iter().all(|(key, it)| labels.get(key) == Some(it))) {
                     requests.entry(name.as_str()).or_default().add(count);
                 }
             }

@@ -1,10 +1,10 @@
 use super::history::{MAX_RECORDS, MAX_RECORDS_OF_NAMESPACE};
 use super::*;
+use crate::gateway::Source;
+use crate::releases::Count;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use steersman_application::gateway::Source;
-use steersman_application::releases::Count;
 use steersman_domain::usage::NodeUsage;
 use steersman_domain::{Kind, Object, Str, Time, Uid};
 

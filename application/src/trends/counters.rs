@@ -1,9 +1,9 @@
 //! Turns the counters of gateways, which start again with their process, into the requests between two samples.
 
+use crate::releases::Count;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use steersman_application::releases::Count;
 use steersman_domain::Time;
 
 /// The time for which the counter of a silent gateway is remembered. It is longer than the time that

@@ -1,12 +1,12 @@
 //! The metrics history of one workload, or of the requests that one route sends to one Service.
 
+use super::backend::{RECENT, Slice};
 use super::report::{Mark, WEEK};
 use super::sample::WorkloadSample;
 use super::series::{Bucket, Series, minute_of, saturated, start_of};
-use crate::traffic::{RECENT, Slice};
+use crate::releases::Count;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-use steersman_application::releases::Count;
 use steersman_domain::Time;
 
 /// Maximum number of rollouts and releases kept for a workload.

@@ -3,6 +3,7 @@
 //! Every few seconds, a server adds the gateway counters and a [`ClusterSample`] to its [`MetricsHistory`], which does
 //! no I/O. `steer top`, the dashboard and the diagnosis query the history for [`Trends`].
 
+mod backend;
 mod counters;
 mod history;
 mod record;
@@ -12,6 +13,7 @@ mod series;
 #[cfg(test)]
 mod tests;
 
+pub use backend::{Backend, RECENT, Slice};
 pub use counters::Reading;
 pub use history::MetricsHistory;
 pub use report::{Mark, Point, Query, Trend, Trends, WEEK};

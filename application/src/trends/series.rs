@@ -1,8 +1,8 @@
 //! Figures over time, in buckets that grow with their age: minutes for an hour, quarters of an hour for a day, and
 //! hours for a week.
 
+use super::backend::Slice;
 use super::report::{Point, WEEK};
-use crate::traffic::Slice;
 use serde::{Deserialize, Serialize};
 use steersman_domain::Time;
 

@@ -1,8 +1,8 @@
 //! A point-in-time sample of a cluster's workloads and their resource usage.
 
+use crate::releases::WRITTEN_BY;
+use crate::rollout;
 use std::collections::BTreeMap;
-use steersman_application::releases::WRITTEN_BY;
-use steersman_application::rollout;
 use steersman_domain::usage::NodeUsage;
 use steersman_domain::{Kind, Map, Object, ObjectMeta, Pod, Str, Time, Uid};
 

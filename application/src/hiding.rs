@@ -4,13 +4,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use steersman_domain::{Container, Pod, Secret};
+use steersman_domain::{Container, PodSpec, Secret};
 
 /// The text in place of a hidden value.
 pub const HIDDEN: &str = "***";
 
 /// A shorter value is no secret, and would hide parts of ordinary words and numbers.
-const MIN_VALUE: usize = 4;
+pub const MIN_VALUE: usize = 4;
 /// A shorter value is hidden only where it is a whole word.
 const MIN_INSIDE_WORDS: usize = 8;
 /// The number of values that a mask looks for, since each costs a search of every text.
@@ -22,7 +22,7 @@ const MAX_PASSWORD: usize = 128;
 /// A shorter piece of a password may be a port.
 const MIN_PIECE: usize = 6;
 /// The characters that end a password in a URL, unless they are percent-encoded.
-pub(crate) const URL_DELIMITERS: [char; 4] = ['@', '/', '#', '?'];
+pub const URL_DELIMITERS: [char; 4] = ['@', '/', '#', '?'];
 /// The mark after a text that was cut.
 const ELLIPSIS: char = '…';
 
@@ -50,11 +50,13 @@ const HARMLESS_ENDINGS: &[&str] =
     &["file", "path", "dir", "name", "namespace", "ref", "url", "ttl", "length", "enabled"];
 
 /// Returns the words of a name in lower case. `dbPassword`, `DB_PASSWORD` and `db-password` have the same ones.
-pub(crate) fn words_of(name: &str) -> Vec<String> {
+pub fn words_of(name: &str) -> Vec<String> {
     let mut spaced = String::new();
     let mut follows_lower_case = false;
-    for letter in name.chars() {
-        if letter.is_uppercase() && follows_lower_case {
+    let mut letters = name.chars().peekable();
+    while let Some(letter) = letters.next() {
+        // The second condition finds the end of an acronym, as in `DNSError`.
+        if letter.is_uppercase() && (follows_lower_case || letters.peek().is_some_and(|next| next.is_lowercase())) {
             spaced.push(' ');
         }
         follows_lower_case = letter.is_lowercase();
@@ -97,7 +99,7 @@ pub fn secret_values(secret: &Secret) -> Vec<(String, String)> {
 
 /// Returns the part of a variable or a key that is confidential: by its name all of it, or else the password of a
 /// connection string.
-pub(crate) fn confidential_part<'v>(name: &str, value: &'v str) -> Option<&'v str> {
+pub fn confidential_part<'v>(name: &str, value: &'v str) -> Option<&'v str> {
     if is_confidential(name) {
         return Some(value);
     }
@@ -116,15 +118,15 @@ fn password_of_login(value: &str) -> Option<&str> {
 }
 
 /// Returns the confidential parts of the values that a pod's spec gives to its variables and to its programs' flags.
-pub fn confidential_variables(pod: &Pod) -> impl Iterator<Item = &str> {
-    pod.spec.init_containers.iter().chain(&pod.spec.containers).flat_map(|container| {
+pub fn confidential_variables(spec: &PodSpec) -> impl Iterator<Item = &str> {
+    spec.init_containers.iter().chain(&spec.containers).flat_map(|container| {
         let variables = container.env.iter().filter_map(|it| confidential_part(&it.name, &it.value));
-        variables.chain(confidential_flags(container))
+        variables.chain(confidential_flags(container).into_iter().map(|(_, value)| value))
     })
 }
 
-/// Returns the values of flags such as `--requirepass VALUE` and `--password=VALUE`, also within a shell script.
-fn confidential_flags(container: &Container) -> Vec<&str> {
+/// Returns flags such as `--requirepass VALUE` and `--password=VALUE` with their values, even within a shell script.
+pub fn confidential_flags(container: &Container) -> Vec<(&str, &str)> {
     let mut words = container.command.iter().chain(&container.args).flat_map(|it| it.split_whitespace()).peekable();
     let mut values = Vec::new();
     while let Some(word) = words.next() {
@@ -132,7 +134,7 @@ fn confidential_flags(container: &Container) -> Vec<&str> {
         let value = value.trim_matches(['"', '\'', ';']);
         // The next word may be another flag, a file or a reference to a variable.
         if flag.starts_with("--") && !value.starts_with(['-', '/', '$']) && is_confidential(flag) {
-            values.push(value);
+            values.push((flag, value));
         }
     }
     values
@@ -140,7 +142,7 @@ fn confidential_flags(container: &Container) -> Vec<&str> {
 
 /// Returns the command of a probe or a hook with only its program, its URLs and its paths, such as
 /// `curl … http://localhost/`. Any other argument may be a password that a template has filled in.
-pub(crate) fn outline(command: &[impl AsRef<str>]) -> String {
+pub fn outline(command: &[impl AsRef<str>]) -> String {
     let command = match command {
         [shell, flag, script @ ..] if shell.as_ref().ends_with("sh") && flag.as_ref() == "-c" => script,
         _ => command,
@@ -205,7 +207,7 @@ impl Mask {
     }
 
     /// Returns whether a text is one of the known values.
-    pub(crate) fn has(&self, text: &str) -> bool {
+    pub fn has(&self, text: &str) -> bool {
         self.values.iter().any(|value| value == text)
     }
 
