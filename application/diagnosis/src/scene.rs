@@ -56,6 +56,8 @@ pub(crate) enum Want {
     Usage(Key),
     /// The recent requests through some Services, Ingresses or routes.
     Traffic(Vec<Key>),
+    /// The recent requests through all routes of a Namespace.
+    NamespaceTraffic(Key),
     /// The last week of a workload.
     Trend(Key),
     /// The recorded changes of an object.
@@ -74,6 +76,7 @@ impl Want {
             | Want::Port(PodPort { pod: key, .. })
             | Want::Inspection(key, _)
             | Want::Usage(key)
+            | Want::NamespaceTraffic(key)
             | Want::Trend(key)
             | Want::History(key) => key.object_namespace(),
             Want::Traffic(_) => "",
@@ -90,6 +93,7 @@ pub(crate) enum Answer {
     Inspection(Key, Query, Option<Box<Inspection>>),
     Usage(Key, Option<Usage>),
     Traffic(Traffic),
+    NamespaceTraffic(Key, Traffic),
     Trend(Key, Option<Trend>),
     History(Key, Vec<Edit>),
     Changed(Collection, Time, Vec<Key>),
@@ -109,6 +113,7 @@ impl Answer {
             Want::Usage(pod) => Answer::Usage(pod.clone(), reader.usage(&pod).await),
             Want::Trend(workload) => Answer::Trend(workload.clone(), reader.trend(&workload).await),
             Want::Traffic(entrances) => Answer::Traffic(reader.traffic(&entrances).await),
+            Want::NamespaceTraffic(key) => Answer::NamespaceTraffic(key.clone(), reader.traffic(&[key]).await),
             Want::History(key) => Answer::History(key.clone(), reader.history(&key).await),
             Want::Changed(collection, since) => {
                 let keys = reader.changed(&collection, since).await;
@@ -149,6 +154,8 @@ pub(crate) struct Scene {
     pub(crate) usages: BTreeMap<Key, Option<Usage>>,
     /// The requests that reach the subject.
     pub(crate) traffic: Option<Traffic>,
+    /// The requests that reach each Namespace, if the subject is only a part of it.
+    pub(crate) namespace_traffic: BTreeMap<Key, Traffic>,
     /// The last week of each workload, or `None` if it is not recorded.
     pub(crate) trends: BTreeMap<Key, Option<Trend>>,
     /// Whether each port accepts connections, or `None` if the reader cannot tell.
@@ -202,6 +209,7 @@ impl Scene {
             Answer::Usage(pod, usage) => _ = self.usages.insert(pod, usage),
             Answer::Trend(workload, trend) => _ = self.trends.insert(workload, trend),
             Answer::Traffic(traffic) => self.traffic = Some(traffic),
+            Answer::NamespaceTraffic(namespace, traffic) => _ = self.namespace_traffic.insert(namespace, traffic),
             Answer::History(key, edits) => _ = self.edits.insert(key, edits),
             Answer::Changed(collection, since, keys) => _ = self.changed.insert((collection, since), keys),
         }

@@ -1,12 +1,13 @@
 //! The findings that an alert waits for, since something that the cluster does on purpose may be their cause.
 
+use async_trait::async_trait;
 use serde_json::{Value, json};
 use std::time::Duration;
 use steersman::Snapshot;
 use steersman_application::releases::{RELEASE, definitions};
-use steersman_diagnosis::{Collection, Subject, Survey, Tracker};
+use steersman_diagnosis::{Collection, Log, Reader, Subject, Survey, Tracker};
 use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;
-use steersman_domain::{Key, Kind, Time};
+use steersman_domain::{Key, Kind, Object, Time};
 
 const NOW: i64 = 1_800_000_000;
 
@@ -15,6 +16,21 @@ enum Outcome {
     Nothing,
     Waits,
     Alert,
+}
+
+/// A cluster in which the pod `noisy` has logged an error in each of the last five seconds.
+struct WithLog(Snapshot);
+
+#[async_trait]
+impl Reader for WithLog {
+    async fn list(&self, collection: &Collection) -> Result<Vec<Object>, String> {
+        self.0.list(collection).await
+    }
+
+    async fn log(&self, log: &Log) -> Option<String> {
+        let lines = (0..5).rev().map(|seconds| format!("{} ERROR the index is damaged\n", ago(seconds)));
+        (log.pod.name == "noisy").then(|| lines.collect())
+    }
 }
 
 fn ago(seconds: i64) -> Time {
@@ -82,7 +98,7 @@ async fn outcome_on(node: Value, pods: &[Value], release: Option<&str>) -> Outco
         put(RELEASE.key("shop", ""), release);
     }
     let mut tracker = Tracker::new(Duration::ZERO).patient(Duration::from_secs(600));
-    let changes = tracker.update(Survey::of(&snapshot, &Subject::Cluster, ago(0)).await, Duration::ZERO);
+    let changes = tracker.update(Survey::of(&WithLog(snapshot), &Subject::Cluster, ago(0)).await, Duration::ZERO);
     match (changes.new.is_empty(), tracker.is_waiting()) {
         (false, _) => Outcome::Alert,
         (true, true) => Outcome::Waits,
@@ -115,6 +131,14 @@ async fn the_crash_of_a_client_waits_only_for_a_short_interruption() {
     ];
     for (description, database, expected) in cases {
         assert_eq!(outcome(&[ended("web", 10, "Error", 1), database], None).await, expected, "{description}");
+    }
+}
+
+#[tokio::test]
+async fn errors_of_a_container_that_has_just_started_wait() {
+    for (seconds, expected) in [(20, Outcome::Waits), (50, Outcome::Alert)] {
+        let running = json!({"ready": true, "state": {"running": {"startedAt": ago(seconds)}}});
+        assert_eq!(outcome(&[pod("noisy", seconds, running)], None).await, expected, "{seconds}");
     }
 }
 

@@ -101,7 +101,8 @@ pub(crate) fn mark_expected(view: &View<'_>, findings: &mut [Finding]) {
         let activity = activities.entry(namespace.clone()).or_insert_with(|| activity_in(view, namespace));
         let is_symptom = finding.onset.is_some() || SYMPTOMS.contains(&finding.reason.as_str());
         let began_in_interruption = activity.interrupted_until.is_some_and(|end| finding.since < Some(end));
-        finding.is_expected = activity.is_releasing || (is_symptom && began_in_interruption);
+        let is_moving = finding.reason == "VolumeMoving";
+        finding.is_expected |= activity.is_releasing || is_moving || (is_symptom && began_in_interruption);
     }
 }
 

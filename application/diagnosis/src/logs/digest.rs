@@ -205,6 +205,13 @@ impl Digest {
         !self.served.is_empty()
     }
 
+    /// Returns whether the program rejects a request each time it logs an error, and all of them are for one path below
+    /// `/`. A wrong setting would make it reject every path.
+    pub(crate) fn comes_with_bad_requests(&self, error: &Failure) -> bool {
+        let mut rejections = self.failures.iter().filter(|failure| failure.line.contains("Bad Request: /"));
+        rejections.any(|it| !it.line.ends_with(" /") && error.count <= it.count + 1)
+    }
+
     /// Returns the failed requests that an error comes with. They decide whether the error matters.
     pub(crate) fn requests_beside(&self, error: &Failure) -> Option<&Failure> {
         if error.weight >= Weight::Request {

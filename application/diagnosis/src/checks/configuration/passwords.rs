@@ -57,7 +57,8 @@ fn credentials<'a>(given: &Configuration<'a>) -> Vec<Credential<'a>> {
         Some(Credential { title: variable.title(), value: confidential_part(&variable.name, variable.value?)? })
     });
     let flags = confidential_flags(given.container).into_iter();
-    let flags = flags.map(|(flag, value)| Credential { title: format!("the option {flag}"), value });
+    let flags =
+        flags.map(|(flag, value)| Credential { title: format!("the option {}", flag.trim_start_matches('-')), value });
     let files = given.files.iter().filter(|file| file.is_secret() && !file.text.trim().contains('\n'));
     let files = files.map(|file| Credential { title: file.title(), value: file.text.trim() });
     variables.chain(flags).chain(files).collect()

@@ -142,11 +142,11 @@ fn wrong_pods(view: &View<'_>, service: &Service, pod: &Pod) -> Option<Explanati
 fn leads_nowhere(view: &View<'_>, service: &Service, port: &ServicePort, pod: &Pod, target: &str) -> Finding {
     let mut cause = format!("its port {} leads to {target}", port.port);
     let declared: Vec<String> = declared_ports(pod).map(title).collect();
-    if !declared.is_empty() {
+    if !declared.is_empty() && !target_port(port, pod).is_some_and(|number| declares(pod, number)) {
         cause = format!("{cause}; they declare {}", declared.join(", "));
     }
     let remedy =
-        "Set targetPort to the port on which the program listens, or make the program listen on the target port.";
+        "Set targetPort to the port on which the program listens, or make it listen on 0.0.0.0 and the target port.";
     wrong_target(view, service, port, pod, Explanation::new(cause, remedy))
 }
 

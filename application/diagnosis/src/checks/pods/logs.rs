@@ -65,7 +65,7 @@ pub(super) fn logged_failures(view: &View<'_>, container: Observed<'_>) -> Vec<F
     let failures = digest.failures.iter().filter(|failure| failure.weight != Weight::Suspicious);
     let failures = failures.filter(|failure| !access::is_granted_by_now(view, &failure.line));
     let mut states = Vec::from_iter(failures.map(|failure| (failure, state_of(view, container, digest, failure))));
-    overrule_by_traffic(view, pod, &mut states);
+    overrule_by_traffic(view, container, &mut states);
     let works = states.iter().all(|(_, failure_state)| *failure_state != FailureState::Failing);
     for (failure, failure_state) in states {
         // The objects may show why something is missing, but the program has always done without it.
@@ -119,21 +119,38 @@ fn is_isolated(view: &View<'_>, container: Observed<'_>, failure: &Failure) -> b
 /// Returns whether a program keeps serving its requests although a connection fails, as a proxy does with one dead
 /// upstream.
 fn is_failed_over(view: &View<'_>, pod: &Pod, failure: &Failure) -> bool {
-    is_failed_connection(&failure.line) && failure.served >= failure.count && !served::has_failing_requests(view, pod)
+    is_failed_connection(&failure.line)
+        && failure.served + 1 >= failure.count
+        && !served::has_failing_requests(view, pod)
 }
 
 /// A site that succeeds as often as usual is healthy, however noisy its log is. Failed requests in an access log still
 /// count, since the gateway does not see requests from inside the cluster.
-fn overrule_by_traffic(view: &View<'_>, pod: &Pod, states: &mut [(&Failure, FailureState)]) {
+///
+/// A pod's callers may hide its failures, so their traffic only overrules errors that the pod has always logged.
+fn overrule_by_traffic(view: &View<'_>, container: Observed<'_>, states: &mut [(&Failure, FailureState)]) {
     let mut failing = Vec::from_iter(states.iter_mut().filter(|(_, state)| *state == FailureState::Failing));
     let has_failed_requests =
         failing.iter().any(|(failure, _)| matches!(failure.weight, Weight::Request | Weight::Rejection));
-    if failing.is_empty() || has_failed_requests || !served::serves_as_usual(view, pod) {
+    if failing.is_empty() || has_failed_requests {
         return;
     }
-    for (_, state) in &mut failing {
-        *state = FailureState::Mixed;
+    let is_healthy = served::serves_as_usual(view, container.pod)
+        || (served::callers_serve_as_usual(view, container.pod)
+            && failing.iter().all(|(failure, _)| was_always_logged(view, container, failure)));
+    if is_healthy {
+        failing.iter_mut().for_each(|(_, state)| *state = FailureState::Mixed);
     }
+}
+
+/// Returns whether neither this run of a container nor the one before it has worked without a failure.
+fn was_always_logged(view: &View<'_>, container: Observed<'_>, failure: &Failure) -> bool {
+    let earlier = view.earlier_log(container.pod, &container.spec.name, started_at(container));
+    !failure.is_new() && earlier.is_none_or(|earlier| earlier.lines == 0 || earlier.find(failure).is_some())
+}
+
+fn started_at(container: Observed<'_>) -> Option<Time> {
+    container.status.state.running.as_ref()?.started_at
 }
 
 /// Returns a failure's state, taking into account the requests logged with it and the workload's history.
@@ -145,7 +162,7 @@ fn state_of(view: &View<'_>, container: Observed<'_>, digest: &Digest, failure: 
     {
         return FailureState::Failing;
     }
-    let started = container.status.state.running.as_ref().and_then(|running| running.started_at);
+    let started = started_at(container);
     let earlier = || view.earlier_log(container.pod, &container.spec.name, started);
     let failure_state = failure.state(now);
     if failure.weight == Weight::Rejection {
@@ -160,6 +177,12 @@ fn state_of(view: &View<'_>, container: Observed<'_>, digest: &Digest, failure: 
     }
     // A site without visitors logs only the files that scanners miss.
     if failure_state == FailureState::Failing && failure.is_about_client() && digest.is_only_scanned() {
+        return FailureState::Mixed;
+    }
+    if failure_state == FailureState::Failing
+        && digest.comes_with_bad_requests(failure)
+        && !served::has_failing_requests(view, container.pod)
+    {
         return FailureState::Mixed;
     }
     // A burst of errors in the first 30 seconds (`GRACE`) is only a note if the program is now listening, even if it
@@ -217,6 +240,8 @@ fn logs_errors(view: &View<'_>, container: Observed<'_>, failures: &[&Failure]) 
         began_in_earlier_run(view, container, first).or_else(|| began_in_earlier_pod(view, container, &first.line));
     let began = began.into_iter().chain(earlier).min();
     let mut finding = finding.logged(&first.line).began(began);
+    // Many programs log a few errors while they start.
+    finding.is_expected = started_at(container).is_some_and(|started| view.scene.now.since(started) < GRACE);
     for other in others.iter().take(MAX_QUOTED) {
         finding = finding.evidence(format!("log: {}", other.line));
     }
