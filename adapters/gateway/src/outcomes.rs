@@ -18,6 +18,8 @@ const KEPT_BYTES: usize = 64;
 const MIN_UNANSWERED_WAIT: Duration = Duration::from_millis(900);
 /// The run of regressed or unanswered requests, without a success between them, that starts an outage.
 const MIN_OUTAGE_REQUESTS: u32 = 3;
+/// A site that only responds with 429 for this long no longer limits one client, but turns everyone away.
+const MAX_THROTTLING: Duration = Duration::from_secs(60);
 
 /// What is kept of a request's method and path. It is a copy, since the URI would hold on to the connection's buffer.
 pub(crate) struct RequestLine {
@@ -71,12 +73,20 @@ pub(crate) struct ServiceTraffic {
     known_paths: [u32; KNOWN_PATHS],
     /// The regressed and unanswered requests since the last success.
     streak: u32,
+    /// The time since the first 429 that no success has followed.
+    throttled_for: Option<Duration>,
 }
 
 impl Default for ServiceTraffic {
     fn default() -> Self {
         let counts = ServiceCounts::default();
-        ServiceTraffic { counts, history: CounterHistory::default(), known_paths: [0; KNOWN_PATHS], streak: 0 }
+        ServiceTraffic {
+            counts,
+            history: CounterHistory::default(),
+            known_paths: [0; KNOWN_PATHS],
+            streak: 0,
+            throttled_for: None,
+        }
     }
 }
 
@@ -85,8 +95,12 @@ impl ServiceTraffic {
         let Finished { request, status, .. } = *finished;
         let outcome = self.outcome_of(finished);
         self.counts.total.record(outcome, 1);
+        if status == 429 {
+            self.throttled_for.get_or_insert_default();
+        }
         match outcome {
             Outcome::Succeeded => {
+                self.throttled_for = None;
                 self.known_paths[slot(request)] = request.hash;
                 self.streak = 0;
                 return;
@@ -112,6 +126,7 @@ impl ServiceTraffic {
             ..400 => Outcome::Succeeded,
             500.. => Outcome::ServerError,
             ABANDONED if finished.took >= MIN_UNANSWERED_WAIT => Outcome::Unanswered,
+            429 if is_known && self.throttled_for >= Some(MAX_THROTTLING) => Outcome::Regressed,
             // These depend on the client.
             ABANDONED | 408 | 416 | 429 => Outcome::ClientError,
             400 | 404 | 405 | 415 if is_known => Outcome::Regressed,
@@ -123,6 +138,7 @@ impl ServiceTraffic {
 
     /// Notes that some time has passed. An example is dropped once its outcome is no longer recent.
     pub(crate) fn age(&mut self, elapsed: Duration) {
+        self.throttled_for = self.throttled_for.map(|time| time.saturating_add(elapsed));
         self.history.advance(elapsed, self.counts.total.0);
         let recent = self.recent();
         self.counts.examples.retain(|outcome, _| recent.of(*outcome) > 0);
@@ -177,6 +193,19 @@ mod tests {
             traffic.counts().examples[&Outcome::Regressed],
             FailedRequest { status: 405, path: "/login".into() }
         );
+    }
+
+    #[test]
+    fn throttling_is_a_failure_once_nothing_has_succeeded_for_a_minute() {
+        let mut traffic = ServiceTraffic::default();
+        for _ in 0..2 {
+            record(&mut traffic, "GET /cart", 200, 0);
+            traffic.age(MAX_THROTTLING);
+            assert_eq!(record(&mut traffic, "GET /cart", 429, 0), Outcome::ClientError);
+            traffic.age(MAX_THROTTLING);
+            assert_eq!(record(&mut traffic, "GET /cart", 429, 0), Outcome::Regressed);
+            assert_eq!(record(&mut traffic, "GET /wp-login.php", 429, 0), Outcome::ClientError);
+        }
     }
 
     #[test]
