@@ -8,7 +8,7 @@ mod run;
 mod stop_order;
 
 use crate::{Kind, ObjectMeta, Pod, Str, Volume};
-pub use confidential::{CONFIDENTIAL, ConfidentialText};
+pub use confidential::{CONFIDENTIAL, ConfidentialText, FieldTexts};
 pub use image_pin::{ImagePin, pinned_name, pinning_namespace, repinned_name};
 pub use lines::{LINES, Lines};
 pub use run::{RunRequest, has_released_ports, is_paused, is_stopped, stops_with_node};

@@ -6,7 +6,7 @@ mod interpolated;
 mod known;
 mod places;
 
-pub(crate) use interpolated::record_confidential_text;
+pub(crate) use interpolated::{record_confidential_text, record_positions, recorded_values};
 pub use known::KnownSecrets;
 pub use places::Place;
 use serde_json::Value;

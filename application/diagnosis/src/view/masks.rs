@@ -10,7 +10,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use steersman_application::hiding::{HIDDEN, Mask, confidential_part, confidential_variables, is_confidential};
-use steersman_domain::compose::{CONFIDENTIAL, ConfidentialText, PROJECT_LABEL};
+use steersman_domain::compose::{CONFIDENTIAL, ConfidentialText, FieldTexts, PROJECT_LABEL};
 use steersman_domain::{ConfigMap, Key, Kind, Object, Pod, Resource as _, Time};
 
 /// A key of a ConfigMap.
@@ -28,9 +28,22 @@ fn passwords_in_maps(pod: &Pod) -> impl Iterator<Item = MapKey<'_>> {
     })
 }
 
-/// Returns the text at some positions in the first container of a workload.
-fn values_in(workload: &Object, text: &ConfidentialText) -> Vec<String> {
-    pod_template(workload).and_then(|it| it.spec.containers.first()).map(|it| text.values(it)).unwrap_or_default()
+/// Returns the text at some positions in a workload or a ConfigMap.
+fn values_in(object: &Object, text: &ConfidentialText) -> Vec<String> {
+    match (object, pod_template(object)) {
+        _ if text.is_empty() => Vec::new(),
+        (Object::ConfigMap(map), _) => text.values(&FieldTexts::of_config(map)),
+        (_, Some(template)) => text.values(&FieldTexts::of_template(template)),
+        _ => Vec::new(),
+    }
+}
+
+/// Returns a string, or the words of a command joined by spaces.
+fn text_of(value: &Value) -> String {
+    match value {
+        Value::Array(words) => Vec::from_iter(words.iter().filter_map(Value::as_str)).join(" "),
+        _ => value.as_str().unwrap_or_default().to_owned(),
+    }
 }
 
 /// Returns the confidential part of a ConfigMap's value. `passwords` are the keys behind confidential variables.
@@ -98,20 +111,38 @@ impl<'a> View<'a> {
         mask
     }
 
-    /// Returns the values of confidential variables that Compose files filled into the workloads of some pods.
+    /// Returns the values of confidential variables that Compose files filled into the workloads and configs of some pods.
     fn interpolated_into(&self, pods: &[&Pod]) -> Vec<String> {
-        let of_projects = pods.iter().filter(|pod| pod.metadata.labels.contains_key(PROJECT_LABEL));
-        let workloads = BTreeSet::from_iter(of_projects.map(|pod| self.workload(pod)));
-        let workloads = workloads.iter().filter_map(|key| self.peek(key));
-        workloads.flat_map(|workload| values_in(workload, &ConfidentialText::of(workload.meta()))).collect()
+        let mut keys = BTreeSet::new();
+        for pod in pods.iter().filter(|pod| pod.metadata.labels.contains_key(PROJECT_LABEL)) {
+            keys.insert(self.workload(pod));
+            let maps = pod.volume_references().into_iter().filter(|key| key.kind == Kind::ConfigMap);
+            keys.extend(maps.filter(|key| key.name != ROOT_CERTIFICATE));
+        }
+        let objects = keys.iter().filter_map(|key| self.peek(key));
+        let recording = objects.filter(|object| object.meta().annotations.contains_key(CONFIDENTIAL));
+        recording.flat_map(|object| self.recorded_values(object)).collect()
     }
 
-    /// Returns whether a changed field may hold a password from a Compose variable that its workload no longer has, so
+    /// Returns the values at the positions that an object records, and those that it had before. An old pod or an Event
+    /// can still quote a replaced password.
+    fn recorded_values(&self, object: &Object) -> Vec<String> {
+        let mut text = ConfidentialText::of(object.meta());
+        let mut values = values_in(object, &text);
+        for edit in self.answer(&self.scene.edits, object.key(), Want::History).into_iter().flatten().rev() {
+            self.spend(&object.meta().namespace, edit.differences.len());
+            if let Some(record) = edit.differences.iter().find(|field| field.annotation() == Some(CONFIDENTIAL)) {
+                text = ConfidentialText::parse(record.from.as_str().unwrap_or_default());
+            }
+            values.extend(edit.differences.iter().flat_map(|field| text.values_in(&field.path, &text_of(&field.from))));
+        }
+        values
+    }
+
+    /// Returns whether a changed field may hold a password from a Compose variable that its object no longer has, so
     /// that no mask knows it.
     pub(crate) fn has_earlier_password(&self, key: &Key, time: Time, field: &Field) -> bool {
-        let Some(workload) = self.scene.snapshot.object(key).filter(|it| pod_template(it).is_some()) else {
-            return false;
-        };
+        let Some(object) = self.scene.snapshot.object(key) else { return false };
         let edits = self.scene.edits.get(key).into_iter().flatten().filter(|edit| edit.time >= time);
         let later = Vec::from_iter(edits.flat_map(|edit| &edit.differences));
         self.spend(&key.namespace, later.len());
@@ -119,8 +150,8 @@ impl<'a> View<'a> {
         if records.filter_map(Value::as_str).any(|text| !ConfidentialText::parse(text).within(&field.path).is_empty()) {
             return true;
         }
-        let current = values_in(workload, &ConfidentialText::of(workload.meta()).within(&field.path));
-        let [from, to] = [&field.from, &field.to].map(Value::to_string);
+        let current = values_in(object, &ConfidentialText::of(object.meta()).within(&field.path));
+        let [from, to] = [&field.from, &field.to].map(text_of);
         current.iter().any(|value| !from.contains(value) || !to.contains(value))
     }
 

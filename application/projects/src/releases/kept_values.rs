@@ -5,7 +5,7 @@
 use super::diff::secret_filter;
 use crate::api::LAST_APPLIED;
 use crate::apply::last_applied;
-use crate::hiding::{Filter, Place};
+use crate::hiding::{Filter, Place, record_positions, recorded_values};
 use crate::manifest::{containers, items, pod_spec};
 use crate::typed;
 use serde_json::Value;
@@ -13,11 +13,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use steersman_application::releases::{Entry, Record, Reference};
 use steersman_compose::CARRIED_FROM;
 
+/// The paths of a container's command lines.
+const COMMAND_LINES: [&str; 7] = [
+    "command",
+    "args",
+    "readinessProbe.exec.command",
+    "livenessProbe.exec.command",
+    "startupProbe.exec.command",
+    "lifecycle.postStart.exec.command",
+    "lifecycle.preStop.exec.command",
+];
+
 /// A place in a container that can hold a secret.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Slot {
     Variable(String),
-    /// The field `command` or `args`.
+    /// One of [`COMMAND_LINES`].
     CommandLine(&'static str),
 }
 
@@ -39,6 +50,8 @@ pub(super) struct RevertedValues {
     in_secrets: BTreeMap<Reference, BTreeMap<String, Value>>,
     /// The objects that the rollback creates again.
     recreated: BTreeSet<Reference>,
+    /// The values of confidential Compose variables, in both versions.
+    interpolated: BTreeSet<String>,
 }
 
 /// The values to keep.
@@ -65,8 +78,10 @@ fn visit_slots(manifest: &mut Value, on_slot: &mut dyn FnMut(&str, Slot, &mut Va
                 on_slot(&name, slot, value);
             }
         }
-        for field in ["command", "args"] {
-            if let Some(words) = container.get_mut(field) {
+        for field in COMMAND_LINES {
+            let (first, rest) = field.split_once('.').unwrap_or((field, ""));
+            let words = rest.split_terminator('.').fold(container.get_mut(first), |value, key| value?.get_mut(key));
+            if let Some(words) = words {
                 on_slot(&name, Slot::CommandLine(field), words);
             }
         }
@@ -113,8 +128,11 @@ impl RevertedValues {
     /// Compares the `target` of a rollback with the `live` objects.
     pub(super) fn find(live: &Record, target: &Record) -> Self {
         let filter = secret_filter(live, target);
-        let live: BTreeMap<&Reference, &Value> = live.objects.iter().map(|it| (&it.reference, &it.manifest)).collect();
         let mut found = Self::default();
+        for Entry { manifest, .. } in live.objects.iter().chain(&target.objects) {
+            found.interpolated.extend(recorded_values(&typed::metadata(manifest), manifest));
+        }
+        let live: BTreeMap<&Reference, &Value> = live.objects.iter().map(|it| (&it.reference, &it.manifest)).collect();
         for Entry { reference, manifest, .. } in &target.objects {
             let Some(current) = live.get(reference) else {
                 found.recreated.insert(reference.clone());
@@ -166,9 +184,13 @@ impl RevertedValues {
                 continue;
             }
             is_changed = true;
+            // A password of another length moves the text behind it.
+            let interpolated = Vec::from_iter(self.interpolated.iter().map(String::as_str));
+            record_positions(manifest, &interpolated);
             // The next apply or deploy compares its files with this copy of the manifest.
             let mut applied = last_applied(manifest);
             if replace(&mut applied, &values, data) {
+                record_positions(&mut applied, &interpolated);
                 manifest["metadata"]["annotations"][LAST_APPLIED] = applied.to_string().into();
             }
         }
@@ -198,4 +220,29 @@ fn replace(manifest: &mut Value, values: &[&Reverted], data: Option<&BTreeMap<St
 pub(super) fn sets_variable(record: &Record, name: &str) -> bool {
     let wanted = Slot::Variable(name.to_owned());
     record.objects.iter().any(|entry| slots(&entry.manifest).keys().any(|(_, slot)| *slot == wanted))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn release(password: &str) -> Record {
+        let probe = json!({"exec": {"command": ["redis-cli", "-a", password, "ping"]}});
+        let spec = json!({"template": {"spec": {"containers": [{"name": "cache", "readinessProbe": probe}]}}});
+        let mut manifest = json!({"kind": "StatefulSet", "metadata": {"name": "cache"}, "spec": spec});
+        record_positions(&mut manifest, &[password]);
+        let reference = Reference { kind: "StatefulSet".into(), name: "cache".into() };
+        Record { objects: vec![Entry { reference, stage: 0, manifest }], ..Record::default() }
+    }
+
+    #[test]
+    fn a_rollback_can_keep_the_password_in_a_health_check() {
+        let live = release("the-new-sesame");
+        let mut target = release("old-sesame");
+        let reverted = RevertedValues::find(&live, &target);
+        assert_eq!(reverted.secrets(&[]).len(), 1);
+        assert!(reverted.keep(&mut target, Keep { secrets: true, variables: &[] }));
+        assert_eq!(target.objects[0].manifest, live.objects[0].manifest);
+    }
 }
