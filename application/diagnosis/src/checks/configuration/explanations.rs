@@ -36,6 +36,7 @@ pub(crate) fn with_leads(view: &View<'_>, container: Observed<'_>, finding: Find
         .or_else(|| callees::lead(view, container.pod, line))
         .or_else(|| origins::origin(view, container, &given, line));
     let mut leads = Vec::from_iter(lead);
+    leads.extend(rollout_conflicts::lead(view, container));
     leads.extend(passwords::lead(&given, line));
     leads.extend(origins::oddities(container, &given));
     if leads.is_empty() {

@@ -4,6 +4,7 @@ use super::logs;
 use super::logs::with_log;
 use crate::checks::configuration::explanations;
 use crate::checks::network::reachability;
+use crate::checks::scheduling::rollout_conflicts;
 use crate::facts::addresses::evident_addresses;
 use crate::facts::listeners::{Miss, Port};
 use crate::facts::observed;
@@ -217,6 +218,12 @@ pub(super) fn failed_probe(
 
 /// Quotes the error that a program keeps logging while its probe fails.
 fn with_logged_error(view: &View<'_>, container: Observed<'_>, finding: Finding, log: &[&str]) -> Finding {
+    // A program that waits for a lock logs no error.
+    if let Some(line) = log.last()
+        && let Some(conflict) = rollout_conflicts::explain(view, container, line)
+    {
+        return conflict.added_to(finding.logged(line));
+    }
     let Some(line) = current_error(log) else { return finding };
     if finding.remedy == SEE_LOG {
         explanations::with_line(view, container, finding.remedy(""), line)

@@ -1,12 +1,13 @@
 //! Rollouts that block themselves: the old pod runs until its replacement is ready, and holds something that the
 //! replacement needs.
 
+use crate::facts::configured::volume_of;
 use crate::facts::observed::{Explanation, Observed};
 use crate::finding::Finding;
 use crate::logs::lines::is_address_in_use;
 use crate::view::View;
 use steersman_application::hiding::words_of;
-use steersman_domain::{Object, Pod, ReplicaSet, Volume};
+use steersman_domain::{Object, Pod, ReplicaSet, Volume, VolumeMount};
 
 const REMEDY: &str = "Let the old pod stop first: set maxUnavailable: 1 or strategy.type: Recreate. With a single \
     replica, each update then causes a short outage.";
@@ -59,23 +60,47 @@ fn host_ports(pod: &Pod) -> impl Iterator<Item = i32> {
 
 /// Explains a log line of a new pod about a port or a lock that it shares with an old pod.
 pub(crate) fn explain(view: &View<'_>, container: Observed<'_>, line: &str) -> Option<Explanation> {
-    let pod = container.pod;
-    if pod.is_ready() {
-        return None;
-    }
-    if is_address_in_use(line) && pod.spec.host_network() {
-        let mut neighbours = old_pods(view, pod).into_iter().filter(|old| old.spec.node_name == pod.spec.node_name);
-        return Some(held_by(neighbours.find(|old| old.spec.host_network())?, "the port"));
+    if is_address_in_use(line) {
+        return Some(held_by(on_same_network(view, container.pod)?, "the port"));
     }
     if !words_of(line).iter().any(|word| ["lock", "locked"].contains(&word.as_str())) {
+        return None;
+    }
+    let (old, mount) = on_same_volume(view, container)?;
+    Some(held_by(old, &format!("a lock in {}", mount.mount_path)))
+}
+
+/// Returns a clause about what a failing new pod shares with an old one, for a log that doesn't name the conflict.
+pub(crate) fn lead(view: &View<'_>, container: Observed<'_>) -> Option<String> {
+    let (old, what) = match on_same_network(view, container.pod) {
+        Some(old) => (old, "a port on the host".to_owned()),
+        None => on_same_volume(view, container).map(|(old, mount)| (old, format!("a lock in {}", mount.mount_path)))?,
+    };
+    let name = &old.metadata.name;
+    Some(format!(
+        "the old pod {name} is still running and may hold {what}, which strategy.type: Recreate would prevent"
+    ))
+}
+
+/// Returns an old pod that uses the same host network as a pod that is not ready.
+fn on_same_network<'a>(view: &View<'a>, pod: &Pod) -> Option<&'a Pod> {
+    if pod.is_ready() || !pod.spec.host_network() {
+        return None;
+    }
+    old_pods(view, pod).into_iter().find(|old| old.spec.node_name == pod.spec.node_name && old.spec.host_network())
+}
+
+/// Returns an old pod that shares a writable volume with a container that is not ready, and the container's mount.
+fn on_same_volume<'a, 'c>(view: &View<'a>, container: Observed<'c>) -> Option<(&'a Pod, &'c VolumeMount)> {
+    let pod = container.pod;
+    if pod.is_ready() {
         return None;
     }
     let old_pods = old_pods(view, pod);
     let mut writable = container.spec.volume_mounts.iter().filter(|mount| !mount.read_only);
     writable.find_map(|mount| {
-        let volume = pod.spec.volumes.iter().find(|volume| volume.name == mount.name)?;
-        let old = old_pods.iter().find(|old| shares_volume(pod, old, volume))?;
-        Some(held_by(old, &format!("a lock in {}", mount.mount_path)))
+        let volume = volume_of(pod, mount)?;
+        Some((*old_pods.iter().find(|old| shares_volume(pod, old, volume))?, mount))
     })
 }
 
