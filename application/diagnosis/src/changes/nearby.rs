@@ -6,7 +6,7 @@ use super::related::{Candidate, MAX_RELATED, Relation};
 use crate::history;
 use crate::view::View;
 use steersman_domain::dynamic::builtin::{NETWORK_POLICY, ROLE, ROLE_BINDING};
-use steersman_domain::{Key, Kind};
+use steersman_domain::{Key, Kind, Time};
 
 const KINDS: [Kind; 7] =
     [Kind::Deployment, Kind::StatefulSet, Kind::DaemonSet, Kind::Job, Kind::Service, Kind::ConfigMap, Kind::Secret];
@@ -16,6 +16,17 @@ pub(super) fn candidates(view: &View<'_>, namespace: &str, clues: &Clues) -> Vec
     let Some(since) = clues.window().filter(|since| *since < view.scene.now && !namespace.is_empty()) else {
         return Vec::new();
     };
+    changed_since(view, namespace, clues, since, MAX_RELATED)
+}
+
+/// Returns up to `limit` objects of each kind that have changed since a time, the latest first.
+pub(super) fn changed_since(
+    view: &View<'_>,
+    namespace: &str,
+    clues: &Clues,
+    since: Time,
+    limit: usize,
+) -> Vec<Candidate> {
     let mut kinds = Vec::from_iter(KINDS.map(|kind| Key::new(kind, namespace, "")));
     if clues.is_about_network {
         kinds.push(NETWORK_POLICY.key(namespace, ""));
@@ -25,8 +36,7 @@ pub(super) fn candidates(view: &View<'_>, namespace: &str, clues: &Clues) -> Vec
     }
     let mut candidates = Vec::new();
     for like in kinds {
-        let newest =
-            history::changed(view, &like, since).iter().rev().filter(|key| !is_routine(view, key)).take(MAX_RELATED);
+        let newest = history::changed(view, &like, since).iter().rev().filter(|key| !is_routine(view, key)).take(limit);
         candidates.extend(newest.map(|key| Candidate { key: key.clone(), relation: Relation::Nearby, before: None }));
     }
     candidates

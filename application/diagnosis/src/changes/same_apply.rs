@@ -1,9 +1,9 @@
 //! The edits of other objects that belong to the same apply or release as a change.
 
 use super::author::release_at;
-use super::nearby;
 use super::rank::{Change, Clues, ONE_APPLY, is_of_other_namespace};
 use super::related::Candidate;
+use super::{MAX_FIELDS, nearby};
 use crate::edit::Edit;
 use crate::history;
 use crate::view::View;
@@ -23,13 +23,18 @@ pub(super) struct Companions {
 pub(super) fn other_objects(view: &View<'_>, clues: &Clues, related: &[Candidate], change: &Change) -> Companions {
     let mut companions = Companions::default();
     let namespace = change.key.object_namespace();
-    let release = release_at(view, &change.key, &change.by, change.time).map(|release| release.metadata.uid);
+    let release = release_at(view, &change.key, &change.by, change.time);
+    let started = release.as_ref().and_then(|release| release.metadata.creation_timestamp);
+    let release = release.map(|release| release.metadata.uid);
     // Outside of a release, the controllers make many changes that have nothing to do with each other.
     let has_author = release.is_some() || (!change.by.is_empty() && change.by != FIELD_MANAGER);
     if !has_author || namespace.is_empty() || is_of_other_namespace(&change.key, &clues.namespace) {
         return companions;
     }
-    let nearby = nearby::candidates(view, namespace, clues);
+    // The window of the finding has often been read already. Findings of the same minute also share the other one.
+    let start = started.unwrap_or(change.time).secs() - ONE_APPLY.as_secs().cast_signed();
+    let since = clues.window().filter(|since| since.secs() <= start).unwrap_or(Time::from_secs(start / 60 * 60));
+    let nearby = nearby::changed_since(view, namespace, clues, since, MAX_FIELDS);
     let mut seen = BTreeSet::from([&change.key]);
     for Candidate { key, .. } in related.iter().chain(&nearby) {
         if key.object_namespace() != namespace || !seen.insert(key) || !view.has_budget(namespace) {

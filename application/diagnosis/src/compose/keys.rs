@@ -92,8 +92,8 @@ pub(super) fn written(keys: Keys, lines: &Lines) -> Option<&'static str> {
 
 /// Returns the name of the annotation or the label that a path leads to.
 pub(super) fn metadata_name(path: &str) -> Option<&str> {
-    let (_, name) = path.split_once("metadata.annotations[").or_else(|| path.split_once("metadata.labels["))?;
-    name.strip_suffix(']')
+    let (_, name) = path.split_once("metadata.annotations").or_else(|| path.split_once("metadata.labels"))?;
+    name.strip_prefix('.').or_else(|| name.strip_prefix('[')?.strip_suffix(']'))
 }
 
 /// Returns the key for a field, such as `environment.MODE` for `spec.template.spec.containers[web].env[MODE].value`.
