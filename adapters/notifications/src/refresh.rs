@@ -9,7 +9,7 @@ use tokio::sync::OwnedMutexGuard;
 const PAUSE_PER_WORK: u32 = 10;
 /// The limit of that longer pause, so that a slow diagnosis still gives an alert within about a minute.
 const MAX_PAUSE: Duration = Duration::from_secs(25);
-/// The wait for a diagnosis. After it, the caller goes on with the earlier findings, so that no scrape times out.
+/// How long a caller waits for a diagnosis before it uses the previous findings, so that scrapes do not time out.
 const MAX_WAIT: Duration = Duration::from_secs(2);
 
 /// Starts a diagnosis if one is due, and waits a short time for it to finish.

@@ -67,7 +67,7 @@ async fn send(
     // Findings from before this monotonic time were taken already, or date from the term of another leader.
     let mut taken = None;
     loop {
-        // While there is no leader, the last one repeats its alerts, so that they do not look resolved.
+        // During an election, the previous leader keeps resending its alerts so that they do not look resolved.
         let leadership = consensus.leadership();
         if leadership.is_self {
             refresh(server).await;

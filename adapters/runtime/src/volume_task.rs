@@ -34,7 +34,7 @@ pub(crate) enum Task {
         generation: u64,
         taken_at_micros: i64,
     },
-    /// Writes an archive. The exit code is 1 if files have changed meanwhile, as that of `tar` is.
+    /// Writes an archive. Like `tar`, it exits with 1 if files change while it reads them.
     Pack(Source),
     /// Writes the inventory of some files as JSON.
     Inventory(Source),
