@@ -15,11 +15,11 @@ const DOWN_SHARE: f64 = 0.75;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// A status below 400.
+    /// A status below 400, except for a redirect to the same URL.
     Succeeded,
     /// A 4xx that says nothing about the site, such as a scanner's 404.
     ClientError,
-    /// A 4xx for a path that used to succeed.
+    /// A 4xx or a redirect to the same URL, for a path that used to succeed.
     Regressed,
     /// The client gave up waiting for the response.
     Unanswered,

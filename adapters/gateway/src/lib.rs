@@ -25,6 +25,7 @@ mod forwarding;
 mod gateway;
 mod hashes;
 mod linger;
+mod loops;
 mod metrics;
 mod outcomes;
 mod passwords;

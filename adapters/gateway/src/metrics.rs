@@ -18,8 +18,8 @@ const BY_SERVICE: Family<'_> = Family::counter(
 );
 const OUTCOMES: Family<'_> = Family::counter(
     "steersman_gateway_service_outcomes",
-    "Requests to a route, by Service and by outcome: succeeded, client_error, regressed (a 4xx for a path that used to \
-     succeed), unanswered or server_error.",
+    "Requests to a route, by Service and by outcome: succeeded, client_error, regressed (a 4xx or a redirect loop for \
+     a path that used to succeed), unanswered or server_error.",
 );
 const RECENT_OUTCOMES: Family<'_> = Family::gauge(
     "steersman_gateway_service_recent_outcomes",

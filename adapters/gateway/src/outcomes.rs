@@ -1,7 +1,7 @@
 //! Sorts the requests for a Service by their outcome.
 //!
 //! A 4xx alone says little, since scanners cause them all day. It is a failure when the same path succeeded before, so
-//! each Service remembers the hashes of some paths that did.
+//! each Service remembers the hashes of some paths that did. A redirect to the same URL is treated like a 4xx.
 
 use crate::paths::printable;
 use crate::recent::CounterHistory;
@@ -52,6 +52,8 @@ fn hash(method: &Method, path: &[u8]) -> u32 {
 pub(crate) struct Finished<'a> {
     pub(crate) request: &'a RequestLine,
     pub(crate) status: u16,
+    /// The response redirects to the URL of the request.
+    pub(crate) is_loop: bool,
     pub(crate) took: Duration,
 }
 
@@ -123,7 +125,7 @@ impl ServiceTraffic {
     fn outcome_of(&self, finished: &Finished<'_>) -> Outcome {
         let is_known = self.known_paths[slot(finished.request)] == finished.request.hash;
         match finished.status {
-            ..400 => Outcome::Succeeded,
+            ..400 if !finished.is_loop => Outcome::Succeeded,
             500.. => Outcome::ServerError,
             ABANDONED if finished.took >= MIN_UNANSWERED_WAIT => Outcome::Unanswered,
             429 if is_known && self.throttled_for >= Some(MAX_THROTTLING) => Outcome::Regressed,
@@ -161,10 +163,14 @@ fn slot(request: &RequestLine) -> usize {
 mod tests {
     use super::*;
 
+    /// The status that stands for a redirect to the same URL in these tests.
+    const LOOP: u16 = 308;
+
     fn record(traffic: &mut ServiceTraffic, line: &str, status: u16, seconds: u64) -> Outcome {
         let (method, path) = line.split_once(' ').unwrap();
         let request = RequestLine::of(&Request::builder().method(method).uri(path).body(()).unwrap());
-        let finished = Finished { request: &request, status, took: Duration::from_secs(seconds) };
+        let finished =
+            Finished { request: &request, status, is_loop: status == LOOP, took: Duration::from_secs(seconds) };
         let outcome = traffic.outcome_of(&finished);
         traffic.record(&finished);
         outcome
@@ -179,6 +185,8 @@ mod tests {
             ("GET /wp-login.php", 404, 0, Outcome::ClientError),
             ("GET /items/8", 404, 0, Outcome::Regressed),
             ("GET /items/8", 403, 0, Outcome::Regressed),
+            ("GET /items/8", LOOP, 0, Outcome::Regressed),
+            ("GET /wp-admin", LOOP, 0, Outcome::ClientError),
             ("GET /items/8", 429, 0, Outcome::ClientError),
             ("GET /login", 405, 0, Outcome::ClientError),
             ("POST /login", 401, 0, Outcome::ClientError),

@@ -108,6 +108,7 @@ pub(crate) struct Record {
     /// The line for the access log, if there is one.
     line: Option<Json>,
     pub(crate) status: u16,
+    pub(crate) is_loop: bool,
     pub(crate) bytes: u64,
     pub(crate) failure: Option<String>,
     /// Its place in the limit of its route.
@@ -133,6 +134,7 @@ impl Record {
             request: RequestLine::of(request),
             line,
             status: ABANDONED,
+            is_loop: false,
             bytes: 0,
             failure: None,
             in_flight: None,
@@ -164,7 +166,7 @@ impl Drop for Record {
         let took = self.start.elapsed();
         if let Some(counters) = &self.counters {
             counters.in_flight.fetch_sub(1, Relaxed);
-            let finished = Finished { request: &self.request, status: self.status, took };
+            let finished = Finished { request: &self.request, status: self.status, is_loop: self.is_loop, took };
             counters.count_for(std::mem::take(&mut self.service), &finished);
         }
         let counters = self.counters.as_ref().unwrap_or(&self.recorder.unrouted);

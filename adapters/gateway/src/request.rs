@@ -9,6 +9,7 @@ use crate::filters::{self, Context, Reroute, Rerouted, headers};
 use crate::forward::forward;
 use crate::gateway::RouteState;
 use crate::linger::ClientBody;
+use crate::loops::RequestedUrl;
 use crate::rate_limits::InFlight;
 use crate::record::Record;
 use crate::sender;
@@ -70,6 +71,7 @@ pub(crate) async fn handle(
     let mut record = Box::new(Record::begin(&client.gateway.recorder, connection, &request));
     record.note("client", &visitor.address);
     record.note("scheme", &visitor.scheme());
+    let url = RequestedUrl::of(&request, visitor.scheme());
 
     let mut response = if is_refused {
         Failure::new(StatusCode::TOO_MANY_REQUESTS, "this client address has too many requests in flight")
@@ -96,6 +98,7 @@ pub(crate) async fn handle(
     }
     *response.version_mut() = Version::HTTP_11;
     record.status = response.status().as_u16();
+    record.is_loop = url.is_some_and(|url| url.is_repeated_by(&response));
     record.failure = response.body_mut().failure.take();
     response.body_mut().record = Some(record);
     response.body_mut().may_stall = is_stream;

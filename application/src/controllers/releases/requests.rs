@@ -195,6 +195,7 @@ impl Rise {
         };
         let result = match self.outcome {
             Outcome::Unanswered => "got no response",
+            Outcome::Regressed if self.example.as_ref().is_some_and(|it| it.status < 400) => "got a redirect loop",
             Outcome::Regressed => "got a 4xx status for paths that used to work",
             Outcome::ServerError | Outcome::Succeeded | Outcome::ClientError => "got a 5xx status",
         };

@@ -48,6 +48,7 @@ impl<'a> Way<'a> {
             result: match backend.status {
                 None => "a 5xx status".to_owned(),
                 Some(ABANDONED) => "no response".to_owned(),
+                Some(..400) => "a redirect loop".to_owned(),
                 Some(status) => format!("the status {status}"),
             },
         };
