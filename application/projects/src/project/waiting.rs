@@ -4,6 +4,7 @@ use super::services::{Service, is_running, status_of};
 use super::stage::{Stage, start_error};
 use super::{Project, ports};
 use crate::diagnosis::Reporter;
+use crate::hiding::KnownSecrets;
 use crate::host::Host;
 use crate::watchdog::{self, OnStall};
 use anyhow::bail;
@@ -115,7 +116,9 @@ impl Wait {
                         {
                             Box::pin(project.stop(&[*service], None, |_| {})).await?;
                         }
-                        bail!("service {} {cause}", service.key);
+                        // The runtime's error can quote the command.
+                        let filter = KnownSecrets::default().into_filter(&project.api, &project.namespace, "").await;
+                        bail!("service {} {}", service.key, filter.text(cause));
                     }
                 }
             }
