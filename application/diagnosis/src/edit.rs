@@ -4,8 +4,9 @@ use crate::cost::BYTES_PER_STEP;
 use crate::finding::{named, one_line, shortened};
 use serde::Deserialize;
 use serde_json::Value;
+use std::collections::BTreeSet;
 use steersman_application::hiding::{Mask, confidential_part, is_confidential, outline};
-use steersman_domain::compose::{IMAGE_ID, IMAGE_SOURCE};
+use steersman_domain::compose::{ALIASES, IMAGE_ID, IMAGE_SOURCE};
 use steersman_domain::{Key, Kind, Time};
 
 /// The number of characters that a description shows of a value.
@@ -15,6 +16,7 @@ const MAX_CAUSE: usize = 100;
 
 /// The annotation in which the author of a change gives its cause, such as a commit.
 pub(crate) const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
+const HOSTNAME: &str = "spec.template.spec.hostname";
 /// The starts of the paths that controllers write for their own records.
 const BOOKKEEPING: &[&str] = &[
     "status",
@@ -71,8 +73,11 @@ impl Edit {
     pub(crate) fn intended(&self) -> impl Iterator<Item = &Field> {
         // The ID of an image counts only for a new build under the same name.
         let has_new_name = self.differences.iter().any(|field| field.path.ends_with(".image"));
+        let has_moved_name = self.moves_hostname();
         self.differences.iter().filter(move |field| {
             let is_implied = match field.annotation() {
+                Some(ALIASES) => has_moved_name,
+                None if field.path == HOSTNAME => has_moved_name,
                 Some(IMAGE_ID) => has_new_name || field.to.is_null(),
                 Some(annotation) => annotation == IMAGE_SOURCE || annotation.ends_with("/restartedAt"),
                 None => field.path == "spec.nodeName" || field.path.starts_with("metadata.ownerReferences"),
@@ -82,6 +87,18 @@ impl Edit {
             let is_routing = field.annotation().is_some_and(|key| key.contains("ingress.kubernetes.io/"));
             !is_implied && (is_routing || !is_bookkeeping)
         })
+    }
+
+    /// Returns whether a name only moves between `hostname` and the aliases. That happens when a Compose service goes
+    /// from one replica to several, or back.
+    fn moves_hostname(&self) -> bool {
+        let find = |is_wanted: fn(&&Field) -> bool| self.differences.iter().find(is_wanted);
+        let Some(hostname) = find(|field| field.path == HOSTNAME) else { return false };
+        let Some(aliases) = find(|field| field.annotation() == Some(ALIASES)) else { return false };
+        let [before, after] = [[&hostname.from, &aliases.from], [&hostname.to, &aliases.to]].map(|values| {
+            BTreeSet::from_iter(values.into_iter().filter_map(Value::as_str).flat_map(|it| it.split(',')))
+        });
+        before == after && (hostname.from.is_null() || hostname.to.is_null())
     }
 
     /// Returns whether the edit removes a field, and puts nothing in its place.
@@ -106,8 +123,12 @@ impl Edit {
 
     /// Returns the cause that the author has given, such as a commit.
     pub(crate) fn cause(&self) -> Option<String> {
-        let cause = self.differences.iter().find(|field| field.annotation() == Some(CHANGE_CAUSE))?.to.as_str()?;
-        Some(shortened(one_line(cause), MAX_CAUSE))
+        Some(shortened(one_line(self.new_annotation(CHANGE_CAUSE)?), MAX_CAUSE))
+    }
+
+    /// Returns the value of an annotation, if the edit has set it.
+    pub(crate) fn new_annotation(&self, key: &str) -> Option<&str> {
+        self.differences.iter().find(|field| field.annotation() == Some(key))?.to.as_str()
     }
 }
 

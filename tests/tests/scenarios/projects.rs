@@ -1,6 +1,7 @@
 //! The client's side of a project, from the Compose file to the verdict. Requests go straight to the API's HTTP
 //! dispatch, without a socket, so everything runs in virtual time.
 
+mod explanations;
 mod production;
 
 use crate::fixture::{Setup, TestEnv, check, slow_to_open};
@@ -79,6 +80,7 @@ impl Transport for InProcess {
 fn life(container: &ContainerSpec) -> SimulatedLife {
     let exit = match container.image.as_str() {
         "migrate:1" => Some((Duration::from_secs(4), 0)),
+        "web:broken" => Some((Duration::ZERO, 3)),
         "web:crashing" => Some((Duration::from_secs(1), 3)),
         _ if container.command.iter().any(|word| word == "tick") => Some((Duration::from_secs(1), 0)),
         _ => None,

@@ -19,7 +19,7 @@ use crate::edit::Edit;
 use crate::finding::{ChangedField, Finding, named, one_line};
 use crate::history::{self, last_write};
 use crate::view::View;
-use author::attribution;
+use author::Signature;
 use host_files::host_files;
 use rank::{Change, Clues, Verb, is_of_other_namespace};
 use related::Candidate;
@@ -50,7 +50,7 @@ pub(crate) fn add_change(view: &View<'_>, finding: &mut Finding) {
         nearby.retain(|candidate| related.iter().all(|known| known.key != candidate.key));
         changes.extend(changes_of(view, finding, &clues, &nearby));
     }
-    changes.sort_by_key(|change| Reverse((change.score, change.time)));
+    changes.sort_by_key(|change| Reverse((change.score, change.signature.time)));
     let Some((likeliest, others)) = changes.split_first() else {
         finding.change =
             finding.suspects.iter().find_map(|suspect| unknown_write(view, &suspect.key)).unwrap_or_default();
@@ -58,7 +58,8 @@ pub(crate) fn add_change(view: &View<'_>, finding: &mut Finding) {
     };
     let companions = same_apply::other_objects(view, &clues, &related, likeliest);
     show_change(view, finding, likeliest, companions.sentences);
-    let others = others.iter().filter(|it| it.is_likely() && !companions.edits.contains(&(it.key.clone(), it.time)));
+    let others =
+        others.iter().filter(|it| it.is_likely() && !companions.edits.contains(&(it.key.clone(), it.signature.time)));
     for other in others.take(RUNNERS_UP) {
         for sentence in other.sentences.iter().take(MAX_FIELDS_OF_RUNNER_UP) {
             finding.evidence.push(format!("another change: {}", describe(view, finding, other, sentence)));
@@ -78,7 +79,8 @@ fn changes_of(view: &View<'_>, finding: &Finding, clues: &Clues, candidates: &[C
             break;
         }
         let before = changes.len();
-        changes.extend(edits.iter().filter_map(|edit| clues.weigh(view, candidate, edit)));
+        // Of the edits of one second with the same score, the last one is in effect.
+        changes.extend(edits.iter().rev().filter_map(|edit| clues.weigh(view, candidate, edit)));
         // Kubernetes keeps no history, and that of Steersman ends. The revisions of a workload remain.
         if changes.len() == before {
             let rollout = history::last_rollout(view, &candidate.key, candidate.before);
@@ -109,8 +111,8 @@ fn show_change(view: &View<'_>, finding: &mut Finding, change: &Change, of_other
 }
 
 fn describe(view: &View<'_>, finding: &Finding, change: &Change, sentence: &str) -> String {
-    let Change { key, cause, by, time, .. } = change;
-    format!("{}{}", with_namespace(finding, key, sentence), attribution(view, key, cause.as_deref(), by, *time))
+    let Change { key, cause, signature, .. } = change;
+    format!("{}{}", with_namespace(finding, key, sentence), signature.attribution(view, key, cause.as_deref()))
 }
 
 /// Adds the namespace to a sentence about an object elsewhere. Another stage of an application has the same names.
@@ -129,5 +131,6 @@ fn unknown_write(view: &View<'_>, key: &Key) -> Option<String> {
     if history::edits(view, key).first().is_some_and(Edit::is_creation) || meta.creation_timestamp == Some(write.time) {
         return None;
     }
-    Some(format!("{} was last written{}", named(key), attribution(view, key, None, &write.manager, write.time)))
+    let signature = Signature { by: write.manager, time: write.time, mark: None };
+    Some(format!("{} was last written{}", named(key), signature.attribution(view, key, None)))
 }

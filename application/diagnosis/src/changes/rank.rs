@@ -1,5 +1,6 @@
 //! The score of a change as the cause of a finding.
 
+use super::author::Signature;
 use super::host_files::HostFile;
 use super::related::{Candidate, Relation, has_started, has_template};
 use super::words::Vocabulary;
@@ -68,9 +69,7 @@ pub(super) struct Change {
     pub(super) has_evident_field: bool,
     /// The cause that the author has given, such as a commit.
     pub(super) cause: Option<String>,
-    pub(super) time: Time,
-    /// The author, or empty if it is unknown.
-    pub(super) by: String,
+    pub(super) signature: Signature,
     pub(super) score: i64,
 }
 
@@ -222,8 +221,7 @@ impl Clues {
             sentences: self.sentences(view, key, edit),
             has_evident_field,
             cause: if is_of_other_namespace(key, &self.namespace) { None } else { edit.cause() },
-            time: edit.time,
-            by: edit.by.clone(),
+            signature: Signature::of(edit),
             score,
         })
     }
@@ -244,8 +242,7 @@ impl Clues {
             sentences: vec![format!("the file {} was modified", file.on_host)],
             has_evident_field: false,
             cause: None,
-            time: file.modified,
-            by: String::new(),
+            signature: Signature { by: String::new(), time: file.modified, mark: None },
             score: self.score(file.modified, relation, words),
         };
         let counts = self.is_timed || relation == Relation::Used;

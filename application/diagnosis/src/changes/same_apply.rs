@@ -1,6 +1,6 @@
 //! The edits of other objects that belong to the same apply or release as a change.
 
-use super::author::release_at;
+use super::author::Signature;
 use super::rank::{Change, Clues, ONE_APPLY, is_of_other_namespace};
 use super::related::Candidate;
 use super::{MAX_FIELDS, nearby};
@@ -23,16 +23,17 @@ pub(super) struct Companions {
 pub(super) fn other_objects(view: &View<'_>, clues: &Clues, related: &[Candidate], change: &Change) -> Companions {
     let mut companions = Companions::default();
     let namespace = change.key.object_namespace();
-    let release = release_at(view, &change.key, &change.by, change.time);
+    let Signature { by, time, .. } = &change.signature;
+    let release = change.signature.release(view, &change.key);
     let started = release.as_ref().and_then(|release| release.metadata.creation_timestamp);
     let release = release.map(|release| release.metadata.uid);
     // Outside of a release, the controllers make many changes that have nothing to do with each other.
-    let has_author = release.is_some() || (!change.by.is_empty() && change.by != FIELD_MANAGER);
+    let has_author = release.is_some() || (!by.is_empty() && by != FIELD_MANAGER);
     if !has_author || namespace.is_empty() || is_of_other_namespace(&change.key, &clues.namespace) {
         return companions;
     }
     // The window of the finding has often been read already. Findings of the same minute also share the other one.
-    let start = started.unwrap_or(change.time).secs() - ONE_APPLY.as_secs().cast_signed();
+    let start = started.unwrap_or(*time).secs() - ONE_APPLY.as_secs().cast_signed();
     let since = clues.window().filter(|since| since.secs() <= start).unwrap_or(Time::from_secs(start / 60 * 60));
     let nearby = nearby::changed_since(view, namespace, clues, since, MAX_FIELDS);
     let mut seen = BTreeSet::from([&change.key]);
@@ -44,8 +45,8 @@ pub(super) fn other_objects(view: &View<'_>, clues: &Clues, related: &[Candidate
         view.spend(namespace, edits.len());
         let mut by_author = edits.iter().filter(|edit| is_by_author(clues, edit, change));
         let companion = by_author.find(|edit| match &release {
-            Some(uid) => release_at(view, key, &edit.by, edit.time).is_some_and(|it| it.metadata.uid == *uid),
-            None => edit.time.since(change.time).max(change.time.since(edit.time)) < ONE_APPLY,
+            Some(uid) => Signature::of(edit).release(view, key).is_some_and(|it| it.metadata.uid == *uid),
+            None => edit.time.since(*time).max(time.since(edit.time)) < ONE_APPLY,
         });
         if let Some(edit) = companion {
             view.spend(namespace, edit.steps());
@@ -59,5 +60,5 @@ pub(super) fn other_objects(view: &View<'_>, clues: &Clues, related: &[Candidate
 /// Returns whether an edit is one that the author of a change meant to make, other than to set up the workload.
 fn is_by_author(clues: &Clues, edit: &Edit, change: &Change) -> bool {
     let is_intended = edit.is_creation() || edit.is_deletion() || edit.intended().next().is_some();
-    edit.by == change.by && is_intended && !clues.is_of_first_apply(edit)
+    edit.by == change.signature.by && is_intended && !clues.is_of_first_apply(edit)
 }

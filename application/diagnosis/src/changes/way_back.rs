@@ -81,7 +81,7 @@ fn restored(change: &Change, remedy: &str) -> Option<String> {
 }
 
 fn is_scaled_by_user(change: &Change, path: &str) -> bool {
-    path == "spec.replicas" && change.relation == Relation::Named && change.by != FIELD_MANAGER
+    path == "spec.replicas" && change.relation == Relation::Named && change.signature.by != FIELD_MANAGER
 }
 
 /// Returns the words that name the command, if the change is the last one of a Deployment's template.
@@ -94,7 +94,7 @@ fn command(view: &View<'_>, change: &Change) -> String {
         return String::new();
     }
     let last = history::edits(view, &change.key).iter().rfind(is_rollout).map(|edit| edit.time);
-    if last.or_else(|| Some(history::last_rollout(view, &change.key, None)?.time)) == Some(change.time) {
+    if last.or_else(|| Some(history::last_rollout(view, &change.key, None)?.time)) == Some(change.signature.time) {
         format!(" with `kubectl rollout undo {}`", argument(&change.key))
     } else {
         String::new()

@@ -30,6 +30,8 @@ const FIELDS: &[(&str, Keys)] = &[
     ("readinessProbe", &["healthcheck"]),
     ("postStart", &["post_start"]),
     ("preStop", &["pre_stop"]),
+    ("volumes.configMap", &["configs", "volumes"]),
+    ("volumes.secret", &["secrets", "volumes"]),
     ("volumeMounts", MOUNTS),
     ("volumes", MOUNTS),
     ("image", IMAGE),

@@ -235,8 +235,11 @@ impl Words<'_, '_> {
             if subject.starts_with("the image ") { "image" } else { subject.split(' ').next().unwrap_or_default() };
         let place = keys::of_field(path, &lines).and_then(|key| keys::place(&key, &format!("{path} {what}"), &lines));
         let subject = replace_words(subject, |word| self.object(word).or_else(|| self.field(word, &lines)));
-        // The values of annotations and of whole fields have a form that the file does not have.
-        let is_opaque = keys::metadata_name(path).is_some() || what.contains("{\"");
+        // The values of annotations and of whole fields have a form that the file does not have. One entry of `volumes`
+        // adds or removes several fields.
+        let is_part_of_entry =
+            [".volumes[", ".volumeMounts["].iter().any(|list| path.contains(list)) && !what.starts_with("changed");
+        let is_opaque = keys::metadata_name(path).is_some() || what.contains("{\"") || is_part_of_entry;
         let place = place.map(|place| format!("{place}: ")).unwrap_or_default();
         format!("{place}{subject} was {}", if is_opaque { "changed" } else { what })
     }

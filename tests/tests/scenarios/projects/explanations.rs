@@ -1,0 +1,88 @@
+//! The change that a failed release is blamed on.
+
+use super::{client, life, release};
+use crate::fixture::{Setup, TestEnv, check};
+use std::sync::Arc;
+use steersman_application::controllers::cluster::api_access::ApiBoard;
+use steersman_application::controllers::{Settings, all_with_api};
+use steersman_application::releases::Inquiry;
+use steersman_diagnosis::{Subject, examine};
+use steersman_driver::controllers::{ControllerHost, ReasonLog};
+use steersman_projects::ApiClient;
+use steersman_projects::diagnosis::ApiReader;
+use steersman_projects::memory::MemoryOutput;
+
+/// Diagnoses failed releases, as a server does.
+async fn answer_inquiries(api: ApiClient, board: Arc<ApiBoard>) {
+    loop {
+        if let Inquiry::Diagnosis { objects, reply, .. } = board.inquiries().next().await {
+            let reader = ApiReader::new(&api, &api);
+            let diagnosis = examine(&reader, &Subject::Selection(objects), reader.now).await;
+            reply.send(diagnosis.findings.iter().map(|finding| format!("{finding:#}")).collect());
+        }
+    }
+}
+
+/// Deploys each Compose file as soon as the one before it has finished, and returns the output of each.
+fn deploy_all(files: &[&str]) -> Vec<String> {
+    let mut printed = Vec::new();
+    let scenario = async |env: &mut TestEnv| {
+        let output = Arc::<MemoryOutput>::default();
+        let board = Arc::<ApiBoard>::default();
+        board.inquiries().serve();
+        env.cluster.kill_controllers();
+        let host = ControllerHost::new(all_with_api(&Settings::default(), &board), ReasonLog::default());
+        let run = steersman_driver::controllers::run(host, env.cluster.client(), env.cluster.clock());
+        let tasks = [
+            env.cluster.spawn("controllers-with-a-board", run),
+            env.cluster.spawn("diagnoses", answer_inquiries(client(env, "", &output), board)),
+        ];
+        for file in files {
+            let error = release(&client(env, file, &output)).await.err();
+            printed.push(output.take() + &error.map(|error| error.to_string()).unwrap_or_default());
+        }
+        drop(tasks);
+        env.cluster.start_controllers();
+    };
+    check(Setup { life, ..Setup::default() }, scenario, |_| {});
+    printed
+}
+
+fn web(keys: &str) -> String {
+    format!("services:\n  web:\n    restart: always\n    {}\n", keys.replace("; ", "\n    "))
+}
+
+#[test]
+fn releases_within_one_second_are_told_apart() {
+    let [good, bad] = ["image: web:1", "image: web:broken"].map(web);
+    let printed = deploy_all(&[&good, &web("image: web:2"), &bad, &bad, &bad, &bad]);
+    for (number, text) in (1..).zip(&printed).skip(2) {
+        let change = text.lines().find(|line| line.contains("Change:")).unwrap_or_default();
+        assert!(change.contains(r#"from "web:2" to "web:broken""#), "{text}");
+        assert!(change.contains(&format!("in release shop-{number},")), "{text}");
+        for (_, undo) in text.lines().filter_map(|line| line.split_once("(undo of release ")) {
+            let (undone, author) = undo.split_once(')').expect("a number");
+            assert!(author.contains(&format!("in release shop-{undone},")), "{text}");
+        }
+    }
+    assert!(printed.iter().any(|text| text.contains("(undo of release")), "{printed:?}");
+}
+
+#[test]
+fn a_change_lists_only_the_keys_that_the_file_changed() {
+    let shared = "volumes: {data: {}, other: {}}\nconfigs: {rc: {content: a}, rd: {content: b}}\n";
+    for (before, after, expected) in [
+        ("scale: 1", "scale: 2", vec!["image", "scale"]),
+        ("scale: 2", "scale: 1", vec!["image", "scale"]),
+        ("scale: 1", "scale: 1; hostname: shop", vec!["hostname", "image"]),
+        ("volumes: ['data:/a']", "volumes: ['other:/b']", vec!["image", "volumes"]),
+        ("configs: [rc]", "configs: [rd]", vec!["configs", "image"]),
+    ] {
+        let [good, bad] = [format!("image: web:1; {before}"), format!("image: web:crashing; {after}")];
+        let text = deploy_all(&[&(web(&good) + shared), &(web(&bad) + shared)]).remove(1);
+        let change = text.lines().filter(|line| line.contains("Change:") || line.trim_start().starts_with("- "));
+        let mut keys = Vec::from_iter(change.filter_map(|line| line.split('`').nth(1)));
+        keys.sort_unstable();
+        assert_eq!(keys, expected, "{text}");
+    }
+}
