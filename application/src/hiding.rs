@@ -381,9 +381,9 @@ fn hide_named_values(text: &str) -> String {
         rest = after;
         if value_start > end {
             let is_quoted = before.ends_with(['"', '\'']);
-            let is_end = |it: char| "\"'\n".contains(it) || (!is_quoted && (it.is_whitespace() || "&;,`".contains(it)));
             // A reference to a variable shows where the value comes from, and has no value itself.
-            let length = if rest.starts_with('$') { 0 } else { rest.find(is_end).unwrap_or(rest.len()) };
+            let length =
+                if rest.starts_with('$') { 0 } else { rest.find(|it| ends_value(it, is_quoted)).unwrap_or(rest.len()) };
             if length > 0 {
                 hidden += HIDDEN;
                 rest = &rest[length..];
@@ -391,6 +391,11 @@ fn hide_named_values(text: &str) -> String {
         }
     }
     hidden + rest
+}
+
+/// Returns whether a character ends a named value. A quoted value may contain spaces and separators.
+fn ends_value(letter: char, is_quoted: bool) -> bool {
+    "\"'\n".contains(letter) || (!is_quoted && (letter.is_whitespace() || "&;,`".contains(letter)))
 }
 
 #[cfg(test)]

@@ -40,14 +40,23 @@ pub fn item(before: Option<&Stored>, after: Option<&Stored>, at: Point, by: &str
     };
     let mut item = json!({"type": event_type, "resourceVersion": at.revision, "time": at.time, "by": by});
     if let (Some(before), Some(after)) = (before, after) {
-        let value = |stored: &Stored| serde_json::from_slice::<Value>(&stored.object.manifest()).unwrap_or_default();
-        let diffs = differences(&value(before), &value(after)).into_iter().map(|difference| {
+        let diffs = differences(&manifest(before), &manifest(after)).into_iter().map(|difference| {
             let is_data = difference.path.starts_with("data") || difference.path.starts_with("stringData");
             let is_secret = after.key.kind == Kind::Secret && is_data;
-            let redact = |value: Value| if is_secret && !value.is_null() { json!(REDACTED) } else { value };
-            json!({"path": difference.path, "from": redact(difference.from), "to": redact(difference.to)})
+            let from = redact(difference.from, is_secret);
+            let to = redact(difference.to, is_secret);
+            json!({"path": difference.path, "from": from, "to": to})
         });
         item["differences"] = diffs.collect();
     }
     item
+}
+
+fn manifest(stored: &Stored) -> Value {
+    serde_json::from_slice(&stored.object.manifest()).unwrap_or_default()
+}
+
+/// Hides a value of a Secret. Null stays, since it only shows that the key is absent.
+fn redact(value: Value, is_secret: bool) -> Value {
+    if is_secret && !value.is_null() { json!(REDACTED) } else { value }
 }

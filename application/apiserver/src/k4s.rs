@@ -132,7 +132,6 @@ impl Applier<'_> {
         }
         let template = self.template(document).await?;
         let runs = describe(document, template.as_ref());
-        let applied = |change, stored| Ok(Applied { change, stored, runs: runs.clone() });
         let desired = match (document.kind, stored, &template) {
             // The copied container is deleted: its replicas stay unchanged.
             (DocumentKind::ReplicaSet, Some(stored), None) => scaled(document, stored),
@@ -151,19 +150,19 @@ impl Applier<'_> {
             if document.kind == DocumentKind::ReplicaSet && template.is_none() {
                 self.record_missing_container(document, &created).await;
             }
-            return applied(Change::Created, created);
+            return Ok(Applied { change: Change::Created, stored: created, runs });
         };
         let write = match (&stored.object, document.kind) {
             (_, DocumentKind::Container) if original(stored) == Some(&document.original().to_string()) => {
-                return applied(Change::Unchanged, stored.clone());
+                return Ok(Applied { change: Change::Unchanged, stored: stored.clone(), runs });
             }
             // The containers of a pod are immutable, so the pod is replaced.
             (Object::Pod(pod), _) => Write::Replace(object, pod.metadata.uid.clone()),
             _ => Write::Update(object, Part::Main),
         };
         let after = self.write(write).await?;
-        let same = after.revision == stored.revision;
-        applied(if same { Change::Unchanged } else { Change::Configured }, after)
+        let change = if after.revision == stored.revision { Change::Unchanged } else { Change::Configured };
+        Ok(Applied { change, stored: after, runs })
     }
 
     async fn write(&self, write: Write) -> Result<Arc<Stored>, ApiError> {

@@ -65,6 +65,10 @@ struct Entry {
 }
 
 impl Entry {
+    fn new(local: Box<dyn LocalSetting>) -> Self {
+        Entry { local, checked: watch::Sender::new(None), lack: Mutex::new(None) }
+    }
+
     fn problem(&self) -> Option<Lack> {
         self.lack.lock().clone().or_else(|| self.local.failure())
     }
@@ -135,8 +139,7 @@ impl ClusterSettings {
         clock: Arc<dyn Clock>,
         settings: Vec<Box<dyn LocalSetting>>,
     ) -> Self {
-        let entry = |local| Entry { local, checked: watch::Sender::new(None), lack: Mutex::new(None) };
-        let entries = settings.into_iter().map(entry).collect();
+        let entries = settings.into_iter().map(Entry::new).collect();
         ClusterSettings { server, client, consensus, clock, entries, has_result: Notify::new() }
     }
 

@@ -93,8 +93,8 @@ impl ApiClient {
     /// A [`StatusError`] for any error status. Also fails if the server is unreachable or the response is not JSON.
     pub async fn json(&self, call: ApiRequest) -> anyhow::Result<Value> {
         let body = self.bytes(&call).await?;
-        let not_json = || format!("the response of {} to {} is not JSON", self.server(), call.path);
-        serde_json::from_slice(&body).with_context(not_json)
+        serde_json::from_slice(&body)
+            .with_context(|| format!("the response of {} to {} is not JSON", self.server(), call.path))
     }
 
     /// Like [`ApiClient::json`], but returns `None` when the path does not exist.

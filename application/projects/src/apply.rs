@@ -13,6 +13,7 @@ use crate::host::Host;
 use crate::ports::NodeImages;
 use crate::project::Project;
 use crate::sources::Sources;
+use crate::typed::text;
 use anyhow::Context as _;
 use applier::Applier;
 pub(crate) use applier::{AppliedObject, Effect, last_applied};
@@ -158,10 +159,9 @@ async fn discover(api: &ApiClient, definitions: &[&Value]) -> anyhow::Result<Dis
 /// Returns whether discovery lists every served version of a CustomResourceDefinition.
 fn is_served(definition: &Value, discovery: &Discovery) -> bool {
     let spec = &definition["spec"];
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let versions = spec["versions"].as_array().into_iter().flatten();
     versions.filter(|version| version["served"] == true).all(|version| {
         let api_version = format!("{}/{}", text(&spec["group"]), text(&version["name"]));
-        discovery.of_kind(&api_version, &text(&spec["names"]["kind"])).is_ok()
+        discovery.of_kind(&api_version, text(&spec["names"]["kind"])).is_ok()
     })
 }

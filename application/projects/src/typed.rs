@@ -10,12 +10,11 @@ use steersman_domain::{Kind, Object, ObjectMeta, Resource};
 
 /// Decodes an object of a kind, without the values that do not fit.
 pub fn object(kind: Kind, json: &Value) -> Object {
-    let decode = |json: &Value| Object::decode(kind, json.to_string().as_bytes()).ok();
-    if let Some(object) = decode(json) {
+    if let Some(object) = decode(kind, json) {
         return object;
     }
-    let fitting = without_misfits(json, &|part| decode(&part).is_some()).unwrap_or_else(|| json!({}));
-    decode(&fitting).expect("an entity has no required field, and decodes each field by itself")
+    let fitting = without_misfits(json, &|part| decode(kind, &part).is_some()).unwrap_or_else(|| json!({}));
+    decode(kind, &fitting).expect("an entity has no required field, and decodes each field by itself")
 }
 
 /// Like [`object`], for a kind that the caller knows.
@@ -31,7 +30,16 @@ pub fn metadata(json: &Value) -> ObjectMeta {
 
 /// Returns the version of an object or a list as text. Only a Steersman server promises that it is a number.
 pub fn resource_version(json: &Value) -> &str {
-    json["metadata"]["resourceVersion"].as_str().unwrap_or_default()
+    text(&json["metadata"]["resourceVersion"])
+}
+
+/// Returns the text of a field, which is empty if the field is missing or is not a string.
+pub(crate) fn text(field: &Value) -> &str {
+    field.as_str().unwrap_or_default()
+}
+
+fn decode(kind: Kind, json: &Value) -> Option<Object> {
+    Object::decode(kind, json.to_string().as_bytes()).ok()
 }
 
 /// Returns a value without its parts that do not fit, or `None` if the value itself does not. `fits` tests a

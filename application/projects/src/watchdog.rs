@@ -180,7 +180,6 @@ fn is_working(workload: &Object, snapshot: &Snapshot) -> bool {
 }
 
 fn stall_timeout(workload: &Object) -> Duration {
-    let seconds = |count: i32| Duration::from_secs(u64::try_from(count).unwrap_or(0));
     let spec = match workload {
         Object::Pod(pod) => Some(&pod.spec),
         _ => template_of(workload).map(|template| &template.spec),
@@ -198,6 +197,11 @@ fn stall_timeout(workload: &Object) -> Duration {
         }
         _ => limit,
     }
+}
+
+/// Converts a field in seconds. A negative value counts as zero.
+fn seconds(count: i32) -> Duration {
+    Duration::from_secs(u64::try_from(count).unwrap_or(0))
 }
 
 #[cfg(test)]

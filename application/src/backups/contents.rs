@@ -336,8 +336,7 @@ fn claim_of(item: &Item) -> Option<&str> {
 /// Returns why a bind mount of a project is not saved.
 fn objection(pod: &Pod, outside: &Outside, location: &str) -> Option<String> {
     let skipped = items(&pod.metadata, SKIP);
-    let is_named = |target: &Str| skipped.iter().any(|path| Path::new(path) == Path::new(target.as_str()));
-    if skipped == ["true"] || outside.targets.iter().any(is_named) {
+    if skipped == ["true"] || outside.targets.iter().any(|target| is_listed(target, &skipped)) {
         Some(format!("its service has the annotation {SKIP}"))
     } else if SYSTEM_DIRECTORIES.contains(&outside.path.as_str()) {
         Some("it is a system directory".into())
@@ -346,6 +345,11 @@ fn objection(pod: &Pod, outside: &Outside, location: &str) -> Option<String> {
     } else {
         None
     }
+}
+
+/// Returns whether a mount's target is one of `paths`. They are compared as paths, so a trailing slash does not matter.
+fn is_listed(target: &Str, paths: &[&str]) -> bool {
+    paths.iter().any(|path| Path::new(path) == Path::new(target.as_str()))
 }
 
 fn is_within_saved(pod: &Pod, inner: &Outside, location: &str) -> bool {

@@ -37,9 +37,9 @@ pub fn expired(backups: &[RepositoryBackup], retention: &BackupRetention, now: T
     let all_series: BTreeSet<&str> = backups.iter().map(|backup| backup.series.as_str()).collect();
     let mut expired = Vec::new();
     for series in all_series {
-        let own = || backups.iter().filter(move |backup| backup.series == series);
-        let kept = retention.kept(&own().map(|backup| backup.time).collect(), now);
-        expired.extend(own().filter(|backup| !kept.contains(&backup.time)).cloned());
+        let own = backups.iter().filter(|backup| backup.series == series);
+        let kept = retention.kept(&own.clone().map(|backup| backup.time).collect(), now);
+        expired.extend(own.filter(|backup| !kept.contains(&backup.time)).cloned());
     }
     expired
 }

@@ -81,6 +81,12 @@ impl Bucket {
         Bucket { minute: self.minute - self.minute % width, width, ..self }
     }
 
+    /// Returns whether it is time to widen the bucket to `width`. All parts of a wider bucket are widened together,
+    /// when its last minute is old enough.
+    fn is_due(&self, width: u32, now: u32) -> bool {
+        width_at(now.saturating_sub(self.widened(width).end())) >= width
+    }
+
     fn end(&self) -> u32 {
         self.minute.saturating_add(self.width)
     }
@@ -134,9 +140,7 @@ impl Series {
         let now = minute_of(now);
         self.0.retain(|bucket| u64::from(now.saturating_sub(bucket.end())) < WEEK.as_secs() / 60);
         for bucket in &mut self.0 {
-            // All parts of a wider bucket are widened at once, when its last minute is old enough.
-            let is_due = |width: &u32| width_at(now.saturating_sub(bucket.widened(*width).end())) >= *width;
-            if let Some(width) = [HOUR, QUARTER].into_iter().find(is_due) {
+            if let Some(width) = [HOUR, QUARTER].into_iter().find(|width| bucket.is_due(*width, now)) {
                 *bucket = bucket.widened(width.max(bucket.width));
             }
         }

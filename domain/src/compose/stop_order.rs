@@ -20,15 +20,19 @@ pub fn first_to_stop(pods: &[&ObjectMeta]) -> Vec<bool> {
     for pod in pods {
         needed.extend(dependencies(pod).map(|name| (pod.namespace.as_str(), name)));
     }
-    let is_needed = |pod: &ObjectMeta| needed.contains(&(pod.namespace.as_str(), service(pod)));
     // In the other namespaces, no stop would release a pod.
     let mut advancing = BTreeSet::new();
     for pod in pods {
-        if !is_needed(pod) && dependencies(pod).next().is_some() {
+        if !is_needed(pod, &needed) && dependencies(pod).next().is_some() {
             advancing.insert(pod.namespace.as_str());
         }
     }
-    pods.iter().map(|pod| !is_needed(pod) || !advancing.contains(pod.namespace.as_str())).collect()
+    pods.iter().map(|pod| !is_needed(pod, &needed) || !advancing.contains(pod.namespace.as_str())).collect()
+}
+
+/// Returns whether a pod's service is in `needed`, which holds namespaces and service names.
+fn is_needed(pod: &ObjectMeta, needed: &BTreeSet<(&str, &str)>) -> bool {
+    needed.contains(&(pod.namespace.as_str(), service(pod)))
 }
 
 /// Returns the services that must outlive these pods, which all share a namespace. Services in a cycle are left out

@@ -162,8 +162,6 @@ impl Message {
     /// Returns the message in the format of its chat.
     pub fn post(&self) -> Post {
         let Message { heading, body, .. } = self;
-        // A block of code has no Markdown, links, emojis or mentions.
-        let fenced = || format!("**{heading}**\n```\n{body}\n```");
         match self.chat {
             Chat::Slack => json(&SlackPost {
                 text: format!("{heading}\n{body}"),
@@ -172,9 +170,9 @@ impl Message {
                 unfurl_links: false,
                 unfurl_media: false,
             }),
-            Chat::Mattermost => json(&MattermostPost { text: fenced() }),
+            Chat::Mattermost => json(&MattermostPost { text: self.fenced() }),
             Chat::Discord => json(&DiscordPost {
-                content: fenced(),
+                content: self.fenced(),
                 allowed_mentions: AllowedMentions::default(),
                 flags: SUPPRESS_EMBEDS,
             }),
@@ -196,6 +194,11 @@ impl Message {
                 }
             }
         }
+    }
+
+    /// Returns the message with its body in a code block, which has no Markdown, links, emojis or mentions.
+    fn fenced(&self) -> String {
+        format!("**{}**\n```\n{}\n```", self.heading, self.body)
     }
 }
 

@@ -16,6 +16,13 @@ struct Topic {
     reason: String,
 }
 
+impl Topic {
+    /// Returns whether the tracker still holds a finding on this topic.
+    fn is_open(&self, known: &OpenFindings) -> bool {
+        known.tracker.has(&self.object, &self.reason)
+    }
+}
+
 impl From<&Finding> for Topic {
     fn from(finding: &Finding) -> Self {
         Topic { object: finding.object.clone(), reason: finding.reason.clone() }
@@ -87,12 +94,11 @@ impl Announced {
                 news.push(News::new(finding));
             }
         }
-        let lasts = |topic: &Topic| known.tracker.has(&topic.object, &topic.reason);
         if self.0.len() > MAX_ANNOUNCED {
-            self.0.retain(|topic, _| placed.contains(topic) || !lasts(topic));
+            self.0.retain(|topic, _| placed.contains(topic) || !topic.is_open(known));
         }
         if may_resolve {
-            let ended = self.0.values().filter(|it| !placed.contains(&it.topic) && !lasts(&it.topic));
+            let ended = self.0.values().filter(|it| !placed.contains(&it.topic) && !it.topic.is_open(known));
             news.extend(ended.filter(|it| !known.tracker.may_miss(&it.topic.object)).map(News::resolved));
         }
         news.sort_by_key(|news| news.tone);

@@ -89,15 +89,14 @@ impl<'a> Masks<'a> {
 
     /// Reads the values of some Secrets of a namespace, or of all.
     async fn read(&mut self, namespace: &str, names: Option<&BTreeSet<Str>>, extent: Extent) -> Result<Mask, Failure> {
-        let is_wanted = |name: &Str| names.is_none_or(|names| names.contains(name));
-        let changes = self.changes(namespace).await?.iter().filter(|change| is_wanted(&change.key().name));
+        let changes = self.changes(namespace).await?.iter().filter(|change| is_wanted(&change.key().name, names));
         let replaced: Vec<Str> = changes.flat_map(replaced_by).collect();
         let knows_current = extent == Extent::Unknown && self.may_list_secrets(namespace).await?;
         if knows_current && replaced.is_empty() {
             return Ok(Mask::default());
         }
         let stored = list(self.server.api(), Kind::Secret, namespace).await?;
-        let secrets = stored.iter().filter(|it| is_wanted(&it.key.name)).filter_map(|it| it.typed::<Secret>());
+        let secrets = stored.iter().filter(|it| is_wanted(&it.key.name, names)).filter_map(|it| it.typed::<Secret>());
         let mut current = shortest(secrets.flat_map(|secret| secret.data.values()).collect());
         let mut replaced = shortest(replaced.iter().collect());
         if knows_current {
@@ -127,6 +126,11 @@ impl<'a> Masks<'a> {
         let attributes = Attributes { verb: "list", resource: "secrets", namespace, ..Attributes::default() };
         Ok(matches!(self.server.decide(user, &attributes).await?, Decision::Allowed(_)))
     }
+}
+
+/// Returns whether a Secret is among `names`, where `None` selects all Secrets.
+fn is_wanted(name: &Str, names: Option<&BTreeSet<Str>>) -> bool {
+    names.is_none_or(|names| names.contains(name))
 }
 
 /// Returns the values that a change of a Secret has overwritten or deleted. A container keeps those of its start.

@@ -42,13 +42,7 @@ impl Repair<'_> {
             }
             Err(_) => return result,
         };
-        let record = |health: &mut Health| {
-            health.repository.damage.clone_from(&damage);
-            if damage.is_none() {
-                health.repository.damaged_snapshots.clear();
-            }
-        };
-        self.server.record(&record).await;
+        self.server.record(&|health| set_damage(health, damage.as_ref())).await;
         result
     }
 
@@ -95,5 +89,13 @@ impl Repair<'_> {
         let recorded = &damaged[..damaged.len().min(MAX_RECORDED_SNAPSHOTS)];
         self.server.record(&|health| health.repository.damaged_snapshots = recorded.to_vec()).await;
         Ok(damaged)
+    }
+}
+
+/// Records the result of a check. An intact repository has no damaged snapshots either.
+fn set_damage(health: &mut Health, damage: Option<&Damage>) {
+    health.repository.damage = damage.cloned();
+    if damage.is_none() {
+        health.repository.damaged_snapshots.clear();
     }
 }

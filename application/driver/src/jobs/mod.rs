@@ -110,8 +110,11 @@ impl JobClient {
             };
             may_exist |= matches!(error, ApiError::Late(_));
             if clock.monotonic() + delay > deadline {
-                let unknown = || ApiError::Late(format!("job {} may or may not have been accepted: {error}", key.name));
-                return Err(if may_exist { unknown() } else { error });
+                if may_exist {
+                    let message = format!("job {} may or may not have been accepted: {error}", key.name);
+                    return Err(ApiError::Late(message));
+                }
+                return Err(error);
             }
             clock.sleep(delay).await;
             delay = RETRY.after(delay);

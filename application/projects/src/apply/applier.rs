@@ -2,6 +2,7 @@
 
 use super::{ApplyOptions, placement, three_way};
 use crate::api::{ApiClient, ApiRequest, Discovery, LAST_APPLIED, MERGE_PATCH, STRATEGIC_PATCH, has_status};
+use crate::typed;
 use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
 use steersman_domain::compose::LINES;
@@ -59,10 +60,9 @@ impl Applier<'_> {
 
     /// Creates or patches an object of a kind that the cluster serves.
     pub(super) async fn write(&self, object: &Value) -> anyhow::Result<AppliedObject> {
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let kind = text(&object["kind"]);
-        let resource = self.discovery.of_kind(&text(&object["apiVersion"]), &kind)?;
-        let name = text(&object["metadata"]["name"]);
+        let kind = typed::text(&object["kind"]);
+        let resource = self.discovery.of_kind(typed::text(&object["apiVersion"]), kind)?;
+        let name = typed::text(&object["metadata"]["name"]);
         if name.is_empty() {
             bail!("the {kind} has no metadata.name: `apply` needs one to find the object again");
         }
@@ -73,24 +73,15 @@ impl Applier<'_> {
             None
         };
         let modified = with_last_applied(&object)?;
-        let path = resource.path(namespace.as_deref(), Some(&name));
-        let written = |effect: Effect, object: Value| {
-            let dry = if self.options.dry_run { " (server dry run)" } else { "" };
-            let placement = if effect == Effect::Created { placement::placement_lines(&object) } else { String::new() };
-            AppliedObject {
-                line: format!("{} {}{dry}{placement}", resource.object_ref(&name), effect.as_str()),
-                effect,
-                object,
-                earlier: Value::Null,
-            }
-        };
+        let path = resource.path(namespace.as_deref(), Some(name));
+        let object_ref = resource.object_ref(name);
         for last in (1..=MAX_ATTEMPTS).map(|attempt| attempt == MAX_ATTEMPTS) {
             let Some(current) = self.api.find(ApiRequest::get(path.clone())).await? else {
                 let call = self.with_options(ApiRequest::post(resource.path(namespace.as_deref(), None), &modified));
                 let shows_placement = self.options.dry_run && !self.options.is_quiet;
                 let call = call.query("placement", if shows_placement { "true" } else { "" });
                 match self.api.json(call).await {
-                    Ok(created) => return Ok(written(Effect::Created, created)),
+                    Ok(created) => return Ok(self.outcome(&object_ref, Effect::Created, created)),
                     Err(error) if has_status(&error, 409) && !last => continue,
                     Err(error) => return Err(error),
                 }
@@ -98,7 +89,7 @@ impl Applier<'_> {
             let type_id = schema().of_kind(Gvk::of(&object));
             let patch = three_way::patch(&last_applied(&current), &modified, &current, type_id);
             if patch.is_empty() {
-                return Ok(written(Effect::Unchanged, current));
+                return Ok(self.outcome(&object_ref, Effect::Unchanged, current));
             }
             let only_records = kind == "Namespace" && only_records_manifest(&patch);
             let only_moves_lines = only_moves_lines(&patch);
@@ -109,20 +100,28 @@ impl Applier<'_> {
                 .await
             {
                 Ok(after) => {
-                    let revision = |object: &Value| object["metadata"]["resourceVersion"].clone();
-                    let same = !self.options.dry_run && revision(&after) == revision(&current);
+                    let same = !self.options.dry_run
+                        && after["metadata"]["resourceVersion"] == current["metadata"]["resourceVersion"];
                     let effect = if same || only_moves_lines { Effect::Unchanged } else { Effect::Configured };
-                    return Ok(AppliedObject { earlier: current, ..written(effect, after) });
+                    return Ok(AppliedObject { earlier: current, ..self.outcome(&object_ref, effect, after) });
                 }
                 // A role in a namespace may not change that Namespace, which is already as the manifest has it.
                 Err(error) if only_records && has_status(&error, 403) => {
-                    return Ok(written(Effect::Unchanged, current));
+                    return Ok(self.outcome(&object_ref, Effect::Unchanged, current));
                 }
                 Err(error) if (has_status(&error, 404) || has_status(&error, 409)) && !last => {}
                 Err(error) => return Err(error),
             }
         }
-        bail!("another client changed {} during every attempt to apply it: try again", resource.object_ref(&name))
+        bail!("another client changed {object_ref} during every attempt to apply it: try again")
+    }
+
+    /// Describes the effect on an object. `name` includes the type, as in `pod/web`.
+    fn outcome(&self, name: &str, effect: Effect, object: Value) -> AppliedObject {
+        let dry = if self.options.dry_run { " (server dry run)" } else { "" };
+        let placement = if effect == Effect::Created { placement::placement_lines(&object) } else { String::new() };
+        let line = format!("{name} {}{dry}{placement}", effect.as_str());
+        AppliedObject { effect, object, earlier: Value::Null, line }
     }
 
     /// Applies a document without an `apiVersion`, which the server expands into objects. Returns
@@ -133,9 +132,9 @@ impl Applier<'_> {
         let call = self.with_options(ApiRequest::post("/k4s/apply", &object)).query("namespace", namespace);
         let response = self.api.json(call).await?;
         let applied = &response["items"][0];
-        let text = |field: &str| applied[field].as_str().unwrap_or_default();
+        let [name, change, runs] = ["name", "change", "runs"].map(|field| typed::text(&applied[field]));
         let dry = if self.options.dry_run { " (server dry run)" } else { "" };
-        Ok(format!("{}/{} {}: {}{dry}", kind.to_string().to_lowercase(), text("name"), text("change"), text("runs")))
+        Ok(format!("{}/{name} {change}: {runs}{dry}", kind.to_string().to_lowercase()))
     }
 
     fn with_options(&self, call: ApiRequest) -> ApiRequest {

@@ -64,8 +64,11 @@ fn is_workload(reference: &Reference) -> bool {
 
 /// Returns whether updating a `live` object to `manifest` leaves a running workload without any pod for a while.
 fn causes_downtime(live: &Value, manifest: &Value) -> bool {
-    let is_same_kind = |kind: &Kind| kind.info().kind == object_kind(manifest).1;
-    let Some(kind) = [Kind::Deployment, Kind::StatefulSet].into_iter().find(is_same_kind) else { return false };
+    let kind = match object_kind(manifest).1 {
+        "Deployment" => Kind::Deployment,
+        "StatefulSet" => Kind::StatefulSet,
+        _ => return false,
+    };
     let old = typed::object(kind, live);
     let new = typed::object(kind, manifest);
     let is_serving = RolloutStatus::of(&old).is_some_and(|status| status.ready > 0);

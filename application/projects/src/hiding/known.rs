@@ -145,7 +145,12 @@ impl KnownSecrets {
 
     pub fn filter(&self) -> Filter {
         let mask = Mask::with_limit(self.values.iter().map(|(_, value)| value.as_str()), MAX_LINES);
-        let is_public = |value: &str| self.public.contains(value) || value.parse::<bool>().is_ok();
-        Filter { known: mask.except(is_public), lacks_secrets: self.are_secrets_used && self.are_secrets_unread }
+        let known = mask.except(|value| self.is_public(value));
+        Filter { known, lacks_secrets: self.are_secrets_used && self.are_secrets_unread }
+    }
+
+    /// Returns whether a value is a public name or a boolean, which stays visible even if a Secret contains it.
+    fn is_public(&self, value: &str) -> bool {
+        self.public.contains(value) || value.parse::<bool>().is_ok()
     }
 }

@@ -30,14 +30,14 @@ impl StatusError {
     /// Parses an error response. A body that is not a `Status` becomes the message.
     pub fn parse(code: StatusCode, body: &[u8]) -> Self {
         let status: Value = serde_json::from_slice(body).unwrap_or_default();
-        let text = |field: &str| status[field].as_str().unwrap_or_default().to_owned();
-        let mut message = text("message");
+        let reason = status["reason"].as_str().unwrap_or_default().to_owned();
+        let mut message = status["message"].as_str().unwrap_or_default().to_owned();
         if message.is_empty() {
             let body = String::from_utf8_lossy(body);
             let body = body.trim();
             message = if body.is_empty() { code.to_string() } else { body.chars().take(500).collect() };
         }
-        Self { code: code.as_u16(), reason: text("reason"), message }
+        Self { code: code.as_u16(), reason, message }
     }
 
     /// Converts a `Status` object, as watches deliver it.

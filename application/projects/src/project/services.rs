@@ -67,9 +67,6 @@ impl Workloads {
 
     pub fn into_services(self, pods: Vec<Pod>) -> Vec<Service> {
         let mut by_name = BTreeMap::new();
-        let mut add = |service: Service, present: Present| {
-            by_name.insert((service.metadata.namespace.clone(), service.metadata.name.clone()), (service, present))
-        };
         let mut sets: BTreeMap<&Uid, Vec<&ReplicaSet>> = BTreeMap::new();
         for set in &self.replica_sets {
             if let Some(owner) = set.metadata.controller() {
@@ -82,22 +79,23 @@ impl Workloads {
             let mut own = sets.get(&metadata.uid).into_iter().flatten();
             let set = own.find(|set| is_same_template(&set.spec.template, &spec.template));
             let service = Service { outcome, ..Service::new(Kind::Deployment, metadata, spec.template, spec.replicas) };
-            add(service, set.map_or(Present::Unknown, |set| Present::Owner(set.metadata.uid.clone())));
+            let present = set.map_or(Present::Unknown, |set| Present::Owner(set.metadata.uid.clone()));
+            by_name.insert(namespaced_name(&service), (service, present));
         }
         for set in self.stateful_sets {
             let is_observed = RolloutStatus::of_stateful_set(&set).is_observed();
             let StatefulSet { metadata, spec, status, .. } = set;
             let present = if is_observed { Present::Revision(status.update_revision) } else { Present::Unknown };
-            add(Service::new(Kind::StatefulSet, metadata, spec.template, spec.replicas), present);
+            let service = Service::new(Kind::StatefulSet, metadata, spec.template, spec.replicas);
+            by_name.insert(namespaced_name(&service), (service, present));
         }
         // The runs of a scheduled command have the project's labels, but they are not services.
         for job in self.jobs.into_iter().filter(|job| job.metadata.controller().is_none()) {
             let outcome = job.finished().map(|_| failure(&RolloutStatus::of_job(&job)).map_or(Ok(()), Err));
             let present = Present::Owner(job.metadata.uid.clone());
-            add(
-                Service { outcome, ..Service::new(Kind::Job, job.metadata, job.spec.template, job.spec.completions) },
-                present,
-            );
+            let service =
+                Service { outcome, ..Service::new(Kind::Job, job.metadata, job.spec.template, job.spec.completions) };
+            by_name.insert(namespaced_name(&service), (service, present));
         }
         for pod in pods {
             let name = pod.metadata.labels.get(SERVICE_LABEL).cloned().unwrap_or_default();
@@ -117,6 +115,10 @@ impl Workloads {
         }
         services
     }
+}
+
+fn namespaced_name(service: &Service) -> (Str, Str) {
+    (service.metadata.namespace.clone(), service.metadata.name.clone())
 }
 
 fn failure(status: &RolloutStatus) -> Option<Str> {

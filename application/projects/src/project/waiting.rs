@@ -74,9 +74,7 @@ impl Wait {
     /// # Errors
     /// When a service cannot get that far.
     pub async fn run(self, project: &Project) -> anyhow::Result<Vec<Service>> {
-        let kinds = [Kind::Deployment, Kind::StatefulSet, Kind::Job];
-        let keys = |name: &String| kinds.map(|kind| Key::new(kind, &project.namespace, name));
-        let workloads: Vec<Key> = self.services.iter().flat_map(keys).collect();
+        let workloads: Vec<Key> = self.services.iter().flat_map(|name| workload_keys(project, name)).collect();
         watchdog::guard(&project.api, &workloads, self.on_stall, Box::pin(self.follow(project))).await
     }
 
@@ -315,6 +313,11 @@ impl Wait {
             Some(Ok(())) | None => Ok(()),
         }
     }
+}
+
+/// Returns the keys that a service's workload may have, one for each kind.
+fn workload_keys(project: &Project, name: &str) -> [Key; 3] {
+    [Kind::Deployment, Kind::StatefulSet, Kind::Job].map(|kind| Key::new(kind, &project.namespace, name))
 }
 
 /// Fails if another project is using a service's published port.

@@ -82,8 +82,7 @@ impl ReleasedProject {
         while let Some(Release { metadata, spec, .. }) = release
             && let Some(mut record) = history.record(numbered(&self.releases, spec.number)?).await?
         {
-            let is_workload = |it: &Entry| it.reference.name == name && it.manifest.pointer("/spec/template").is_some();
-            if let Some(index) = record.objects.iter().position(is_workload) {
+            if let Some(index) = record.objects.iter().position(|entry| is_workload(entry, &name)) {
                 if keeps_values {
                     keep_secrets(history, &mut record).await?;
                 }
@@ -95,6 +94,11 @@ impl ReleasedProject {
         }
         bail!("release {} has no service {service}: deploy the service first", self.release.metadata.name)
     }
+}
+
+/// Returns whether an entry has this name and a pod template.
+fn is_workload(entry: &Entry, name: &str) -> bool {
+    entry.reference.name == name && entry.manifest.pointer("/spec/template").is_some()
 }
 
 /// Gives an earlier release's objects the secrets that a rollback has kept.

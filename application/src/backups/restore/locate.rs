@@ -59,8 +59,7 @@ pub fn find(volume: &PersistentVolume, answers: &[Answer], backup: Time) -> Loca
         }
         Some(_) => {}
     }
-    let standbys = || search.record.standby.iter().chain(&search.record.previous);
-    if let Some(node) = silent.find(|node| standbys().any(|standby| standby.node == node.metadata.name)) {
+    if let Some(node) = silent.find(|node| search.has_standby_on(node)) {
         return Location::Unknown(node.metadata.name.clone());
     }
     search.later_standby(backup).map_or(Location::Backup, |volume| Location::Standby(Box::new(volume)))
@@ -127,9 +126,10 @@ impl Search<'_> {
             taken_at: Some(newest.taken_at),
             ..StandbyRecord::default()
         });
-        let leftover =
-            |(_, node): (_, &Str)| Leftover { node: node.clone(), cleanup: Cleanup::RemoveStandby, generation };
-        let leftovers = standbys.into_iter().map(leftover).collect();
+        let leftovers = standbys
+            .into_iter()
+            .map(|(_, node)| Leftover { node: node.clone(), cleanup: Cleanup::RemoveStandby, generation })
+            .collect();
         let Copies { group, interval_millis, max_pause_millis, .. } = self.record.clone();
         // The path of a volume changes only with its node, also if that has another data directory now.
         let mut volume = if self.is_own(node) { self.volume.clone() } else { relocated(self.volume, node)? };
@@ -138,5 +138,10 @@ impl Search<'_> {
         Copies { generation, standby, leftovers, group, interval_millis, max_pause_millis, ..Copies::default() }
             .write_to(&mut volume);
         Some(volume)
+    }
+
+    /// Returns whether the record places the current or the previous standby on a node.
+    fn has_standby_on(&self, node: &Node) -> bool {
+        self.record.standby.iter().chain(&self.record.previous).any(|standby| standby.node == node.metadata.name)
     }
 }

@@ -59,10 +59,9 @@ pub(super) fn assign(
     // Some clients refuse addresses that look like a network or broadcast address.
     let mut candidates = settings.pool.ranges().flatten().filter(|address| !matches!(address.octets()[3], 0 | 255));
     for service in automatic {
-        let is_free = |address: &Ipv4Addr| {
-            !avoided.contains(address) && !pool.is_of_node(*address) && !pool.holders.contains_key(address)
-        };
-        let address = pool.shared_address(service).or_else(|| candidates.find(is_free));
+        let address = pool
+            .shared_address(service)
+            .or_else(|| candidates.find(|address| !avoided.contains(address) && pool.is_free(*address)));
         pool.record(service, address.ok_or_else(exhausted));
     }
     pool.assignments
@@ -89,9 +88,18 @@ fn exhausted() -> Obstacle {
     Obstacle { reason: "PoolExhausted", message: format!("the pool has no free address: add more to {POOL_SETTING}") }
 }
 
+fn not_in_pool(message: String) -> Obstacle {
+    Obstacle { reason: "AddressNotInPool", message }
+}
+
 impl<'a> Pool<'a> {
     fn is_of_node(&self, address: Ipv4Addr) -> bool {
         self.of_nodes.contains_key(&IpAddr::V4(address))
+    }
+
+    /// Returns whether neither a node nor a Service holds an address.
+    fn is_free(&self, address: Ipv4Addr) -> bool {
+        !self.is_of_node(address) && !self.holders.contains_key(&address)
     }
 
     fn record(&mut self, service: &'a Service, result: Result<Ipv4Addr, Obstacle>) {
@@ -120,12 +128,11 @@ impl<'a> Pool<'a> {
 
     fn check_request(&self, service: &Service, request: &Request) -> Result<Ipv4Addr, Obstacle> {
         let Request { source, list } = request;
-        let unusable = |message| Obstacle { reason: "AddressNotInPool", message };
         let Some(address) = request.address() else {
-            return Err(unusable(format!("\"{list:.64}\" in {source} is not a valid IPv4 address: correct it")));
+            return Err(not_in_pool(format!("\"{list:.64}\" in {source} is not a valid IPv4 address: correct it")));
         };
         if !self.settings.pool.contains(address) {
-            return Err(unusable(format!(
+            return Err(not_in_pool(format!(
                 "{source} requests {address}, which is not in the pool: request another address, or add this one to \
                  {POOL_SETTING}"
             )));

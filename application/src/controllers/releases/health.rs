@@ -82,13 +82,12 @@ fn of_job(job: &Job, name: &Reference, snapshot: &Snapshot, now: Time) -> Health
         let (status, exit) = containers(pod).find_map(|status| Some((status, failed_exit(status)?)))?;
         Some(exit_problem(pod, status, exit))
     });
-    let waits = |problem: Problem| Some(problem.of(name));
     match RolloutStatus::of_job(job).state {
         RolloutState::Failed(end) => {
             let problem = last_exit.or_else(|| pods.iter().find_map(|pod| interruption(pod)));
             let problem = problem.unwrap_or_else(|| Problem { message: end.to_string(), container: None });
             let failure = Failure { problem: problem.clone().of(name), retried_after: None };
-            Health { waits: waits(problem), failure: Some(failure), is_starting: false }
+            Health { waits: Some(problem.of(name)), failure: Some(failure), is_starting: false }
         }
         RolloutState::Waiting(_) if !job.is_suspended() => {
             let failure = pods.iter().filter(|pod| pod.is_active()).find_map(|pod| obstacle(pod, now));
@@ -97,7 +96,7 @@ fn of_job(job: &Job, name: &Reference, snapshot: &Snapshot, now: Time) -> Health
                 Some(pod) => last_exit.unwrap_or_else(|| why_incomplete(pod)),
                 None => Problem { message: "it has no pod yet".to_owned(), container: None },
             };
-            Health { waits: waits(problem), failure, is_starting: !pods.iter().any(|pod| awaits_others(pod)) }
+            Health { waits: Some(problem.of(name)), failure, is_starting: !pods.iter().any(|pod| awaits_others(pod)) }
         }
         RolloutState::Waiting(_) | RolloutState::Complete => Health { waits: None, failure: None, is_starting: false },
     }
@@ -108,9 +107,13 @@ impl Problem {
         Problem { message: format!("{workload}: {}", self.message), ..self }
     }
 
+    fn of_pod(pod: &Pod, message: &str) -> Self {
+        Problem { message: format!("pod {} {message}", pod.metadata.name), container: None }
+    }
+
     fn of_container(pod: &Pod, status: &ContainerStatus, message: &str) -> Self {
         let container = ContainerName { pod: pod.metadata.name.clone(), container: status.name.clone() };
-        Problem { message: format!("pod {} {message}", pod.metadata.name), container: Some(container) }
+        Problem { container: Some(container), ..Problem::of_pod(pod, message) }
     }
 }
 
@@ -196,15 +199,16 @@ fn why_incomplete(pod: &Pod) -> Problem {
 }
 
 fn why_unready(pod: &Pod) -> Problem {
-    let plain = |message: &str| Problem { message: format!("pod {} {message}", pod.metadata.name), container: None };
     if let Some(scheduled) = condition(&pod.status.conditions, "PodScheduled").filter(|it| !it.is_true()) {
-        return plain(&format!("is not scheduled: {}", scheduled.message));
+        return Problem::of_pod(pod, &format!("is not scheduled: {}", scheduled.message));
     }
-    let Some(status) = containers(pod).find(|status| !status.ready.0) else { return plain("is starting") };
+    let Some(status) = containers(pod).find(|status| !status.ready.0) else {
+        return Problem::of_pod(pod, "is starting");
+    };
     match (failed_exit(status), &status.state.waiting) {
         (Some(exit), _) => exit_problem(pod, status, exit),
-        (None, Some(waiting)) if waiting.message.is_empty() => plain("is starting"),
-        (None, Some(waiting)) => plain(&format!("cannot start yet: {}", waiting.message)),
+        (None, Some(waiting)) if waiting.message.is_empty() => Problem::of_pod(pod, "is starting"),
+        (None, Some(waiting)) => Problem::of_pod(pod, &format!("cannot start yet: {}", waiting.message)),
         (None, None) => Problem::of_container(pod, status, "is running, but is not ready"),
     }
 }

@@ -11,6 +11,7 @@ use steersman_domain::compose::{Awaited, DEPENDS_ON, Dependency, items};
 use steersman_domain::ports::Change;
 use steersman_domain::{
     ControllerRevision, Job, Map, ObjectMeta, Pod, PodSpec, PodTemplateSpec, REVISION_HASH, ReplicaSet, Stored, Str,
+    Uid,
 };
 
 /// On a ReplicaSet or ControllerRevision whose pods have dependencies: the Jobs that completed for this revision. Each
@@ -131,11 +132,26 @@ pub(super) fn concerns(change: &Change, template: &PodTemplateSpec) -> bool {
 /// Returns whether a Job has appeared, ended or gone. Its other changes release no workload.
 pub(super) fn is_turning_point(change: &Change) -> bool {
     let Change::Put { before: Some(before), after } = change else { return true };
-    let stage = |stored: &Stored| {
+    JobStage::of(before) != JobStage::of(after)
+}
+
+/// The facts about a Job that matter to the pods that wait for it.
+#[derive(PartialEq)]
+struct JobStage {
+    uid: Uid,
+    is_deleting: bool,
+    is_finished: bool,
+}
+
+impl JobStage {
+    fn of(stored: &Stored) -> Option<Self> {
         let job = stored.typed::<Job>()?;
-        Some((job.metadata.uid.clone(), job.metadata.is_deleting(), job.finished().is_some()))
-    };
-    stage(before) != stage(after)
+        Some(JobStage {
+            uid: job.metadata.uid.clone(),
+            is_deleting: job.metadata.is_deleting(),
+            is_finished: job.finished().is_some(),
+        })
+    }
 }
 
 fn job<'s>(namespace: &str, name: &str, snapshot: &'s Snapshot) -> Option<&'s Job> {

@@ -48,10 +48,7 @@ impl BalancerSettings {
         match key {
             "enabled" => self.is_enabled = boolean(key, value)?,
             "autoAssign" => self.auto_assign = boolean(key, value)?,
-            "ingressAddress" => {
-                let invalid = |_| format!("ingressAddress must be an IPv4 address, but is \"{value:.64}\"");
-                self.ingress_address = Some(value.parse().map_err(invalid)?);
-            }
+            "ingressAddress" => self.ingress_address = Some(ingress_address(value)?),
             "addresses" => return self.set_pool(value),
             _ => {
                 return Err(format!(
@@ -74,6 +71,10 @@ impl BalancerSettings {
              192.168.1.240-192.168.1.250 or 192.168.1.240/28"
         ))
     }
+}
+
+fn ingress_address(value: &str) -> Result<Ipv4Addr, String> {
+    value.parse().map_err(|_| format!("ingressAddress must be an IPv4 address, but is \"{value:.64}\""))
 }
 
 /// Returns a warning if an object is the load balancer's ConfigMap, and one of its entries has no effect.

@@ -67,14 +67,16 @@ pub(super) fn node_ports(cluster: &Cluster, core: &Core, options: &ClusterBuilde
 
 /// Returns the share of the machine for each node that is not simulated.
 pub(super) fn shares(cluster: &Cluster, options: &ClusterBuilder, address: HostAddress) -> Vec<NodeShare> {
-    let share = |index: u16, name: &Str| NodeShare {
-        name: name.clone(),
-        index,
-        parts: machine_parts(options),
-        address,
-        declared: options.declared.get(usize::from(index)).cloned(),
-    };
-    (0..).zip(&cluster.names).map(|(index, name)| share(index, name)).collect()
+    (0_u16..)
+        .zip(&cluster.names)
+        .map(|(index, name)| NodeShare {
+            name: name.clone(),
+            index,
+            parts: machine_parts(options),
+            address,
+            declared: options.declared.get(usize::from(index)).cloned(),
+        })
+        .collect()
 }
 
 pub(super) fn start_simulated(cluster: &mut Cluster, ports: NodePorts, options: &ClusterBuilder, host: HostAddress) {

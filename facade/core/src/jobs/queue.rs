@@ -75,8 +75,8 @@ impl<P, R, E> JobQueue<P, R, E> {
     /// # Errors
     /// Fails if the API is unavailable.
     pub async fn unschedule(&self, name: &str) -> Result<bool, ApiError> {
-        let is_ours = |cron: &CronJob| self.is_ours(&cron.metadata);
-        delete_ours(&self.cluster, &self.namespace, &self.schedule_name(name), is_ours).await
+        let name = self.schedule_name(name);
+        delete_ours(&self.cluster, &self.namespace, &name, |cron: &CronJob| self.is_ours(&cron.metadata)).await
     }
 }
 

@@ -36,12 +36,11 @@ impl Pod<'_> {
 
     fn read_bind_mount(&self, written: &Mount, path: &str, read_only: bool) -> Result<Carried, Obstacle> {
         let source = Path::new(path);
-        let overlaps = |other: &&Path| other.starts_with(source) || source.starts_with(other);
         if !source.starts_with(&self.project.directory) {
             Err(Obstacle::Outside)
         } else if !read_only {
             Err(Obstacle::Writable)
-        } else if self.context.relations.written_paths.iter().any(overlaps) {
+        } else if self.context.relations.written_paths.iter().any(|other| overlaps(source, other)) {
             Err(Obstacle::Written)
         } else if written.bind.propagation.as_deref().is_some_and(|mode| !mode.ends_with("private")) {
             Err(Obstacle::Propagated)
@@ -105,4 +104,9 @@ impl Pod<'_> {
         }
         self.add_mount(mount);
     }
+}
+
+/// Returns whether either path contains the other.
+fn overlaps(path: &Path, other: &Path) -> bool {
+    other.starts_with(path) || path.starts_with(other)
 }

@@ -21,13 +21,17 @@ struct Timings {
 
 impl Timings {
     fn of(check: &Healthcheck) -> Self {
-        let positive = |number: i64| (number > 0).then(|| i32::try_from(number).unwrap_or(i32::MAX));
         Timings {
             period: check.interval.map(seconds).and_then(positive),
             timeout: check.timeout.map(seconds).and_then(positive),
             retries: check.retries.map(i64::from).and_then(positive),
         }
     }
+}
+
+/// Returns a number if it is above zero, capped at what a probe's field can hold.
+fn positive(number: i64) -> Option<i32> {
+    (number > 0).then(|| i32::try_from(number).unwrap_or(i32::MAX))
 }
 
 impl Pod<'_> {

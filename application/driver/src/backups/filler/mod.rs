@@ -72,6 +72,11 @@ fn is_nested(fill: &Fill, pending: &[(Fill, FillStage)]) -> bool {
     })
 }
 
+/// Returns whether a volume is yet to be restored.
+fn is_pending(volume: &Str, pending: &[(Fill, FillStage)]) -> bool {
+    pending.iter().any(|(fill, _)| fill.volume == *volume)
+}
+
 /// Returns the other entries that were captured together with `fill`, and have not replaced any files yet.
 fn group_peers<'a>(fill: &'a Fill, pending: &'a [(Fill, FillStage)]) -> impl Iterator<Item = &'a (Fill, FillStage)> {
     pending.iter().filter(move |(other, stage)| {
@@ -108,8 +113,7 @@ impl Filler {
             let mut attempts = BTreeMap::<Str, Attempts>::new();
             loop {
                 let (pending, new) = self.fills.take_up().await;
-                let is_pending = |name: &Str| pending.iter().any(|(fill, _)| fill.volume == *name);
-                attempts.retain(|name, _| is_pending(name) && !new.contains(name));
+                attempts.retain(|name, _| is_pending(name, &pending) && !new.contains(name));
                 let mut has_tried = false;
                 let mut has_advanced = false;
                 for (fill, stage) in &pending {

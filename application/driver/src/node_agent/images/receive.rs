@@ -21,13 +21,16 @@ pub(crate) fn open(store: Arc<dyn ImageStore>, command: SentCommand) -> PodStrea
         }
         SentCommand::Write { namespace, blob, offset } => {
             let (result, written) = oneshot::channel();
-            let lost = || UploadError::Unavailable("the layer upload was interrupted".into());
-            let output = reply(async move { written.await.unwrap_or_else(|_| Err(lost())) }).output;
+            let output = reply(async move { written.await.unwrap_or_else(|_| Err(interrupted())) }).output;
             PodStream { input: Box::new(BlobWriter { store, namespace, blob, offset, result: Some(result) }), output }
         }
         SentCommand::Finish { image } => reply(async move { uploads(&*store)?.finish(&image).await }),
         SentCommand::Remove { image } => reply(async move { remove(&*store, &image).await }),
     }
+}
+
+fn interrupted() -> UploadError {
+    UploadError::Unavailable("the layer upload was interrupted".into())
 }
 
 fn reply<T: Serialize>(work: impl Future<Output = Reply<T>> + Send + 'static) -> PodStream {

@@ -113,16 +113,17 @@ fn skips_job(
     }
     let spec = &wanted.manifest["spec"];
     let stops_first = wanted.kind() == "StatefulSet" || spec["strategy"]["type"] == "Recreate";
-    let is_skipped = |dependency: Dependency<'_>| {
-        let is_complete = services.get(dependency.name).is_some_and(|job| job.outcome == Some(Ok(())));
-        dependency.awaited == Awaited::Completed && !intent.selects(Some(dependency.name)) && !is_complete
-    };
     let template = typed::metadata(&spec["template"]);
     let is_changed = last_applied(&object.object)["spec"]["template"] != spec["template"];
     let is_held = services.get(wanted.name()).is_some_and(|service| service.pods.len() < service.replicas);
-    stops_first
-        && (is_changed || is_held)
-        && items(&template, DEPENDS_ON).into_iter().filter_map(Dependency::parse).any(is_skipped)
+    let mut dependencies = items(&template, DEPENDS_ON).into_iter().filter_map(Dependency::parse);
+    stops_first && (is_changed || is_held) && dependencies.any(|dependency| is_skipped(dependency, services, intent))
+}
+
+/// Returns whether a dependency awaits a job that is not complete and that the apply does not select.
+fn is_skipped(dependency: Dependency<'_>, services: &BTreeMap<&str, &Service>, intent: &ReconcileOptions) -> bool {
+    let is_complete = services.get(dependency.name).is_some_and(|job| job.outcome == Some(Ok(())));
+    dependency.awaited == Awaited::Completed && !intent.selects(Some(dependency.name)) && !is_complete
 }
 
 fn is_replaced(

@@ -58,17 +58,20 @@ pub(super) async fn keep_for_revisions(
 /// Returns the Secrets in the volumes of all revisions. Jobs have none, and an apply replaces them as a whole.
 async fn mounted_secrets(project: &Project) -> anyhow::Result<BTreeSet<String>> {
     let mut names = BTreeSet::new();
-    let mut add = |spec: &PodSpec| {
-        let secrets = spec.volumes.iter().filter_map(|volume| volume.secret.as_ref());
-        names.extend(secrets.map(|secret| secret.secret_name.to_string()));
-    };
     for set in project.list::<ReplicaSet>().await? {
-        add(&set.spec.template.spec);
+        names.extend(secret_names(&set.spec.template.spec));
     }
     for revision in project.list::<ControllerRevision>().await? {
         let template = VerbatimTemplate::of_revision(&revision).spec.template.unwrap_or_default();
         // The domain's types keep unknown fields as text, which they can take only from text.
-        add(&serde_json::from_str::<PodTemplateSpec>(&template.to_string())?.spec);
+        let template: PodTemplateSpec = serde_json::from_str(&template.to_string())?;
+        names.extend(secret_names(&template.spec));
     }
     Ok(names)
+}
+
+/// Returns the names of the Secrets that a pod mounts as volumes.
+fn secret_names(spec: &PodSpec) -> impl Iterator<Item = String> {
+    let secrets = spec.volumes.iter().filter_map(|volume| volume.secret.as_ref());
+    secrets.map(|secret| secret.secret_name.to_string())
 }

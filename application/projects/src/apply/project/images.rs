@@ -57,6 +57,12 @@ impl Wanted<'_> {
         let image = ServiceImage { id: annotation(IMAGE_ID), source: annotation(IMAGE_SOURCE), volumes, check: None };
         (image != ServiceImage::default()).then_some(image)
     }
+
+    /// Returns whether the image that runs on `node` can be compared with the local one. Another node may have pulled a
+    /// later image than this one has.
+    fn is_comparable(&self, node: &str, compose: &Compose) -> bool {
+        self.pull == Pull::Always || compose.options.node.as_deref() == Some(node)
+    }
 }
 
 /// Returns the directories of a pod whose claims stand for a `VOLUME`.
@@ -209,10 +215,8 @@ fn source_of(wanted: &Wanted<'_>, name: &ImageReference, image: &Image, compose:
         return Some(before.source);
     }
     if compose.options.edition == Edition::First && before.id.is_none() && !compose.built.contains_key(name) {
-        // Another node may have pulled a later image than this one has.
-        let is_comparable = |node: &str| wanted.pull == Pull::Always || compose.options.node.as_deref() == Some(node);
         let mut running = wanted.unchanged().into_iter().flat_map(running_digests);
-        if !running.any(|(node, digest)| is_comparable(node) && digest != image.digest) {
+        if !running.any(|(node, digest)| wanted.is_comparable(node, compose) && digest != image.digest) {
             return None;
         }
     }

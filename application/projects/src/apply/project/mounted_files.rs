@@ -10,8 +10,8 @@ use crate::sources::Compose;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use steersman_compose::model::{self, MountKind, Restart};
-use steersman_compose::object_name;
-use steersman_domain::Kind;
+use steersman_compose::{Object, object_name};
+use steersman_domain::{Kind, Uid};
 
 /// On a workload: the state of its bind mounts the last time it started.
 const MOUNTED_FILES: &str = "steersman.io/mounted-files";
@@ -41,11 +41,8 @@ pub(super) fn record(compose: &mut Compose, services: &[Service], existing: &[Li
         if sources.is_empty() || always_restarts && workload.kind() != "Job" {
             continue;
         }
-        let has_same_template = |earlier: &&&Service| {
-            let applied = existing.get(&earlier.metadata.uid).map(|object| last_applied(&object.object));
-            applied.is_some_and(|applied| applied["spec"]["template"] == workload.manifest["spec"]["template"])
-        };
-        let Some(earlier) = services.get(workload.name()).filter(has_same_template) else {
+        let earlier = services.get(workload.name()).filter(|earlier| has_same_template(earlier, workload, &existing));
+        let Some(earlier) = earlier else {
             workload.annotate(MOUNTED_FILES, &state(&*host.workspace, &sources));
             continue;
         };
@@ -68,6 +65,12 @@ pub(super) fn record(compose: &mut Compose, services: &[Service], existing: &[Li
         }
     }
     changed
+}
+
+/// Returns whether a service was last applied with the pod template that `workload` has now.
+fn has_same_template(earlier: &Service, workload: &Object, existing: &BTreeMap<&Uid, &LiveObject>) -> bool {
+    let applied = existing.get(&earlier.metadata.uid).map(|object| last_applied(&object.object));
+    applied.is_some_and(|applied| applied["spec"]["template"] == workload.manifest["spec"]["template"])
 }
 
 fn has_ended(service: &Service) -> bool {

@@ -22,11 +22,12 @@ impl<'a> Hold<'a> {
         let update = &revisions.update;
         let job =
             Record::named(namespace, &update.name, snapshot).holding_job(namespace, &set.spec.template, snapshot)?;
-        let has_run = |revision: &Revision| {
-            Record::named(namespace, &revision.name, snapshot).has_all_jobs(&revision.template.metadata)
-        };
         // The latest revision that has run knows the present form of the data, even if it has never become ready.
-        let serving = if has_run(update) { None } else { revisions.back_to(current).find(has_run) };
+        let serving = if has_run(update, namespace, snapshot) {
+            None
+        } else {
+            revisions.back_to(current).find(|revision| has_run(revision, namespace, snapshot))
+        };
         Some(Hold { job, serving })
     }
 
@@ -41,6 +42,11 @@ impl<'a> Hold<'a> {
         }
         stays
     }
+}
+
+/// Returns whether all Jobs that a revision awaits have completed for it at some time.
+fn has_run(revision: &Revision, namespace: &str, snapshot: &Snapshot) -> bool {
+    Record::named(namespace, &revision.name, snapshot).has_all_jobs(&revision.template.metadata)
 }
 
 /// Records on the latest revision the Jobs that have completed for it.

@@ -114,23 +114,6 @@ async fn open_replicated(
 ) -> Result<OpenStore, StartError> {
     let path = data_dir.dir.path();
     let keys = keys(options).expect("there is a data directory")?;
-    let import = async || {
-        if ![SQLITE_FILE, JOURNAL].iter().any(|file| path.join(file).exists()) {
-            return Ok(None);
-        }
-        let former = options.clone().storage(Storage::DataDir);
-        let mut objects = open_local(&former, Some(data_dir), None).await?;
-        let initial = objects.backend.initial_state().ok_or(StartError::NoPlace)?;
-        objects.lease.release().await;
-        let consensus = path.join("consensus");
-        let last_term = if consensus.exists() {
-            SingleMemberGroup::open(&consensus, &opener.member.name, opener.clock.clone())?.state().await.term
-        } else {
-            0
-        };
-        let term = initial.term().max(last_term);
-        Ok(Some((initial, term)))
-    };
     let config = replication::GroupConfig {
         path,
         keys: keys.clone(),
@@ -142,7 +125,8 @@ async fn open_replicated(
         hints: options.server.join.iter().map(|(server, _)| server.trim_end_matches('/').into()).collect(),
         show_wait: opener.show_wait.clone(),
     };
-    let group = Arc::new(replication::open(config, import).await?);
+    let group = replication::open(config, async || read_former_store(options, data_dir, &opener).await).await?;
+    let group = Arc::new(group);
     let marker = marker_beside(path.join(SQLITE_FILE));
     if path.join(SQLITE_FILE).exists() && !marker.exists() {
         std::fs::write(marker, "raft").map_err(StartError::Note)?;
@@ -166,6 +150,31 @@ async fn open_replicated(
         others: Vec::new(),
         repositories: None,
     })
+}
+
+/// Reads the objects and the last term of a former local store, if the data directory has one.
+#[cfg(feature = "replication")]
+async fn read_former_store(
+    options: &ClusterBuilder,
+    data_dir: &DataDirLease,
+    opener: &Opener,
+) -> Result<Option<(InitialState, u64)>, StartError> {
+    let path = data_dir.dir.path();
+    if ![SQLITE_FILE, JOURNAL].iter().any(|file| path.join(file).exists()) {
+        return Ok(None);
+    }
+    let former = options.clone().storage(Storage::DataDir);
+    let mut objects = open_local(&former, Some(data_dir), None).await?;
+    let initial = objects.backend.initial_state().ok_or(StartError::NoPlace)?;
+    objects.lease.release().await;
+    let consensus = path.join("consensus");
+    let last_term = if consensus.exists() {
+        SingleMemberGroup::open(&consensus, &opener.member.name, opener.clock.clone())?.state().await.term
+    } else {
+        0
+    };
+    let term = initial.term().max(last_term);
+    Ok(Some((initial, term)))
 }
 
 /// Opens the store without joining other servers. With `initial`, the store must be empty and

@@ -85,9 +85,9 @@ impl SimulationBuilder {
                 cluster.start_provisioning(&names).await?;
             }
             let count = cluster.nodes().len();
-            let ready =
-                |snapshot: &crate::Snapshot| snapshot.all::<Node>().filter(|node| node.is_ready()).count() == count;
-            cluster.until("all nodes are ready", READY_TIMEOUT, ready).await?;
+            cluster
+                .until("all nodes are ready", READY_TIMEOUT, |snapshot| count_ready_nodes(snapshot) == count)
+                .await?;
             Ok::<(), StartError>(())
         })??;
         Ok(simulation)
@@ -194,6 +194,10 @@ impl SimulationBuilder {
         let handle = core.with_diagnosis(handle, self.member);
         SimulatedCluster::new(handle, core, recorder, functions, Nodes::new(shared), is_gated)
     }
+}
+
+fn count_ready_nodes(snapshot: &crate::Snapshot) -> usize {
+    snapshot.all::<Node>().filter(|node| node.is_ready()).count()
 }
 
 /// Functions have their own address range, the same on every node. Nothing listens there.

@@ -79,7 +79,6 @@ async fn open_save(storage: &Arc<Storage>, places: &[Place]) -> Result<PodStream
 
 /// Checks that files are this node's to send.
 async fn files_to_save(storage: &Storage, place: &Place) -> Result<PodFiles, RuntimeError> {
-    let refused = |error: ApiError| RuntimeError::Refused(error.to_string());
     match place {
         Place::Volume(name) => Ok(PodFiles::Volume(volume_to_save(storage, name).await.map_err(refused)?)),
         Place::Host(path) => {
@@ -89,6 +88,10 @@ async fn files_to_save(storage: &Storage, place: &Place) -> Result<PodFiles, Run
             Ok(PodFiles::Host(path.clone()))
         }
     }
+}
+
+fn refused(error: ApiError) -> RuntimeError {
+    RuntimeError::Refused(error.to_string())
 }
 
 /// Returns the volume that stands in for a path of the host during its restore.
