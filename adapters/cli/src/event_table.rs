@@ -2,7 +2,79 @@
 
 use crate::client::{Api, ApiRequest};
 use crate::out;
+use serde::Deserialize;
 use serde_json::Value;
+use steersman_domain::Time;
+use steersman_domain::views::{decode, if_valid};
+use steersman_projects::typed;
+
+/// The fields of an event that the table shows or sorts by.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Event {
+    metadata: Metadata,
+    involved_object: InvolvedObject,
+    #[serde(rename = "type")]
+    kind: String,
+    reason: String,
+    message: String,
+    first_timestamp: String,
+    last_timestamp: String,
+    event_time: String,
+    #[serde(deserialize_with = "if_valid")]
+    count: Option<i64>,
+    series: Series,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Metadata {
+    namespace: String,
+    resource_version: String,
+    creation_timestamp: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct InvolvedObject {
+    kind: String,
+    name: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Series {
+    #[serde(deserialize_with = "if_valid")]
+    count: Option<i64>,
+    last_observed_time: String,
+}
+
+impl Event {
+    /// Returns the time when the event last occurred.
+    fn last_seen(&self) -> Option<jiff::Timestamp> {
+        let times = [
+            &self.series.last_observed_time,
+            &self.last_timestamp,
+            &self.event_time,
+            &self.metadata.creation_timestamp,
+        ];
+        times.into_iter().find_map(|time| time.parse().ok())
+    }
+
+    /// Returns the revision, which orders the events of one second.
+    fn revision(&self) -> Option<u64> {
+        self.metadata.resource_version.parse().ok()
+    }
+
+    /// Formats the age: `3s`, or `3s (x4 over 2m)`.
+    fn format_age(&self, now: i64) -> String {
+        let Some(last) = self.last_seen() else { return "<unknown>".to_owned() };
+        let age = out::duration(now - last.as_second());
+        let count = self.series.count.or(self.count).unwrap_or(1);
+        let first = Time::parse(&self.first_timestamp).ok();
+        if count > 1 { format!("{age} (x{count} over {})", out::age_of(first, now)) } else { age }
+    }
+}
 
 /// Returns the events of an object, the latest last. `get` makes the request for a path.
 ///
@@ -13,53 +85,45 @@ pub(crate) async fn for_object(
     object: &Value,
     get: impl FnOnce(&str) -> ApiRequest,
 ) -> anyhow::Result<Vec<Value>> {
-    let metadata = &object["metadata"];
-    let text = |field: &str| metadata[field].as_str().unwrap_or_default();
+    let metadata = typed::metadata(object);
     // Events of cluster-scoped objects are stored in the default namespace.
-    let namespace = Some(text("namespace")).filter(|name| !name.is_empty()).unwrap_or("default");
-    let fields = format!("involvedObject.name={},involvedObject.uid={}", text("name"), text("uid"));
+    let namespace = if metadata.namespace.is_empty() { "default" } else { metadata.namespace.as_str() };
+    let fields = format!("involvedObject.name={},involvedObject.uid={}", metadata.name, metadata.uid.0);
     let call = get(&format!("/api/v1/namespaces/{namespace}/events")).query("fieldSelector", fields);
     let mut events = api.list(&call).await?;
-    events.sort_by_cached_key(|event| (last_seen(event), revision_of(event)));
+    sort(&mut events);
     Ok(events)
 }
 
-/// Returns the time when an event last occurred.
-fn last_seen(event: &Value) -> Option<jiff::Timestamp> {
-    let times = [
-        &event["series"]["lastObservedTime"],
-        &event["lastTimestamp"],
-        &event["eventTime"],
-        &event["metadata"]["creationTimestamp"],
-    ];
-    times.into_iter().find_map(|time| time.as_str()?.parse().ok())
+/// Returns the type of an event, such as `Warning`.
+pub(crate) fn type_of(event: &Value) -> String {
+    decode::<Event>(event).kind
 }
 
-/// Formats the age of an event: `3s`, or `3s (x4 over 2m)`.
-fn format_age(event: &Value, now: i64) -> String {
-    let Some(last) = last_seen(event) else { return "<unknown>".to_owned() };
-    let age = out::duration(now - last.as_second());
-    let count = event["series"]["count"].as_i64().or(event["count"].as_i64()).unwrap_or(1);
-    if count > 1 { format!("{age} (x{count} over {})", out::age(&event["firstTimestamp"], now)) } else { age }
+/// Sorts events, the latest last.
+fn sort(events: &mut [Value]) {
+    events.sort_by_cached_key(|event| {
+        let event: Event = decode(event);
+        (event.last_seen(), event.revision())
+    });
 }
 
 /// Sorts the events, the latest last, and returns the table, header first.
 pub(crate) fn table(events: &mut [Value], now: i64, namespaces: bool) -> Vec<Vec<String>> {
-    events.sort_by_cached_key(|event| (last_seen(event), revision_of(event)));
+    sort(events);
     let mut lines = vec![["LAST SEEN", "TYPE", "REASON", "OBJECT", "MESSAGE"].map(str::to_owned).to_vec()];
-    for event in events {
-        let text = |value: &Value| value.as_str().unwrap_or_default().trim().replace('\n', " ");
-        let object = &event["involvedObject"];
-        let named = format!("{}/{}", text(&object["kind"]).to_lowercase(), text(&object["name"]));
+    for event in events.iter().map(decode::<Event>) {
+        let object = &event.involved_object;
+        let named = format!("{}/{}", one_line(&object.kind).to_lowercase(), one_line(&object.name));
         lines.push(vec![
-            format_age(event, now),
-            text(&event["type"]),
-            text(&event["reason"]),
+            event.format_age(now),
+            one_line(&event.kind),
+            one_line(&event.reason),
             named,
-            text(&event["message"]),
+            one_line(&event.message),
         ]);
         if namespaces && let Some(line) = lines.last_mut() {
-            line.insert(0, text(&event["metadata"]["namespace"]));
+            line.insert(0, one_line(&event.metadata.namespace));
         }
     }
     if namespaces {
@@ -77,9 +141,8 @@ pub(crate) fn short_table(events: &[Value], now: i64) -> Vec<Vec<String>> {
     lines
 }
 
-/// Returns the revision of an event, which orders those of one second.
-fn revision_of(event: &Value) -> Option<u64> {
-    event["metadata"]["resourceVersion"].as_str()?.parse().ok()
+fn one_line(text: &str) -> String {
+    text.trim().replace('\n', " ")
 }
 
 #[cfg(test)]

@@ -1,9 +1,12 @@
-//! The addresses of a cluster's servers.
+//! The addresses of a cluster's servers, and the tokens for joining them.
 
 use crate::client::{Api, ApiRequest};
+use anyhow::Context as _;
+use serde::Deserialize;
 use serde_json::Value;
 use std::net::{Ipv4Addr, SocketAddr};
 use steersman_domain::container_network::NODE_LOOPBACK;
+use steersman_domain::views::{decode, if_valid};
 
 /// The endpoint that lists the members of a Raft cluster.
 pub(crate) const SERVERS: &str = "/apis/steersman.io/v1/servers";
@@ -25,4 +28,21 @@ pub(crate) fn servers(endpoints: &Value) -> Vec<SocketAddr> {
     // The address for pods is a second one of the server.
     servers.iter_mut().filter(|at| at.ip() == NODE_LOOPBACK).for_each(|at| at.set_ip(Ipv4Addr::LOCALHOST.into()));
     servers
+}
+
+/// The response to a request for a join token.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct JoinToken {
+    #[serde(deserialize_with = "if_valid")]
+    token: Option<String>,
+}
+
+/// Creates a join token with the settings in `body`.
+///
+/// # Errors
+/// When the server rejects the request, or its response has no token.
+pub(crate) async fn create_join_token(api: &Api, body: &Value) -> anyhow::Result<String> {
+    let response: JoinToken = decode(&api.json(ApiRequest::post("/apis/steersman.io/v1/jointokens", body)).await?);
+    response.token.context("the response has no token: the server may be running a different version")
 }

@@ -4,8 +4,7 @@ mod settings;
 
 use crate::client::{Api, ApiRequest, ClientFlags, is_loopback};
 use crate::out;
-use crate::servers::SERVERS;
-use anyhow::Context as _;
+use crate::servers::{SERVERS, create_join_token};
 use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde_json::json;
@@ -180,10 +179,7 @@ async fn add_server(add: Add) -> anyhow::Result<()> {
         );
     }
     let body = json!({"lifetimeSeconds": add.ttl.as_secs().max(1), "joins": "server"});
-    let response = api.json(ApiRequest::post("/apis/steersman.io/v1/jointokens", &body)).await?;
-    let token = response["token"]
-        .as_str()
-        .context("the response has no token: the server may be running a different version")?;
+    let token = create_join_token(&api, &body).await?;
     if add.token_only {
         return out::println(token);
     }

@@ -4,7 +4,9 @@ use crate::client::{Api, ApiRequest, ClientFlags, has_status, is_loopback};
 use crate::out;
 use anyhow::Context as _;
 use clap::Args;
+use serde::Deserialize;
 use serde_json::json;
+use steersman_domain::views::{decode, if_valid};
 
 /// The arguments of `dashboard`.
 #[derive(Debug, Args)]
@@ -21,6 +23,14 @@ pub struct Dashboard {
     pub files: Vec<std::path::PathBuf>,
     #[command(flatten)]
     pub client: ClientFlags,
+}
+
+/// The response to a request for a link.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct DashboardLink {
+    #[serde(deserialize_with = "if_valid")]
+    url: Option<String>,
 }
 
 /// The origin of the dashboard that the user gets.
@@ -65,11 +75,11 @@ impl Dashboard {
             }
             response => response?,
         };
-        let link = response["url"]
-            .as_str()
+        let link = decode::<DashboardLink>(&response)
+            .url
             .context("the response has no link: the server may be running a different version")?;
-        out::println(link)?;
-        if is_remote && is_loopback(link) {
+        out::println(link.as_str())?;
+        if is_remote && is_loopback(&link) {
             out::eprintln("note: this link works only on the server's host: elsewhere, run `steer dashboard --serve`");
         }
         Ok(Origin::Linked)

@@ -7,11 +7,13 @@ use crate::local::shell_quote;
 use crate::{lookup, out};
 use anyhow::bail;
 use clap::{Args, ValueEnum};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::releases::PREVIEW;
+use steersman_domain::views::{decode, if_valid};
 use steersman_projects::api::{ObjectAddress, wait_gone};
 use steersman_projects::files;
 use steersman_projects::project::Project;
@@ -163,12 +165,30 @@ fn kind(resource: &Resource) -> String {
     resource.object_ref("").trim_end_matches('/').to_owned()
 }
 
+/// The fields that identify an object: its own `metadata`, or the `details` of a `Status` about it.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Identified {
+    metadata: Identity,
+    details: Identity,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Identity {
+    #[serde(deserialize_with = "if_valid")]
+    name: Option<String>,
+    #[serde(deserialize_with = "if_valid")]
+    namespace: Option<String>,
+    #[serde(deserialize_with = "if_valid")]
+    uid: Option<String>,
+}
+
 /// Returns the UID from the response to a deletion: that of the terminating object, or that in the
 /// details of a `Status`.
 fn uid(response: &Value) -> Option<String> {
-    [&response["metadata"]["uid"], &response["details"]["uid"]]
-        .into_iter()
-        .find_map(|uid| uid.as_str().map(str::to_owned))
+    let Identified { metadata, details } = decode(response);
+    metadata.uid.or(details.uid)
 }
 
 async fn select_by_args(delete: &Delete, api: &Api, discovery: &Discovery) -> anyhow::Result<Vec<ObjectAddress>> {
@@ -202,9 +222,9 @@ async fn select_by_args(delete: &Delete, api: &Api, discovery: &Discovery) -> an
             (true, true) => {
                 let list = ApiRequest::get(resource.path(scope.namespace(), None));
                 for object in api.list(&delete.select.apply(list)).await? {
-                    let text = |field: &str| object["metadata"][field].as_str().map(str::to_owned);
-                    let Some(name) = text("name") else { continue };
-                    to_delete.push(ObjectAddress { resource: resource.clone(), namespace: text("namespace"), name });
+                    let metadata = decode::<Identified>(&object).metadata;
+                    let Some(name) = metadata.name else { continue };
+                    to_delete.push(ObjectAddress { resource: resource.clone(), namespace: metadata.namespace, name });
                 }
             }
         }
@@ -294,15 +314,15 @@ fn address(
     api: &Api,
     discovery: &Discovery,
 ) -> anyhow::Result<ObjectAddress> {
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let object = &document.object;
     let (api_version, kind) = files::object_kind(object);
     let resource = discovery.of_kind(api_version, kind)?.clone();
-    let name = text(&object["metadata"]["name"]);
+    let metadata = decode::<Identified>(object).metadata;
+    let name = metadata.name.unwrap_or_default();
     if name.is_empty() {
         bail!("{} has no metadata.name", document.origin);
     }
-    let declared = Some(text(&object["metadata"]["namespace"])).filter(|declared| !declared.is_empty());
+    let declared = metadata.namespace.filter(|declared| !declared.is_empty());
     let namespace = declared.unwrap_or_else(|| delete.scope.target.namespace(&api.namespace));
     let namespace = resource.namespaced.then_some(namespace);
     Ok(ObjectAddress { resource, namespace, name })

@@ -2,11 +2,11 @@
 //! `describe` and `why`.
 
 use crate::client::{self, Api, ApiRequest, Discovery, Scope, ScopeFlags};
-use crate::event_table::table;
+use crate::event_table::{table, type_of};
 use crate::out;
 use clap::Args;
 use serde_json::Value;
-use steersman_projects::lists;
+use steersman_projects::{lists, typed};
 
 /// The arguments of `events`.
 #[derive(Debug, Args)]
@@ -27,6 +27,13 @@ pub struct Events {
     no_headers: bool,
 }
 
+impl Events {
+    /// Returns true if `--types` selects the event.
+    fn is_wanted(&self, event: &Value) -> bool {
+        self.types.is_empty() || self.types.iter().any(|kind| type_of(event).eq_ignore_ascii_case(kind))
+    }
+}
+
 /// Runs `events`.
 ///
 /// # Errors
@@ -45,16 +52,9 @@ pub async fn run(events: Events) -> anyhow::Result<()> {
     };
     let call = ApiRequest::get(path).query("fieldSelector", fields);
     let chunks = api.chunks(&call).await?;
-    let revision = chunks[0]["metadata"]["resourceVersion"].as_str().unwrap_or_default().to_owned();
+    let revision = typed::resource_version(&chunks[0]).to_owned();
     let mut list: Vec<Value> = chunks.iter().flat_map(lists::items).collect();
-    let wanted = |event: &Value| {
-        events.types.is_empty()
-            || events
-                .types
-                .iter()
-                .any(|kind| event["type"].as_str().is_some_and(|have| have.eq_ignore_ascii_case(kind)))
-    };
-    list.retain(wanted);
+    list.retain(|event| events.is_wanted(event));
     let all = scope == Scope::All;
     if list.is_empty() && !events.watch {
         crate::out::eprintln(format!(
@@ -73,7 +73,7 @@ pub async fn run(events: Events) -> anyhow::Result<()> {
     let mut watch = api.watch(call, &revision);
     loop {
         let (kind, event) = watch.next().await?;
-        if kind != "DELETED" && wanted(&event) {
+        if kind != "DELETED" && events.is_wanted(&event) {
             let lines = table(&mut [event], out::now(), all);
             let text = out::columns_at_least(&lines, &widths, out::coloured());
             text.lines().skip(1).try_for_each(out::println)?;

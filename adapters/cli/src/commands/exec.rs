@@ -7,6 +7,7 @@ use crate::pods::{default_container, pod_of};
 use clap::Args;
 use std::io::IsTerminal as _;
 use std::process::ExitCode;
+use steersman_projects::typed;
 
 /// The arguments of `exec`.
 #[derive(Debug, Args)]
@@ -42,7 +43,7 @@ pub async fn run(exec: Exec) -> anyhow::Result<ExitCode> {
     if exec.tty && !has_terminal {
         out::eprintln("Warning: standard input is not a terminal, so no TTY is allocated");
     }
-    let name = pod["metadata"]["name"].as_str().unwrap_or_default();
+    let name = typed::metadata(&pod).name;
     let call = ApiRequest::get(format!("/api/v1/namespaces/{namespace}/pods/{name}/exec"))
         .query("container", exec.container.map_or_else(|| default_container(&pod), Ok)?)
         .queries("command", exec.command);

@@ -7,7 +7,7 @@ use crate::table::{Style, Table};
 use anyhow::bail;
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
-use steersman_projects::lists;
+use steersman_projects::{lists, typed};
 
 /// The arguments of `get`.
 #[derive(Debug, Args)]
@@ -181,9 +181,8 @@ impl Getter<'_> {
     }
 
     async fn names(&self, targets: &[Target]) -> anyhow::Result<()> {
-        let named = |target: &Target, object: &Value| {
-            out::println(target.resource.object_ref(object["metadata"]["name"].as_str().unwrap_or_default()))
-        };
+        let named =
+            |target: &Target, object: &Value| out::println(target.resource.object_ref(&typed::metadata(object).name));
         let mut revision = String::new();
         for target in targets {
             for response in self.fetch(target, "application/json").await? {
@@ -327,9 +326,8 @@ fn objects_of(target: &Target, response: &Value) -> Vec<Value> {
 
 /// Returns the revision to watch from: that of the list or of the single object.
 fn revision_of(response: &Value) -> Option<String> {
-    let row = &response["rows"][0]["object"]["metadata"]["resourceVersion"];
-    let whole = &response["metadata"]["resourceVersion"];
-    [whole, row].into_iter().find_map(|value| value.as_str().filter(|text| !text.is_empty())).map(str::to_owned)
+    let first_row = &response["rows"][0]["object"];
+    [response, first_row].into_iter().map(typed::resource_version).find(|text| !text.is_empty()).map(str::to_owned)
 }
 
 /// Removes fields that only machines read.

@@ -13,6 +13,7 @@ use history::Remaining;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_projects::typed;
 use tokio::task::JoinSet;
 
 /// Maximum containers to follow, each with its own connection.
@@ -127,7 +128,7 @@ async fn print(logs: &Logs, api: Arc<Api>) -> anyhow::Result<()> {
     };
     let printed = print_live(logs, &api, &namespace, &pods).await;
     // A node removes a pod before its object is deleted.
-    let is_terminating = matches!(&pods[..], [pod] if !pod["metadata"]["deletionTimestamp"].is_null());
+    let is_terminating = matches!(&pods[..], [pod] if typed::metadata(pod).deletion_timestamp.is_some());
     match printed {
         Err(error) if has_status(&error, 404) || (is_terminating && has_status(&error, 400)) => {
             history::print_deleted(logs, &api, &namespace, error).await
@@ -140,9 +141,9 @@ async fn print_live(logs: &Logs, api: &Arc<Api>, namespace: &str, pods: &[Value]
     let pods_path = format!("/api/v1/namespaces/{namespace}/pods");
     let mut sources = Vec::new();
     for pod in pods {
-        let name = pod["metadata"]["name"].as_str().unwrap_or_default();
+        let name = typed::metadata(pod).name;
         for container in containers(logs, pod)? {
-            sources.push(Source { pod: name.to_owned(), container });
+            sources.push(Source { pod: name.to_string(), container });
         }
     }
     if sources.is_empty() {
@@ -217,7 +218,7 @@ fn containers(logs: &Logs, pod: &Value) -> anyhow::Result<Vec<String>> {
             && !regular.contains(requested)
             && !names("ephemeralContainers").contains(requested)
         {
-            let name = pod["metadata"]["name"].as_str().unwrap_or_default();
+            let name = typed::metadata(pod).name;
             let all = [init, regular].concat().join(", ");
             bail!("container {requested} is not valid for pod {name}: it has {all}");
         }

@@ -4,7 +4,9 @@ use crate::client::{self, Api, ApiRequest, Discovery, MERGE_PATCH, TargetFlags};
 use crate::out;
 use anyhow::bail;
 use clap::Args;
+use serde::Deserialize;
 use serde_json::json;
+use steersman_domain::views::{Verbatim, decode, if_valid};
 
 /// The arguments of `scale`.
 #[derive(Debug, Args)]
@@ -22,6 +24,27 @@ pub struct Scale {
     target: TargetFlags,
 }
 
+/// The `scale` subresource of a workload.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct CurrentScale {
+    metadata: ScaleMetadata,
+    spec: ScaleSpec,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ScaleMetadata {
+    resource_version: Verbatim,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ScaleSpec {
+    #[serde(deserialize_with = "if_valid")]
+    replicas: Option<i64>,
+}
+
 /// Runs `scale`.
 ///
 /// # Errors
@@ -37,13 +60,13 @@ pub async fn run(scale: Scale) -> anyhow::Result<()> {
             let path = format!("{}/scale", target.resource.path(Some(&namespace), Some(name)));
             let mut patch = json!({"spec": {"replicas": scale.replicas}});
             if let Some(expected) = scale.current_replicas {
-                let current = api.json(ApiRequest::get(path.clone())).await?;
-                let found = current["spec"]["replicas"].as_i64().unwrap_or(0);
+                let current: CurrentScale = decode(&api.json(ApiRequest::get(path.clone())).await?);
+                let found = current.spec.replicas.unwrap_or(0);
                 if found != i64::from(expected) {
                     bail!("expected {expected} replicas, found {found}");
                 }
                 // The server rejects the patch if another client has changed the object meanwhile.
-                patch["metadata"] = json!({"resourceVersion": current["metadata"]["resourceVersion"]});
+                patch["metadata"] = json!({"resourceVersion": current.metadata.resource_version});
             }
             api.json(ApiRequest::patch(path, MERGE_PATCH, &patch).idempotent()).await?;
             out::println(format!("{} scaled", target.resource.object_ref(name)))?;

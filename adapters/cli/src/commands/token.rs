@@ -1,9 +1,9 @@
 //! `steer token`: join tokens for nodes.
 
-use crate::client::{Api, ApiRequest, ClientFlags};
+use crate::client::{Api, ClientFlags};
 use crate::out;
-use crate::servers::advertised_servers;
-use anyhow::{Context as _, bail};
+use crate::servers::{advertised_servers, create_join_token};
+use anyhow::bail;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use std::io::IsTerminal as _;
@@ -68,13 +68,10 @@ impl Create {
 pub async fn create_token(options: TokenOptions) -> anyhow::Result<()> {
     let api = Api::new(&options.client)?;
     let body = json!({"lifetimeSeconds": options.ttl.as_secs().max(1)});
-    let response = api.json(ApiRequest::post("/apis/steersman.io/v1/jointokens", &body)).await?;
-    let token = response["token"]
-        .as_str()
-        .context("the response has no token: the server may be running a different version")?;
-    out::println(token)?;
+    let token = create_join_token(&api, &body).await?;
+    out::println(token.as_str())?;
     if !options.token_only && std::io::stderr().is_terminal() {
-        out::eprintln(instructions(&advertised_servers(&api).await, token));
+        out::eprintln(instructions(&advertised_servers(&api).await, &token));
     }
     Ok(())
 }

@@ -6,10 +6,11 @@ mod workloads;
 use crate::client::{Api, ApiRequest, ScopeFlags};
 use crate::out;
 use clap::{Args, ValueEnum};
-use serde_json::Value;
+use serde::Deserialize;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use steersman_domain::views::decode;
 use steersman_domain::{Quantity, spans};
 
 /// The arguments of `top`.
@@ -59,6 +60,52 @@ enum Resource {
     Memory,
 }
 
+/// The metrics of a node, which has a `usage`, or of a pod, which has `containers`.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Metrics {
+    metadata: Metadata,
+    usage: Quantities,
+    containers: Vec<Measurement>,
+    samples: Vec<Measurement>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Metadata {
+    name: String,
+    namespace: String,
+}
+
+/// The usage of one container, or in one minute.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Measurement {
+    usage: Quantities,
+}
+
+/// The fields of a node that its usage is compared with.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ListedNode {
+    metadata: Metadata,
+    status: ListedStatus,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ListedStatus {
+    allocatable: Quantities,
+}
+
+/// CPU and memory as the server writes them, such as `250m` and `2048Ki`.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Quantities {
+    cpu: String,
+    memory: String,
+}
+
 /// CPU in thousandths of a core, and memory in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Usage {
@@ -67,11 +114,10 @@ struct Usage {
 }
 
 impl Usage {
-    fn of(usage: &Value) -> Self {
-        let amount = |name: &str| usage[name].as_str().and_then(|text| Quantity::parse(text).ok());
+    fn of(quantities: &Quantities) -> Self {
         Usage {
-            cpu_milli: amount("cpu").map_or(0, |cpu| cpu.milli()),
-            memory_bytes: amount("memory").map_or(0, |memory| memory.value()),
+            cpu_milli: Quantity::parse(&quantities.cpu).map_or(0, |cpu| cpu.milli()),
+            memory_bytes: Quantity::parse(&quantities.memory).map_or(0, |memory| memory.value()),
         }
     }
 
@@ -112,17 +158,15 @@ pub async fn run(top: Top) -> anyhow::Result<()> {
         TopTarget::Pods | TopTarget::Workloads => BTreeMap::new(),
         TopTarget::Nodes => {
             let nodes = api.list(&ApiRequest::get("/api/v1/nodes")).await?;
-            nodes.iter().map(|node| (name(node), Usage::of(&node["status"]["allocatable"]))).collect()
+            nodes
+                .iter()
+                .map(decode::<ListedNode>)
+                .map(|node| (node.metadata.name, Usage::of(&node.status.allocatable)))
+                .collect()
         }
     };
-    let line = |metrics: &Value| -> Line {
-        let containers = metrics["containers"].as_array().into_iter().flatten().map(|c| Usage::of(&c["usage"]));
-        let used = containers.fold(Usage::of(&metrics["usage"]), Usage::plus);
-        let namespace = metrics["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
-        let hour = if top.last_hour { hour::cells(metrics).to_vec() } else { Vec::new() };
-        (namespace, name(metrics), used, allocatable.get(&name(metrics)).copied(), hour)
-    };
-    let mut lines: Vec<Line> = measured.iter().map(line).collect();
+    let mut lines: Vec<Line> =
+        measured.iter().map(|metrics| line_of(decode(metrics), &allocatable, top.last_hour)).collect();
     if lines.is_empty() {
         out::eprintln("no metrics yet, try again in 10s");
         return Ok(());
@@ -141,8 +185,13 @@ pub async fn run(top: Top) -> anyhow::Result<()> {
     text.lines().skip(usize::from(top.no_headers)).try_for_each(out::println)
 }
 
-fn name(object: &Value) -> String {
-    object["metadata"]["name"].as_str().unwrap_or_default().to_owned()
+/// Returns the line of a node or pod. `allocatable` is the capacity of each node.
+fn line_of(metrics: Metrics, allocatable: &BTreeMap<String, Usage>, with_last_hour: bool) -> Line {
+    let containers = metrics.containers.iter().map(|container| Usage::of(&container.usage));
+    let used = containers.fold(Usage::of(&metrics.usage), Usage::plus);
+    let capacity = allocatable.get(&metrics.metadata.name).copied();
+    let hour = if with_last_hour { hour::cells(&metrics).to_vec() } else { Vec::new() };
+    (metrics.metadata.namespace, metrics.metadata.name, used, capacity, hour)
 }
 
 /// Returns the table, header first.
@@ -185,9 +234,9 @@ mod tests {
 
     #[test]
     fn usage_is_parsed_in_any_unit_and_shown_as_share_of_allocatable() {
-        let used = Usage::of(&json!({"cpu": "250000000n", "memory": "2048Ki"}));
+        let used = Usage::of(&decode(&json!({"cpu": "250000000n", "memory": "2048Ki"})));
         assert_eq!(used, Usage { cpu_milli: 250, memory_bytes: 2 << 20 });
-        assert_eq!(Usage::of(&json!({"cpu": "1"})), Usage { cpu_milli: 1000, memory_bytes: 0 });
+        assert_eq!(Usage::of(&decode(&json!({"cpu": "1"}))), Usage { cpu_milli: 1000, memory_bytes: 0 });
         let allocatable = Some(Usage { cpu_milli: 1000, memory_bytes: 8 << 20 });
         let line = |name: &str, allocatable| ("d".to_owned(), name.to_owned(), used, allocatable, Vec::new());
         let lines = [line("n", allocatable), line("m", None)];

@@ -3,6 +3,8 @@
 use crate::client::{Api, ApiRequest, ClientFlags};
 use crate::out;
 use clap::Args;
+use serde::Deserialize;
+use steersman_domain::views::{decode, if_valid};
 
 /// The arguments of `version`.
 #[derive(Debug, Args)]
@@ -14,6 +16,14 @@ pub struct Version {
     client: bool,
 }
 
+/// The response of `/version`.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ServerVersion {
+    #[serde(deserialize_with = "if_valid")]
+    git_version: Option<String>,
+}
+
 /// Runs `version`.
 ///
 /// # Errors
@@ -23,6 +33,6 @@ pub async fn run(version: Version) -> anyhow::Result<()> {
     if version.client {
         return Ok(());
     }
-    let server = Api::new(&version.flags)?.json(ApiRequest::get("/version")).await?;
-    out::println(format!("Server Version: {}", server["gitVersion"].as_str().unwrap_or("unknown")))
+    let server: ServerVersion = decode(&Api::new(&version.flags)?.json(ApiRequest::get("/version")).await?);
+    out::println(format!("Server Version: {}", server.git_version.as_deref().unwrap_or("unknown")))
 }

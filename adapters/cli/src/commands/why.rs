@@ -20,10 +20,12 @@ use anyhow::{Context as _, ensure};
 use clap::Args;
 use connection::ConnectionFlags;
 use details::ReadPoint;
+use serde::Deserialize;
 use serde_json::Value;
 use std::path::PathBuf;
 use steersman_compose::PROJECT_LABEL;
 use steersman_diagnosis::{Diagnosis, Subject, examine};
+use steersman_domain::views::decode;
 use steersman_domain::{Key, Kind};
 use steersman_projects::api::path_of;
 use steersman_projects::diagnosis::ApiReader;
@@ -294,20 +296,21 @@ impl Why {
 
     /// Counts the pods of an object, and explains the placement of one if that is the problem or was asked for.
     async fn pods(&self, api: &Api, resource: &Resource, object: &Value, point: ReadPoint<'_>) -> String {
+        let metadata = typed::metadata(object);
         // A service that also selects by names has already reported its number of endpoints.
-        let is_counted = !object["metadata"]["annotations"][steersman_kubernetes::k4s::POD_NAMES].is_null();
+        let is_counted = metadata.annotations.contains_key(steersman_kubernetes::k4s::POD_NAMES);
         let Some(selector) = selector_of(resource, object).ok().filter(|_| !is_counted) else {
             return String::new();
         };
-        let path = format!("/api/v1/namespaces/{}/pods", object["metadata"]["namespace"].as_str().unwrap_or_default());
+        let path = format!("/api/v1/namespaces/{}/pods", metadata.namespace);
         let Ok(pods) = api.list(&point.get(&path).query("labelSelector", selector)).await else { return String::new() };
-        let ready = pods.iter().filter(|pod| is_ready(pod)).count();
+        let ready = pods.iter().filter(|pod| decode::<ListedPod>(pod).is_ready()).count();
         let mut text = if pods.is_empty() {
             "It has no pods.\n".to_owned()
         } else {
             format!("Ready pods: {ready} of {}\n", pods.len())
         };
-        let unplaced = pods.iter().find(|pod| pod["spec"]["nodeName"].is_null());
+        let unplaced = pods.iter().find(|pod| decode::<ListedPod>(pod).spec.node_name.is_none());
         if let Some(pod) = unplaced.or(pods.first().filter(|_| self.scores)) {
             text += &format!("\n{}", details::explain_pod(api, pod, true, point).await);
         }
@@ -315,8 +318,39 @@ impl Why {
     }
 }
 
-fn is_ready(pod: &Value) -> bool {
-    let conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
-    pod["status"]["phase"] == "Succeeded"
-        || conditions.into_iter().any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
+/// The few fields of a pod that are needed to count it. A workload can have too many pods to decode them whole.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ListedPod {
+    spec: ListedSpec,
+    status: ListedStatus,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ListedSpec {
+    node_name: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ListedStatus {
+    phase: String,
+    conditions: Vec<ListedCondition>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ListedCondition {
+    #[serde(rename = "type")]
+    kind: String,
+    status: String,
+}
+
+impl ListedPod {
+    /// Returns true if the pod is ready or has succeeded.
+    fn is_ready(&self) -> bool {
+        self.status.phase == "Succeeded"
+            || self.status.conditions.iter().any(|it| it.kind == "Ready" && it.status == "True")
+    }
 }

@@ -1,7 +1,6 @@
 //! Usage per minute of the last hour as a one-line chart.
 
-use super::Usage;
-use serde_json::Value;
+use super::{Metrics, Usage};
 
 /// Minutes per character.
 const MINUTES_PER_BAR: usize = 5;
@@ -26,9 +25,8 @@ fn sparkline(amounts: &[i64]) -> String {
 pub(super) const TITLES: [&str; 4] = ["CPU MAX", "CPU LAST HOUR", "MEMORY MAX", "MEMORY LAST HOUR"];
 
 /// Returns the maximum and the chart for CPU and for memory.
-pub(super) fn cells(metrics: &Value) -> [String; 4] {
-    let samples: Vec<Usage> =
-        metrics["samples"].as_array().into_iter().flatten().map(|sample| Usage::of(&sample["usage"])).collect();
+pub(super) fn cells(metrics: &Metrics) -> [String; 4] {
+    let samples: Vec<Usage> = metrics.samples.iter().map(|sample| Usage::of(&sample.usage)).collect();
     let max = samples.iter().fold(Usage::default(), |max, used| Usage {
         cpu_milli: max.cpu_milli.max(used.cpu_milli),
         memory_bytes: max.memory_bytes.max(used.memory_bytes),
@@ -42,6 +40,7 @@ pub(super) fn cells(metrics: &Value) -> [String; 4] {
 mod tests {
     use super::*;
     use serde_json::json;
+    use steersman_domain::views::decode;
 
     #[test]
     fn sparklines_end_now_and_scale_to_their_maximum() {
@@ -53,8 +52,8 @@ mod tests {
 
     #[test]
     fn a_server_without_samples_leaves_the_cells_empty() {
-        assert_eq!(cells(&json!({})), ["", "", "", ""]);
+        assert_eq!(cells(&decode(&json!({}))), ["", "", "", ""]);
         let sample = |cpu: &str| json!({"usage": {"cpu": cpu, "memory": "2048Ki"}});
-        assert_eq!(cells(&json!({"samples": [sample("250m"), sample("100m")]})), ["250m", "█", "2Mi", "█"]);
+        assert_eq!(cells(&decode(&json!({"samples": [sample("250m"), sample("100m")]}))), ["250m", "█", "2Mi", "█"]);
     }
 }
