@@ -9,8 +9,12 @@ const MIN_TOKEN: usize = 16;
 pub(crate) fn printable(path: &str) -> String {
     // The parameters after a semicolon can have the ID of a session.
     let path = path.split_once(';').map_or(path, |(start, _)| start);
-    let plain = |it: char| if it.is_ascii_alphanumeric() || "/.-_%".contains(it) { it } else { '_' };
     let words = path.split_inclusive('/').take_while(|segment| segment.trim_end_matches('/').len() < MIN_TOKEN);
     let start: String = words.flat_map(str::chars).take(MAX_PATH_CHARACTERS).map(plain).collect();
     if start.chars().count() < path.chars().count() { start + "…" } else { start }
+}
+
+/// Replaces an unusual character with an underscore.
+fn plain(it: char) -> char {
+    if it.is_ascii_alphanumeric() || "/.-_%".contains(it) { it } else { '_' }
 }

@@ -73,15 +73,15 @@ async fn sample_workloads(recorder: Arc<Recorder>, api: &Api, elapsed: Duration)
     let leases = list(api, &all_of(Scope::namespaced(Kind::Lease, LEASE_NAMESPACE))).await?;
     let samples = u32::try_from(stored.len() / OBJECTS_PER_SAMPLE).unwrap_or(u32::MAX);
     let now = api.now();
-    let count = move || {
+    let counting = spawn_blocking(move || {
         let mut usages: Vec<_> = leases.iter().filter_map(|lease| NodeUsage::of(lease.typed::<Lease>()?)).collect();
         // A lost node leaves its last measurement behind.
         usages.retain(|usage| now.since(usage.at.0) < MAX_USAGE_AGE);
         let sample = ClusterSample::of(&Vec::from_iter(stored.iter().map(|stored| &stored.object)), &usages);
         let seconds = elapsed.min(MAX_WORKLOAD_INTERVAL * 2).as_secs_f32().round() as u32;
         recorder.history().add_sample(now, &sample, seconds.max(1));
-    };
-    let _stopped = spawn_blocking(count).await;
+    });
+    let _stopped = counting.await;
     Ok(SAMPLE_INTERVAL.saturating_mul(samples).min(MAX_WORKLOAD_INTERVAL))
 }
 

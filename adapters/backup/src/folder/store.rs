@@ -100,8 +100,8 @@ impl BackupStore for FolderStore {
     }
 
     async fn list(&self) -> Result<Vec<RepositoryBackup>, StoreFailure> {
-        let describe = |Backup { path, series, time, .. }: &Backup| Self::describe(path, series, *time);
-        Ok(self.0.list().map_err(|error| self.unusable(&error))?.iter().map(describe).collect())
+        let backups = self.0.list().map_err(|error| self.unusable(&error))?;
+        Ok(backups.iter().map(|Backup { path, series, time, .. }| Self::describe(path, series, *time)).collect())
     }
 
     async fn write_archive(

@@ -36,11 +36,10 @@ impl SharedRepository {
     /// When one is unreadable or too large.
     pub fn of(repository: &BackupRepository) -> Result<Self, BackupRepositoryError> {
         let restic = &repository.restic;
-        let read = |path: &Path| read_small(path).map_err(|error| BackupRepositoryError::file(path, error));
         Ok(SharedRepository {
             address: restic.address.clone(),
-            key: read(&restic.key_file)?,
-            variables: restic.env_file.as_deref().map(read).transpose()?,
+            key: read_file(&restic.key_file)?,
+            variables: restic.env_file.as_deref().map(read_file).transpose()?,
             keep: repository.retention.to_string(),
             bind_mounts: repository.binds,
         })
@@ -80,6 +79,10 @@ fn install_file(directory: &Path, name: &str, content: &[u8]) -> Result<PathBuf,
         written.map_err(|error| BackupRepositoryError::file(&path, error))?;
     }
     Ok(path)
+}
+
+fn read_file(path: &Path) -> Result<Vec<u8>, BackupRepositoryError> {
+    read_small(path).map_err(|error| BackupRepositoryError::file(path, error))
 }
 
 fn read_small(path: &Path) -> io::Result<Vec<u8>> {

@@ -94,10 +94,11 @@ impl SnapshotReader {
 impl ArchiveReader for SnapshotReader {
     /// The checksum of gzip comes only after restic has succeeded, and a node takes no archive without it.
     async fn next(&mut self) -> Result<Option<Vec<u8>>, StoreFailure> {
-        let failed = |error: io::Error| StoreFailure::Archive(error.to_string());
         while let Some(mut encoder) = self.encoder.take() {
-            let Some(chunk) = self.download.next().await? else { return encoder.finish().map(Some).map_err(failed) };
-            encoder.write_all(&chunk).map_err(failed)?;
+            let Some(chunk) = self.download.next().await? else {
+                return encoder.finish().map(Some).map_err(archive_failure);
+            };
+            encoder.write_all(&chunk).map_err(archive_failure)?;
             let part = std::mem::take(encoder.get_mut());
             self.encoder = Some(encoder);
             if !part.is_empty() {
@@ -106,4 +107,8 @@ impl ArchiveReader for SnapshotReader {
         }
         Ok(None)
     }
+}
+
+fn archive_failure(error: io::Error) -> StoreFailure {
+    StoreFailure::Archive(error.to_string())
 }

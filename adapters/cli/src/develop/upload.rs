@@ -16,6 +16,7 @@ use steersman_application::image_sharing::sent::{Begun, Finished, Upload};
 use steersman_domain::ports::HeldImage;
 use steersman_domain::sent_images::{CHUNK_BYTES, MissingBlob, UploadError};
 use steersman_projects::images::ImageEndpoint;
+use tokio::task::JoinHandle;
 
 /// The parts that are compressed ahead of the one that is being sent. Only one is sent at a time, since each request must
 /// arrive within half a minute on a slow line too.
@@ -89,16 +90,17 @@ async fn send_blobs(
     }
     let path = endpoint.path("/write");
     let blobs = blobs.to_owned();
-    let compress = move |part: Part| {
-        let path = path.clone();
-        let file = file_of(&blobs, &part.digest);
-        tokio::task::spawn_blocking(move || part.request(path, &file))
-    };
-    let mut requests = stream::iter(parts).map(compress).buffered(PARTS_AHEAD);
+    let mut requests = stream::iter(parts).map(move |part| compress(part, path.clone(), &blobs)).buffered(PARTS_AHEAD);
     while let Some(request) = requests.try_next().await? {
         endpoint.call::<()>(request.context("cannot read a layer")?.query("node", node)).await?;
     }
     Ok(())
+}
+
+/// Starts building the request for a part on a blocking thread.
+fn compress(part: Part, path: String, blobs: &Path) -> JoinHandle<io::Result<ApiRequest>> {
+    let file = file_of(blobs, &part.digest);
+    tokio::task::spawn_blocking(move || part.request(path, &file))
 }
 
 impl Part {

@@ -14,18 +14,28 @@ const DEFAULT_REGISTRY_KEY: &str = "https://index.docker.io/v1/";
 
 /// Returns the files with the accounts of Docker and podman. The first one that has an account counts.
 fn account_files() -> Vec<PathBuf> {
-    let variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let in_home = |directory: &str| Some(std::env::home_dir()?.join(directory));
-    let of_podman = |directory: PathBuf| directory.join("containers/auth.json");
     let files = [
-        variable("REGISTRY_AUTH_FILE"),
-        variable("DOCKER_CONFIG").or_else(|| in_home(".docker")).map(|directory| directory.join("config.json")),
-        variable("XDG_RUNTIME_DIR").map(of_podman),
-        variable("XDG_CONFIG_HOME").or_else(|| in_home(".config")).map(of_podman),
+        path_variable("REGISTRY_AUTH_FILE"),
+        path_variable("DOCKER_CONFIG").or_else(|| in_home(".docker")).map(|directory| directory.join("config.json")),
+        path_variable("XDG_RUNTIME_DIR").map(podman_file),
+        path_variable("XDG_CONFIG_HOME").or_else(|| in_home(".config")).map(podman_file),
         // podman uses this one in a session without XDG_RUNTIME_DIR, such as that of a pipeline.
         Some(format!("/run/containers/{}/auth.json", rustix::process::getuid().as_raw()).into()),
     ];
     files.into_iter().flatten().filter(|file| file.exists()).collect()
+}
+
+/// Returns the path in an environment variable, unless it is empty.
+fn path_variable(name: &str) -> Option<PathBuf> {
+    std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from)
+}
+
+fn in_home(directory: &str) -> Option<PathBuf> {
+    Some(std::env::home_dir()?.join(directory))
+}
+
+fn podman_file(directory: PathBuf) -> PathBuf {
+    directory.join("containers/auth.json")
 }
 
 fn account_for(image: &ImageReference, configs: &[DockerConfig]) -> anyhow::Result<Option<RegistryCredential>> {

@@ -59,11 +59,11 @@ impl Call<'_> {
     async fn ask_nodes(&self, mut silent: BTreeSet<Str>, namespace: &Uid, filter: &RunFilter, list: &mut RunList) {
         let api = self.api();
         let deadline = Instant::now() + LIST_TIMEOUT;
-        let ask = |node: Str| async move {
+        let requests = stream::iter(silent.clone()).map(|node: Str| async move {
             let runs = api.log_runs(&node, namespace, filter).await;
             (node, runs)
-        };
-        let mut replies = stream::iter(silent.clone()).map(ask).buffer_unordered(PARALLEL_NODES);
+        });
+        let mut replies = requests.buffer_unordered(PARALLEL_NODES);
         while let Ok(Some((node, runs))) = timeout_at(deadline, replies.next()).await {
             match runs {
                 Ok(runs) => list.runs.extend(runs),

@@ -91,8 +91,7 @@ pub(super) fn join(
 fn join_host(streaks: &[&Streak], busy: &BTreeSet<&String>, now: Time) -> Option<Unmatched> {
     let worst = streaks.iter().max_by_key(|it| (it.state, !it.path.is_empty(), it.requests))?;
     // A busy node without a streak may be serving the host, and one of an earlier release does not say.
-    let has_streak = |node: &&String| streaks.iter().any(|it| it.place.node == **node);
-    if worst.state != UnmatchedReason::Lost && !busy.iter().all(has_streak) {
+    if worst.state != UnmatchedReason::Lost && !busy.iter().all(|node| has_streak(streaks, node)) {
         return None;
     }
     // A busy node may have matched a request just before its own streak.
@@ -108,6 +107,11 @@ fn join_host(streaks: &[&Streak], busy: &BTreeSet<&String>, now: Time) -> Option
         first: time(first_age),
         last: time(last_age),
     })
+}
+
+/// Returns true if one of the streaks is on this node.
+fn has_streak(streaks: &[&Streak], node: &str) -> bool {
+    streaks.iter().any(|it| it.place.node == node)
 }
 
 #[cfg(test)]

@@ -21,6 +21,13 @@ struct Entry {
     fields: Value,
 }
 
+impl Entry {
+    /// Returns true if the entry's manager has written this field of the spec.
+    fn owns(&self, field: &str) -> bool {
+        self.fields["f:spec"].get(field).is_some()
+    }
+}
+
 /// Returns a pod of containers without its `runtimeClassName`, if `program` has created it and no client has set the field.
 pub(crate) fn for_creator(stored: &Stored, program: &str) -> Option<Stored> {
     let pod = stored.typed::<Pod>().filter(|pod| pod.spec.runtime_class_name == "container")?;
@@ -30,9 +37,8 @@ pub(crate) fn for_creator(stored: &Stored, program: &str) -> Option<Stored> {
         return None;
     }
     let entries: Vec<Entry> = serde_json::from_str(managed).ok()?;
-    let owns = |entry: &Entry, field: &str| entry.fields["f:spec"].get(field).is_some();
-    let is_creator = entries.iter().any(|entry| entry.manager == program && owns(entry, "f:containers"));
-    if !is_creator || entries.iter().any(|entry| owns(entry, "f:runtimeClassName")) {
+    let is_creator = entries.iter().any(|entry| entry.manager == program && entry.owns("f:containers"));
+    if !is_creator || entries.iter().any(|entry| entry.owns("f:runtimeClassName")) {
         return None;
     }
     let mut pod = Pod::clone(pod);

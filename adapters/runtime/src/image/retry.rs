@@ -34,8 +34,12 @@ pub(super) fn resume_delay() -> Duration {
 
 pub(super) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim();
-    let until = || Some(httpdate::parse_http_date(text).ok()?.duration_since(SystemTime::now()).unwrap_or_default());
-    text.parse().ok().map(Duration::from_secs).or_else(until)
+    text.parse().ok().map(Duration::from_secs).or_else(|| time_until(text))
+}
+
+/// Returns the time left until an HTTP date, or zero if it has passed.
+fn time_until(text: &str) -> Option<Duration> {
+    Some(httpdate::parse_http_date(text).ok()?.duration_since(SystemTime::now()).unwrap_or_default())
 }
 
 /// Shortens a delay by up to half, so that pulls that were throttled together don't retry together.

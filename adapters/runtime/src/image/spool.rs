@@ -22,8 +22,8 @@ pub fn spool_archive(
     name: Option<&ImageReference>,
     directory: &Path,
 ) -> Result<Vec<HeldImage>, ImageError> {
-    let unusable = |error| ImageError::Unavailable(format!("cannot use {}: {error}", directory.display()));
-    let disk = Disk::for_blobs(directory).map_err(unusable)?;
+    let disk = Disk::for_blobs(directory)
+        .map_err(|error| ImageError::Unavailable(format!("cannot use {}: {error}", directory.display())))?;
     let mut images = Vec::new();
     for mut record in archive::read(&disk, archive, name)? {
         let layers = disk.config(&record.image.id)?.layers_of(&record.manifest)?;

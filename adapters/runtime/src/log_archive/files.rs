@@ -50,15 +50,18 @@ pub(super) fn record(kept: &Path) -> Option<KeptRun> {
 
 /// Returns the runs in the directory of a pod.
 pub(super) fn run_ids(pod: &Path) -> Vec<RunId> {
-    let name = |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let uid = Uid::from(name(pod).as_str());
+    let uid = Uid::from(file_name(pod).as_str());
     let mut ids = Vec::new();
-    for container in entries(&pod.join(layout::CONTAINERS)).map(|path| name(&path)) {
+    for container in entries(&pod.join(layout::CONTAINERS)).map(|path| file_name(&path)) {
         for attempt in layout::attempts(pod, &container) {
             ids.push(RunId { uid: uid.clone(), container: container.as_str().into(), attempt });
         }
     }
     ids
+}
+
+fn file_name(path: &Path) -> String {
+    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
 /// Describes the run in a directory, or returns `None` if it has no log file.
@@ -128,7 +131,6 @@ pub(super) fn load(archive: &Path) -> Vec<KeptRun> {
 }
 
 pub(super) fn read_page(directory: &Path, query: &PageQuery) -> io::Result<LogPage> {
-    let stamp = |time: MicroTime| log_format::format_time(i128::from(time.0.micros()) * 1000);
     let format = LineFormat {
         tail: query.tail,
         since: query.since.map(stamp),
@@ -146,4 +148,9 @@ pub(super) fn read_page(directory: &Path, query: &PageQuery) -> io::Result<LogPa
         text.extend(more);
     }
     Ok(LogPage { text, next: Some(reader.position()?) })
+}
+
+/// Formats a time as it appears at the start of a log line.
+fn stamp(time: MicroTime) -> [u8; TIME] {
+    log_format::format_time(i128::from(time.0.micros()) * 1000)
 }

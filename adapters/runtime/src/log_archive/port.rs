@@ -17,14 +17,18 @@ impl LogArchive {
         let done = tokio::task::spawn_blocking(move || work(&archive)).await;
         done.map_err(|error| RuntimeError::Unavailable(error.to_string()))
     }
+
+    /// Returns true if the pod has a directory, but no recorded origin.
+    fn has_pod_without_origin(&self, pod: &Uid) -> bool {
+        self.pod_directory(pod).is_some_and(|directory| files::origin(&directory).is_none())
+    }
 }
 
 #[async_trait::async_trait]
 impl NodeLogs for LogArchive {
     async fn lacks_origin(&self, pod: &Uid) -> bool {
         let pod = pod.clone();
-        let lacks = move |it: &LogArchive| it.pod_directory(&pod).is_some_and(|pod| files::origin(&pod).is_none());
-        self.in_thread(lacks).await.unwrap_or_default()
+        self.in_thread(move |archive| archive.has_pod_without_origin(&pod)).await.unwrap_or_default()
     }
 
     async fn set_origin(&self, pod: &Uid, origin: LogOrigin) -> Result<(), RuntimeError> {

@@ -11,9 +11,17 @@ const SIGNALS: [&str; 31] = [
 pub(super) fn signal(text: &str) -> Option<i32> {
     let name = text.to_ascii_uppercase();
     let name = name.strip_prefix("SIG").unwrap_or(&name);
-    let real_time = || Some(34 + i32::from(name.strip_prefix("RTMIN+")?.parse::<u8>().ok()?));
-    let named = || (1..).zip(SIGNALS).find(|(_, known)| *known == name).map(|(number, _)| number);
-    name.parse().ok().or_else(named).or_else(real_time).filter(|number| (1..=64).contains(number))
+    name.parse().ok().or_else(|| named(name)).or_else(|| real_time(name)).filter(|number| (1..=64).contains(number))
+}
+
+/// Returns the number of a signal such as `TERM`.
+fn named(name: &str) -> Option<i32> {
+    (1..).zip(SIGNALS).find(|(_, known)| *known == name).map(|(number, _)| number)
+}
+
+/// Returns the number of a signal such as `RTMIN+3`.
+fn real_time(name: &str) -> Option<i32> {
+    Some(34 + i32::from(name.strip_prefix("RTMIN+")?.parse::<u8>().ok()?))
 }
 
 #[cfg(test)]

@@ -38,8 +38,11 @@ fn enter_with(mappings: &[(PathBuf, u32, IdRange); 2]) -> io::Result<()> {
             mappings.iter().try_for_each(|(program, own, range)| {
                 let numbers = [pid, 0, *own, 1, 1, range.first, range.count].map(|number| number.to_string());
                 let output = std::process::Command::new(program).args(numbers).output()?;
-                let failure = || io::Error::other(String::from_utf8_lossy(&output.stderr).trim().to_owned());
-                output.status.success().then_some(()).ok_or_else(failure)
+                if output.status.success() {
+                    Ok(())
+                } else {
+                    Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim().to_owned()))
+                }
             })
         });
         let _parent_gone = theirs.write_all(mapped.map_or_else(|error| error.to_string(), |()| "ok".into()).as_bytes());

@@ -25,13 +25,16 @@ impl Content {
 
     /// Returns the unsettled keys, first those for which no attempt has failed.
     pub(super) fn unsettled(&self, includes_failed: bool) -> Vec<Key> {
-        let with =
-            |has_failed: bool| self.unsettled.iter().filter(move |(_, it)| **it == has_failed).map(|(key, _)| key);
-        let mut keys: Vec<Key> = with(false).cloned().collect();
+        let mut keys: Vec<Key> = self.unsettled_keys(false).cloned().collect();
         if includes_failed {
-            keys.extend(with(true).cloned());
+            keys.extend(self.unsettled_keys(true).cloned());
         }
         keys
+    }
+
+    /// Returns the unsettled keys for which an attempt has failed, or those for which none has.
+    fn unsettled_keys(&self, has_failed: bool) -> impl Iterator<Item = &Key> {
+        self.unsettled.iter().filter(move |(_, it)| **it == has_failed).map(|(key, _)| key)
     }
 
     /// Notes that the store has what was written for a key.

@@ -71,7 +71,6 @@ impl Config {
         for warning in &project.warnings {
             out::eprintln(format!("Warning: {warning}"));
         }
-        let lines = |names: BTreeSet<String>| names.into_iter().map(|name| name + "\n").collect::<String>();
         let text = match self.part {
             Part { quiet: true, .. } => return Ok(()),
             Part { services: true, .. } => lines(project.services.into_keys().collect()),
@@ -87,4 +86,8 @@ impl Config {
             None => out::print_escaped(&text),
         }
     }
+}
+
+fn lines(names: BTreeSet<String>) -> String {
+    names.into_iter().map(|name| name + "\n").collect()
 }

@@ -113,7 +113,6 @@ impl Container<'_> {
 
 /// Moves a file or a tree to a path. The directories that exist there keep their other files.
 fn merge(from: &Path, to: &Path) -> anyhow::Result<()> {
-    let is_directory = |path: &Path| fs::symlink_metadata(path).is_ok_and(|metadata| metadata.is_dir());
     if !(is_directory(from) && is_directory(to)) {
         return fs::rename(from, to).with_context(|| format!("cannot write {}", to.display()));
     }
@@ -122,6 +121,11 @@ fn merge(from: &Path, to: &Path) -> anyhow::Result<()> {
         merge(&entry.path(), &to.join(entry.file_name()))?;
     }
     Ok(())
+}
+
+/// Returns true for a directory, but not for a link to one.
+fn is_directory(path: &Path) -> bool {
+    fs::symlink_metadata(path).is_ok_and(|metadata| metadata.is_dir())
 }
 
 /// A copy between this machine and a container. `owner` is the service or container whose name is before the colon.

@@ -105,26 +105,29 @@ impl Down {
 
     /// Reports the services that stay, and fails if they keep volumes that `--volumes` should have deleted.
     fn report_rest(&self, staying: &[&Service], kept: &[Str]) -> anyhow::Result<()> {
-        let keys = |services: &mut dyn Iterator<Item = &&Service>| {
-            Vec::from_iter(services.map(|it| it.key.as_str())).join(", ")
-        };
         let remedy = match self.services.is_empty() {
             true => "enable its profile with --profile, or add --remove-orphans",
             false => "add its name to the command",
         };
         if !kept.is_empty() {
-            let users = keys(&mut staying.iter().filter(|service| claims_of(service).any(|name| kept.contains(&name))));
+            let users = join_keys(
+                staying.iter().copied().filter(|service| claims_of(service).any(|name| kept.contains(&name))),
+            );
             bail!(
                 "these volumes were kept because they are in use by {users}: {}. To remove a service, {remedy}",
                 kept.join(", ")
             );
         }
         if self.services.is_empty() && !staying.is_empty() {
-            let names = keys(&mut staying.iter());
+            let names = join_keys(staying.iter().copied());
             out::eprintln(format!("Warning: the project still has {names}: to remove a remaining service, {remedy}"));
         }
         Ok(())
     }
+}
+
+fn join_keys<'a>(services: impl Iterator<Item = &'a Service>) -> String {
+    Vec::from_iter(services.map(|it| it.key.as_str())).join(", ")
 }
 
 /// Stops services in order, deletes their objects, and waits until those are gone. Returns the named volumes that remain.
@@ -170,9 +173,13 @@ pub(super) async fn remove_with_own_volumes(project: &Project, keys: &[&String])
     let all = project.services().await?;
     let services: Vec<&Service> = all.iter().filter(|service| keys.contains(&&service.key)).collect();
     // `down` keeps a service's anonymous volumes.
-    let is_own = |claim: &LiveObject| keys.iter().any(|key| claim.service() == Some(&object_name(key)));
-    let scope = Scope { own_volumes: true, shared_objects: false, other_volumes: &is_own };
+    let scope = Scope { own_volumes: true, shared_objects: false, other_volumes: &|claim| belongs_to_any(claim, keys) };
     remove(project, &services, None, scope).await.map(drop)
+}
+
+/// Returns true if the claim belongs to one of the services with these keys.
+fn belongs_to_any(claim: &LiveObject, keys: &[&String]) -> bool {
+    keys.iter().any(|key| claim.service() == Some(&object_name(key)))
 }
 
 /// Removes the container of a `run`.
@@ -225,14 +232,9 @@ impl Rm {
     pub(super) async fn run(self, flags: &ProjectFlags) -> anyhow::Result<()> {
         let Some(found) = flags.find(&self.services, IfStopped::Start).await? else { return Ok(()) };
         let mut services = found.select(&self.services);
-        let is_named = |key: &str| self.services.is_empty() || self.services.iter().any(|name| name == key);
         // A one-off container may have been selected by its own name already.
         let others = found.services.iter().filter(|service| !self.services.contains(&service.key));
-        services.extend(others.filter(|service| service.one_off_of().is_some_and(is_named)));
-        let is_at_rest = |service: &&Service| {
-            (service.outcome.is_some() || service.is_only_created() || service.pods.len() >= service.replicas)
-                && service.staying_pods().all(|pod| Stage::of(pod).is_at_rest())
-        };
+        services.extend(others.filter(|service| service.one_off_of().is_some_and(|key| self.selects(key))));
         services.retain(|service| self.stop || is_at_rest(service));
         if services.is_empty() {
             out::eprintln("No stopped containers");
@@ -247,6 +249,17 @@ impl Rm {
         let scope = Scope { own_volumes: self.volumes, shared_objects: false, other_volumes: &|_| false };
         remove(&found.project, &services, None, scope).await.map(drop)
     }
+
+    /// Returns true if the command lists this service, or lists none.
+    fn selects(&self, key: &str) -> bool {
+        self.services.is_empty() || self.services.iter().any(|name| name == key)
+    }
+}
+
+/// Returns true if the service has no running pod and is not waiting for a new one.
+fn is_at_rest(service: &Service) -> bool {
+    (service.outcome.is_some() || service.is_only_created() || service.pods.len() >= service.replicas)
+        && service.staying_pods().all(|pod| Stage::of(pod).is_at_rest())
 }
 
 fn confirm(services: &[&Service]) -> anyhow::Result<bool> {

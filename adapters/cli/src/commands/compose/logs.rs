@@ -50,13 +50,21 @@ fn parse_tail(text: &str) -> Result<Tail, &'static str> {
 }
 
 fn parse_since(text: &str) -> Result<jiff::Timestamp, &'static str> {
-    let ago = || jiff::Timestamp::now().checked_sub(steersman_domain::spans::read(text).ok()?).ok();
-    let in_utc = || jiff::tz::TimeZone::UTC.to_timestamp(text.parse().ok()?).ok();
     text.parse()
         .ok()
-        .or_else(in_utc)
-        .or_else(ago)
+        .or_else(|| parse_in_utc(text))
+        .or_else(|| parse_ago(text))
         .ok_or("expected a time such as 2026-01-02T15:04:05Z, or a duration such as 5m")
+}
+
+/// Parses a time without an offset as UTC.
+fn parse_in_utc(text: &str) -> Option<jiff::Timestamp> {
+    jiff::tz::TimeZone::UTC.to_timestamp(text.parse().ok()?).ok()
+}
+
+/// Parses a duration, and returns the time that long ago.
+fn parse_ago(text: &str) -> Option<jiff::Timestamp> {
+    jiff::Timestamp::now().checked_sub(steersman_domain::spans::read(text).ok()?).ok()
 }
 
 impl Logs {

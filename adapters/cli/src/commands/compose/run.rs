@@ -184,7 +184,6 @@ impl Run {
 
     /// Returns the flags as a Compose file.
     fn overrides(&self, key: &str) -> anyhow::Result<Value> {
-        let literal = |text: &String| json!(text.replace('$', "$$"));
         let mut service = json!({});
         let mut file = json!({"volumes": {}});
         for (field, value) in [("entrypoint", &self.entrypoint), ("user", &self.user), ("working_dir", &self.workdir)] {
@@ -195,11 +194,11 @@ impl Run {
         let (_, command) = service_and_command(&self.words);
         // As in Docker, another entrypoint gets none of the service's arguments.
         if !command.is_empty() || self.entrypoint.is_some() {
-            service["command"] = command.iter().map(literal).collect();
+            service["command"] = command.iter().map(|it| literal(it)).collect();
         }
         service["environment"] =
             self.environment.iter().filter_map(|it| assignment(it)).map(|it| literal(&it)).collect();
-        service["ports"] = self.publish.iter().map(literal).collect();
+        service["ports"] = self.publish.iter().map(|it| literal(it)).collect();
         let mut mounts = Vec::new();
         for mount in &self.volumes {
             let (mount, volume) = volume_argument(mount)?;
@@ -216,4 +215,9 @@ impl Run {
 
 fn is_from_flags(place: &steersman_compose::model::Place) -> bool {
     place.file.ends_with("command line")
+}
+
+/// Escapes text so that Compose does not interpolate it.
+fn literal(text: &str) -> Value {
+    json!(text.replace('$', "$$"))
 }

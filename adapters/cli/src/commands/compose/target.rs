@@ -313,12 +313,16 @@ impl Found {
     /// active.
     pub(super) fn select(&self, names: &[String]) -> Vec<&Service> {
         let names: BTreeSet<&String> = names.iter().collect();
-        let is_selected = |service: &&Service| match &self.written {
+        self.services.iter().filter(|service| self.is_selected(service, &names)).collect()
+    }
+
+    /// Returns true if `names` includes the service. Without names, the Compose files decide, if there are any.
+    fn is_selected(&self, service: &Service, names: &BTreeSet<&String>) -> bool {
+        match &self.written {
             _ if !names.is_empty() => names.contains(&service.key),
             Some(written) => written.services.contains_key(&service.key),
             None => service.one_off_of().is_none(),
-        };
-        self.services.iter().filter(is_selected).collect()
+        }
     }
 
     /// Returns the running pods of a service, or only the one with a number.

@@ -242,8 +242,9 @@ impl Up {
             let starting = self.start_services(&project, &applied);
             match self.wait_timeout.filter(|seconds| *seconds > 0).map(Duration::from_secs) {
                 Some(limit) => {
-                    let late = || format!("the services are not healthy after {limit:?}: see `steer compose ps`");
-                    tokio::time::timeout(limit, starting).await.ok().with_context(late)??;
+                    tokio::time::timeout(limit, starting).await.ok().with_context(|| {
+                        format!("the services are not healthy after {limit:?}: see `steer compose ps`")
+                    })??;
                 }
                 None => starting.await?,
             }
@@ -338,9 +339,7 @@ impl Up {
         loop {
             let all = project.services().await?;
             let own: Vec<&Service> = all.iter().filter(|service| services.contains(&service.key)).collect();
-            // As in Docker, named services hide the output of their dependencies.
-            let is_shown = |service: &&Service| self.services.is_empty() || self.services.contains(&service.key);
-            let shown: Vec<&Service> = own.iter().copied().filter(is_shown).collect();
+            let shown: Vec<&Service> = own.iter().copied().filter(|service| self.shows_output(service)).collect();
             output.logs.follow(&shown)?;
             for service in &own {
                 let codes = output.report_exits(service).await?;
@@ -357,6 +356,11 @@ impl Up {
                 () = changes.wait(project_logs::POLL_INTERVAL) => {}
             }
         }
+    }
+
+    /// Returns true if the service's output is shown. As in Docker, named services hide that of their dependencies.
+    fn shows_output(&self, service: &Service) -> bool {
+        self.services.is_empty() || self.services.contains(&service.key)
     }
 }
 

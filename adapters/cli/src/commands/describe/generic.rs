@@ -2,6 +2,7 @@
 
 use crate::client::Resource;
 use crate::page::{Page, plain};
+use base64::Engine as _;
 use serde_json::{Map, Value};
 
 /// Writes all fields of a kind without its own format as trees. For Secrets it shows only the
@@ -23,14 +24,16 @@ pub(super) fn describe(page: &mut Page, resource: &Resource, object: &Value) {
 }
 
 fn sizes(data: &Map<String, Value>) -> Value {
-    let size = |text: &str| {
-        use base64::Engine as _;
-        base64::engine::general_purpose::STANDARD.decode(text).map_or(text.len(), |bytes| bytes.len())
-    };
-    let sized = |(name, value): (&String, &Value)| {
-        (name.clone(), Value::from(format!("{} bytes", size(value.as_str().unwrap_or_default()))))
-    };
-    Value::Object(data.iter().map(sized).collect())
+    let mut sizes = Map::new();
+    for (name, value) in data {
+        sizes.insert(name.clone(), format!("{} bytes", decoded_size(value.as_str().unwrap_or_default())).into());
+    }
+    Value::Object(sizes)
+}
+
+/// Returns the number of bytes that Base64 text encodes, or the length of any other text.
+fn decoded_size(text: &str) -> usize {
+    base64::engine::general_purpose::STANDARD.decode(text).map_or(text.len(), |bytes| bytes.len())
 }
 
 fn without_conditions(status: &Value) -> Value {

@@ -70,11 +70,9 @@ pub(super) async fn print_workload(logs: &Logs, api: &Api, namespace: &str) -> a
         return Ok(Remaining::LivePod);
     };
     warn_of_gaps(&list);
-    // The runs need neither the object nor the right to read it.
-    let is_dispensable = |error: &anyhow::Error| has_status(error, 404) || (has_status(error, 403) && !logs.follow);
     let live = match pods_of(api, namespace, target).await {
         Ok((pods, _)) => pods,
-        Err(error) if is_dispensable(&error) && has_runs(api, &subject, namespace, &list).await? => Vec::new(),
+        Err(error) if is_dispensable(&error, logs) && has_runs(api, &subject, namespace, &list).await? => Vec::new(),
         Err(error) => return Err(error),
     };
     let mut selected = of_containers(logs, list.runs.iter().collect());
@@ -104,6 +102,11 @@ pub(super) async fn print_workload(logs: &Logs, api: &Api, namespace: &str) -> a
     lines.extend(selected.into_iter().map(|run| RunLines::of_run(run, since, logs.tail_lines())));
     merge::print(logs, api, namespace, lines).await?;
     Ok(if follows_pod { Remaining::LivePod } else { Remaining::Nothing })
+}
+
+/// Returns true if the runs can be printed despite this error. They need neither the object nor the right to read it.
+fn is_dispensable(error: &anyhow::Error, logs: &Logs) -> bool {
+    has_status(error, 404) || (has_status(error, 403) && !logs.follow)
 }
 
 /// Returns whether a workload has runs of any age. Otherwise its name is probably misspelt.

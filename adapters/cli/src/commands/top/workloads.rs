@@ -6,6 +6,7 @@ use crate::client::{Api, Discovery, has_status};
 use crate::{lookup, out};
 use anyhow::ensure;
 use std::cmp::Reverse;
+use std::ops::Range;
 use std::time::Duration;
 use steersman_application::trends::{Mark, Point, Query, Trend, Trends, WEEK};
 use steersman_domain::Time;
@@ -115,15 +116,18 @@ fn in_words(seconds: u64) -> String {
 
 /// Returns the sums of the counts, the mean of the CPU and the maximum of the memory.
 fn total(trend: &Trend) -> Point {
-    let sum = |figure: fn(&Point) -> u64| trend.points.iter().map(figure).fold(0, u64::saturating_add);
     Point {
-        requests: sum(|point| point.requests),
-        errors: sum(|point| point.errors),
-        restarts: sum(|point| point.restarts),
-        cpu_nano_cores: sum(|point| point.cpu_nano_cores) / trend.points.len().max(1) as u64,
+        requests: sum(trend, |point| point.requests),
+        errors: sum(trend, |point| point.errors),
+        restarts: sum(trend, |point| point.restarts),
+        cpu_nano_cores: sum(trend, |point| point.cpu_nano_cores) / trend.points.len().max(1) as u64,
         memory_bytes: trend.points.iter().map(|point| point.memory_bytes).max().unwrap_or(0),
         ..Point::default()
     }
+}
+
+fn sum(trend: &Trend, figure: fn(&Point) -> u64) -> u64 {
+    trend.points.iter().map(figure).fold(0, u64::saturating_add)
 }
 
 const FIGURES: [&str; 5] = ["REQUESTS", "ERRORS", "RESTARTS", "CPU", "MEMORY"];
@@ -141,18 +145,20 @@ struct Step<'a> {
     marks: Vec<&'a Mark>,
 }
 
+impl<'a> Step<'a> {
+    fn of(trend: &'a Trend, seconds: Range<i64>) -> Self {
+        Step {
+            start: Time::from_secs(seconds.start),
+            point: trend.points.iter().find(|point| seconds.contains(&point.time.secs())),
+            marks: trend.marks.iter().filter(|mark| seconds.contains(&mark.time.secs())).collect(),
+        }
+    }
+}
+
 fn steps<'a>(trends: &Trends, trend: &'a Trend) -> Vec<Step<'a>> {
     let length = trends.step_seconds.max(1);
-    let step = |second: i64| {
-        let is_within = |time: Time| (second..second + i64::from(length)).contains(&time.secs());
-        Step {
-            start: Time::from_secs(second),
-            point: trend.points.iter().find(|point| is_within(point.time)),
-            marks: trend.marks.iter().filter(|mark| is_within(mark.time)).collect(),
-        }
-    };
     let seconds = (trends.from.secs()..=trends.to.secs()).step_by(length as usize);
-    seconds.take(JSON_STEPS as usize).map(step).collect()
+    seconds.take(JSON_STEPS as usize).map(|second| Step::of(trend, second..second + i64::from(length))).collect()
 }
 
 /// Draws a figure with a bar for each step, and a dot for a step with nothing.

@@ -69,7 +69,6 @@ impl<'a> Files<'a> {
         let image = Tree { layers: open_layers()?, mounts: Vec::new() };
         let targets: Vec<PathBuf> = root.mounts.iter().map(|mount| without_links(&image, &mount.target)).collect();
         // The files of the kernel look different from the host, and reading one can have an effect.
-        let unseen = |target: &str| Mount { target: target.into(), ..Mount::default() };
         let mut mounts = vec![unseen("/proc"), unseen("/sys")];
         let layers = if let Some(directory) = running {
             vec![directory]
@@ -152,6 +151,11 @@ impl<'a> Files<'a> {
             interpreter.clone_into(&mut facts.missing_interpreter);
         }
     }
+}
+
+/// Returns a mount that hides the files below `target`.
+fn unseen(target: &str) -> Mount {
+    Mount { target: target.into(), ..Mount::default() }
 }
 
 /// Resolves the image's symbolic links in a mount target. Returns the target unchanged if that fails.

@@ -122,27 +122,18 @@ fn tcp_counter(counters: &str, wanted: &str) -> Option<u64> {
 fn sockets_below(shim: u32) -> io::Result<BTreeSet<u64>> {
     let mut inodes = BTreeSet::new();
     let mut visits = 0;
-    let mut entries = |pid: u32, name: &str| -> io::Result<Vec<fs::DirEntry>> {
-        let entries: Vec<_> = match fs::read_dir(format!("/proc/{pid}/{name}")) {
-            // The process has ended meanwhile.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            opened => opened?.flatten().take(MAX_VISITS).collect(),
-        };
-        visits += entries.len() + 1;
-        if visits > MAX_VISITS { Err(io::ErrorKind::Unsupported.into()) } else { Ok(entries) }
-    };
     // A kernel without these files would make the pod look empty.
     fs::metadata(format!("/proc/{shim}/task/{shim}/children"))?;
     let mut pending = vec![shim];
     while let Some(pid) = pending.pop() {
-        for thread in entries(pid, "task")? {
+        for thread in process_entries(pid, "task", &mut visits)? {
             let children = fs::read_to_string(thread.path().join("children")).unwrap_or_default();
             pending.extend(children.split_ascii_whitespace().filter_map(|child| child.parse::<u32>().ok()));
         }
         if pid == shim {
             continue;
         }
-        for descriptor in entries(pid, "fd")? {
+        for descriptor in process_entries(pid, "fd", &mut visits)? {
             let target = match fs::read_link(descriptor.path()) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 read => read?,
@@ -152,4 +143,15 @@ fn sockets_below(shim: u32) -> io::Result<BTreeSet<u64>> {
         }
     }
     Ok(inodes)
+}
+
+/// Lists a process's directory in `/proc` and adds its entries to `visits`. Fails beyond [`MAX_VISITS`].
+fn process_entries(pid: u32, name: &str, visits: &mut usize) -> io::Result<Vec<fs::DirEntry>> {
+    let entries: Vec<_> = match fs::read_dir(format!("/proc/{pid}/{name}")) {
+        // The process has ended meanwhile.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        opened => opened?.flatten().take(MAX_VISITS).collect(),
+    };
+    *visits += entries.len() + 1;
+    if *visits > MAX_VISITS { Err(io::ErrorKind::Unsupported.into()) } else { Ok(entries) }
 }
