@@ -6,14 +6,6 @@ use steersman_domain::jobs::OFFERED;
 use steersman_domain::selector::Requirement;
 use steersman_domain::{LabelSelectorRequirement, Node, PodSpec};
 
-/// Returns whether a node meets the nodeSelector and the required nodeAffinity of a pod.
-pub(crate) fn is_selected(spec: &PodSpec, node: &Node) -> bool {
-    let labels = &node.metadata.labels;
-    let required = spec.affinity.as_ref().and_then(|affinity| affinity.node_affinity.as_ref()?.required.as_ref());
-    has_labels(labels, &spec.node_selector)
-        && required.is_none_or(|required| required.matches(&node.metadata.name, labels))
-}
-
 /// Returns the job type or worker type that a pod runs, if none of the nodes offers it.
 pub(crate) fn unregistered_function<'a>(spec: &'a PodSpec, nodes: &[&Node]) -> Option<&'a str> {
     let label = spec.node_selector.keys().find(|label| label.starts_with(OFFERED))?;

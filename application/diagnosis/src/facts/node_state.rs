@@ -4,6 +4,7 @@ use crate::finding::Finding;
 use crate::view::View;
 use std::net::IpAddr;
 use steersman_application::disk_health::DISK_FAILURE;
+use steersman_application::network::node_addresses::internal_address;
 use steersman_domain::meta::condition;
 use steersman_domain::ports::DEVICES_CONDITION;
 use steersman_domain::{EndpointSlice, Node, Resource as _};
@@ -40,22 +41,17 @@ pub(crate) fn has_failed_disk(node: &Node) -> bool {
     condition(&node.status.conditions, "Ready").is_some_and(|ready| ready.reason == DISK_FAILURE)
 }
 
-pub(crate) fn internal_ip(node: &Node) -> Option<IpAddr> {
-    let internal = node.status.addresses.iter().find(|address| address.kind == "InternalIP")?;
-    internal.address.parse().ok()
-}
-
 /// Explains a silent node on another host if the servers have only loopback addresses. Such a node may be healthy,
 /// but it has no way to report that.
 pub(crate) fn cut_off(view: &View<'_>, node: &Node) -> Option<Finding> {
     let ready = condition(&node.status.conditions, "Ready").filter(|ready| ready.status == "Unknown")?;
-    let address = internal_ip(node).filter(|address| !address.is_loopback())?;
+    let address = internal_address(node).filter(|address| !address.is_loopback())?;
     let api = view.get::<EndpointSlice>("default", "kubernetes")?;
     let servers = api.endpoints.iter().flat_map(|endpoint| &endpoint.addresses);
     let servers: Vec<IpAddr> = servers.filter_map(|server| server.parse().ok()).collect();
     // A ready node with the same address shows that this host does reach a server.
     let nodes = view.all::<Node>("");
-    let reaches_server = nodes.iter().any(|other| other.is_ready() && internal_ip(other) == Some(address));
+    let reaches_server = nodes.iter().any(|other| other.is_ready() && internal_address(other) == Some(address));
     if reaches_server || !servers.iter().all(IpAddr::is_loopback) {
         return None;
     }

@@ -8,7 +8,7 @@ use super::capacity::Room;
 use super::{capacity, rollout_conflicts};
 use crate::checks::check_each;
 use crate::facts::blame::fits_nowhere;
-use crate::facts::node_selection::{is_selected, unregistered_function, unselected};
+use crate::facts::node_selection::{unregistered_function, unselected};
 use crate::facts::node_state::{ROUTER_REMEDY, cordoned};
 use crate::finding::{Finding, named};
 use crate::messages::{KnownFailure, mentions, recognize};
@@ -95,7 +95,7 @@ pub(super) fn unmet_requirement(view: &View<'_>, pod: &Pod, message: &str) -> Ve
         return vec![fits_nowhere(view, pod, "NoNodes", "the cluster has none").remedy("Add a node.")];
     }
 
-    let selected: Vec<&Node> = all.iter().copied().filter(|node| is_selected(&pod.spec, node)).collect();
+    let selected: Vec<&Node> = all.iter().copied().filter(|node| pod.spec.selects(&node.metadata)).collect();
     let Some(first_selected) = selected.first() else {
         if let Some(function) = unregistered_function(&pod.spec, &all) {
             let why = format!("no host program has registered the function {function}");

@@ -46,16 +46,11 @@ pub(super) fn blocked_by(mut finding: Finding, old: &Pod, what: &str) -> Finding
 /// Explains a pod whose `hostPort` is in use on every node, if an old pod uses it.
 pub(super) fn with_held_host_port(view: &View<'_>, pod: &Pod, finding: Finding) -> Finding {
     for old in old_pods(view, pod) {
-        if let Some(port) = host_ports(pod).find(|port| host_ports(old).any(|held| held == *port)) {
+        if let Some((_, port)) = pod.host_ports().find(|(_, port)| old.host_ports().any(|(_, held)| held == *port)) {
             return blocked_by(finding, old, &format!("the host port {port}"));
         }
     }
     finding
-}
-
-fn host_ports(pod: &Pod) -> impl Iterator<Item = i32> {
-    let ports = pod.spec.containers.iter().flat_map(|container| &container.ports);
-    ports.map(|port| port.host_port).filter(|port| *port != 0)
 }
 
 /// Explains a log line of a new pod about a port or a lock that it shares with an old pod.

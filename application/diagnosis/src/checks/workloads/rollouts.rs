@@ -2,7 +2,7 @@
 
 use super::{creation, dependencies};
 use crate::checks::{check_each, check_key};
-use crate::facts::node_selection::{is_selected, unselected};
+use crate::facts::node_selection::unselected;
 use crate::finding::{Finding, argument, named};
 use crate::view::{GRACE, View};
 use steersman_application::rollout::{RolloutState, RolloutStatus};
@@ -158,7 +158,7 @@ fn selects_no_node(view: &View<'_>, set: &DaemonSet) -> Option<Finding> {
     let key = set.key();
     let spec = &set.spec.template.spec;
     let nodes = view.all::<Node>("");
-    if nodes.iter().any(|node| is_selected(spec, node)) {
+    if nodes.iter().any(|node| spec.selects(&node.metadata)) {
         return None;
     }
     let why = unselected(spec, &nodes);
