@@ -9,7 +9,7 @@ mod keys;
 mod service;
 mod words;
 
-use crate::finding::{Finding, ObjectRef, one_line, summary};
+use crate::finding::{Finding, ObjectRef, listed, one_line, summary};
 use crate::near;
 use crate::scene::Subject;
 use crate::view::View;
@@ -115,11 +115,6 @@ fn user_of<'a>(view: &View<'a>, finding: &Finding) -> Option<ComposeService<'a>>
     }
 }
 
-fn listed(names: &[&str]) -> String {
-    let more = if names.len() > MAX_LISTED { format!(" and {} more", names.len() - MAX_LISTED) } else { String::new() };
-    format!("{}{more}", names[..names.len().min(MAX_LISTED)].join(", "))
-}
-
 /// Returns the affected objects with services in place of their objects, or `None` if no service is among them.
 fn affected(view: &View<'_>, finding: &Finding, own: Option<ComposeService<'_>>) -> Option<String> {
     let mut services = BTreeSet::new();
@@ -139,7 +134,7 @@ fn affected(view: &View<'_>, finding: &Finding, own: Option<ComposeService<'_>>)
     let of_services = match names[..] {
         [] => String::new(),
         [only] => format!("service {only}"),
-        _ => format!("services {}", listed(&names)),
+        _ => format!("services {}", listed(names.iter(), MAX_LISTED)),
     };
     let parts = [of_services, summary(&others)].into_iter().filter(|part| !part.is_empty());
     Some(Vec::from_iter(parts).join(", "))
@@ -158,7 +153,11 @@ fn reword_unknown_name(words: &Words<'_, '_>, finding: &mut Finding) {
 
     let siblings = words.service.siblings(words.view);
     let names: Vec<&str> = siblings.iter().map(|other| other.name()).collect();
-    let known = if names.is_empty() { String::new() } else { format!(" Its other services: {}.", listed(&names)) };
+    let known = if names.is_empty() {
+        String::new()
+    } else {
+        format!(" Its other services: {}.", listed(names.iter(), MAX_LISTED))
+    };
     finding.remedy = if finding.remedy.starts_with("Restore ") {
         format!(
             "Put the service {name} back into the file and apply it again, or remove the references to that service.{known}"

@@ -2,6 +2,7 @@
 
 use super::configured::Configuration;
 use super::observed::container_statuses;
+use crate::finding::listed;
 use crate::scene::Subject;
 use crate::view::{GRACE, View};
 use std::collections::BTreeSet;
@@ -150,15 +151,7 @@ impl fmt::Display for Miss {
         match self {
             Miss::Local(address) => write!(f, "listens only on {address}"),
             Miss::Nowhere => write!(f, "is not listening on any port"),
-            Miss::Elsewhere(addresses) => {
-                let named: Vec<String> = addresses.iter().take(MAX_NAMED).map(ToString::to_string).collect();
-                write!(f, "listens on {}", named.join(", "))?;
-                if addresses.len() > MAX_NAMED {
-                    write!(f, " and {} more", addresses.len() - MAX_NAMED)
-                } else {
-                    Ok(())
-                }
-            }
+            Miss::Elsewhere(addresses) => write!(f, "listens on {}", listed(addresses.iter(), MAX_NAMED)),
         }
     }
 }

@@ -13,7 +13,7 @@ pub(crate) use merge::merge;
 pub use object_ref::ObjectRef;
 pub(crate) use object_ref::{argument, named};
 use text::MAX_LINE;
-pub(crate) use text::{one_line, shortened, summary};
+pub(crate) use text::{listed, one_line, shortened, summary};
 
 /// The least and the greatest number of characters of a cause before its explanation.
 const MIN_EXPLAINED: usize = 160;

@@ -21,6 +21,13 @@ pub(crate) fn one_line(text: &str) -> String {
     shortened(words.join(" "), MAX_LINE)
 }
 
+/// Returns the first items of a list and counts the rest, as in `a, b and 3 more`.
+pub(crate) fn listed(items: impl ExactSizeIterator<Item = impl ToString>, max_shown: usize) -> String {
+    let further = items.len().saturating_sub(max_shown);
+    let shown = Vec::from_iter(items.take(max_shown).map(|item| item.to_string())).join(", ");
+    if further == 0 { shown } else { format!("{shown} and {further} more") }
+}
+
 /// Returns the affected objects in brief, such as `2 pods, service/web`.
 pub(crate) fn summary(affected: &BTreeSet<ObjectRef>) -> String {
     let mut by_kind: BTreeMap<&str, Vec<&ObjectRef>> = BTreeMap::new();

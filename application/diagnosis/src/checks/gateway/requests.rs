@@ -3,7 +3,7 @@
 use super::unmatched;
 use crate::compose::ComposeService;
 use crate::facts::{blame, intended};
-use crate::finding::{Finding, ObjectRef, Severity, argument, named};
+use crate::finding::{Finding, ObjectRef, Severity, argument, listed, named};
 use crate::labels::{has_labels, pod_labels};
 use crate::scene::{Subject, Want};
 use crate::traffic::{Backend, DELAY, ErrorRate, Failures, LASTING, RouteTraffic, Slice, error_rate_of};
@@ -88,12 +88,7 @@ impl<'a> Way<'a> {
     /// Returns the words that follow "requests", such as ` for shop.example to service/web`.
     fn destination(&self, view: &View<'_>) -> String {
         let hosts = self.hosts(view);
-        let listed = Vec::from_iter(hosts.iter().take(MAX_HOSTS).map(Str::as_str)).join(", ");
-        let hosts = match hosts.len() {
-            0 => String::new(),
-            1..=MAX_HOSTS => format!(" for {listed}"),
-            all => format!(" for {listed} and {} more", all - MAX_HOSTS),
-        };
+        let hosts = if hosts.is_empty() { String::new() } else { format!(" for {}", listed(hosts.iter(), MAX_HOSTS)) };
         match self.service() {
             Some(service) if !self.is_one_compose_service(view) => format!("{hosts} to {}", named(service)),
             _ => hosts,

@@ -1,7 +1,7 @@
 //! Sites that the gateway answers with 404 itself, because their requests match no rule.
 
 use crate::compose::ComposeService;
-use crate::finding::{Finding, ObjectRef};
+use crate::finding::{Finding, ObjectRef, listed};
 use crate::history;
 use crate::traffic::{LASTING, RouteTraffic, Unmatched, UnmatchedReason};
 use crate::view::View;
@@ -136,12 +136,11 @@ fn requests_unmatched(view: &View<'_>, key: &Key, route: Option<&Object>, site: 
 }
 
 fn offered(paths: &BTreeSet<String>) -> String {
-    let listed = Vec::from_iter(paths.iter().take(MAX_PATHS).map(String::as_str)).join(", ");
+    let shown = listed(paths.iter(), MAX_PATHS);
     match paths.len() {
         0 => "its rules match other requests".to_owned(),
-        1 => format!("the route only serves the path {listed}"),
-        2..=MAX_PATHS => format!("the route only serves the paths {listed}"),
-        all => format!("the route only serves the paths {listed} and {} more", all - MAX_PATHS),
+        1 => format!("the route only serves the path {shown}"),
+        _ => format!("the route only serves the paths {shown}"),
     }
 }
 
