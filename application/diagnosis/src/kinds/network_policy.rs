@@ -10,8 +10,8 @@ use steersman_domain::views::if_valid;
 pub(crate) struct NetworkPolicySpec {
     #[serde(deserialize_with = "if_valid")]
     pub(crate) pod_selector: Option<LabelSelector>,
-    ingress: Vec<IngressRule>,
-    egress: Vec<EgressRule>,
+    ingress: Vec<Rule>,
+    egress: Vec<Rule>,
 }
 
 impl NetworkPolicySpec {
@@ -30,13 +30,8 @@ impl NetworkPolicySpec {
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct IngressRule {
+struct Rule {
     from: Vec<Peer>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct EgressRule {
     to: Vec<Peer>,
 }
 
