@@ -92,9 +92,8 @@ impl Edit {
     /// Returns whether a name only moves between `hostname` and the aliases. That happens when a Compose service goes
     /// from one replica to several, or back.
     fn moves_hostname(&self) -> bool {
-        let find = |is_wanted: fn(&&Field) -> bool| self.differences.iter().find(is_wanted);
-        let Some(hostname) = find(|field| field.path == HOSTNAME) else { return false };
-        let Some(aliases) = find(|field| field.annotation() == Some(ALIASES)) else { return false };
+        let Some(hostname) = self.differences.iter().find(|field| field.path == HOSTNAME) else { return false };
+        let Some(aliases) = self.annotation_field(ALIASES) else { return false };
         let [before, after] = [[&hostname.from, &aliases.from], [&hostname.to, &aliases.to]].map(|values| {
             BTreeSet::from_iter(values.into_iter().filter_map(Value::as_str).flat_map(|it| it.split(',')))
         });
@@ -128,7 +127,12 @@ impl Edit {
 
     /// Returns the value of an annotation, if the edit has set it.
     pub(crate) fn new_annotation(&self, key: &str) -> Option<&str> {
-        self.differences.iter().find(|field| field.annotation() == Some(key))?.to.as_str()
+        self.annotation_field(key)?.to.as_str()
+    }
+
+    /// Returns the edit's change to an annotation.
+    fn annotation_field(&self, key: &str) -> Option<&Field> {
+        self.differences.iter().find(|field| field.annotation() == Some(key))
     }
 }
 

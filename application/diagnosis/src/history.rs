@@ -78,9 +78,13 @@ pub(crate) fn last_change_of_data(view: &View<'_>, object: &Key, key: Option<&St
         // Managed fields have one time for all fields of a manager, which says nothing about a single key.
         return last_write(meta, Some("data")).map(|write| write.time);
     }
-    let is_data = |field: &Field| setting_of(&field.path).is_some_and(|name| key.is_none_or(|key| key == name));
-    let edit = history.iter().rfind(|edit| edit.differences.iter().any(is_data))?;
+    let edit = history.iter().rfind(|edit| edit.differences.iter().any(|field| is_data(field, key)))?;
     Some(edit.time.truncated())
+}
+
+/// Returns whether a field is one key of a ConfigMap or a Secret, or any key if none is given.
+fn is_data(field: &Field, key: Option<&Str>) -> bool {
+    setting_of(&field.path).is_some_and(|name| key.is_none_or(|key| key == name))
 }
 
 /// Returns the edits of an object, oldest first.

@@ -9,7 +9,7 @@ use crate::history;
 use crate::view::View;
 use steersman_application::controllers::FIELD_MANAGER;
 use steersman_domain::compose::PROJECT_LABEL;
-use steersman_domain::{Key, Kind, Str};
+use steersman_domain::{Key, Kind};
 
 /// Returns the remedy of a finding with the way back from its likeliest change, or `None` if there is no safe one.
 pub(super) fn remedy(view: &View<'_>, finding: &Finding, change: &Change) -> Option<String> {
@@ -65,8 +65,8 @@ fn is_of_same_owner(view: &View<'_>, finding: &Finding, key: &Key) -> bool {
     let Some(pod) = view.witness(finding) else {
         return !key.object_namespace().is_empty() && finding.object.namespace == key.object_namespace();
     };
-    let project = |key: &Key| -> Option<&Str> { view.scene.snapshot.object(key)?.meta().labels.get(PROJECT_LABEL) };
-    let is_of_other_project = project(key).is_some_and(|it| pod.metadata.labels.get(PROJECT_LABEL) != Some(it));
+    let project = view.scene.snapshot.object(key).and_then(|object| object.meta().labels.get(PROJECT_LABEL));
+    let is_of_other_project = project.is_some_and(|it| pod.metadata.labels.get(PROJECT_LABEL) != Some(it));
     pod.metadata.namespace == key.object_namespace() && !is_of_other_project
 }
 
@@ -86,17 +86,21 @@ fn is_scaled_by_user(change: &Change, path: &str) -> bool {
 
 /// Returns the words that name the command, if the change is the last one of a Deployment's template.
 fn command(view: &View<'_>, change: &Change) -> String {
-    let is_rollout = |edit: &&Edit| edit.differences.iter().any(|field| field.path.starts_with("spec.template"));
     let is_of_template = matches!(&change.verb, Verb::Changed { path, .. } if path.starts_with("spec.template"));
     // The next apply of a Compose file would bring the change back.
     let is_of_file = view.peek(&change.key).is_some_and(|object| ComposeService::of(view, object.meta()).is_some());
     if change.key.kind != Kind::Deployment || !is_of_template || is_of_file {
         return String::new();
     }
-    let last = history::edits(view, &change.key).iter().rfind(is_rollout).map(|edit| edit.time);
+    let last = history::edits(view, &change.key).iter().rfind(|edit| is_rollout(edit)).map(|edit| edit.time);
     if last.or_else(|| Some(history::last_rollout(view, &change.key, None)?.time)) == Some(change.signature.time) {
         format!(" with `kubectl rollout undo {}`", argument(&change.key))
     } else {
         String::new()
     }
+}
+
+/// Returns whether an edit changes a pod template.
+fn is_rollout(edit: &Edit) -> bool {
+    edit.differences.iter().any(|field| field.path.starts_with("spec.template"))
 }

@@ -32,8 +32,8 @@ const COMMON_WORDS: &[&str] = &[
 ];
 
 fn words(text: &str) -> BTreeSet<String> {
-    let singular = |word: String| word.strip_suffix('s').map_or_else(|| word.clone(), str::to_owned);
-    let mut words: BTreeSet<String> = words_of(text).into_iter().map(singular).collect();
+    let singulars = words_of(text).into_iter().map(|word| word.strip_suffix('s').unwrap_or(&word).to_owned());
+    let mut words: BTreeSet<String> = singulars.collect();
     words.retain(|word| word.len() >= MIN_LETTERS && !COMMON_WORDS.contains(&word.as_str()));
     words
 }

@@ -122,9 +122,9 @@ fn of_variable(name: &str, lines: &Lines) -> String {
 /// Returns the place of a key, or of the nearest key above it. If a text names an entry of that key, such as a variable or
 /// a port, it returns the place of the entry.
 pub(super) fn place(key: &str, text: &str, lines: &Lines) -> Option<String> {
-    let words = || text.split(|letter: char| !letter.is_alphanumeric() && !"_-/.".contains(letter));
+    let mut words = text.split(|letter: char| !letter.is_alphanumeric() && !"_-/.".contains(letter));
     let entries: Vec<&str> = lines.keys().filter_map(|other| other.strip_prefix(key)?.strip_prefix('.')).collect();
-    let named = words().find_map(|word| entries.iter().find(|entry| is_named(entry, word)));
+    let named = words.find_map(|word| entries.iter().find(|entry| is_named(entry, word)));
     let entry = named.and_then(|entry| lines.place(&format!("{key}.{entry}")));
     entry.or_else(|| lines.place(key)).or_else(|| lines.place(key.split_once('.')?.0))
 }

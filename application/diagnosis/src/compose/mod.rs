@@ -173,10 +173,14 @@ fn reword_unknown_name(words: &Words<'_, '_>, finding: &mut Finding) {
 
 /// Returns the key in which a service names a host.
 fn setting_with(words: &Words<'_, '_>, host: &str) -> Option<String> {
-    let has_host = |text: &str| text.split(|it: char| !it.is_alphanumeric() && !"-_".contains(it)).any(|it| it == host);
-    let field = field_with(words.service, has_host)?;
+    let field = field_with(words.service, |text| has_host(text, host))?;
     let key = keys::of_field(&field, &words.lines)?;
     Some(if key.starts_with("env_file.") { "env_file".to_owned() } else { key })
+}
+
+/// Returns whether a text has a hostname, other than as a part of a longer one.
+fn has_host(text: &str, host: &str) -> bool {
+    text.split(|letter: char| !letter.is_alphanumeric() && !"-_".contains(letter)).any(|word| word == host)
 }
 
 /// Returns the path of the first variable or argument of a service whose value has some property.

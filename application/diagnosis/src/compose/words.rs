@@ -107,6 +107,11 @@ fn replace_words(text: &str, replacement: impl Fn(&str) -> Option<String>) -> St
     Vec::from_iter(replaced).join(" ")
 }
 
+/// Returns whether a position in a text is outside of backquotes.
+fn is_outside_code(text: &str, index: usize) -> bool {
+    text[..index].matches('`').count().is_multiple_of(2)
+}
+
 /// The words for the findings of one service.
 pub(super) struct Words<'v, 'a> {
     pub(super) view: &'v View<'a>,
@@ -156,8 +161,8 @@ impl Words<'_, '_> {
 
     fn code(&self, command: &str) -> String {
         if command.starts_with("steer why ") {
-            let name = |word: &str| Some(service_of(self.view, self.service.namespace(), word)?.name().to_owned());
-            return replace_words(command, name);
+            let namespace = self.service.namespace();
+            return replace_words(command, |word| Some(service_of(self.view, namespace, word)?.name().to_owned()));
         }
         match command.strip_prefix("kubectl ") {
             Some(rest) if rest.starts_with("rollout restart ") => self.service.command("restart"),
@@ -170,8 +175,8 @@ impl Words<'_, '_> {
 
     /// Rewords a sentence of the form `WHAT: QUOTE; WHY`, whose quote stays as the program has written it.
     pub(super) fn around_quote(&self, text: &str) -> String {
-        let is_outside_code = |index: &usize| text[..*index].matches('`').count().is_multiple_of(2);
-        let Some(start) = text.match_indices(": ").map(|(index, _)| index).find(is_outside_code) else {
+        let Some(start) = text.match_indices(": ").map(|(index, _)| index).find(|index| is_outside_code(text, *index))
+        else {
             return self.sentences(text);
         };
         let end = text.rfind("; ").filter(|end| *end > start).unwrap_or(text.len());

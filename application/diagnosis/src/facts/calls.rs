@@ -79,8 +79,16 @@ pub(crate) fn calls_of<'a>(view: &View<'a>, pod: &Pod, addresses: &[Address<'_>]
 /// Returns the headless Service of another pod of the namespace, whose name has led a client to its address.
 fn headless_service_at<'a>(view: &View<'a>, client: &Pod, ip: &str) -> Option<&'a Service> {
     let namespace = &client.metadata.namespace;
-    let has_address = |pod: &&Pod| pod.status.pod_ip == ip && !pod.is_terminal() && !pod.spec.host_network();
-    let server = view.all::<Pod>(namespace).into_iter().find(has_address).filter(|pod| pod.key() != client.key())?;
+    let server = view
+        .all::<Pod>(namespace)
+        .into_iter()
+        .find(|pod| has_address(pod, ip))
+        .filter(|pod| pod.key() != client.key())?;
     let services = view.services_of(server).into_iter();
     services.filter_map(|key| view.get::<Service>(namespace, &key.name)).find(|service| service.is_headless())
+}
+
+/// Returns whether an IP address belongs to a pod itself, and not to its host or to a later pod.
+fn has_address(pod: &Pod, ip: &str) -> bool {
+    pod.status.pod_ip == ip && !pod.is_terminal() && !pod.spec.host_network()
 }

@@ -135,8 +135,7 @@ fn activity_in(view: &View<'_>, namespace: &str) -> Activity {
 
 /// Returns the end of a recent time in which no pod of a workload was ready, unless one of the pods fails.
 fn end_of_interruption(view: &View<'_>, pods: &[&Pod]) -> Option<Time> {
-    let fails = |pod: &&Pod| view.checked.borrow().get(&pod.key()).is_some_and(|findings| !findings.is_empty());
-    if pods.iter().any(fails) {
+    if pods.iter().any(|pod| view.has_findings(pod)) {
         return None;
     }
     let ahead = view.scene.now.after(SETTLING);
@@ -151,7 +150,7 @@ fn end_of_interruption(view: &View<'_>, pods: &[&Pod]) -> Option<Time> {
     pods.iter().any(|pod| is_changing(view, pod)).then_some(ahead)
 }
 
-fn last_change_of_readiness(pod: &Pod) -> Option<Time> {
+pub(crate) fn last_change_of_readiness(pod: &Pod) -> Option<Time> {
     condition(&pod.status.conditions, "Ready").and_then(|ready| ready.last_transition_time)
 }
 

@@ -91,8 +91,7 @@ impl Miss {
     /// Returns whether the program has other ports, but none that a changed setting could lead clients to.
     pub(crate) fn is_only_on_localhost(&self) -> bool {
         // The pod of a process has another address of the loopback as its own.
-        let is_localhost = |address: &SocketAddr| LOCALHOST.contains(&address.ip());
-        matches!(self, Miss::Elsewhere(addresses) if addresses.iter().all(is_localhost))
+        matches!(self, Miss::Elsewhere(addresses) if addresses.iter().all(|address| LOCALHOST.contains(&address.ip())))
     }
 
     /// Returns the remedy for a setting that leads to a port on which the program does not listen.

@@ -24,8 +24,8 @@ pub(crate) fn declares(pod: &Pod, number: u16) -> bool {
 
 /// Returns the first way by which clients reach a port of a pod, such as `port 80 of service/web`.
 pub(crate) fn way_to(view: &View<'_>, pod: &Pod, number: u16) -> Option<String> {
-    let is_published = |port: &&ContainerPort| port.host_port != 0 && port.container_port == i32::from(number);
-    if let Some(published) = declared_ports(pod).find(is_published) {
+    let mut with_host_port = declared_ports(pod).filter(|port| port.host_port != 0);
+    if let Some(published) = with_host_port.find(|port| port.container_port == i32::from(number)) {
         return Some(format!("its hostPort {}", published.host_port));
     }
     view.services_of(pod).into_iter().find_map(|key| {

@@ -184,6 +184,16 @@ impl Digest {
         self.failures.iter().find(|failure| failure.pattern == other.pattern && failure.weight == other.weight)
     }
 
+    /// Returns whether a failure of another log is absent from this one, which is long enough to show it.
+    pub(crate) fn lacks(&self, failure: &Failure) -> bool {
+        self.find(failure).is_none() && failure.would_show_in(self.routine)
+    }
+
+    /// Returns whether the program has logged work beside the same failure all along, and so has lived with it.
+    pub(crate) fn tolerates(&self, failure: &Failure) -> bool {
+        self.routine > 0 && self.find(failure).is_some_and(|own| !own.is_new())
+    }
+
     /// Returns the failure with lines like one of another log.
     pub(crate) fn find_line(&self, line: &str) -> Option<&Failure> {
         let wanted = pattern(line);

@@ -75,6 +75,11 @@ pub(super) struct Request<'l> {
     pub(super) status: u16,
 }
 
+/// Returns whether a character separates the fields of an access log line.
+fn is_separator(letter: char) -> bool {
+    letter.is_whitespace() || "\",:=|{}\\".contains(letter)
+}
+
 fn status_in(word: &str) -> Option<u16> {
     word.parse().ok().filter(|status| word.len() == 3 && (100..600).contains(status))
 }
@@ -85,7 +90,6 @@ impl<'l> Request<'l> {
         if !METHODS.iter().any(|method| line.contains(method)) {
             return None;
         }
-        let is_separator = |letter: char| letter.is_whitespace() || "\",:=|{}\\".contains(letter);
         let parts: Vec<&str> = line.split(is_separator).filter(|part| !part.is_empty()).collect();
         let method = parts.iter().position(|part| METHODS.contains(part))?;
         let path = method + parts[method..].iter().position(|part| part.starts_with('/'))?;

@@ -45,6 +45,11 @@ fn sum<'a>(slices: impl IntoIterator<Item = &'a Slice>) -> Count {
     sum
 }
 
+/// Returns whether most requests of a slice failed, and there were enough of them to tell.
+fn is_outage(slice: &Slice) -> bool {
+    slice.requests >= MIN_OUTAGE_REQUESTS && sum([slice]).is_down(&THRESHOLDS)
+}
+
 /// Returns the index of the first slice after the most significant change in the error rate, if there is one.
 fn clearest_change(slices: &[Slice]) -> Option<usize> {
     let all = sum(slices);
@@ -125,7 +130,6 @@ pub(crate) fn error_rate_of(slices: &[Slice], now: Time) -> ErrorRate {
     if present.share() < MIN_SHARE {
         return stopped;
     }
-    let is_outage = |slice: &Slice| slice.requests >= MIN_OUTAGE_REQUESTS && sum([slice]).is_down(&THRESHOLDS);
     let past = sum(slices[..from].iter().filter(|slice| !is_outage(slice)));
     let is_new = past.requests > 0 && past.has_risen_to(present, &THRESHOLDS);
     if !present.is_down(&THRESHOLDS) && (!is_new || now.since(first.end) > MAX_NEW_FAILURE_AGE) {

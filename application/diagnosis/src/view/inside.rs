@@ -16,6 +16,11 @@ impl<'a> View<'a> {
         self.inspect(pod, Query::default())?.sockets.as_ref()
     }
 
+    /// Returns whether a pod is known to listen on any port.
+    pub(crate) fn has_listeners(&self, pod: &Pod) -> bool {
+        self.sockets(pod).is_some_and(|sockets| !sockets.listeners.is_empty())
+    }
+
     /// Returns whether the sockets of a pod have been asked for in vain, so that a check has to do without them.
     pub(crate) fn lacks_sockets(&self, pod: &Pod) -> bool {
         self.sockets(pod).is_none() && self.scene.inspections.contains_key(&(pod.key(), Query::default()))

@@ -126,6 +126,11 @@ impl<'a> View<'a> {
             .collect()
     }
 
+    /// Returns whether a pod has been checked, and has a finding.
+    pub(crate) fn has_findings(&self, pod: &Pod) -> bool {
+        self.checked.borrow().get(&pod.key()).is_some_and(|findings| !findings.is_empty())
+    }
+
     /// Returns the pods that have been checked without an error, and are neither ending nor have ended.
     pub(crate) fn pods_without_error(&self) -> Vec<&'a Pod> {
         let mut pods = self.checked_pods();

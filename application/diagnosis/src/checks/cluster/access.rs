@@ -39,8 +39,7 @@ impl<'l> ForbiddenRequest<'l> {
         let group = quoted_after(request, "API group").unwrap_or_default();
         let verb = before(request, " ");
         // These words end up in a command that a user may paste into a shell.
-        let is_name = |word: &&str| word.chars().all(|letter| letter.is_ascii_alphanumeric() || "-./".contains(letter));
-        if ![account, verb, resource, group].iter().all(is_name) {
+        if ![account, verb, resource, group].into_iter().all(is_plain_name) {
             return None;
         }
         Some(ForbiddenRequest {
@@ -84,6 +83,11 @@ impl<'l> ForbiddenRequest<'l> {
             ),
         }
     }
+}
+
+/// Returns whether a word has no character that is special to a shell.
+fn is_plain_name(word: &str) -> bool {
+    word.chars().all(|letter| letter.is_ascii_alphanumeric() || "-./".contains(letter))
 }
 
 fn role_of(key: &Key, binding: &Binding) -> Key {

@@ -88,8 +88,8 @@ pub(crate) fn check_listeners(view: &View<'_>, object: &Object) -> Vec<Finding> 
 /// Replaces the remedy of a finding about a missing Secret if the cluster orders that certificate itself.
 fn with_acme_remedy(view: &View<'_>, object: &Object, finding: Finding) -> Finding {
     let own_secret = format!("Secret {}/", object.meta().namespace);
-    let is_missing = |text: &String| text.contains(&own_secret) && text.contains("does not exist");
-    if !is_missing(&finding.cause) && !finding.evidence.iter().any(is_missing) {
+    let mut texts = std::iter::once(&finding.cause).chain(&finding.evidence);
+    if !texts.any(|text| text.contains(&own_secret) && text.contains("does not exist")) {
         return finding;
     }
     match issuer(view, object) {

@@ -117,8 +117,12 @@ impl<'a> Way<'a> {
     /// Returns the time of an undo or of a replacement of all pods, if the last failures may date from before it. The
     /// counts of the gateways arrive with a delay.
     fn recent_repair(&self, view: &View<'_>, failures: &Failures) -> Option<Time> {
-        let ready_since = |pod: &Pod| condition(&pod.status.conditions, "Ready")?.last_transition_time;
-        let replaced = self.serving_pods().map(ready_since).min().flatten().filter(|time| *time >= failures.began);
+        let replaced = self
+            .serving_pods()
+            .map(intended::last_change_of_readiness)
+            .min()
+            .flatten()
+            .filter(|time| *time >= failures.began);
         let repaired = replaced.max(intended::last_undo(view, self.route.object_namespace()));
         repaired.filter(|time| failures.last <= time.after(DELAY))
     }

@@ -87,8 +87,13 @@ fn is_idle(view: &View<'_>, site: &Unmatched, route: Option<&Object>) -> bool {
 fn is_retired(view: &View<'_>, route: &Key, site: &Unmatched) -> bool {
     let services = Key::new(Kind::Service, route.object_namespace(), "");
     let since = Time::from_secs(site.first.secs() - PAUSE.as_secs().cast_signed());
-    let is_gone = |service: &Key| view.peek(service).is_none_or(|it| it.meta().is_deleting());
-    view.peek_all(&services).is_empty() || history::changed(view, &services, since).iter().any(is_gone)
+    view.peek_all(&services).is_empty()
+        || history::changed(view, &services, since).iter().any(|service| is_gone(view, service))
+}
+
+/// Returns whether an object was deleted, or is being deleted.
+fn is_gone(view: &View<'_>, key: &Key) -> bool {
+    view.peek(key).is_none_or(|object| object.meta().is_deleting())
 }
 
 /// Returns whether a finding says why a route no longer serves a host.

@@ -68,12 +68,11 @@ fn aliased_service(view: &View<'_>, pod: &Pod, line: &str) -> Option<Explanation
 /// Explains the rejected requests of a workload whose labels have put it behind the Service of an older one.
 fn shared_service(view: &View<'_>, pod: &Pod) -> Option<Explanation> {
     let own = view.workload(pod);
-    let created = |workload: &Key| view.peek(workload)?.meta().creation_timestamp;
     view.services_of(pod).into_iter().find_map(|key| {
         let service = view.peek(&key).and_then(Service::from_object)?;
         let mut others = view.workloads_with(&key.namespace, &service.spec.selector).into_iter();
-        let is_meant = |other: &Key| other.name == key.name || created(other) < created(&own);
-        let other = others.find(|other| *other != own && own.name != key.name && is_meant(other))?;
+        let other =
+            others.find(|other| *other != own && own.name != key.name && is_meant_for(view, &key, other, &own))?;
         let service = named(&key);
         Some(Explanation {
             why: format!("{service} selects its pods as well as those of {}", named(&other)),
@@ -82,6 +81,12 @@ fn shared_service(view: &View<'_>, pod: &Pod) -> Option<Explanation> {
             ),
         })
     })
+}
+
+/// Returns whether a Service is meant for a workload, because that has the Service's name or is older than its rival.
+fn is_meant_for(view: &View<'_>, service: &Key, workload: &Key, rival: &Key) -> bool {
+    let [created, rival_created] = [workload, rival].map(|key| view.peek(key)?.meta().creation_timestamp);
+    workload.name == service.name || created < rival_created
 }
 
 /// Reports a Service that serves each client only from the client's node, and has no pod on that of a pod.

@@ -35,8 +35,8 @@ fn port_obstacle<'a>(view: &View<'_>, service: &'a Service) -> Option<&'a Condit
     let unbound =
         condition(conditions, "PortsBound").filter(|bound| !bound.is_true() && bound.reason != "PortRemapped");
     // An election takes a few seconds.
-    let is_lasting = |report: &&Condition| !report.is_true() && view.is_older(report.last_transition_time, GRACE);
-    unbound.or(condition(conditions, ANNOUNCED).filter(is_lasting))
+    let unannounced = condition(conditions, ANNOUNCED).filter(|report| !report.is_true());
+    unbound.or(unannounced.filter(|report| view.is_older(report.last_transition_time, GRACE)))
 }
 
 pub(crate) fn check_service(view: &View<'_>, service: &Service) -> Vec<Finding> {

@@ -30,13 +30,17 @@ pub(crate) fn fold_consequences(view: &View<'_>, findings: Vec<Finding>) -> Vec<
         };
         let objects = sources(view, &consequence);
         let mut causes = objects.iter().filter_map(|object| by_object.get(object)).flatten().copied();
-        let is_cause = |other: &Finding| other.object != consequence.object || other.reason != LOG_ERRORS;
-        match causes.find(|other| findings[*other].as_ref().is_some_and(is_cause)) {
+        match causes.find(|other| findings[*other].as_ref().is_some_and(|it| can_explain(it, &consequence))) {
             Some(other) => findings[other] = findings[other].take().map(|cause| absorb(cause, consequence)),
             None => findings[index] = Some(consequence),
         }
     }
     findings.into_iter().flatten().collect()
+}
+
+/// Returns whether a finding is more than another log error of the same object.
+fn can_explain(other: &Finding, consequence: &Finding) -> bool {
+    other.object != consequence.object || other.reason != LOG_ERRORS
 }
 
 /// Returns the objects whose failure a pod can pass on.

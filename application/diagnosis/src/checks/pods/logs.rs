@@ -145,12 +145,22 @@ fn overrule_by_traffic(view: &View<'_>, container: Observed<'_>, states: &mut [(
 
 /// Returns whether neither this run of a container nor the one before it has worked without a failure.
 fn was_always_logged(view: &View<'_>, container: Observed<'_>, failure: &Failure) -> bool {
-    let earlier = view.earlier_log(container.pod, &container.spec.name, started_at(container));
+    let earlier = earlier_log(view, container);
     !failure.is_new() && earlier.is_none_or(|earlier| earlier.lines == 0 || earlier.find(failure).is_some())
 }
 
 fn started_at(container: Observed<'_>) -> Option<Time> {
     container.status.state.running.as_ref()?.started_at
+}
+
+/// Returns the failures of a container's last run before the current one.
+fn earlier_log<'a>(view: &View<'a>, container: Observed<'_>) -> Option<&'a Digest> {
+    view.earlier_log(container.pod, &container.spec.name, started_at(container))
+}
+
+/// Returns whether the path of some rejected requests has worked in this run or in the one before it.
+fn was_served(view: &View<'_>, container: Observed<'_>, digest: &Digest, requests: &Failure) -> bool {
+    digest.has_served(requests) || earlier_log(view, container).is_some_and(|earlier| earlier.has_served(requests))
 }
 
 /// Returns a failure's state, taking into account the requests logged with it and the workload's history.
@@ -163,16 +173,15 @@ fn state_of(view: &View<'_>, container: Observed<'_>, digest: &Digest, failure: 
         return FailureState::Failing;
     }
     let started = started_at(container);
-    let earlier = || view.earlier_log(container.pod, &container.spec.name, started);
     let failure_state = failure.state(now);
     if failure.weight == Weight::Rejection {
         // Scanners ask for many paths.
         let paths = digest.failures.iter().filter(|other| other.weight == Weight::Rejection).count();
         let is_of_clients = paths <= MAX_REJECTED_PATHS && failure.count >= REPEATED_REJECTION && !failure.is_stray();
         let is_all_it_gets = is_of_clients && !digest.has_served_any();
-        let was_served = || digest.has_served(failure) || earlier().is_some_and(|it| it.has_served(failure));
-        let is_failing =
-            failure_state == FailureState::Mixed && failure.is_steady() && (is_all_it_gets || was_served());
+        let is_failing = failure_state == FailureState::Mixed
+            && failure.is_steady()
+            && (is_all_it_gets || was_served(view, container, digest, failure));
         return if is_failing { FailureState::Failing } else { failure_state };
     }
     // A site without visitors logs only the files that scanners miss.
@@ -191,21 +200,22 @@ fn state_of(view: &View<'_>, container: Observed<'_>, digest: &Digest, failure: 
         && failure.weight != Weight::Request
         && failure.is_burst(now)
         && started.is_some_and(|started| failure.last <= Some(started.after(GRACE)))
-        && view.sockets(container.pod).is_some_and(|sockets| !sockets.listeners.is_empty())
+        && view.has_listeners(container.pod)
     {
         return FailureState::Silent;
     }
     let is_minor = failure.is_harmless() || (failure.weight == Weight::Warning && failure.count < REPEATED_WARNING);
-    let is_absent_from = |earlier: &Digest| earlier.find(failure).is_none() && failure.would_show_in(earlier.routine);
-    // A program that has logged work beside the same error all along has lived with it.
-    let was_routine = |earlier: &Digest| earlier.routine > 0 && earlier.find(failure).is_some_and(|it| !it.is_new());
     match failure_state {
         FailureState::Mixed if is_minor => failure_state,
-        FailureState::Mixed if failure.is_new() || earlier().is_some_and(is_absent_from) => FailureState::Failing,
+        FailureState::Mixed if failure.is_new() || earlier_log(view, container).is_some_and(|it| it.lacks(failure)) => {
+            FailureState::Failing
+        }
         FailureState::Failing if failure.weight == Weight::Request || failure.is_new() || digest.routine == 0 => {
             failure_state
         }
-        FailureState::Failing if earlier().is_some_and(was_routine) => FailureState::Mixed,
+        FailureState::Failing if earlier_log(view, container).is_some_and(|it| it.tolerates(failure)) => {
+            FailureState::Mixed
+        }
         _ => failure_state,
     }
 }

@@ -333,9 +333,13 @@ fn failed_readiness(
     }
     // The cause has the probe too, whose command may have any of these words.
     let error = after(&finding.cause, ", fails: ");
-    let listens = || view.sockets(container.pod).is_some_and(|sockets| !sockets.listeners.is_empty());
-    let has_started = || view.is_older(unready_since, GRACE) && !mentions(error, STILL_STARTING) && listens();
-    (!is_awaited(view) && (mentions(error, WRONG_COMMAND) || has_started())).then(|| finding.into_warning())
+    (!is_awaited(view) && (mentions(error, WRONG_COMMAND) || has_started(view, container.pod, unready_since, error)))
+        .then(|| finding.into_warning())
+}
+
+/// Returns whether a program has finished starting, although its probe fails with an error.
+fn has_started(view: &View<'_>, pod: &Pod, unready_since: Option<Time>, error: &str) -> bool {
+    view.is_older(unready_since, GRACE) && !mentions(error, STILL_STARTING) && view.has_listeners(pod)
 }
 
 /// Reports a container that has taken too long, although no probe says why.

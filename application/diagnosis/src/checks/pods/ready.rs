@@ -134,8 +134,11 @@ fn ready_workloads<'a>(view: &View<'a>) -> Vec<Ready<'a>> {
     let mut turns: BTreeMap<&str, usize> = BTreeMap::new();
     let mut workloads: BTreeMap<Key, (usize, Vec<&Pod>)> = BTreeMap::new();
     for pod in pods {
-        let mut next_turn = || *turns.entry(&pod.metadata.namespace).and_modify(|turn| *turn += 1).or_default();
-        workloads.entry(view.workload(pod)).or_insert_with(|| (next_turn(), Vec::new())).1.push(pod);
+        let (_, of_workload) = workloads.entry(view.workload(pod)).or_insert_with(|| {
+            let turn = turns.entry(&pod.metadata.namespace).and_modify(|turn| *turn += 1).or_default();
+            (*turn, Vec::new())
+        });
+        of_workload.push(pod);
     }
     let mut workloads = Vec::from_iter(workloads);
     workloads.sort_by_key(|(_, (turn, _))| *turn);

@@ -37,15 +37,16 @@ pub(crate) fn unmet_dependency(view: &View<'_>, pod: &Pod) -> Option<Finding> {
 pub(super) fn held_update(view: &View<'_>, workload: &Key, template: &PodTemplateSpec) -> Option<Finding> {
     let dependencies = items(&template.metadata, DEPENDS_ON).into_iter().filter_map(Dependency::parse);
     for Dependency { name, .. } in dependencies.filter(|dependency| dependency.awaited == Awaited::Completed) {
-        let cause = |state: &str| format!("its old pods are kept until job/{name} is complete, but it {state}");
+        let wait = format!("its old pods are kept until job/{name} is complete");
         let Some(job) = view.get::<Job>(&workload.namespace, name) else {
             view.missing(&Key::new(Kind::Job, &workload.namespace, name), "")?;
-            let finding = Finding::warning(workload, WAITING_FOR_DEPENDENCY, cause("does not exist"));
+            let finding = Finding::warning(workload, WAITING_FOR_DEPENDENCY, format!("{wait}, but it does not exist"));
             return Some(finding.remedy("Apply the project again, which creates the Job."));
         };
         if let Some(end) = job.finished().filter(|end| end.kind == "Failed") {
             let remedy = format!("See `steer why job/{name} -n {}`.", workload.namespace);
-            let finding = Finding::error(workload, DEPENDENCY_FAILED, cause("has failed")).remedy(remedy);
+            let finding =
+                Finding::error(workload, DEPENDENCY_FAILED, format!("{wait}, but it has failed")).remedy(remedy);
             return Some(finding.since(end.last_transition_time));
         }
     }

@@ -4,7 +4,7 @@
 use crate::finding::{ObjectRef, one_line};
 use crate::view::View;
 use std::collections::BTreeMap;
-use steersman_domain::{Key, Kind, Pod, Resource as _};
+use steersman_domain::{Key, Kind, Pod};
 
 /// The number of workloads that are named. After the start of a cluster, all of them are pending.
 const MAX_NAMED: usize = 10;
@@ -12,8 +12,7 @@ const MAX_NAMED: usize = 10;
 pub(crate) fn pending_rollouts(view: &View<'_>) -> Vec<String> {
     let mut waiting: BTreeMap<Key, Vec<&Pod>> = BTreeMap::new();
     for pod in view.pods_without_error() {
-        let has_warning = view.checked.borrow().get(&pod.key()).is_some_and(|findings| !findings.is_empty());
-        if !pod.is_ready() && !has_warning {
+        if !pod.is_ready() && !view.has_findings(pod) {
             waiting.entry(view.workload(pod)).or_default().push(pod);
         }
     }
