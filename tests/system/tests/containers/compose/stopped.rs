@@ -122,3 +122,22 @@ fn a_cluster_that_starts_with_a_project_runs_a_changed_migration_first() {
     project.use_kubeconfig(up.kubeconfig());
     project.wait_in("web", "cat /seen", "1\n2");
 }
+
+#[test]
+#[ignore = "needs root"]
+fn the_error_of_a_service_that_cannot_start_hides_its_password() {
+    Hosts::new("start-error").on(0, || {
+        let up = SteerUp::start_with(Options::with(&["--dashboard=off"]));
+        let archive = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&archive, catalog::busybox().docker_archive(&["busybox:1"])).unwrap();
+        // A command in one string is taken for the name of the program, which the runtime's error quotes.
+        let service = "{image: 'busybox:1', command: ['client -a ${DB_PASSWORD}']}";
+        let project = Project::new(&up, &format!("name: shop\nservices:\n  web: {service}\n"));
+        project.write(".env", "DB_PASSWORD=Sesame12345\n");
+        project.ok(&format!("image load --data-dir {} {}", up.data().path().display(), archive.path().display()));
+
+        let error = project.error("compose up -d");
+        has(&error, "service web cannot start: exec: \"client -a ***\"");
+        assert!(!error.contains("Sesame12345"), "{error}");
+    });
+}
