@@ -289,6 +289,15 @@ mod tests {
     }
 
     #[test]
+    fn an_outage_with_long_gaps_ends_with_a_few_successes() {
+        let trace = ["Error: connect ECONNREFUSED", FAILED];
+        for (successes, expected) in [(1, FailureState::Failing), (3, FailureState::Recovered)] {
+            let (digest, now) = digest(&[(1, &trace), (8, &[]), (9, &trace), (successes, &[OK])]);
+            assert_eq!(Vec::from_iter(digest.failures.iter().map(|it| it.state(now))), [expected; 2]);
+        }
+    }
+
+    #[test]
     fn errors_between_work_and_errors_of_clients_are_no_failure() {
         assert_eq!(failure_state(&[(30, &["ERROR timeout, retrying", "job 1 done"])]), FailureState::Mixed);
         assert_eq!(

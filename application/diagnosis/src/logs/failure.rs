@@ -226,7 +226,9 @@ impl Failure {
         let has_worked =
             after.successes > longest.successes * 2 || after.ordinary >= WORK.max(longest.ordinary * 3 + 1);
         let is_overdue = silence.is_none_or(|silence| silence >= longest.time * 2);
-        after.recoveries > longest.recoveries || (has_worked && is_overdue)
+        // During an outage, the gaps only show how often the program has tried.
+        let has_ended_outage = longest.successes == 0 && after.successes >= REPEATED;
+        after.recoveries > longest.recoveries || (has_worked && is_overdue) || has_ended_outage
     }
 
     /// Returns how long it would take for the failure to recur if it were still ongoing.
