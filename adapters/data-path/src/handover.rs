@@ -119,9 +119,14 @@ pub(crate) async fn retire_others(data_dir: &Path, id: &str) -> Listeners {
     ask_others(data_dir, id, "Retire").await
 }
 
+/// Ends all network processes of a data directory, without waiting for the router.
+pub(crate) async fn stop_others(data_dir: &Path) {
+    ask_others(data_dir, "", "Stop").await;
+}
+
 /// Ends all network processes of a data directory, and with them the router if it has no pods.
 pub async fn stop_processes(data_dir: &Path) {
-    ask_others(data_dir, "", "Stop").await;
+    stop_others(data_dir).await;
     let data_dir = data_dir.to_owned();
     let _cancelled = tokio::task::spawn_blocking(move || Holder::wait_for_end(&data_dir)).await;
 }

@@ -1,6 +1,6 @@
 //! The network of this host as its server or agent uses it, whichever process runs the data path.
 
-use super::handover::stop_processes;
+use super::handover::{stop_others, stop_processes};
 use super::path::{DataPath, PathError};
 use super::process::NetworkProcess;
 use super::{PathConfig, PathPorts};
@@ -102,7 +102,11 @@ impl HostNetwork for Running {
 
     async fn shutdown(&self) {
         self.leave().await;
-        stop_processes(&self.data_dir).await;
+        match self.path {
+            // A data path in this process keeps the router until it is dropped.
+            Some(_) => stop_others(&self.data_dir).await,
+            None => stop_processes(&self.data_dir).await,
+        }
     }
 }
 

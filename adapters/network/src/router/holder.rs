@@ -5,6 +5,7 @@ use crate::descriptors;
 use parking_lot::Mutex;
 use std::fs::File;
 use std::io;
+use std::net::Shutdown;
 use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -14,6 +15,8 @@ use std::time::Duration;
 pub const SOCKET: &str = "router.sock";
 /// A response takes microseconds. This only ends the wait for a holder that was suspended.
 const TIMEOUT: Duration = Duration::from_secs(10);
+const END_CHECKS: u32 = 100;
+const END_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A request to the holder, as one byte. The response is that byte with a descriptor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,12 +72,16 @@ impl Holder {
         connect(directory)
     }
 
-    /// Returns once the holder of a directory has ended, or at once if it is still needed.
+    /// Returns once the holder of a directory has ended, or after about a second if it is still needed.
     pub fn wait_for_end(directory: &Path) {
-        let _none = connect(directory).and_then(|mut stream| {
-            stream.shutdown(std::net::Shutdown::Write)?;
-            io::copy(&mut stream, &mut io::sink())
-        });
+        // A process that has just stopped keeps its connection until the kernel has closed all its files.
+        for _ in 0..END_CHECKS {
+            let Ok(mut stream) = connect(directory) else { return };
+            if stream.shutdown(Shutdown::Write).and_then(|()| io::copy(&mut stream, &mut io::sink())).is_err() {
+                return;
+            }
+            std::thread::sleep(END_CHECK_INTERVAL);
+        }
     }
 
     pub(super) fn get(&self, held: Held) -> io::Result<OwnedFd> {
