@@ -9,10 +9,8 @@ use std::time::Duration;
 use steersman::simulation::{SimulatedCluster, SimulatedLife};
 use steersman_application::client::Propagation;
 use steersman_application::controllers::cluster::api_access::ApiBoard;
-use steersman_application::controllers::{Settings, all_with_api};
 use steersman_application::fencing::{ONE_SERVER, Servers};
 use steersman_domain::{Event, Kind, Pod};
-use steersman_driver::controllers::{ControllerHost, ReasonLog};
 
 /// A StatefulSet with one pod, which tolerates an unreachable node for this many seconds.
 fn database(toleration_s: i64) -> Value {
@@ -261,10 +259,7 @@ fn further_servers_make_a_pod_replaceable_only_once_its_node_knows() {
         async |env| {
             let board = Arc::<ApiBoard>::default();
             board.set_servers(servers(1));
-            env.cluster.kill_controllers();
-            let host = ControllerHost::new(all_with_api(&Settings::default(), &board), ReasonLog::default());
-            let run = steersman_driver::controllers::run(host, env.cluster.client(), env.cluster.clock());
-            let controllers = env.cluster.spawn("controllers-with-a-count", run);
+            let controllers = env.run_controllers_with(&board);
             keep_pods(env).await;
             env.create(plain_database()).await;
             let before = serving(env).await;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use steersman::simulation::{Resources, SimulatedCluster, SimulatedLife, Simulation, SimulationBuilder, size};
 use steersman_application::client::{ApiError, Client, DeleteOptions, Part, Propagation, WriteOptions};
 use steersman_application::controllers as reconcile;
+use steersman_application::controllers::cluster::api_access::ApiBoard;
 use steersman_application::scheduling::{DefaultScheduler, SchedulingContext, default_profiles};
 use steersman_domain::ports::ContainerSpec;
 use steersman_domain::{Key, Kind, Object, Stored};
@@ -134,6 +135,15 @@ impl TestEnv {
         drop(crashing_parts);
         self.cluster.start_controllers();
         crashes.load(Ordering::Relaxed)
+    }
+
+    /// Replaces the controllers with ones that use `board`, and run until the handle is dropped.
+    pub(crate) fn run_controllers_with(&self, board: &Arc<ApiBoard>) -> SpawnHandle {
+        self.cluster.kill_controllers();
+        let all = reconcile::all_with_api(&reconcile::Settings::default(), board);
+        let host = ControllerHost::new(all, ReasonLog::default());
+        let run = controllers::run(host, self.cluster.client(), self.cluster.clock());
+        self.cluster.spawn("controllers-with-a-board", run)
     }
 
     fn scheduler(&mut self) -> SchedulerCore {

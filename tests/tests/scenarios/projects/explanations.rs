@@ -4,10 +4,8 @@ use super::{client, life, release};
 use crate::fixture::{Setup, TestEnv, check};
 use std::sync::Arc;
 use steersman_application::controllers::cluster::api_access::ApiBoard;
-use steersman_application::controllers::{Settings, all_with_api};
 use steersman_application::releases::Inquiry;
 use steersman_diagnosis::{Subject, examine};
-use steersman_driver::controllers::{ControllerHost, ReasonLog};
 use steersman_projects::ApiClient;
 use steersman_projects::diagnosis::ApiReader;
 use steersman_projects::memory::MemoryOutput;
@@ -30,11 +28,8 @@ fn deploy_all(files: &[&str]) -> Vec<String> {
         let output = Arc::<MemoryOutput>::default();
         let board = Arc::<ApiBoard>::default();
         board.inquiries().serve();
-        env.cluster.kill_controllers();
-        let host = ControllerHost::new(all_with_api(&Settings::default(), &board), ReasonLog::default());
-        let run = steersman_driver::controllers::run(host, env.cluster.client(), env.cluster.clock());
         let tasks = [
-            env.cluster.spawn("controllers-with-a-board", run),
+            env.run_controllers_with(&board),
             env.cluster.spawn("diagnoses", answer_inquiries(client(env, "", &output), board)),
         ];
         for file in files {

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{Client as _, DeleteOptions, WriteOptions};
 use steersman_application::controllers::cluster::api_access::ApiBoard;
-use steersman_application::controllers::{Settings, all_with_api};
 use steersman_application::gateway::visit::{Response, Visit};
 use steersman_application::releases::{
     Flow, GatewayCounts, Inquiry, NotVisited, Phase, RELEASE, Record, Reference, RequestSample, Spec, Status, content,
@@ -18,7 +17,6 @@ use steersman_application::releases::{
 use steersman_application::traffic::{Outcome, Outcomes};
 use steersman_domain::dynamic::builtin::INGRESS;
 use steersman_domain::{Key, Kind, Pod, Service, Time};
-use steersman_driver::controllers::{ControllerHost, ReasonLog};
 
 /// Returns what a pod answers to `/`.
 fn response(pod: &Pod, visit: &Visit, now: Time) -> Result<Response, NotVisited> {
@@ -56,11 +54,8 @@ fn with_gateway(scenario: impl AsyncFnOnce(&mut TestEnv) + Send, expect: impl Fn
     let whole = async |env: &mut TestEnv| {
         let board = Arc::<ApiBoard>::default();
         board.inquiries().serve();
-        env.cluster.kill_controllers();
-        let host = ControllerHost::new(all_with_api(&Settings::default(), &board), ReasonLog::default());
-        let run = steersman_driver::controllers::run(host, env.cluster.client(), env.cluster.clock());
         let tasks = [
-            env.cluster.spawn("controllers-with-a-board", run),
+            env.run_controllers_with(&board),
             env.cluster.spawn("visits", answer_inquiries(env, Arc::clone(&board))),
             env.cluster.spawn("visitors", count_visitors(env, board)),
         ];
