@@ -6,7 +6,7 @@ use steersman_application::controllers::FIELD_MANAGER;
 use steersman_application::releases::{RELEASE, Release, WRITTEN_BY};
 use steersman_domain::{Key, Time};
 
-/// Who wrote an object, and when.
+/// The author and time of a write.
 pub(super) struct Signature {
     /// The author, or empty if it is unknown.
     pub(super) by: String,

@@ -358,7 +358,7 @@ impl Up {
         }
     }
 
-    /// Returns true if the service's output is shown. As in Docker, named services hide that of their dependencies.
+    /// Returns true if the service's output is shown. As in Docker, naming services hides their dependencies' output.
     fn shows_output(&self, service: &Service) -> bool {
         self.services.is_empty() || self.services.contains(&service.key)
     }
