@@ -13,7 +13,7 @@ use steersman_diagnosis::{Collection, Edit, Log, Predecessor, Reader, Usage};
 use steersman_domain::inspection::{Inspection, Query};
 use steersman_domain::pod_logs::RunFilter;
 use steersman_domain::usage::NodeUsage;
-use steersman_domain::{Key, Kind, Lease, Object, Pod, Revision, Time};
+use steersman_domain::{Key, Kind, Lease, Object, Pod, Resource as _, Revision, Time};
 use steersman_driver::api::PageQuery;
 use steersman_driver::api::logs::LogRequest;
 use steersman_driver::node_agent::LEASE_NAMESPACE;
@@ -195,6 +195,14 @@ impl Reader for ServerReader {
         let inspection =
             api.inspect(stored.typed::<Pod>()?, Query { container: query.container.clone(), paths }).await?;
         Some(Inspection { are_files_withheld, ..inspection })
+    }
+
+    async fn latest(&self, pod: &Arc<Pod>) -> Option<Arc<Pod>> {
+        let key = pod.key();
+        self.may("list", Collection::of(&key).key(), "").await.ok()?;
+        let mut stored = vec![self.server.api().get(&key).await.ok()?];
+        self.masks().hide_all(&mut stored).await.ok()?;
+        stored.first()?.typed::<Pod>().cloned()
     }
 
     async fn usage(&self, key: &Key) -> Option<Usage> {

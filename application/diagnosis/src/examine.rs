@@ -21,7 +21,7 @@ const MAX_DETAILS: usize = 3000;
 const MAX_DETAILS_OF_NAMESPACE: usize = 500;
 /// The size of the logs that are read of one namespace. It allows for the largest log of each workload that is examined.
 const MAX_LOG_BYTES_OF_NAMESPACE: usize = 64 * 1024 * 1024;
-/// The number of runs of the checks after which only lists are read. A chain of calls can have any length.
+/// The number of runs of the checks after which only objects are read. A chain of calls can have any length.
 const MAX_ROUNDS: usize = 60;
 /// The number of requests at a time.
 const PARALLEL_READS: usize = 8;
@@ -85,7 +85,7 @@ impl Details {
         let of_namespace = self.by_namespace.get(want.namespace()).copied().unwrap_or(0);
         let log_bytes = self.log_bytes.get(want.namespace()).copied().unwrap_or(0);
         match want {
-            Want::List(_) => true,
+            _ if !want.is_limited() => true,
             Want::Log(_) | Want::EarlierLog(_) if log_bytes >= MAX_LOG_BYTES_OF_NAMESPACE => false,
             _ => self.total < MAX_DETAILS && of_namespace < MAX_DETAILS_OF_NAMESPACE,
         }
@@ -94,7 +94,7 @@ impl Details {
     /// Counts a read, unless it exceeds a limit.
     fn take(&mut self, want: &Want) -> bool {
         let is_allowed = self.allow(want);
-        if is_allowed && !matches!(want, Want::List(_)) {
+        if is_allowed && want.is_limited() {
             self.total += 1;
             *self.by_namespace.entry(want.namespace().into()).or_default() += 1;
         }
@@ -133,8 +133,7 @@ pub(crate) async fn investigate(reader: &(impl Reader + ?Sized), subject: &Subje
         let Round { mut diagnosis, wants, checked, exhausted } = run_checks(&scene, subject);
         rounds += 1;
         steps += diagnosis.steps;
-        // Lists have no limit, since the Secrets of a pod are needed to hide their values.
-        let is_allowed = |want: &Want| details.allow(want) && (rounds < MAX_ROUNDS || matches!(want, Want::List(_)));
+        let is_allowed = |want: &Want| details.allow(want) && (rounds < MAX_ROUNDS || !want.is_limited());
         let (wants, unread): (Vec<Want>, Vec<Want>) = wants.into_iter().partition(is_allowed);
         if wants.is_empty() {
             diagnosis.steps = steps + details.log_bytes.values().sum::<usize>() / LOG_BYTES_PER_STEP;
@@ -145,8 +144,9 @@ pub(crate) async fn investigate(reader: &(impl Reader + ?Sized), subject: &Subje
         }
         for batch in most_urgent(wants).chunks(PARALLEL_READS) {
             let allowed = batch.iter().filter(|want| details.take(want));
-            let reads = Vec::from_iter(allowed.map(|want| Answer::read(reader, want.clone())));
-            for answer in join_all(reads).await {
+            let reads = Vec::from_iter(allowed.map(|want| Answer::read(reader, &scene.snapshot, want.clone())));
+            let answers = join_all(reads).await;
+            for answer in answers {
                 details.measure(&answer);
                 scene.add(answer);
             }

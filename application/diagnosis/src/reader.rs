@@ -5,6 +5,7 @@ use crate::traffic::Traffic;
 use async_trait::async_trait;
 use serde::Deserialize;
 use serde_json::Value;
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{Client, Selection};
 use steersman_application::snapshot::Snapshot;
@@ -279,6 +280,13 @@ pub trait Reader: Sync {
     #[doc(hidden)]
     async fn inspect(&self, _pod: &Key, _query: &Query) -> Option<Inspection> {
         None
+    }
+
+    /// Returns the latest state of a listed pod, or `None` if the pod is gone or cannot be read. A reader that inspects
+    /// live pods must override this, because a pod can close its ports after it was listed.
+    #[doc(hidden)]
+    async fn latest(&self, pod: &Arc<Pod>) -> Option<Arc<Pod>> {
+        Some(Arc::clone(pod))
     }
 
     /// Returns whether a pod accepts TCP connections on a port; `None`: unknown.

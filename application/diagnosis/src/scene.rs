@@ -11,7 +11,7 @@ use steersman_application::hiding::secret_values;
 use steersman_application::snapshot::Snapshot;
 use steersman_application::trends::Trend;
 use steersman_domain::inspection::{Inspection, Query};
-use steersman_domain::{Key, Object, Resource as _, Str, Time};
+use steersman_domain::{Key, Object, Pod, Resource as _, Str, Time};
 
 /// The scope of a diagnosis.
 #[derive(Clone, Debug, PartialEq)]
@@ -52,6 +52,8 @@ pub(crate) enum Want {
     Port(PodPort),
     /// The sockets or some files of a pod.
     Inspection(Key, Query),
+    /// The latest state of a pod that was found with a closed port.
+    Latest(Key),
     /// The CPU and memory that a pod uses.
     Usage(Key),
     /// The recent requests through some Services, Ingresses or routes.
@@ -75,12 +77,19 @@ impl Want {
             | Want::EarlierLog(Predecessor { pod: key, .. })
             | Want::Port(PodPort { pod: key, .. })
             | Want::Inspection(key, _)
+            | Want::Latest(key)
             | Want::Usage(key)
             | Want::NamespaceTraffic(key)
             | Want::Trend(key)
             | Want::History(key) => key.object_namespace(),
             Want::Traffic(_) => "",
         }
+    }
+
+    /// Returns whether the read is subject to the limits of a diagnosis. Lists are not, because a pod's Secrets are
+    /// needed to hide their values. Neither is a pod's latest state, which only follows a read that was counted.
+    pub(crate) fn is_limited(&self) -> bool {
+        !matches!(self, Want::List(_) | Want::Latest(_))
     }
 }
 
@@ -91,6 +100,7 @@ pub(crate) enum Answer {
     EarlierLog(Predecessor, Option<String>),
     Port(PodPort, Option<bool>),
     Inspection(Key, Query, Option<Box<Inspection>>),
+    Latest(Key, Option<Arc<Pod>>),
     Usage(Key, Option<Usage>),
     Traffic(Traffic),
     NamespaceTraffic(Key, Traffic),
@@ -100,7 +110,7 @@ pub(crate) enum Answer {
 }
 
 impl Answer {
-    pub(crate) async fn read(reader: &(impl Reader + ?Sized), want: Want) -> Self {
+    pub(crate) async fn read(reader: &(impl Reader + ?Sized), listed: &Snapshot, want: Want) -> Self {
         match want {
             Want::List(collection) => Answer::List(collection.clone(), reader.list(&collection).await),
             Want::Log(log) => Answer::Log(log.clone(), reader.log(&log).await),
@@ -110,6 +120,10 @@ impl Answer {
                 let inspection = reader.inspect(&pod, &query).await;
                 Answer::Inspection(pod, query, inspection.map(Box::new))
             }
+            Want::Latest(key) => match listed.get::<Pod>(&key.namespace, &key.name) {
+                Some(pod) => Answer::Latest(key, reader.latest(pod).await),
+                None => Answer::Latest(key, None),
+            },
             Want::Usage(pod) => Answer::Usage(pod.clone(), reader.usage(&pod).await),
             Want::Trend(workload) => Answer::Trend(workload.clone(), reader.trend(&workload).await),
             Want::Traffic(entrances) => Answer::Traffic(reader.traffic(&entrances).await),
@@ -162,6 +176,8 @@ pub(crate) struct Scene {
     pub(crate) ports: BTreeMap<PodPort, Option<bool>>,
     /// The answers of the nodes about their pods, or `None` where a node gives none.
     pub(crate) inspections: BTreeMap<(Key, Query), Option<Inspection>>,
+    /// The pods that were read again after their ports, or `None` for a pod that is gone.
+    pub(crate) latest: BTreeMap<Key, Option<Arc<Pod>>>,
     /// The changes of each object, oldest first.
     pub(crate) edits: BTreeMap<Key, Vec<Edit>>,
     /// The objects of a collection that have changed since a time, the last one at the end.
@@ -206,6 +222,7 @@ impl Scene {
             Answer::EarlierLog(pod, text) => _ = self.earlier_digests.insert(pod, text.as_deref().map(Digest::of)),
             Answer::Port(port, is_listening) => _ = self.ports.insert(port, is_listening),
             Answer::Inspection(pod, query, answer) => _ = self.inspections.insert((pod, query), answer.map(|it| *it)),
+            Answer::Latest(key, pod) => _ = self.latest.insert(key, pod),
             Answer::Usage(pod, usage) => _ = self.usages.insert(pod, usage),
             Answer::Trend(workload, trend) => _ = self.trends.insert(workload, trend),
             Answer::Traffic(traffic) => self.traffic = Some(traffic),

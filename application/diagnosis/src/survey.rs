@@ -39,6 +39,9 @@ impl Reads {
         for ((pod, query), inspection) in &scene.inspections {
             reads.note(Want::Inspection(pod.clone(), query.clone()), inspection.is_some());
         }
+        for (pod, latest) in &scene.latest {
+            reads.note(Want::Latest(pod.clone()), latest.is_some());
+        }
         if let Some(traffic) = &scene.traffic {
             // A server that stays away leaves a gap for good, which must not keep every finding open.
             reads.note(Want::Traffic(Vec::new()), traffic.gaps.is_empty() || !traffic.routes.is_empty());

@@ -17,7 +17,7 @@ use steersman_apiserver::status::Failure;
 use steersman_application::trends::Trend;
 use steersman_diagnosis::{Collection, Edit, Log, Predecessor, Reader, Subject, Traffic, Usage, examine};
 use steersman_domain::inspection::{Inspection, Query};
-use steersman_domain::{Key, Kind, Object, Revision, Str, Time};
+use steersman_domain::{Key, Kind, Object, Pod, Revision, Str, Time};
 use tokio::task::yield_now;
 use tokio::time::timeout;
 
@@ -121,6 +121,10 @@ impl Reader for Permitted {
 
     async fn inspect(&self, pod: &Key, query: &Query) -> Option<Inspection> {
         if self.mirror.is_some() { None } else { self.reader.inspect(pod, query).await }
+    }
+
+    async fn latest(&self, pod: &Arc<Pod>) -> Option<Arc<Pod>> {
+        self.reader.latest(pod).await
     }
 
     async fn traffic(&self, entrances: &[Key]) -> Traffic {

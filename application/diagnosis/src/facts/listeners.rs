@@ -128,7 +128,8 @@ impl Miss {
     /// Returns whether the programs of the pod have had their time to start, counted from the latest container start.
     ///
     /// A program that listens on some port or has passed a readiness probe gets 5 seconds if the user named the object,
-    /// and 30 seconds otherwise. Any other program gets 30 seconds or 2 minutes, respectively.
+    /// and 30 seconds otherwise. Any other program gets 30 seconds or 2 minutes, respectively. A pod that stopped or
+    /// restarted during the diagnosis is not settled either.
     pub(crate) fn is_settled(&self, view: &View<'_>, pod: &Pod) -> bool {
         let is_asked_for = matches!(view.subject, Subject::Object(_));
         // A probe that has passed shows that the start is over.
@@ -140,7 +141,7 @@ impl Miss {
             (false, false) => SLOW_START,
         };
         let starts = container_statuses(pod).filter_map(|status| status.state.running.as_ref()?.started_at);
-        view.is_older(starts.max(), time)
+        view.is_older(starts.max(), time) && view.is_unchanged(pod)
     }
 }
 

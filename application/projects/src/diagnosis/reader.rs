@@ -5,6 +5,7 @@ use async_trait::async_trait;
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::claims::usage::RECOVERED;
 use steersman_application::trends::{self, Trend};
@@ -12,7 +13,7 @@ use steersman_diagnosis::{Collection, Edit, Log, Predecessor, Reader, Subject, T
 use steersman_domain::dynamic::{DynamicKind, builtin};
 use steersman_domain::inspection::{Inspection, Query};
 use steersman_domain::pod_logs::{LogPage, RunList};
-use steersman_domain::{Key, Kind, Object, ObjectMeta, Time};
+use steersman_domain::{Key, Kind, Object, ObjectMeta, Pod, Resource as _, Time};
 use tokio::sync::{Mutex, OnceCell};
 
 /// The wait for a node, which may be gone.
@@ -279,6 +280,14 @@ impl Reader for ApiReader<'_> {
         let answer =
             self.api.host.timeout(NODE_TIMEOUT, self.api.json(request.queries("path", query.paths.clone()))).await;
         serde_json::from_value(answer?.ok()?).ok()
+    }
+
+    /// Uses a list, because the user may not be allowed to get the pod.
+    async fn latest(&self, pod: &Arc<Pod>) -> Option<Arc<Pod>> {
+        let pods = Collection::of(&pod.key());
+        let request = ApiRequest::get(self.path(pods.key()).await.ok()?).hide_secrets(true);
+        let request = request.query("fieldSelector", format!("metadata.name={}", pod.metadata.name));
+        Pod::from_object(self.items(&pods, request).await.ok()?.first()?).cloned()
     }
 
     /// Forwards a connection to the port, and sends nothing on it.

@@ -72,7 +72,7 @@ pub(super) fn check_port(
     let can_be_tried = is_serving(pod) && port.protocol == Protocol::Tcp && !has_just_restarted(view, pod);
     let is_listening = if is_worth_trying && can_be_tried { view.is_listening(pod, number) } else { None };
     match is_listening {
-        Some(false) => {
+        Some(false) if view.is_unchanged(pod) => {
             let target = format!("port {number}, on which its pods do not listen");
             Some(leads_nowhere(view, service, port, pod, &target))
         }
