@@ -14,6 +14,7 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_domain::inspection::{Inspection, Query};
 use steersman_domain::ports::{
     ContainerRecord, ContainerSpec, DiskCheck, DiskUsage, ExecOutput, ExitRecord, FullVolume, Headroom, HealthCheck,
     HealthMonitor, Limits, LogQuery, LogStream, MachineReading, Messenger, MetricsSource, PodReading, PodStream,
@@ -397,6 +398,10 @@ impl Runtime for MailboxRuntime {
 
     async fn open_stream(&self, request: &StreamRequest) -> Result<PodStream, RuntimeError> {
         self.0.inner.open_stream(request).await
+    }
+
+    async fn inspect(&self, pod: &Uid, query: Query) -> Option<Inspection> {
+        self.0.inner.inspect(pod, query).await
     }
 
     async fn ports_open(&self, pod: &Uid, ports: &[u16]) -> Result<(), RuntimeError> {

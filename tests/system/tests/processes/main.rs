@@ -19,6 +19,7 @@ mod grants;
 mod host_check;
 mod hosts;
 mod identity;
+mod inspection;
 mod kept_logs;
 mod leave_pods;
 mod missing_server;

@@ -52,7 +52,10 @@ fn sockets_of(pod: &Pod) -> Option<Sockets> {
     } else {
         sockets::of_descendants(pod.shim()?.pid)
     };
-    if is_running(&container) { sockets } else { None }
+    // A process pod can ask a daemon on the host to listen for it, as `docker run -p` does.
+    let may_listen_elsewhere =
+        pod.sandbox.isolation.is_none() && sockets.as_ref().is_some_and(|sockets| sockets.listeners.is_empty());
+    if is_running(&container) && !may_listen_elsewhere { sockets } else { None }
 }
 
 fn files_of(pod: &Pod, query: &Query, has_user_namespace: bool) -> Option<Inspection> {
