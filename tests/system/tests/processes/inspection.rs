@@ -1,4 +1,4 @@
-//! What `steer why` learns from the sockets of a process pod.
+//! Checks that `steer why` can see which ports a process pod listens on.
 
 use super::TIMEOUT;
 use serde_json::{Value, json};

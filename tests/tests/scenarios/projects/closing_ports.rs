@@ -15,7 +15,7 @@ use steersman_domain::{Key, Kind, Object, Pod};
 use steersman_http::{ApiService, ServiceConfig};
 use steersman_projects::diagnosis::ApiReader;
 
-/// What happens to the pod after the diagnosis has listed it.
+/// A change made to the pod after the diagnosis has listed it.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Change {
     Label,
