@@ -121,6 +121,8 @@ fn keys_become_fields_of_the_container() {
         ("privileged: true", "/securityContext", json!({"privileged": true})),
         ("security_opt: ['no-new-privileges:true']", "/securityContext", json!({"allowPrivilegeEscalation": false})),
         ("security_opt: [seccomp=unconfined]", "/securityContext/seccompProfile/type", json!("Unconfined")),
+        ("security_opt: [seccomp=builtin]", "/securityContext", json!({"seccompProfile": {"type": "RuntimeDefault"}})),
+        ("user: '1000'\n    security_opt: [seccomp=builtin]", "/securityContext/runAsNonRoot", json!(true)),
         ("mem_limit: 512m", "/resources", json!({"limits": {"memory": "512Mi"}, "requests": {"memory": "0"}})),
         (
             "deploy: {resources: {limits: {cpus: '2'}, reservations: {cpus: '0.25'}}}",

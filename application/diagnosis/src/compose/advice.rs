@@ -101,6 +101,10 @@ fn for_reason(finding: &Finding) -> Option<&'static str> {
             "See the log of its new container. If the program needs more time to start, check `healthcheck`."
         }
         "BackoffLimitExceeded" => "Its containers are gone. If the service is safe to run again, reapply the file.",
+        "PodSecurity" if finding.cause.contains("PodSecurity \"restricted") => {
+            "This namespace requires a non-root `user`, `cap_drop: [ALL]` and \
+             `security_opt: [no-new-privileges, seccomp=builtin]`, and rejects keys that request privileges."
+        }
         "PodSecurity" => "Remove the keys that request these privileges, or ask for a namespace that allows them.",
         "QuotaNeedsRequests" => "Set `mem_limit` and `cpus`, which the quota requires.",
         "LimitRange" => "Bring `mem_limit`, `cpus` and the reservations into that range.",

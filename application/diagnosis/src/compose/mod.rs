@@ -38,8 +38,8 @@ pub(crate) fn reword(view: &View<'_>, finding: &mut Finding) {
         reword_unknown_name(&words, finding);
     } else {
         finding.remedy = advice::remedy(finding).unwrap_or_else(|| words.remedy(&finding.remedy));
-        // The cause quotes the output of the health check.
-        let is_quoting = finding.reason == "ReadinessProbe";
+        // The cause quotes the output of the health check, or the API server's error.
+        let is_quoting = matches!(finding.reason.as_str(), "ReadinessProbe" | "PodSecurity");
         finding.cause = if is_quoting { words.around_quote(&finding.cause) } else { words.sentences(&finding.cause) };
     }
     if let Some(entry) = entry {

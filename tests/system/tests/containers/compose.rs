@@ -8,6 +8,7 @@ mod findings;
 mod ports;
 mod project;
 mod releases;
+mod restricted;
 mod scripts;
 mod stopped;
 mod updates;

@@ -107,15 +107,26 @@ impl Pod<'_> {
             ("seccomp", "unconfined") => {
                 set_field(&mut self.security().extra, "seccompProfile", json!({"type": "Unconfined"}));
             }
+            ("seccomp", "builtin") => self.declare_default_protection(),
             // These ask for what every container has.
             ("no-new-privileges", "false") | ("apparmor", "unconfined") | ("label", "disable") => {}
             _ => self.warn(
                 "security_opt",
                 format!(
-                    "security_opt {option} has no effect: remove it. The supported options are `seccomp:unconfined`, \
-                     and `no-new-privileges` without `privileged`"
+                    "security_opt {option} has no effect: remove it. The supported options are `seccomp:builtin`, \
+                     `seccomp:unconfined`, and `no-new-privileges` without `privileged`"
                 ),
             ),
+        }
+    }
+
+    /// Sets two fields that change nothing at run time, but that the `restricted` Pod Security level requires. They are
+    /// opt-in because adding them to an existing service would replace its pods.
+    fn declare_default_protection(&mut self) {
+        let security = self.security();
+        set_field(&mut security.extra, "seccompProfile", json!({"type": "RuntimeDefault"}));
+        if security.run_as_user.is_some_and(|user| user != 0) {
+            security.run_as_non_root = Some(true);
         }
     }
 
