@@ -428,6 +428,8 @@ def main() -> None:
             print(f"failed: {error}", flush=True)
             for words in (["releases"], ["get", "pods", "--all-namespaces", "--output=wide"], ["why"]):
                 print(f"$ steer {' '.join(words)}\n{team.laptop.read(*words).output}", flush=True)
+            for server in team.servers:
+                print(f"-- the last gateway errors on {server.name}", *server.gateway_errors()[-10:], sep="\n")
             sys.exit(1)
     print(f"all {len(names)} steps have passed")
 

@@ -106,6 +106,8 @@ class Server(Machine):
         super().__init__(stack, directory, name, number, steer)
         self.data = self.host.directory / "data"
         self.host.environment |= {"STEERSMAN_DATA_DIR": str(self.data), "KUBECONFIG": str(self.data / "kubeconfig")}
+        self.access_log = self.host.directory / "access.log"
+        self.host.environment["STEERSMAN_GATEWAY_ACCESS_LOG"] = str(self.access_log)
         self.boots = 0
         # The flags for the backup repository, if the cluster has one.
         self.repository: list[str] = []
@@ -129,6 +131,11 @@ class Server(Machine):
         wait(lambda: "ready: " in log.read_text() or not self.is_on(), f"{self.name} does not start: see {log}")
         if not self.is_on():
             raise AssertionError(f"{self.name} has ended:\n{log.read_text()}")
+
+    def gateway_errors(self) -> list[str]:
+        """Returns the access log's lines for failed requests. They include the cause, which visitors do not see."""
+        lines = self.access_log.read_text().splitlines() if self.access_log.exists() else []
+        return [line for line in lines if '"error":' in line]
 
     def is_on(self) -> bool:
         return self.process is not None and self.process.poll() is None
