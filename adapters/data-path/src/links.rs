@@ -9,6 +9,7 @@ use std::time::Duration;
 use steersman_application::network::link::{describe, link_condition};
 use steersman_domain::Condition;
 use steersman_http::tunnel::{Link, TunnelKeys};
+use steersman_network::proxy::Proxy;
 use steersman_network::router::Mesh;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -61,20 +62,28 @@ impl Outages {
     }
 }
 
-async fn serve(mesh: Arc<Mesh>, link: Link) {
+async fn serve(mesh: Arc<Mesh>, proxy: Arc<Proxy>, link: Link) {
     let Link { nodes, stream, revoked, .. } = link;
     tokio::select! {
         biased;
         reason = revoked => tracing::debug!(reason, "closing a link"),
-        result = mesh.serve(nodes, stream) => tracing::debug!(?result, "a link to another host closed"),
+        result = mesh.serve(nodes, stream, |pod| proxy.withdraw(pod)) => {
+            tracing::debug!(?result, "a link to another host closed");
+        }
     }
 }
 
 /// Opens a link and serves it. Returns when the next attempt is due.
-async fn dial(mesh: Arc<Mesh>, keys: Arc<TunnelKeys>, node: String, address: SocketAddr) -> Option<Ended> {
+async fn dial(
+    mesh: Arc<Mesh>,
+    proxy: Arc<Proxy>,
+    keys: Arc<TunnelKeys>,
+    node: String,
+    address: SocketAddr,
+) -> Option<Ended> {
     let error = match keys.open_link(&node, address).await {
         Ok(link) => {
-            serve(mesh, link).await;
+            serve(mesh, proxy, link).await;
             "the link was closed".to_owned()
         }
         Err(error) => {
@@ -102,7 +111,13 @@ fn publish(reported: &watch::Sender<Condition>, condition: Condition) {
 }
 
 /// Runs until its future is dropped, which closes all links. `reported` gets the condition of this host's nodes.
-pub(crate) async fn run(mesh: Arc<Mesh>, keys: Arc<TunnelKeys>, peers: Arc<Peers>, reported: watch::Sender<Condition>) {
+pub(crate) async fn run(
+    mesh: Arc<Mesh>,
+    proxy: Arc<Proxy>,
+    keys: Arc<TunnelKeys>,
+    peers: Arc<Peers>,
+    reported: watch::Sender<Condition>,
+) {
     let (sender, mut accepted) = mpsc::channel(MAX_ACCEPTED);
     keys.accept_links(sender);
     let mut busy = BTreeSet::new();
@@ -114,12 +129,12 @@ pub(crate) async fn run(mesh: Arc<Mesh>, keys: Arc<TunnelKeys>, peers: Arc<Peers
         publish(&reported, outages.update(&unlinked, Instant::now()));
         for (node, peer) in unlinked {
             if busy.insert(node.clone()) {
-                tasks.spawn(dial(mesh.clone(), keys.clone(), node, peer.address));
+                tasks.spawn(dial(mesh.clone(), proxy.clone(), keys.clone(), node, peer.address));
             }
         }
         tokio::select! {
             Some(link) = accepted.recv() => {
-                let served = serve(mesh.clone(), link);
+                let served = serve(mesh.clone(), proxy.clone(), link);
                 tasks.spawn(async { served.await; None });
             }
             Some(result) = tasks.join_next() => if let Ok(Some(ended)) = result {

@@ -295,7 +295,8 @@ impl DataPath {
                 self.start_loop("router", give_up_router(self.pods.supervisor.clone(), error));
             }
         }
-        let linking = links::run(routing.mesh.clone(), ports.keys.clone(), peers, self.pods.links.clone());
+        let linking =
+            links::run(routing.mesh.clone(), self.proxy.clone(), ports.keys.clone(), peers, self.pods.links.clone());
         self.loops.push(self.threads.handle().spawn(self.supervised("links", linking)));
         let meshing = self.carry_packets("mesh", async move { routing.mesh.run().await });
         self.loops.push(meshing);

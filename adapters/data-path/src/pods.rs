@@ -266,7 +266,7 @@ impl LocalPods {
         self.routing.as_ref().ok().zip(address)
     }
 
-    /// Withdraws a pod from the kernels of all hosts, and waits for the connections that they have made.
+    /// Withdraws a pod from the kernels and proxies of all hosts, and waits for the connections that they have made.
     async fn drain_routed(&self, pod: &Uid, ignores_idle: bool) {
         let Some((routing, address)) = self.routed(pod) else { return };
         routing.router.withdraw(address, Withdrawal::Draining);

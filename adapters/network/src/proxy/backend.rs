@@ -9,9 +9,9 @@ use super::spec::{Endpoint, PodUid};
 use parking_lot::Mutex;
 use slab::Slab;
 use std::collections::BTreeSet;
-use std::net::SocketAddrV4;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -21,6 +21,8 @@ pub(super) struct Pod {
     state: Mutex<PodState>,
     /// Copy of `PodState::drained` for relays, which read it for every response head.
     drained: AtomicBool,
+    /// The number of [`Withdrawal`]s in effect.
+    withdrawals: AtomicUsize,
     /// Wakes relays when this pod or one of its backends starts draining.
     pub(super) changed: Notify,
     /// Wakes drains when a connection ends or becomes less busy.
@@ -53,7 +55,7 @@ impl Pod {
     pub(super) fn new(uid: PodUid) -> Self {
         let state = Mutex::default();
         let drained = AtomicBool::new(false);
-        Self { uid, state, drained, changed: Notify::new(), calmer: Notify::new() }
+        Self { uid, state, drained, withdrawals: AtomicUsize::new(0), changed: Notify::new(), calmer: Notify::new() }
     }
 
     /// Rejects new connections. When this returns, all existing ones are counted.
@@ -83,6 +85,15 @@ impl Pod {
         self.drained.load(Ordering::Acquire)
     }
 
+    fn is_withdrawn(&self) -> bool {
+        self.withdrawals.load(Ordering::Acquire) > 0
+    }
+
+    /// Returns whether this host or the pod's own host is draining it.
+    fn is_leaving(&self) -> bool {
+        self.is_drained() || self.is_withdrawn()
+    }
+
     pub(super) fn accepts_connections(&self, now: Instant) -> bool {
         self.state.lock().accepts_connections(now)
     }
@@ -106,6 +117,10 @@ impl Pod {
         self.state.lock().addresses.contains(&address)
     }
 
+    pub(super) fn has_ip(&self, ip: Ipv4Addr) -> bool {
+        self.state.lock().addresses.iter().any(|address| *address.ip() == ip)
+    }
+
     /// Records that the pod speaks HTTP at an address on this node.
     pub(super) fn add_http_address(&self, address: SocketAddrV4) {
         self.state.lock().http_addresses.insert(address);
@@ -113,6 +128,25 @@ impl Pod {
 
     pub(super) fn speaks_http_on(&self, address: SocketAddrV4) -> bool {
         self.state.lock().http_addresses.contains(&address)
+    }
+}
+
+/// Until this is dropped, a pod gets new connections only if no other endpoint takes them, and its idle HTTP
+/// connections close.
+#[derive(Debug)]
+pub(super) struct Withdrawal(Arc<Pod>);
+
+impl Withdrawal {
+    pub(super) fn begin(pod: Arc<Pod>) -> Self {
+        pod.withdrawals.fetch_add(1, Ordering::AcqRel);
+        pod.changed.notify_waiters();
+        Withdrawal(pod)
+    }
+}
+
+impl Drop for Withdrawal {
+    fn drop(&mut self) {
+        self.0.withdrawals.fetch_sub(1, Ordering::AcqRel);
     }
 }
 
@@ -142,7 +176,7 @@ impl Backend {
 
     /// Returns whether its connections should close as soon as possible.
     pub(super) fn is_draining(&self) -> bool {
-        self.retired.load(Ordering::Acquire) || self.pod.is_drained()
+        self.retired.load(Ordering::Acquire) || self.pod.is_leaving()
     }
 
     pub(super) fn is_usable(&self, now: Instant) -> bool {
@@ -157,8 +191,9 @@ impl Backend {
         *self.suspicious_until.lock() = None;
     }
 
+    /// Returns whether other endpoints are preferred, because a connect failed recently or the pod is withdrawn.
     pub(super) fn is_suspicious(&self, now: Instant) -> bool {
-        self.suspicious_until.lock().is_some_and(|until| now < until)
+        self.pod.is_withdrawn() || self.suspicious_until.lock().is_some_and(|until| now < until)
     }
 
     /// Counts a connection on the pod. Returns `None` if the pod accepts none.
@@ -210,7 +245,7 @@ impl ConnectionGuard {
     /// Records what the connection is doing now.
     pub(super) fn set(&self, activity: Activity) {
         let before = std::mem::replace(&mut *self.activity.lock(), activity);
-        if activity < before && self.pod.is_drained() {
+        if activity < before && self.pod.is_leaving() {
             self.pod.calmer.notify_waiters();
         }
     }

@@ -13,8 +13,8 @@ pub struct ProxyConfig {
     pub dial_timeout: Duration,
     /// Time after a connect failure during which an endpoint is used only if no other is left.
     pub suspicion_period: Duration,
-    /// Time after which an endpoint that was reported down is used again without a report that it
-    /// is up.
+    /// Time after which an endpoint that was reported down or withdrawn is used again without a report
+    /// that it is up.
     pub down_hold: Duration,
     /// Backlog of all listeners. The kernel caps it at `net.core.somaxconn`.
     pub backlog: i32,

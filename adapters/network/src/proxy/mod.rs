@@ -9,7 +9,8 @@
 //!   [`Drain`] misses none. On HTTP ports, a draining endpoint closes keep-alive connections after
 //!   a complete response. [`Drain::quiet`] waits for requests in flight, and not for idle connections.
 //! - **Other nodes:** their pods are reached through a [`Tunnel`], and [`Proxy::accept_inbound`] accepts
-//!   connections from their proxies.
+//!   connections from their proxies. Routed containers are reached directly instead, so their host announces each
+//!   drain to the other hosts, which call [`Proxy::withdraw`].
 //!
 //! The proxy does not terminate TLS, and inspects only ports that are declared as HTTP. It does not
 //! know the addresses or keys of other nodes. It reports problems as [`PortReport`], and the caller

@@ -3,6 +3,7 @@
 use super::backend::Pod;
 use super::spec::{Endpoint, PodUid};
 use std::collections::{HashMap, VecDeque};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -78,6 +79,11 @@ impl Pods {
     /// Returns a pod that a port lists.
     pub(super) fn find(&self, uid: &PodUid) -> Option<&Arc<Pod>> {
         self.by_uid.get(uid).filter(|pod| is_used(pod))
+    }
+
+    /// Returns the pods that this host reaches directly at an IP address. A pod that has ended may still be among them.
+    pub(super) fn with_ip(&self, ip: Ipv4Addr) -> Vec<Arc<Pod>> {
+        self.by_uid.values().filter(|pod| is_used(pod) && pod.has_ip(ip)).cloned().collect()
     }
 
     /// Removes unused pods after a change. If there are many pods, one search follows several changes.

@@ -1,6 +1,6 @@
 //! The proxy itself: takes Service specs, and tracks which pods accept connections.
 
-use super::backend::Pod;
+use super::backend::{Pod, Withdrawal};
 use super::bind::{BindRequest, Binder, PortReport, SystemBinder};
 use super::budget::Budget;
 use super::config::ProxyConfig;
@@ -280,6 +280,28 @@ impl Proxy {
     /// the returned [`Drain`]. They can finish; HTTP connections close after the current response.
     pub fn drain(&self, pod: &PodUid) -> Drain {
         Drain { pod: self.state.lock().services.pods.drain(pod) }
+    }
+
+    /// Steers traffic away from a pod that another host is draining, without waiting for the EndpointSlice update.
+    ///
+    /// For `down_hold`, the pod gets new connections only if no other endpoint takes them. It stays a fallback because
+    /// this host may not know its replacement yet. The future completes when no request to the pod is in flight.
+    ///
+    /// # Panics
+    /// Outside of a Tokio runtime.
+    pub fn withdraw(&self, ip: Ipv4Addr) -> impl Future<Output = ()> + Send + use<> {
+        let pods = self.state.lock().services.pods.with_ip(ip);
+        let withdrawals = Vec::from_iter(pods.iter().cloned().map(Withdrawal::begin));
+        let hold = tokio::time::sleep(self.shared.config.down_hold);
+        tokio::spawn(async move {
+            hold.await;
+            drop(withdrawals);
+        });
+        async move {
+            for pod in pods {
+                Drain { pod }.quiet().await;
+            }
+        }
     }
 
     /// Removes a dead pod from all Services. It returns by [`Proxy::endpoint_up`], by a spec that

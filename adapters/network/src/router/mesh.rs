@@ -14,6 +14,7 @@ use steersman_domain::container_network::range_of;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpSocket;
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinHandle;
 
 /// An IPv4 packet after its offload header.
 const PACKET: u8 = 0;
@@ -35,6 +36,9 @@ const FRAME_START: usize = PACKET_START - HEADER_BYTES;
 const MAX_QUEUED: usize = 64;
 /// Time for other hosts to withdraw a pod. One that is unreachable sends it no traffic either.
 const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a response to `WITHDRAW` waits for this host's requests to the pod. By then they have reached the pod, whose
+/// own host sees them and keeps waiting. It leaves time for the response to arrive within [`WITHDRAW_TIMEOUT`].
+const IN_FLIGHT_WAIT: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
 struct Link {
@@ -122,7 +126,15 @@ impl Mesh {
     }
 
     /// Uses a stream to the host of these nodes, until it fails or the future is dropped.
-    pub async fn serve(&self, nodes: Vec<String>, stream: impl AsyncRead + AsyncWrite) -> io::Result<()> {
+    ///
+    /// The proxy and the gateway choose pods without the router's rules. So when that host drains a pod, `withdraw` must
+    /// steer them away from it, and return a future that completes when their requests to the pod have finished.
+    pub async fn serve<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        nodes: Vec<String>,
+        stream: impl AsyncRead + AsyncWrite,
+        withdraw: impl Fn(Ipv4Addr) -> F,
+    ) -> io::Result<()> {
         let (frames, mut queued) = mpsc::channel(MAX_QUEUED);
         let link = Arc::new(Link { nodes, frames, waiting: Mutex::default() });
         let _registered = Registration::new(self, link.clone());
@@ -144,15 +156,21 @@ impl Mesh {
         };
         tokio::select! {
             result = sending => result,
-            result = self.receive(&link, reader) => result,
+            result = self.receive(&link, reader, withdraw) => result,
         }
     }
 
-    async fn receive(&self, link: &Link, mut reader: impl AsyncRead + Unpin) -> io::Result<()> {
+    async fn receive<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        link: &Link,
+        mut reader: impl AsyncRead + Unpin,
+        withdraw: impl Fn(Ipv4Addr) -> F,
+    ) -> io::Result<()> {
         // A host speaks only for the addresses of its own nodes.
         let is_theirs =
             |ip: &Ipv4Addr| self.router.node_of(*ip).is_some_and(|node| link.nodes.iter().any(|own| **own == *node));
         let mut content = Vec::new();
+        let mut last_response = None;
         loop {
             let mut header = [0; HEADER_BYTES];
             reader.read_exact(&mut header).await?;
@@ -177,12 +195,13 @@ impl Mesh {
                     self.router.mesh.send(content);
                 }
                 WITHDRAW => {
-                    address_at(content, 0)
-                        .filter(is_theirs)
-                        .inspect(|pod| self.router.withdraw(*pod, Withdrawal::Draining));
-                    // Waiting for room here could block both ends.
-                    let frames = link.frames.clone();
-                    tokio::spawn(async move { frames.send(frame(WITHDRAWN, &[])).await });
+                    let in_flight = address_at(content, 0).filter(is_theirs).map(|pod| {
+                        self.router.withdraw(pod, Withdrawal::Draining);
+                        withdraw(pod)
+                    });
+                    // Waiting here would hold up the packets of those requests, and could block both ends.
+                    let response = confirm_withdrawal(in_flight, last_response.take(), link.frames.clone());
+                    last_response = Some(tokio::spawn(response));
                 }
                 WITHDRAWN => drop(link.waiting.lock().pop_front().map(|waiting| waiting.send(()))),
                 // Later releases may add types.
@@ -190,6 +209,21 @@ impl Mesh {
             }
         }
     }
+}
+
+/// Responds to `WITHDRAW`. The other host matches responses to requests by their order, so this follows `previous`.
+async fn confirm_withdrawal(
+    in_flight: Option<impl Future<Output = ()>>,
+    previous: Option<JoinHandle<()>>,
+    frames: mpsc::Sender<Bytes>,
+) {
+    if let Some(in_flight) = in_flight {
+        let _still_running = tokio::time::timeout(IN_FLIGHT_WAIT, in_flight).await;
+    }
+    if let Some(previous) = previous {
+        let _cancelled = previous.await;
+    }
+    let _link_closed = frames.send(frame(WITHDRAWN, &[])).await;
 }
 
 /// Keeps a link in its mesh until it is dropped.
@@ -208,5 +242,26 @@ impl Drop for Registration<'_> {
             links.retain(|link| !Arc::ptr_eq(link, &self.1));
             !links.is_empty()
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::time::{Instant, sleep};
+
+    #[tokio::test(start_paused = true)]
+    async fn withdrawals_are_confirmed_in_order_after_their_requests_or_a_shared_time_limit() {
+        let (frames, mut sent) = mpsc::channel(MAX_QUEUED);
+        let start = Instant::now();
+        let mut previous = None;
+        for request_millis in [100, 0, 60_000, 60_000] {
+            let in_flight = sleep(Duration::from_millis(request_millis));
+            previous = Some(tokio::spawn(confirm_withdrawal(Some(in_flight), previous, frames.clone())));
+        }
+        for expected_millis in [100, 100, 500, 500] {
+            assert_eq!(sent.recv().await, Some(frame(WITHDRAWN, &[])));
+            assert_eq!(start.elapsed(), Duration::from_millis(expected_millis));
+        }
     }
 }

@@ -289,6 +289,37 @@ fn a_rollout_on_another_host_loses_no_request() {
     });
 }
 
+/// Nothing updates a hand-written EndpointSlice, so it stands in for one whose update reaches this host late.
+#[test]
+#[ignore = "needs root"]
+fn the_proxy_avoids_a_terminating_pod_on_another_host_before_its_slice_changes() {
+    on_two_hosts("routed-withdrawal", |_, up, _agent| {
+        let k = up.kubectl();
+        // The hook runs once the drain is over, so any request that sees its page could have been cut off by SIGTERM.
+        let mut old = with_spec(on("b", server("old", 0)), json!({"terminationGracePeriodSeconds": 600}));
+        let hook = "echo too late > /tmp/index.html; sleep 600";
+        old["spec"]["containers"][0]["lifecycle"] = json!({"preStop": {"exec": {"command": ["sh", "-c", hook]}}});
+        // Because of `appProtocol`, the proxy serves this port instead of the kernel.
+        let mut web = service("web", json!([{"port": 80, "appProtocol": "http"}]));
+        web["spec"]["selector"].take();
+        start(&k, &[old, on("b", server("new", 0)), web]);
+        let endpoints = ["old", "new"].map(|name| json!({"addresses": [pod_ip(&k, name)], "nodeName": "b"}));
+        let metadata = json!({"name": "web", "labels": {"kubernetes.io/service-name": "web"}});
+        let slice = json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": metadata,
+            "addressType": "IPv4", "ports": [{"name": "", "port": 80}], "endpoints": endpoints});
+        apply(&k, &[slice]);
+        let address = k.service_address("web", 80);
+        get_until(address, "old");
+
+        k.ok(&["delete", "pod", "old", "--wait=false"]);
+        get_until((pod_ip(&k, "old"), 80).into(), "too late");
+        for _ in 0..4 {
+            has(&request(address, "/"), "new");
+        }
+        k.ok(&["delete", "pod", "old", "--grace-period=1"]);
+    });
+}
+
 #[test]
 #[ignore = "needs root"]
 fn datagrams_pass_and_leave_an_endpoint_that_is_removed() {

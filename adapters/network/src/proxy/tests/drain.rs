@@ -87,6 +87,33 @@ async fn an_endpoint_listed_as_draining_takes_no_connection() {
     assert_eq!(request(net.vip()).await.unwrap().0, 0);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_withdrawn_pod_is_only_a_fallback_until_the_hold_ends() {
+    let net = Net(25);
+    let proxy = start(&net.service([0]));
+    let chosen = || proxy.exchange(&key(), 8080, Ipv4Addr::LOCALHOST.into(), &[], None).unwrap().endpoint();
+    proxy.withdraw(*net.pod(0).ip()).await;
+    assert_eq!(*chosen().pod(), uid(0), "its replacement is not listed yet");
+    assert!(chosen().is_draining(), "the gateway would keep its idle connections");
+
+    proxy.apply(&net.service([0, 1])).unwrap();
+    assert!((0..4).all(|_| *chosen().pod() == uid(1)));
+
+    tokio::time::sleep(ProxyConfig::default().down_hold * 2).await;
+    assert_ne!(chosen().pod(), chosen().pod(), "a pod that returns after a reboot must get traffic again");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_withdrawal_waits_for_a_request_that_has_not_connected_yet() {
+    let net = Net(26);
+    let proxy = start(&net.service([0]));
+    let request = proxy.exchange(&key(), 8080, Ipv4Addr::LOCALHOST.into(), &[], None).unwrap();
+    let mut withdrawn = std::pin::pin!(proxy.withdraw(*net.pod(0).ip()));
+    assert!(tokio::time::timeout(DEADLINE, &mut withdrawn).await.is_err());
+    drop(request);
+    within("the withdrawal", withdrawn).await;
+}
+
 #[tokio::test]
 async fn an_idle_connection_is_not_awaited_and_stays_open() {
     let net = Net(24);
