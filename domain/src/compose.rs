@@ -1,14 +1,13 @@
 //! Annotations that give objects Docker Compose behaviour that Kubernetes has no field for. See
 //! `docs/reference/docker-behaviour.md` for details. Kubernetes and earlier releases ignore them.
 
-mod confidential;
 mod image_pin;
 mod lines;
 mod run;
 mod stop_order;
+pub mod variables;
 
 use crate::{Kind, ObjectMeta, Pod, Str, Volume};
-pub use confidential::{CONFIDENTIAL, ConfidentialText, FieldTexts};
 pub use image_pin::{ImagePin, pinned_name, pinning_namespace, repinned_name};
 pub use lines::{LINES, Lines};
 pub use run::{RunRequest, has_released_ports, is_paused, is_stopped, stops_with_node};

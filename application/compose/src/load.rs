@@ -22,6 +22,7 @@ mod fields;
 mod interpolate;
 mod merge;
 mod node;
+mod origins;
 mod reader;
 mod resolve;
 pub(crate) mod scalars;
@@ -62,7 +63,8 @@ fn load_with_tree(input: &Input, files: &dyn Files) -> Result<(Project, Node), L
     match read(input, &mut reader) {
         Ok((project, tree)) => {
             let warnings = without_repeats(reader.budget.warnings);
-            Ok((Project { files: reader.paths, warnings, interpolated: reader.budget.interpolated, ..project }, tree))
+            let public_variables = reader.budget.public_variables;
+            Ok((Project { files: reader.paths, warnings, public_variables, ..project }, tree))
         }
         Err(error) => Err(blame_unset_variable(error, reader.budget.warnings)),
     }

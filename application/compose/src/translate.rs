@@ -23,6 +23,7 @@ mod shared;
 #[cfg(test)]
 mod tests;
 mod traefik;
+mod variables;
 mod workload;
 
 use crate::Files;
@@ -30,8 +31,8 @@ use crate::model::{Place, Project};
 pub use carried::CARRIED_FROM;
 pub use lines::record_lines;
 pub use names::{
-    PROJECT_LABEL, SERVICE_LABEL, image_claim, image_name, namespace_of, object_name, pod_selector, project_label,
-    project_selector,
+    PROJECT_LABEL, SERVICE_LABEL, checksum, image_claim, image_name, namespace_of, object_name, pod_selector,
+    project_label, project_selector,
 };
 pub use object::Object;
 pub use one_off::{InvalidCommand, ONE_OFF, OneOffCommand, one_off, one_off_template, split_command};
@@ -45,6 +46,7 @@ pub use shared::{VOLUME_NAME, claim_manifest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use steersman_domain::Namespace;
+pub use variables::{CONFIG_TEMPLATE_KEY, CONFIG_VARIABLE_PREFIX, add_secret_variables};
 pub use workload::{CHECKSUM, CONTAINER_NAME, HEALTHY_WITHIN, SERVICE_KEY};
 
 /// The objects of a project, and what its user has to know.
@@ -102,7 +104,7 @@ pub fn translate(project: &Project, options: &Options, files: &dyn Files) -> Res
     other_keys::report(project, &mut report);
 
     let mut objects = shared::claims(project, options.edition, &mut report);
-    let file_objects = shared::file_objects(project, files, &mut report);
+    let file_objects = shared::file_objects(project, options, files, &mut report);
     let context = ProjectContext {
         project,
         options,

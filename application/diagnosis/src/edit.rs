@@ -6,6 +6,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use steersman_application::hiding::{Mask, confidential_part, is_confidential, outline};
+use steersman_domain::compose::variables::{HELPER_PREFIX, is_secret_name, variable_of_key};
 use steersman_domain::compose::{ALIASES, IMAGE_ID, IMAGE_SOURCE};
 use steersman_domain::{Key, Kind, Time};
 
@@ -52,6 +53,32 @@ pub(crate) struct Field {
 impl Edit {
     /// The number of changes of an object that a diagnosis reads. Most changes concern only the status.
     pub const LIMIT: usize = 300;
+
+    /// Rewrites the changed references to a Compose service's Secret as changed variables, with their keys as values. The
+    /// Secret's name changes with any variable, but a key changes only with its own value.
+    pub(crate) fn by_variable(mut self) -> Self {
+        self.differences.retain(|it| !(it.path.ends_with(".secretKeyRef.name") && it.has_text(is_secret_name)));
+        let mut rewritten = BTreeSet::new();
+        for field in self.differences.iter_mut().filter(|field| field.has_key()) {
+            if let Some(variable) = field.path.strip_suffix(".valueFrom.secretKeyRef.key") {
+                field.path = format!("{variable}.value");
+                rewritten.insert(field.path.clone());
+            }
+        }
+        // A variable that moves between the template and the Secret has a field for each place.
+        for path in rewritten {
+            let Some(index) = self.differences.iter().position(|it| it.path == path && !it.has_key()) else { continue };
+            let Field { from, to, .. } = self.differences.remove(index);
+            if let Some(field) = self.differences.iter_mut().find(|field| field.path == path) {
+                if from.is_null() {
+                    field.to = to;
+                } else {
+                    field.from = from;
+                }
+            }
+        }
+        self
+    }
 
     pub(crate) fn is_creation(&self) -> bool {
         self.r#type == "ADDED"
@@ -185,6 +212,21 @@ fn first_difference<'t>(from: &'t str, to: &'t str) -> [&'t str; 2] {
 }
 
 impl Field {
+    fn has_text(&self, is_wanted: impl Fn(&str) -> bool) -> bool {
+        [&self.from, &self.to].into_iter().filter_map(Value::as_str).any(is_wanted)
+    }
+
+    /// Returns whether a value is the key of a stored variable.
+    fn has_key(&self) -> bool {
+        self.has_text(|text| variable_of_key(text).is_some())
+    }
+
+    /// Returns whether the field is a stored variable, or a text in which a reference has taken the place of its value.
+    fn is_stored(&self) -> bool {
+        let [had_helper, has_helper] = [&self.from, &self.to].map(|value| value.to_string().contains(HELPER_PREFIX));
+        self.has_key() || had_helper != has_helper
+    }
+
     /// Returns the key of an annotation of the object or of its template, if the field is one.
     pub(crate) fn annotation(&self) -> Option<&str> {
         self.path.split_once("metadata.annotations[")?.1.strip_suffix(']')
@@ -236,7 +278,7 @@ impl Field {
 
     /// Says what has happened to the field, such as `was set to 3`.
     fn describe(&self, mask: Option<&Mask>) -> String {
-        let is_hidden = self.to.is_string() && is_confidential(self.name());
+        let is_hidden = self.is_stored() || (self.to.is_string() && is_confidential(self.name()));
         if self.to.is_null() {
             return "was removed".to_owned();
         }
@@ -298,6 +340,27 @@ mod tests {
             assert_eq!(field.describe(Some(&edit.mask())), "was changed", "{}", field.path);
         }
         assert_eq!(described("env[TOKEN].valueFrom.secretKeyRef.key", "a", "b"), r#"was changed from "a" to "b""#);
+    }
+
+    #[test]
+    fn a_stored_variable_is_named_only_if_its_own_value_changed() {
+        let secret = |variable: &str, from: Value| {
+            let path = format!("spec.env[{variable}].valueFrom.secretKeyRef.name");
+            json!({"path": path, "from": from, "to": "web.variables.2222222222222222"})
+        };
+        let old = json!("web.variables.1111111111111111");
+        let edit: Edit = serde_json::from_value(json!({"differences": [
+            secret("SAME", old.clone()),
+            secret("DSN", old),
+            {"path": "spec.env[DSN].valueFrom.secretKeyRef.key", "from": "DSN.0000aaaa", "to": "DSN.0000bbbb"},
+            secret("MOVED", Value::Null),
+            {"path": "spec.env[MOVED].value", "from": "sesame"},
+            {"path": "spec.env[MOVED].valueFrom.secretKeyRef.key", "to": "MOVED.0000cccc"},
+        ]}))
+        .expect("an edit");
+        let fields = edit.by_variable().differences;
+        let lines = fields.iter().map(|it| format!("{} {}", it.path, it.describe(Some(&Mask::default()))));
+        assert_eq!(Vec::from_iter(lines), ["spec.env[DSN].value was changed", "spec.env[MOVED].value was changed"]);
     }
 
     #[test]

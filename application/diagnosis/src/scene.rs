@@ -227,7 +227,9 @@ impl Scene {
             Answer::Trend(workload, trend) => _ = self.trends.insert(workload, trend),
             Answer::Traffic(traffic) => self.traffic = Some(traffic),
             Answer::NamespaceTraffic(namespace, traffic) => _ = self.namespace_traffic.insert(namespace, traffic),
-            Answer::History(key, edits) => _ = self.edits.insert(key, edits),
+            Answer::History(key, edits) => {
+                _ = self.edits.insert(key, edits.into_iter().map(Edit::by_variable).collect())
+            }
             Answer::Changed(collection, since, keys) => _ = self.changed.insert((collection, since), keys),
         }
     }

@@ -5,11 +5,12 @@ mod orders;
 use crate::api::{ApiClient, ApiRequest, has_status};
 use crate::files::Document;
 use crate::typed;
-use anyhow::bail;
+use anyhow::{anyhow, bail};
 use orders::{Order, last_failure};
 use serde::Deserialize;
 use std::time::Duration;
 use steersman_application::network::trace::{CERTIFICATE_OPTIONAL, Step, Trace};
+use steersman_application::releases::Release;
 
 /// The endpoint that traces a request through the gateway.
 pub const TRACE_PATH: &str = "/apis/steersman.io/v1/trace";
@@ -100,6 +101,25 @@ pub async fn verify_addresses(
         Err(error) => note_failure(api, error),
     }
     Ok(())
+}
+
+/// Gives the last verdict on a release that has succeeded in the cluster. It fails if visitors cannot reach one of the
+/// release's sites, unless `checks_sites` is off or `interrupt` completes first.
+pub(crate) async fn verify_release(
+    api: &ApiClient,
+    release: &Release,
+    documents: &[Document],
+    checks_sites: bool,
+    interrupt: impl Future<Output = ()>,
+) -> anyhow::Result<()> {
+    let promise = if checks_sites { Promise::Reachable } else { Promise::None };
+    tokio::select! {
+        biased;
+        () = interrupt => Ok(()),
+        verified = verify_addresses(api, documents, &release.metadata.namespace, promise) => {
+            verified.map_err(|error| anyhow!("release {} is running, but {error}", release.metadata.name))
+        }
+    }
 }
 
 fn note_failure(api: &ApiClient, error: &anyhow::Error) {

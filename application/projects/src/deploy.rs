@@ -12,7 +12,7 @@ mod preview;
 mod stages;
 mod variables;
 
-use crate::addresses::{Promise, verify_addresses};
+use crate::addresses::verify_release;
 use crate::api::{ApiClient, ApiRequest, Discovery, has_status, path_of};
 use crate::apply::project;
 use crate::host::Host;
@@ -25,7 +25,7 @@ use crate::releases::progress::{follow, wait_for_earlier_releases};
 use crate::releases::scope::{named_namespace, project_of_folder};
 use crate::sources::{ComposeOptions, Sources};
 use crate::typed;
-use anyhow::{anyhow, bail, ensure};
+use anyhow::{bail, ensure};
 pub use changes::Changes;
 pub use plan::Plan;
 use plan::Planner;
@@ -173,14 +173,7 @@ pub async fn deploy(
     let (result, ()) = tokio::join!(biased; follow(history, &release, &mut interrupt), pruning);
     result?;
     maintenance::note_if_on(history, &plan.record).await;
-    let promise = if options.waivers.no_site_checks { Promise::None } else { Promise::Reachable };
-    tokio::select! {
-        biased;
-        () = interrupt => Ok(()),
-        verified = verify_addresses(api, &plan.documents, &candidate.namespace, promise) => {
-            verified.map_err(|error| anyhow!("release {} is running, but {error}", release.metadata.name))
-        }
-    }
+    verify_release(api, &release, &plan.documents, !options.waivers.no_site_checks, interrupt).await
 }
 
 /// Returns the plan that [`deploy()`] would release, without creating a release.
@@ -255,6 +248,7 @@ impl<'a> Candidate<'a> {
         if let Some(compose) = &sources.compose {
             images::note_unused_builds(host, compose, store).await;
         }
+        variables::add_salts(api, &namespace, &mut sources.manifests).await?;
         variables::add_checksums(&mut sources.manifests);
         Ok(Candidate { api, store, sources, project, namespace, discovery, preview, pinned })
     }

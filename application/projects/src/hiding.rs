@@ -2,11 +2,9 @@
 //!
 //! A value is recognised by its [`Place`] in an object, or because it is [`KnownSecrets`] from the objects of its namespace.
 
-mod interpolated;
 mod known;
 mod places;
 
-pub(crate) use interpolated::{record_confidential_text, record_positions, recorded_values};
 pub use known::KnownSecrets;
 pub use places::Place;
 use serde_json::Value;

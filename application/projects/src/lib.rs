@@ -61,6 +61,7 @@ pub mod sources;
 #[cfg(test)]
 mod testing;
 pub mod typed;
+mod variables;
 mod wait;
 pub mod watchdog;
 

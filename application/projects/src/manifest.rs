@@ -18,6 +18,11 @@ pub(crate) fn template(manifest: &Value) -> PodTemplateSpec {
     manifest.pointer(TEMPLATE).and_then(|template| from_value(template).ok()).unwrap_or_default()
 }
 
+/// Like [`template`], and also returns the pod template of a CronJob.
+pub(crate) fn pod_template(manifest: &Value) -> PodTemplateSpec {
+    template(manifest.pointer("/spec/jobTemplate").unwrap_or(manifest))
+}
+
 /// Returns the names of the claims that a workload mounts.
 pub(crate) fn claims(manifest: &Value) -> BTreeSet<Str> {
     let volumes = template(manifest).spec.volumes;

@@ -26,10 +26,11 @@ fn numbered(releases: &[Release], number: u64) -> anyhow::Result<&Release> {
 }
 
 /// Returns the lines of a diff between two releases. If `numbers` has only one, it is compared with the current release.
+/// The values of secret variables appear only if `shows_variables`.
 ///
 /// # Errors
 /// When a release does not exist, or its objects cannot be read.
-pub async fn compare(history: History<'_>, numbers: &[u64]) -> anyhow::Result<Vec<String>> {
+pub async fn compare(history: History<'_>, numbers: &[u64], shows_variables: bool) -> anyhow::Result<Vec<String>> {
     let all = history.list().await?;
     let mut compared: Vec<&Release> = numbers.iter().map(|number| numbered(&all, *number)).collect::<Result<_, _>>()?;
     if compared.len() == 1 {
@@ -41,5 +42,5 @@ pub async fn compare(history: History<'_>, numbers: &[u64]) -> anyhow::Result<Ve
         records.push(record.with_context(|| format!("release {} has no stored objects", release.spec.number))?);
     }
     let [from, to] = records.as_slice() else { bail!("--diff takes one or two releases") };
-    Ok(diff::lines(from, to))
+    Ok(diff::lines(from, to, shows_variables))
 }

@@ -45,7 +45,7 @@ pub const DROP_HOSTS: &str = "steersman.io/drop-hosts";
 pub const NO_SITE_CHECKS: &str = "steersman.io/no-site-checks";
 
 /// On a rollback's Release: the client sends the objects, because they keep some current values. Set by
-/// `steer rollback --keep-secrets` and `--keep-variable`.
+/// `steer rollback` when it keeps current secrets or variables.
 pub const KEEPS_VALUES: &str = "steersman.io/keeps-values";
 /// On a Release: later deploys of the project must contain the current release's git commit. `steer deploy` sets it on
 /// the releases of new projects.

@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeSet;
+use steersman_domain::compose::variables::is_secret_name;
 use steersman_domain::compose::{PROJECT_LABEL, SERVICE_LABEL};
 use steersman_domain::dynamic::builtin;
 use steersman_domain::object::{DecodeError, from_value};
@@ -75,6 +76,11 @@ impl Reference {
     /// Returns the reference to a stored object.
     pub fn of(key: &Key) -> Self {
         Reference { kind: key.kind_names().kind.to_owned(), name: key.object_name().to_owned() }
+    }
+
+    /// Returns whether the object is the Secret for one revision of a Compose service's variables.
+    pub fn holds_variables(&self) -> bool {
+        self.kind == "Secret" && is_secret_name(&self.name)
     }
 
     /// Returns its kind, if that is among the [`KINDS`].
@@ -212,13 +218,15 @@ impl Record {
         })
     }
 
-    /// Returns the record of a rollback from the `running` state to this one. It removes the objects added since.
+    /// Returns the record of a rollback from the `running` state to this one. It removes the objects added since,
+    /// except for the Secrets with variables: `rollout undo` and completed Jobs still refer to them, and the next deploy
+    /// removes those that nothing uses.
     #[must_use]
     pub fn for_rollback(&self, running: &Record) -> Record {
         let objects: Vec<Entry> = self.state().map(|entry| Entry { stage: 0, ..entry.clone() }).collect();
         let kept: BTreeSet<&Reference> = objects.iter().map(|entry| &entry.reference).collect();
         let added = running.state().map(|entry| &entry.reference).filter(|reference| !kept.contains(reference));
-        let removed = added.cloned().collect();
+        let removed = added.filter(|reference| !reference.holds_variables()).cloned().collect();
         Record { objects, removed, routes: self.routes.clone(), changes: Vec::new() }
     }
 

@@ -4,6 +4,7 @@
 mod closing_ports;
 mod explanations;
 mod production;
+mod variables;
 
 use crate::fixture::{Setup, TestEnv, check, slow_to_open};
 use crate::history::image;

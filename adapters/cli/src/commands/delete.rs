@@ -249,6 +249,7 @@ async fn sources(delete: &Delete, api: &Api) -> anyhow::Result<Sources> {
         if compose.keep_registry_auth(api).await.is_ok() {
             compose.translate()?;
         }
+        compose.use_live_variables(api).await?;
         let translation = &mut compose.translation;
         if translation.objects.iter().any(|object| object.kind() == "PersistentVolumeClaim") {
             let selector = steersman_compose::project_selector(&compose.project);

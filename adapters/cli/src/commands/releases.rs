@@ -27,6 +27,9 @@ pub struct Releases {
     /// Compare this release's objects with the current release, or with a second release if you give one
     #[arg(long, value_name = "NUMBER", num_args = 1..=2, conflicts_with = "output")]
     diff: Vec<u64>,
+    /// Include the old and new values of variables in the diff, even if they are secret
+    #[arg(long, requires = "diff")]
+    show_variables: bool,
     /// Output format
     #[arg(short, long, value_enum)]
     output: Option<Output>,
@@ -53,15 +56,19 @@ pub struct Rollback {
     /// Skip the test requests that are sent to sites before they receive traffic
     #[arg(long)]
     no_site_checks: bool,
-    /// Keep the current values of Secrets, and of variables that look like passwords, tokens or keys
+    /// Keep the current secrets without asking, including values from variables and env files. This is the default if
+    /// there is no terminal
     #[arg(long)]
     keep_secrets: bool,
-    /// Restore the release's old secrets without asking. This is the default if there is no terminal
+    /// Restore the release's old secrets without asking
     #[arg(long, conflicts_with = "keep_secrets")]
     restore_secrets: bool,
     /// Keep this variable's current value; can be repeated
     #[arg(long, value_name = "NAME")]
     keep_variable: Vec<String>,
+    /// Restore this variable's old value, even if the other secrets are kept; can be repeated
+    #[arg(long, value_name = "NAME")]
+    restore_variable: Vec<String>,
     /// How long to watch the rollback after its pods are ready. Default: 30s if it restores old secrets, otherwise 0
     #[arg(long, value_name = "SPAN", value_parser = steersman_domain::spans::read)]
     observe: Option<Duration>,
@@ -81,7 +88,7 @@ pub async fn run(args: Releases) -> anyhow::Result<()> {
     let namespace = &scope::namespace(api, args.place.target.namespace.as_deref());
     if !args.diff.is_empty() {
         let project = &scope::project(api, namespace, args.place.project.as_deref()).await?;
-        return compare(History { api, namespace, project }, &args.diff).await;
+        return compare(History { api, namespace, project }, &args.diff, args.show_variables).await;
     }
     let mut items = Vec::new();
     let mut by_project: BTreeMap<String, Vec<Release>> = BTreeMap::new();
@@ -143,8 +150,8 @@ fn table(by_project: BTreeMap<String, Vec<Release>>, is_wide: bool) -> Vec<Vec<S
     rows
 }
 
-async fn compare(history: History<'_>, numbers: &[u64]) -> anyhow::Result<()> {
-    let lines = releases::compare(history, numbers).await?;
+async fn compare(history: History<'_>, numbers: &[u64], shows_variables: bool) -> anyhow::Result<()> {
+    let lines = releases::compare(history, numbers, shows_variables).await?;
     if lines.is_empty() {
         out::eprintln("The releases have the same objects.");
     }
@@ -172,6 +179,7 @@ pub async fn roll_back(args: Rollback) -> anyhow::Result<()> {
         waivers,
         secrets,
         kept_variables: args.keep_variable,
+        restored_variables: args.restore_variable,
         observe: args.observe,
         dry_run: args.dry_run,
     };

@@ -55,6 +55,12 @@ impl Workspace for LocalWorkspace {
         std::env::current_dir()
     }
 
+    fn random_text(&self) -> io::Result<String> {
+        let mut bytes = [0; 16];
+        getrandom::fill(&mut bytes).map_err(|error| io::Error::other(format!("cannot get random bytes: {error}")))?;
+        Ok(format!("{:032x}", u128::from_le_bytes(bytes)))
+    }
+
     fn canonicalize(&self, path: &Path) -> io::Result<PathBuf> {
         path.canonicalize()
     }

@@ -123,6 +123,7 @@ export function rollBack(ns, name, target) {
     },
     text: (_, {number}) =>
       `This restores the whole project to the images and configuration of release ${target}, as release ${number}. ` +
+      'Passwords and other secrets get their old values too: to keep the current ones, run steer rollback instead. ' +
       'Data is not rolled back: volumes and databases stay as they are, including changes made by later migrations.',
     async send(dry, _, {number}) {
       const body = {

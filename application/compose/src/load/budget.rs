@@ -16,13 +16,13 @@ const MAPPING_BYTES: usize = 1024;
 pub(crate) struct Budget {
     remaining_bytes: usize,
     pub(crate) warnings: Vec<Warning>,
-    /// The name and the value of each variable that was filled in.
-    pub(crate) interpolated: BTreeSet<(String, String)>,
+    /// The name and the value of each variable that a public key uses.
+    pub(crate) public_variables: BTreeSet<(String, String)>,
 }
 
 impl Default for Budget {
     fn default() -> Self {
-        Budget { remaining_bytes: MAX_MIB << 20, warnings: Vec::new(), interpolated: BTreeSet::new() }
+        Budget { remaining_bytes: MAX_MIB << 20, warnings: Vec::new(), public_variables: BTreeSet::new() }
     }
 }
 
@@ -51,7 +51,8 @@ pub(crate) fn memory(node: &Node) -> usize {
     let content: usize = match &node.value {
         Value::List(items) => items.iter().map(memory).sum(),
         Value::Map(map) => MAPPING_BYTES + map.values().map(memory).sum::<usize>(),
-        _ => node.as_text().map_or(0, str::len),
+        // A template holds a second copy of the text.
+        _ => node.as_text().map_or(0, str::len) * (1 + usize::from(node.template.is_some())),
     };
     size_of::<Node>() + node.key.len() + content
 }

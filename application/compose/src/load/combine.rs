@@ -7,6 +7,7 @@ use super::fields::Fields;
 use super::interpolate;
 use super::merge::{drop_repeated_entries, drop_tags, merge};
 use super::node::{Map, Node, Value};
+use super::origins;
 use super::reader::{Reader, Source, directory_of};
 use super::scalars;
 use crate::model::Place;
@@ -148,11 +149,12 @@ impl Bases<'_, '_> {
 }
 
 fn empty_tree() -> Node {
-    Node { value: Value::Map(Map::new()), key: String::new(), place: Place::default(), tag: None }
+    Node { value: Value::Map(Map::new()), key: String::new(), place: Place::default(), tag: None, template: None }
 }
 
 fn prepare(document: &mut Node, scope: &Scope, budget: &mut Budget) -> Result<(), LoadError> {
     interpolate::tree(document, &scope.variables, budget)?;
+    origins::note_public_variables(document, budget);
     expand::document(document, scope, budget)
 }
 

@@ -133,6 +133,7 @@ fn file_object(fields: &mut Fields<'_>, content: Option<String>) -> Result<FileO
         file: fields.text("file")?.map(PathBuf::from),
         environment: variable.map(|variable| variable.key.clone()),
         content: variable.and_then(Node::as_text).map(str::to_owned).or(content),
+        template: variable.or(fields.mapping().get("content")).map(Node::to_template).unwrap_or_default(),
         labels: fields.pairs("labels")?,
         other_keys: fields.take_other_keys(),
         keys: fields.keys(),

@@ -7,8 +7,8 @@ use super::error::LoadError;
 use super::interpolate::Variables;
 use super::node::{Map, Node, Tag, Value};
 use super::reader::join;
-use super::{short_forms, words};
-use crate::model::Warning;
+use super::{origins, short_forms, words};
+use crate::model::{Template, Warning};
 use std::path::{Path, PathBuf};
 
 /// The keys of a service that take a string in place of a list.
@@ -185,12 +185,12 @@ fn pairs_to_mapping(node: &mut Node) -> Result<(), LoadError> {
             let pair =
                 item.as_text().ok_or_else(|| item.invalid("a list of NAME=VALUE, or a mapping without dashes"))?;
             let (name, value) = match pair.split_once('=') {
-                Some((name, value)) => (name, Value::Text(value.to_owned())),
-                None => (pair, Value::Null),
+                Some((name, _)) => (name, item.text_child(name, item.to_template().skip(name.len() + 1))),
+                None => (pair, item.child(pair, Value::Null)),
             };
             // An entry that is only an unset variable sets nothing.
             if !pair.is_empty() {
-                map.insert(name.to_owned(), item.child(name, value));
+                map.insert(name.to_owned(), value);
             }
         }
         node.value = Value::Map(map);
@@ -212,7 +212,7 @@ fn variables_to_mapping(node: &mut Node, scope: &Scope, budget: &mut Budget) -> 
             && let Some(value) = scope.variables.get(&variable.key)
         {
             budget.charge(value.len(), &variable.place)?;
-            variable.value = Value::Text(value.clone());
+            variable.set_template(Template::variable(&variable.key, value));
         }
     }
     Ok(())
@@ -224,7 +224,7 @@ fn command_to_words(node: &mut Node, budget: &mut Budget) -> Result<(), LoadErro
     if let Some(operator) = split.operator {
         budget.warnings.push(Warning::ShellOperator { place: node.place.clone(), operator });
     }
-    let words = split.words.into_iter().map(|word| node.child(&node.key, Value::Text(word))).collect();
+    let words = origins::split(&node.to_template()).into_iter().map(|word| node.text_child(&node.key, word)).collect();
     node.value = Value::List(words);
     Ok(())
 }

@@ -31,6 +31,11 @@ impl<'a> Fields<'a> {
         }
     }
 
+    /// Returns the mapping itself.
+    pub(crate) fn mapping(&self) -> &'a Node {
+        self.node
+    }
+
     pub(crate) fn node(&mut self, key: &'static str) -> Option<&'a Node> {
         self.known.push(key);
         self.node.get(key)

@@ -3,7 +3,7 @@
 use super::budget::Budget;
 use super::error::LoadError;
 use super::node::{Node, Value};
-use crate::model::{Place, Warning};
+use crate::model::{Place, Template, Warning};
 use std::collections::BTreeMap;
 
 /// The deepest nesting of braces, which bounds the recursion for defaults within defaults.
@@ -13,9 +13,10 @@ pub(crate) type Variables = BTreeMap<String, String>;
 
 /// Replaces the variables in all values of a tree. Keys stay as they are.
 pub(crate) fn tree(node: &mut Node, variables: &Variables, budget: &mut Budget) -> Result<(), LoadError> {
-    if let Value::Text(text) = &mut node.value {
+    if let Value::Text(text) = &node.value {
         let mut interpolation = Interpolation { sources: &[variables], place: &node.place, budget: &mut *budget };
-        *text = interpolation.text(text)?;
+        let template = interpolation.template(text)?;
+        node.set_template(template);
     }
     for child in node.children() {
         tree(child, variables, budget)?;
@@ -33,36 +34,40 @@ pub(crate) struct Interpolation<'a> {
 
 impl Interpolation<'_> {
     pub(crate) fn text(&mut self, text: &str) -> Result<String, LoadError> {
-        let mut result = String::new();
+        Ok(self.template(text)?.text())
+    }
+
+    fn template(&mut self, text: &str) -> Result<Template, LoadError> {
+        let mut result = Template::default();
         let mut rest = text;
         while let Some((before, after)) = rest.split_once('$') {
-            result.push_str(before);
+            result.push(before, None);
             let (name, after_name) = split_name(after);
             if let Some(braced) = after.strip_prefix('{') {
                 let end = closing_brace(braced).ok_or_else(|| self.malformed())?;
-                result.push_str(&self.expression(&braced[..end])?);
+                result.append(&self.expression(&braced[..end])?);
                 rest = &braced[end + 1..];
             } else if name.is_empty() {
                 // `$$` is a dollar sign, and so is a `$` that no name follows.
-                result.push('$');
+                result.push("$", None);
                 rest = after.strip_prefix('$').unwrap_or(after);
             } else {
-                result.push_str(&self.value_or_warning(name)?);
+                result.push(&self.value_or_warning(name)?, Some(name));
                 rest = after_name;
             }
         }
-        result.push_str(rest);
+        result.push(rest, None);
         Ok(result)
     }
 
     /// Returns the value of the text between `${` and `}`.
-    fn expression(&mut self, expression: &str) -> Result<String, LoadError> {
+    fn expression(&mut self, expression: &str) -> Result<Template, LoadError> {
         let (name, mut operation) = split_name(expression);
         if name.is_empty() {
             return Err(self.malformed());
         }
         if operation.is_empty() {
-            return self.value_or_warning(name);
+            return Ok(Template::variable(name, &self.value_or_warning(name)?));
         }
         let mut value = self.value(name)?;
         // With a colon, an empty variable counts as unset.
@@ -71,14 +76,9 @@ impl Interpolation<'_> {
             operation = rest;
         }
         match (operation.split_at_checked(1), value) {
-            (Some(("-" | "?", _)), Some(value)) => Ok(value),
-            (Some(("-", text)), None) => {
-                let default = self.text(text)?;
-                self.budget.interpolated.insert((name.to_owned(), default.clone()));
-                Ok(default)
-            }
-            (Some(("+", text)), Some(_)) => self.text(text),
-            (Some(("+", _)), None) => Ok(String::new()),
+            (Some(("-" | "?", _)), Some(value)) => Ok(Template::variable(name, &value)),
+            (Some(("-", text)), None) | (Some(("+", text)), Some(_)) => self.template(text),
+            (Some(("+", _)), None) => Ok(Template::default()),
             (Some(("?", reason)), None) => {
                 let reason = if reason.is_empty() { None } else { Some(self.text(reason)?) };
                 Err(LoadError::RequiredVariable { place: self.place.clone(), name: name.to_owned(), reason })
@@ -90,7 +90,6 @@ impl Interpolation<'_> {
     pub(crate) fn value(&mut self, name: &str) -> Result<Option<String>, LoadError> {
         let value = self.sources.iter().find_map(|variables| variables.get(name));
         self.budget.charge(value.map_or(0, String::len), self.place)?;
-        self.budget.interpolated.extend(value.map(|value| (name.to_owned(), value.clone())));
         Ok(value.cloned())
     }
 

@@ -62,6 +62,7 @@ fn merge_into(base: &mut Node, over: Node) {
         (earlier, later) => *earlier = later,
     }
     base.key = over.key;
+    base.template = over.template;
     base.place = over.place;
 }
 

@@ -1,7 +1,7 @@
 //! A YAML tree in which every node knows its key, file and line.
 
 use super::error::LoadError;
-use crate::model::Place;
+use crate::model::{Place, Template};
 use std::collections::BTreeMap;
 
 /// The characters of a value that a message quotes.
@@ -17,6 +17,8 @@ pub(crate) struct Node {
     /// The place of the key, or of the entry of a list.
     pub(crate) place: Place,
     pub(crate) tag: Option<Tag>,
+    /// The origins of a text that contains the values of variables.
+    pub(crate) template: Option<Box<Template>>,
 }
 
 #[derive(Clone, Debug)]
@@ -45,7 +47,25 @@ pub(crate) enum Tag {
 impl Node {
     /// Returns a node in the same line.
     pub(crate) fn child(&self, key: &str, value: Value) -> Self {
-        Self { value, key: key.to_owned(), place: self.place.clone(), tag: None }
+        Self { value, key: key.to_owned(), place: self.place.clone(), tag: None, template: None }
+    }
+
+    /// Returns a text node in the same line.
+    pub(crate) fn text_child(&self, key: &str, text: Template) -> Self {
+        let mut child = self.child(key, Value::Null);
+        child.set_template(text);
+        child
+    }
+
+    /// Makes this node a text that remembers its origins.
+    pub(crate) fn set_template(&mut self, text: Template) {
+        self.value = Value::Text(text.text());
+        self.template = text.has_variables().then(|| Box::new(text));
+    }
+
+    /// Returns the node's text with its origins.
+    pub(crate) fn to_template(&self) -> Template {
+        self.template.as_deref().cloned().unwrap_or_else(|| Template::literal(self.as_text().unwrap_or_default()))
     }
 
     /// Returns an empty mapping with the same key and line.

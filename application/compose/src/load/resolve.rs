@@ -46,7 +46,8 @@ fn with_files(draft: ServiceDraft, variables: &Variables, reader: &mut Reader<'_
     let mut service = draft.service;
     for (name, value) in reader.variables(&draft.env_files, &[variables, &service.environment])? {
         if !draft.own_variables.contains(&name) {
-            service.environment.insert(name, value);
+            service.environment.insert(name.clone(), value);
+            service.mark_as_secret(&name);
         }
     }
     for (name, value) in reader.variables(&draft.label_files, &[])? {

@@ -7,7 +7,7 @@ use super::error::LoadError;
 use super::node::{Map, Node, Value};
 use super::reader::join;
 use super::scalars::parse_port_range;
-use crate::model::Warning;
+use crate::model::{Template, Warning};
 use std::path::Path;
 
 const PORT: &str = "like 80, 8080:80, 127.0.0.1:8080:80/udp or 8000-8009:9000-9009";
@@ -205,8 +205,8 @@ pub(crate) fn ulimit(node: &mut Node) {
 }
 
 pub(crate) fn health_test(node: &mut Node) {
-    if let Some(script) = node.as_text() {
-        let words = ["CMD-SHELL", script].map(|word| node.child(&node.key, Value::Text(word.to_owned())));
+    if node.as_text().is_some() {
+        let words = [Template::literal("CMD-SHELL"), node.to_template()].map(|word| node.text_child(&node.key, word));
         node.value = Value::List(Vec::from(words));
     }
 }

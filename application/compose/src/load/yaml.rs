@@ -87,7 +87,7 @@ impl<'a> Builder<'a> {
         };
         let tag = merge_tag(tag.as_deref(), &place)?;
         let value = if tag == Some(Tag::Reset) { Value::Null } else { value };
-        let node = Node { value, key: key.to_owned(), place, tag };
+        let node = Node { value, key: key.to_owned(), place, tag, template: None };
         // The parser numbers anchors from 1.
         if anchor != 0 {
             self.anchors.insert(anchor, node.clone());
@@ -106,7 +106,7 @@ impl<'a> Builder<'a> {
         if self.copied_bytes > MAX_COPIED_BYTES || depth + height(original) > MAX_DEPTH {
             return Err(LoadError::TooLarge { place });
         }
-        Ok(Node { value: original.value.clone(), key: key.to_owned(), place, tag: original.tag })
+        Ok(Node { value: original.value.clone(), key: key.to_owned(), place, tag: original.tag, template: None })
     }
 
     fn list(&mut self, key: &str, depth: usize) -> Result<Vec<Node>, LoadError> {

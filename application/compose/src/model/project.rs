@@ -2,6 +2,7 @@
 
 use super::keys::{Extension, Key, Keys, Place};
 use super::service::Service;
+use super::template::Template;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -40,9 +41,9 @@ pub struct Project {
     /// The warnings that the command has to show.
     #[serde(skip)]
     pub warnings: Vec<Warning>,
-    /// The name and the value of each variable that was filled into the files.
+    /// The name and the value of each variable that is used in an image, a port or a hostname, and so is no secret.
     #[serde(skip)]
-    pub interpolated: BTreeSet<(String, String)>,
+    pub(crate) public_variables: BTreeSet<(String, String)>,
     #[serde(skip)]
     pub keys: Keys,
 }
@@ -110,6 +111,9 @@ pub struct FileObject {
     /// The variable from which `content` comes.
     pub environment: Option<String>,
     pub content: Option<String>,
+    /// Which parts of `content` came from variables.
+    #[serde(skip)]
+    pub(crate) template: Template,
     pub labels: BTreeMap<String, String>,
     #[serde(skip)]
     pub other_keys: Vec<Key>,

@@ -5,6 +5,7 @@ use super::deploy::{Deploy, DeviceRequest};
 use super::hook::Hook;
 use super::keys::{Extension, Key, Keys, Place};
 use super::mounts::{Device, FileMount, Mount};
+use super::template::{Template, Templates};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -31,6 +32,9 @@ pub struct Service {
     /// The places of the variables that `environment` names.
     #[serde(skip)]
     pub(crate) variable_places: BTreeMap<String, Place>,
+    /// Which parts of its values came from variables.
+    #[serde(skip)]
+    pub(crate) templates: Templates,
     pub working_dir: Option<String>,
     pub user: Option<String>,
     pub group_add: Vec<String>,
@@ -109,6 +113,15 @@ pub struct Service {
     pub other_keys: Vec<Key>,
     #[serde(skip)]
     pub keys: Keys,
+}
+
+impl Service {
+    /// Treats an entry of `environment` like one from an env file, so that its value is stored in a Secret.
+    pub fn mark_as_secret(&mut self, variable: &str) {
+        if let Some(value) = self.environment.get(variable) {
+            self.templates.environment.insert(variable.to_owned(), Template::variable(variable, value));
+        }
+    }
 }
 
 /// An entry of `ports`.

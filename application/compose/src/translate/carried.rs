@@ -135,11 +135,12 @@ impl Carried {
     }
 
     /// Returns the Secret, whose name begins like `hint`, and the source of its volume. `origin` is the relative path.
-    pub(super) fn into_secret(self, place: &Place, hint: &str, origin: &str) -> (Object, Volume) {
+    pub(super) fn into_secret(self, place: &Place, hint: &str, origin: &str, salt: &str) -> (Object, Volume) {
         let text = serde_json::to_string(&(origin, &self.items, &self.data)).expect("these have only texts as keys");
-        let name = format!("{}-{}", names::dns_label(hint), names::checksum(&text));
+        let name = format!("{}-{}", names::dns_label(hint), names::checksum(&format!("{salt}{text}")));
         let mut secret = Object::new(place, &Secret { metadata: named(&name), data: self.data, ..Secret::default() });
         secret.annotate(CARRIED_FROM, origin);
+        secret.record_salt(salt);
         let source = SecretVolumeSource { secret_name: name.into(), items: self.items, ..Default::default() };
         (secret, Volume { secret: Some(source), ..Volume::default() })
     }

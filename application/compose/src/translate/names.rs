@@ -92,7 +92,8 @@ pub(super) fn label_value(name: &str) -> String {
 }
 
 /// Returns hexadecimal digits that change with a text.
-pub(super) fn checksum(text: &str) -> String {
+#[must_use]
+pub fn checksum(text: &str) -> String {
     let mut digits = format!("{:x}", Sha256::digest(text));
     digits.truncate(CHECKSUM_DIGITS);
     digits

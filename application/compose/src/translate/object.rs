@@ -6,6 +6,7 @@ use crate::model::Place;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use steersman_domain::compose::variables::SALT;
 use steersman_domain::{Extra, LAZY_FIELDS, ObjectMeta, PodTemplateSpec};
 
 /// A manifest, and the key from which it comes.
@@ -63,6 +64,13 @@ impl Object {
         self.manifest["metadata"]["annotations"][key] = json!(value);
     }
 
+    /// Records the project's salt on a Secret, where the next apply finds it.
+    pub(super) fn record_salt(&mut self, salt: &str) {
+        if self.kind() == "Secret" && !salt.is_empty() {
+            self.annotate(SALT, salt);
+        }
+    }
+
     pub(super) fn label(&mut self, key: &str, value: &str) {
         self.manifest["metadata"]["labels"][key] = json!(value);
     }
@@ -100,7 +108,7 @@ fn as_written(template: &mut Value) {
             remove_default(port, "protocol", "TCP");
         }
         for variable in items(container, "env") {
-            if variable["value"].is_null() {
+            if variable["value"].is_null() && variable["valueFrom"].is_null() {
                 variable["value"] = json!("");
             }
         }

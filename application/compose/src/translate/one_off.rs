@@ -1,13 +1,13 @@
 //! Extra containers of a service that run one command, for `compose run` and for schedules.
 
-use super::escape::{literal, literals};
+use super::escape::literals;
 use super::names;
 use super::object::set_field;
 use crate::load::words::{self, Words};
 use crate::model::{Healthcheck, Project, Restart, Service};
 use std::collections::BTreeMap;
 use steersman_domain::compose::{ALIASES, DEPENDS_ON, HEALTH_CHECK, KEEP_CONTAINERS, RESTART};
-use steersman_domain::{Container, EnvVar, PodTemplateSpec, RestartPolicy, Shared};
+use steersman_domain::{Container, PodTemplateSpec, RestartPolicy, Shared};
 
 /// On a Job created by `steer compose run`: the name of the Compose service.
 pub const ONE_OFF: &str = "steersman.io/one-off";
@@ -47,7 +47,8 @@ pub struct OneOffCommand {
     pub entrypoint: Option<Vec<String>>,
     /// Replaces the service's `command`, unless it is empty.
     pub arguments: Vec<String>,
-    /// Variables to add or override.
+    /// Variables to add or override. They need a Secret, so [`add_secret_variables`](super::add_secret_variables) sets
+    /// them, and [`one_off_template`] does not.
     pub variables: BTreeMap<String, String>,
     pub working_dir: Option<String>,
     pub has_input: bool,
@@ -84,10 +85,6 @@ fn one_off_container(service: &Container, command: &OneOffCommand) -> Container 
         Some([]) => container.command = std::mem::take(&mut container.args),
         Some(entrypoint) => container.command = literals(entrypoint),
         None => {}
-    }
-    container.env.retain(|variable| !command.variables.contains_key(variable.name.as_str()));
-    for (name, value) in &command.variables {
-        container.env.push(EnvVar { name: name.into(), value: literal(value), ..EnvVar::default() });
     }
     if let Some(directory) = &command.working_dir {
         container.working_dir = directory.into();

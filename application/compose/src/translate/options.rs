@@ -21,6 +21,9 @@ pub struct Options {
     pub claims: BTreeSet<String>,
     /// The accounts for the pulls of the images, in the format of Docker's `config.json`.
     pub registry_auth: Option<Vec<u8>>,
+    /// Random text for the checksums of secret values, so that they cannot confirm a guess. A new salt replaces the pods
+    /// that use such values.
+    pub salt: String,
     pub carry: Carry,
     /// The paths of their nodes that the services mount from earlier applies.
     pub host_paths: BTreeSet<String>,

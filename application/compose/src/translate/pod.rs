@@ -10,6 +10,7 @@ mod ports;
 mod process;
 mod resources;
 mod security;
+mod variables;
 mod volumes;
 
 use super::extension::Schedule;
@@ -22,7 +23,7 @@ use crate::model::{Place, Project, Protocol, Service, UpdateOrder};
 pub(super) use ports::protocol_name;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use steersman_domain::{Container, PodSpec, ServiceSpec, Shared};
+use steersman_domain::{Container, PodSpec, ServiceSpec, Shared, Str};
 use volumes::Volumes;
 
 /// All that the pods of a project are made from.
@@ -86,6 +87,8 @@ pub(super) struct Pod<'a> {
     /// The time in which its health check has to pass.
     pub(super) healthy_within: Option<Duration>,
     pub(super) schedules: Vec<Schedule>,
+    /// The arguments of the schedules whose commands refer to secret values.
+    pub(super) schedule_arguments: BTreeMap<String, Vec<Str>>,
 }
 
 impl<'a> Pod<'a> {
@@ -123,6 +126,7 @@ impl<'a> Pod<'a> {
             public_ports: BTreeSet::new(),
             healthy_within: None,
             schedules: Vec::new(),
+            schedule_arguments: BTreeMap::new(),
         };
         set_field(&mut pod.spec.extra, "automountServiceAccountToken", false);
         pod.add_image();
@@ -136,6 +140,7 @@ impl<'a> Pod<'a> {
         // The host name depends on the kind, which is known only now.
         pod.add_network();
         pod.objects.extend(policies::of_service(project, key, service, &pod.public_ports));
+        pod.store_variables();
         pod.spec.containers.push(Shared::new(std::mem::take(&mut pod.container)));
         pod.spec.volumes = std::mem::take(&mut pod.volumes.list).into_iter().map(Shared::new).collect();
         pod

@@ -2,7 +2,8 @@
 
 use super::object::named;
 use super::report::Report;
-use super::{Edition, NamedVolume, Object, names};
+use super::variables::{config_secret, secret_parts};
+use super::{Edition, NamedVolume, Object, Options, names};
 use crate::Files;
 use crate::model::{FileMount, FileObject, Place, Project, Service, Volume};
 use base64::Engine as _;
@@ -158,6 +159,17 @@ impl FileKind {
         }
     }
 
+    /// Returns the kind and the name of an entry's object. A config with secret values is stored as a Secret.
+    pub(super) fn stored_as(self, project: &Project, key: &str) -> (FileKind, String) {
+        let entry = &self.entries(project)[key];
+        let name = names::shared_name(key, &entry.name, entry.external, &entry.keys);
+        if self == FileKind::Config && !entry.external && secret_parts(project, &entry.template).has_variables() {
+            // A secret can have the same name as a config.
+            return (FileKind::Secret, format!("{name}.config"));
+        }
+        (self, name)
+    }
+
     pub(super) fn mounts(self, service: &Service) -> &[FileMount] {
         match self {
             FileKind::Secret => &service.secrets,
@@ -183,20 +195,32 @@ impl FileKind {
 }
 
 /// Returns the Secrets and ConfigMaps that containers mount. The secrets of builds stay on this machine.
-pub(super) fn file_objects(project: &Project, files: &dyn Files, report: &mut Report) -> Vec<Object> {
+pub(super) fn file_objects(
+    project: &Project,
+    options: &Options,
+    files: &dyn Files,
+    report: &mut Report,
+) -> Vec<Object> {
     let mut objects = Vec::new();
     for kind in FileKind::ALL {
         let mounts = project.services.values().flat_map(|service| kind.mounts(service));
         let mounted: BTreeSet<&String> = mounts.map(|mount| &mount.source).collect();
         for (key, entry) in kind.entries(project).iter().filter(|(key, _)| mounted.contains(key)) {
-            let name = names::shared_name(key, &entry.name, entry.external, &entry.keys);
+            let (stored_kind, name) = kind.stored_as(project, key);
             if entry.external {
                 let kind = kind.object_kind();
                 let need = format!("create the {kind} {name} with the key {key} in the namespace, or set `file`");
                 report
                     .warn(entry.keys.of("external"), format!("Docker secrets and configs are not accessible: {need}"));
             } else if let Some(content) = content(entry, files, report) {
-                let mut object = kind.object(&entry.keys.place, &name, key, &content);
+                let place = &entry.keys.place;
+                let mut object = if stored_kind == kind {
+                    kind.object(place, &name, key, &content)
+                } else {
+                    Object::new(place, &config_secret(&name, key, &secret_parts(project, &entry.template)))
+                };
+                // A pod's checksum covers the whole manifest, including the salt.
+                object.record_salt(&options.salt);
                 object.add_labels(&entry.labels, entry.keys.of("labels"), report);
                 objects.push(object);
             }

@@ -4,6 +4,7 @@ mod binds;
 mod editions;
 mod reports;
 mod storage;
+mod variables;
 
 use super::*;
 use crate::{Input, load};

@@ -314,7 +314,7 @@ impl Clues {
         let mask = (!is_of_other_namespace(key, &self.namespace)).then(|| edit.mask());
         let mut sentences = Vec::new();
         for (field, _) in self.ranked_fields(key, edit) {
-            let is_withheld = is_password_of_pod(view, key, field) || view.has_earlier_password(key, edit.time, field);
+            let is_withheld = is_password_of_pod(view, key, field);
             sentences.push(field.sentence(key, if is_withheld { None } else { mask.as_ref() }));
         }
         sentences

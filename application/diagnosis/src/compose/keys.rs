@@ -1,5 +1,6 @@
 //! The keys of a Compose service that the fields of its objects come from.
 
+use steersman_domain::compose::variables::HELPER_PREFIX;
 use steersman_domain::compose::{
     ALIASES, DEPENDS_ON, DOMAIN_NAME, EXTRA_HOSTS, FILL_VOLUMES, HEALTH_CHECK, IMAGE_ID, IMAGE_SOURCE, Lines,
     NETWORK_LABEL_PREFIX, RESTART, STOP_SIGNAL, USER,
@@ -115,6 +116,9 @@ pub(super) fn of_field(path: &str, lines: &Lines) -> Option<String> {
 
 /// Returns the key for a variable. A service with an `env_file` has the variables without a line from there.
 fn of_variable(name: &str, lines: &Lines) -> String {
+    if let Some(variable) = name.strip_prefix(HELPER_PREFIX) {
+        return format!("${{{variable}}}");
+    }
     let own = format!("environment.{name}");
     if lines.place(&own).is_none() && lines.place("env_file").is_some() { format!("env_file.{name}") } else { own }
 }

@@ -4,7 +4,8 @@ use super::environment::Environment;
 use crate::messages::word_after;
 use crate::view::{ROOT_CERTIFICATE, View};
 use std::collections::BTreeSet;
-use steersman_domain::{ConfigMap, Container, Kind, Pod};
+use steersman_domain::compose::variables::stored_at;
+use steersman_domain::{ConfigMap, Container, Key, Kind, Pod};
 
 /// The size up to which a value of a ConfigMap is searched. Larger ones are data, such as dashboards.
 const MAX_FILE: usize = 64 * 1024;
@@ -154,10 +155,31 @@ fn distinct(addresses: Vec<Address<'_>>) -> Vec<Address<'_>> {
     addresses.into_iter().filter(|address| !address.is_ip() && seen.insert(*address)).take(MAX_ADDRESSES).collect()
 }
 
-/// Returns the addresses in the spec of a pod, and in the values that it gets from ConfigMaps.
+/// Returns the addresses in the values that a pod gets from Compose variables. Those values are secret, so only hosts
+/// whose names everyone knows count: localhost and the namespace's Services.
+fn addresses_in_stored_variables<'t>(view: &'t View<'_>, pod: &Pod) -> Vec<Address<'t>> {
+    let namespace = &pod.metadata.namespace;
+    let mut addresses = Vec::new();
+    for variable in pod.spec.containers.iter().flat_map(|container| &container.env) {
+        if let Some(selector) = stored_at(variable)
+            && view.has_budget(namespace)
+            && let values = view.secret_values(&Key::new(Kind::Secret, namespace, &selector.name))
+            && let Some((_, value)) = values.iter().find(|(key, _)| selector.key == key.as_str())
+            && value.len() <= MAX_VALUE
+        {
+            view.spend(namespace, value.len());
+            addresses.extend(in_setting(&variable.name, value));
+        }
+    }
+    addresses.retain(|it| it.host == "localhost" || view.peek(&Key::new(Kind::Service, namespace, it.host)).is_some());
+    addresses
+}
+
+/// Returns the addresses in the spec of a pod, and in the values that it gets from ConfigMaps and Compose variables.
 pub(crate) fn configured_addresses<'t>(view: &'t View<'_>, pod: &'t Pod) -> Vec<Address<'t>> {
     let namespace = &pod.metadata.namespace;
     let mut addresses = addresses_in_spec(pod);
+    addresses.extend(addresses_in_stored_variables(view, pod));
     let mounted = pod.volume_references().into_iter().filter(|key| key.kind == Kind::ConfigMap);
     let mut whole_maps: BTreeSet<_> = mounted.map(|key| key.name).collect();
     for container in pod.spec.init_containers.iter().chain(&pod.spec.containers) {

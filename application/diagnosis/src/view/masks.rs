@@ -2,16 +2,18 @@
 
 use super::index::Index;
 use super::{ROOT_CERTIFICATE, View};
-use crate::edit::{Field, setting_of};
+use crate::edit::setting_of;
 use crate::finding::{Finding, one_line};
-use crate::labels::pod_template;
 use crate::scene::Want;
-use serde_json::Value;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use steersman_application::hiding::{HIDDEN, Mask, confidential_part, confidential_variables, is_confidential};
-use steersman_domain::compose::{CONFIDENTIAL, ConfidentialText, FieldTexts, PROJECT_LABEL};
-use steersman_domain::{ConfigMap, Key, Kind, Object, Pod, Resource as _, Time};
+use steersman_domain::compose::variables::stored_at;
+use steersman_domain::{ConfigMap, Key, Kind, Pod, Resource as _};
+
+/// A shorter value of a variable is hidden only where its own pod is quoted. It is often an ordinary word, which would
+/// leave holes in the findings for the whole namespace.
+const MIN_SHARED_VALUE: usize = 8;
 
 /// A key of a ConfigMap.
 struct MapKey<'a> {
@@ -26,24 +28,6 @@ fn passwords_in_maps(pod: &Pod) -> impl Iterator<Item = MapKey<'_>> {
         let selector = variable.value_from.as_ref()?.config_map_key_ref.as_ref()?;
         is_confidential(&variable.name).then_some(MapKey { map: &selector.name, key: &selector.key })
     })
-}
-
-/// Returns the text at some positions in a workload or a ConfigMap.
-fn values_in(object: &Object, text: &ConfidentialText) -> Vec<String> {
-    match (object, pod_template(object)) {
-        _ if text.is_empty() => Vec::new(),
-        (Object::ConfigMap(map), _) => text.values(&FieldTexts::of_config(map)),
-        (_, Some(template)) => text.values(&FieldTexts::of_template(template)),
-        _ => Vec::new(),
-    }
-}
-
-/// Returns a string, or the words of a command joined by spaces.
-fn text_of(value: &Value) -> String {
-    match value {
-        Value::Array(words) => Vec::from_iter(words.iter().filter_map(Value::as_str)).join(" "),
-        _ => value.as_str().unwrap_or_default().to_owned(),
-    }
 }
 
 /// Returns the confidential part of a ConfigMap's value. `passwords` are the keys behind confidential variables.
@@ -79,9 +63,7 @@ impl<'a> View<'a> {
         if let Some(mask) = self.masks.borrow().get(&pod.key()) {
             return mask.clone();
         }
-        let interpolated = self.interpolated_into(&[pod]);
         let mut values: Vec<&str> = confidential_variables(&pod.spec).collect();
-        values.extend(interpolated.iter().map(String::as_str));
         for key in pod.references() {
             if key.kind == Kind::Secret {
                 values.extend(self.secret_values(&key).iter().map(|(_, value)| value.as_str()));
@@ -104,55 +86,18 @@ impl<'a> View<'a> {
         let objects =
             if namespace.is_empty() { Vec::new() } else { self.peek_all(&Key::new(Kind::Pod, namespace, "")) };
         let pods = Vec::from_iter(objects.into_iter().filter_map(Pod::from_object).map(|pod| &**pod));
-        let interpolated = self.interpolated_into(&pods);
         let values = pods.iter().flat_map(|pod| confidential_variables(&pod.spec));
-        let mask = self.new_mask(namespace, values.chain(interpolated.iter().map(String::as_str)).collect(), &pods);
+        let mask = self.new_mask(namespace, values.chain(self.long_stored_values(namespace, &pods)).collect(), &pods);
         self.masks.borrow_mut().insert(key, mask.clone());
         mask
     }
 
-    /// Returns the values of confidential variables that Compose files filled into the workloads and configs of some pods.
-    fn interpolated_into(&self, pods: &[&Pod]) -> Vec<String> {
-        let mut keys = BTreeSet::new();
-        for pod in pods.iter().filter(|pod| pod.metadata.labels.contains_key(PROJECT_LABEL)) {
-            keys.insert(self.workload(pod));
-            let maps = pod.volume_references().into_iter().filter(|key| key.kind == Kind::ConfigMap);
-            keys.extend(maps.filter(|key| key.name != ROOT_CERTIFICATE));
-        }
-        let objects = keys.iter().filter_map(|key| self.peek(key));
-        let recording = objects.filter(|object| object.meta().annotations.contains_key(CONFIDENTIAL));
-        recording.flat_map(|object| self.recorded_values(object)).collect()
-    }
-
-    /// Returns the values at the positions that an object records, and those that it had before. An old pod or an Event
-    /// can still quote a replaced password.
-    fn recorded_values(&self, object: &Object) -> Vec<String> {
-        let mut text = ConfidentialText::of(object.meta());
-        let mut values = values_in(object, &text);
-        for edit in self.answer(&self.scene.edits, object.key(), Want::History).into_iter().flatten().rev() {
-            self.spend(&object.meta().namespace, edit.differences.len());
-            if let Some(record) = edit.differences.iter().find(|field| field.annotation() == Some(CONFIDENTIAL)) {
-                text = ConfidentialText::parse(record.from.as_str().unwrap_or_default());
-            }
-            values.extend(edit.differences.iter().flat_map(|field| text.values_in(&field.path, &text_of(&field.from))));
-        }
-        values
-    }
-
-    /// Returns whether a changed field may hold a password from a Compose variable that its object no longer has, so
-    /// that no mask knows it.
-    pub(crate) fn has_earlier_password(&self, key: &Key, time: Time, field: &Field) -> bool {
-        let Some(object) = self.scene.snapshot.object(key) else { return false };
-        let edits = self.scene.edits.get(key).into_iter().flatten().filter(|edit| edit.time >= time);
-        let later = Vec::from_iter(edits.flat_map(|edit| &edit.differences));
-        self.spend(&key.namespace, later.len());
-        let records = later.iter().filter(|it| it.annotation() == Some(CONFIDENTIAL)).flat_map(|it| [&it.from, &it.to]);
-        if records.filter_map(Value::as_str).any(|text| !ConfidentialText::parse(text).within(&field.path).is_empty()) {
-            return true;
-        }
-        let current = values_in(object, &ConfidentialText::of(object.meta()).within(&field.path));
-        let [from, to] = [&field.from, &field.to].map(text_of);
-        current.iter().any(|value| !from.contains(value) || !to.contains(value))
+    /// Returns the values that some pods get from their Compose variables, except for short ones such as `info`.
+    fn long_stored_values(&self, namespace: &str, pods: &[&Pod]) -> Vec<&'a str> {
+        let variables = pods.iter().flat_map(|pod| &pod.spec.containers).flat_map(|container| &container.env);
+        let secrets = BTreeSet::from_iter(variables.filter_map(stored_at).map(|selector| &selector.name));
+        let values = secrets.into_iter().flat_map(|name| self.secret_values(&Key::new(Kind::Secret, namespace, name)));
+        values.map(|(_, value)| value.as_str()).filter(|value| value.len() >= MIN_SHARED_VALUE).collect()
     }
 
     /// The names of Services, containers and images are known to all. Hiding one would tell that it is a password.
@@ -162,7 +107,7 @@ impl<'a> View<'a> {
         }
         self.spend(namespace, values.iter().map(|value| value.len()).sum());
         // A switch such as ALLOW_EMPTY_PASSWORD=true has a confidential name too.
-        let mut names = BTreeSet::from(["true", "false"]);
+        let mut names = BTreeSet::from(["true", "false", namespace]);
         for container in pods.iter().flat_map(|pod| pod.spec.init_containers.iter().chain(&pod.spec.containers)) {
             names.extend(container.image.split(['/', ':']).chain([container.name.as_str()]));
         }

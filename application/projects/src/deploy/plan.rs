@@ -131,6 +131,8 @@ impl Planner<'_> {
             let reference = reference(&document.object);
             let manifest = content(object);
             match effect {
+                // The changes of a workload already name its variables.
+                _ if reference.holds_variables() => {}
                 Effect::Created if reference.kind == "Job" => changes.add(Verb::Runs, &reference),
                 Effect::Created => changes.add(Verb::Creates, &reference),
                 Effect::Configured => {
@@ -147,7 +149,7 @@ impl Planner<'_> {
         for workload in self.replaced_with_downtime(&record.removed, &changes).await? {
             changes.add_downtime(&workload);
         }
-        record.removed.iter().for_each(|reference| changes.add(Verb::Deletes, reference));
+        record.removed.iter().filter(|it| !it.holds_variables()).for_each(|it| changes.add(Verb::Deletes, it));
         record.changes = changes.details().to_vec();
         record.to_secrets(&Release::default(), RecordName::Manifests)?;
         Ok(Plan { record, changes, documents })

@@ -3,14 +3,16 @@
 //! A container reads its variables only at its start. Without new pods, a bad value would pass the observation of its
 //! release, and a rollback would leave it in the running containers.
 
+use crate::api::{ApiClient, ApiRequest, path_of};
 use crate::files::{Document, object_kind};
-use crate::typed;
+use crate::{typed, variables};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use steersman_application::controllers::fnv64;
-use steersman_compose::CHECKSUM;
+use steersman_compose::{CHECKSUM, checksum};
+use steersman_domain::compose::variables::SALT;
 use steersman_domain::object::from_value;
-use steersman_domain::{PodSpec, Str};
+use steersman_domain::{Kind, ObjectMeta, PodSpec, Str, names};
 
 /// The kind and the name of a Secret or a ConfigMap.
 type Source = (&'static str, Str);
@@ -30,6 +32,23 @@ fn sources(spec: &PodSpec) -> BTreeSet<Source> {
     sources
 }
 
+/// Gives each Secret among the manifests the salt that it has in the cluster, or else a new one.
+pub(super) async fn add_salts(api: &ApiClient, namespace: &str, manifests: &mut [Document]) -> anyhow::Result<()> {
+    for secret in manifests.iter_mut().map(|it| &mut it.object).filter(|it| object_kind(it) == ("v1", "Secret")) {
+        let name = typed::metadata(secret).name;
+        // The server reports malformed metadata.
+        if names::subdomain(&name).is_err() || from_value::<ObjectMeta>(&secret["metadata"]).is_err() {
+            continue;
+        }
+        let live = api.find(ApiRequest::get(format!("{}/{name}", path_of(Kind::Secret, Some(namespace))))).await?;
+        let salt = variables::salt(&api.host, &live.as_ref().map(typed::metadata))?;
+        if !salt.is_empty() {
+            secret["metadata"]["annotations"][SALT] = salt.into();
+        }
+    }
+    Ok(())
+}
+
 /// Writes a checksum of those among the manifests on the pod template of each workload that reads some.
 pub(super) fn add_checksums(manifests: &mut [Document]) {
     let mut contents: BTreeMap<Source, String> = BTreeMap::new();
@@ -40,7 +59,9 @@ pub(super) fn add_checksums(manifests: &mut [Document]) {
                 .filter_map(|it| object.get(it))
                 .map(Value::to_string)
                 .collect();
-            contents.insert((kind, typed::metadata(object).name), data);
+            let metadata = typed::metadata(object);
+            let data = metadata.annotations.get(SALT).map(|salt| checksum(&format!("{salt}{data}"))).unwrap_or(data);
+            contents.insert((kind, metadata.name), data);
         }
     }
     for workload in manifests.iter_mut().map(|document| &mut document.object) {

@@ -1,7 +1,6 @@
 //! The confidential values of a namespace, as far as the user may read them.
 
 use super::Filter;
-use super::interpolated::recorded_values;
 use super::places::{Place, visit};
 use crate::api::{ApiClient, ApiRequest, encode, has_status};
 use crate::{lists, typed};
@@ -21,7 +20,7 @@ struct Listed {
 }
 
 /// The kinds with values or names. ReplicaSets and ControllerRevisions have the variables of earlier pods, whose logs may
-/// still be kept. Workloads record the passwords that a Compose file filled into their commands.
+/// still be kept.
 const LISTED: [Listed; 8] = [
     Listed { version: "/api/v1", plural: "secrets" },
     Listed { version: "/api/v1", plural: "pods" },
@@ -110,7 +109,6 @@ impl KnownSecrets {
                 self.add_name(&container.image);
             }
         }
-        recorded_values(&metadata, &object).iter().for_each(|value| self.add(value));
         self.add_part(&mut object, Place::default());
     }
 

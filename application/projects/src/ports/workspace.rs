@@ -57,6 +57,11 @@ pub trait Workspace: Files + Send + Sync {
         Vec::new()
     }
 
+    /// Returns text that nobody can guess, to salt the checksums of a project's secret values. The default is no salt.
+    fn random_text(&self) -> io::Result<String> {
+        Ok(String::new())
+    }
+
     /// Returns a folder's git commit, such as `1f0c2a3` or `1f0c2a3-dirty`.
     async fn commit(&self, _folder: &Path) -> Option<String> {
         None

@@ -3,12 +3,15 @@
 use super::services::{Service, Workloads};
 use super::{Project, list};
 use crate::api::{ApiClient, has_status};
+use crate::variables::StoredValues;
 use anyhow::bail;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
+use steersman_application::hiding::HIDDEN;
 use steersman_compose::PROJECT_LABEL;
+use steersman_domain::compose::variables::{HELPER_PREFIX, fill_helpers, stored_at};
 use steersman_domain::compose::{FILES, NETWORK_LABEL_PREFIX};
-use steersman_domain::{Pod, Resource, Str};
+use steersman_domain::{EnvVar, Pod, Resource, Shared, Str};
 
 /// A container of a service, or a one-off container.
 #[derive(Clone)]
@@ -100,6 +103,30 @@ impl Container {
             bail!("{name} matches several containers, so use one of their IDs: {}", Vec::from_iter(ids).join(", "));
         }
         Ok(found.pop())
+    }
+
+    /// Writes the values of its stored variables into its command, variables and labels, as Docker shows them. A user who
+    /// may not read Secrets gets `***` for a variable, and the references elsewhere.
+    ///
+    /// # Errors
+    /// If the server cannot be reached.
+    pub async fn reveal_variables(&mut self) -> anyhow::Result<()> {
+        let values = StoredValues::of_pod(&self.project.api, &self.project.namespace, &self.pod.spec).await?;
+        let Some(container) = self.pod.spec.containers.first_mut() else { return Ok(()) };
+        let written = Shared::clone(container);
+        let container = Shared::make_mut(container);
+        for word in container.command.iter_mut().chain(&mut container.args) {
+            *word = values.expand(&written, word).into();
+        }
+        container.env.retain(|it| !(it.name.starts_with(HELPER_PREFIX) && stored_at(it).is_some()));
+        for variable in &mut container.env {
+            let value = values.value(&written, variable).unwrap_or_else(|| HIDDEN.to_owned());
+            *variable = EnvVar { name: variable.name.clone(), value: value.into(), ..EnvVar::default() };
+        }
+        for label in Shared::make_mut(&mut self.service.template).metadata.annotations.values_mut() {
+            *label = fill_helpers(label, |name| values.of_name(&written, name)).into();
+        }
+        Ok(())
     }
 
     pub fn name(&self) -> String {

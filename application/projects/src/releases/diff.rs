@@ -3,21 +3,28 @@
 use crate::api::LAST_APPLIED;
 use crate::apply::last_applied;
 use crate::hiding::{Filter, KnownSecrets, Place};
-use serde_json::{Map, Value};
+use crate::manifest::{containers, items, pod_spec};
+use crate::variables::StoredValues;
+use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use steersman_application::releases::{Entry, Record, Reference};
-use steersman_domain::compose::{CONFIDENTIAL, FILES};
+use steersman_compose::CHECKSUM;
+use steersman_domain::EnvVar;
+use steersman_domain::compose::FILES;
+use steersman_domain::compose::variables::{HELPER_PREFIX, SALT, stored_at, variable_of_key};
+use steersman_domain::object::from_value;
 use steersman_kubernetes::{Difference, differences};
 
 /// A longer value, such as a file in a ConfigMap, is only reported as changed.
 const MAX_VALUE_CHARS: usize = 200;
 const REPLICAS: &str = "/spec/replicas";
 /// Annotations that describe the release rather than the object.
-const OMITTED: [&str; 3] = ["kubernetes.io/change-cause", FILES, CONFIDENTIAL];
+const OMITTED: [&str; 3] = ["kubernetes.io/change-cause", FILES, SALT];
 
 /// Returns the lines for all objects that differ: `+` added, `-` removed, `~` changed.
-pub(super) fn lines(from: &Record, to: &Record) -> Vec<String> {
+pub(super) fn lines(from: &Record, to: &Record, shows_variables: bool) -> Vec<String> {
     let filter = secret_filter(from, to);
+    let values = StoredValues::of_records([from, to]);
     let from = by_reference(from);
     let to = by_reference(to);
     let all: BTreeSet<&Reference> = from.keys().chain(to.keys()).copied().collect();
@@ -28,9 +35,12 @@ pub(super) fn lines(from: &Record, to: &Record) -> Vec<String> {
                 let changed = of_objects(&as_written(&old.manifest), &as_written(&new.manifest));
                 if !changed.is_empty() {
                     lines.push(format!("~ {reference}"));
-                    lines.extend(
-                        changed.iter().map(|difference| format!("    {}", line(reference, difference, &filter))),
-                    );
+                }
+                for difference in &changed {
+                    let is_revealed = shows_variables && difference.path.contains(".env[");
+                    let text =
+                        if is_revealed { revealed(difference, &values) } else { line(reference, difference, &filter) };
+                    lines.push(format!("    {text}"));
                 }
             }
             (Some(_), None) => lines.push(format!("- {reference}")),
@@ -46,17 +56,12 @@ pub(super) fn of_rollback(live: &Record, target: &Record) -> Vec<String> {
     let filter = secret_filter(live, target);
     let live = by_reference(live);
     let mut lines = Vec::new();
-    for Entry { reference, manifest, .. } in &target.objects {
+    for entry @ Entry { reference, .. } in target.objects.iter().filter(|it| !it.reference.holds_variables()) {
         let Some(current) = live.get(reference) else {
             lines.push(format!("+ {reference}"));
             continue;
         };
-        let sets_replicas = [&current.manifest, manifest].iter().any(|it| last_applied(it).pointer(REPLICAS).is_some());
-        let mut changed = match reference.kind.as_str() {
-            "Service" => of_objects(&current.manifest, &with_live_allocations(manifest, &current.manifest)),
-            _ => of_objects(&current.manifest, manifest),
-        };
-        changed.retain(|it| !it.path.contains(LAST_APPLIED) && (sets_replicas || it.path != "spec.replicas"));
+        let changed = rolled_back_fields(current, entry);
         if !changed.is_empty() {
             lines.push(format!("~ {reference}"));
         }
@@ -68,6 +73,27 @@ pub(super) fn of_rollback(live: &Record, target: &Record) -> Vec<String> {
     }
     lines.extend(target.removed.iter().map(|reference| format!("- {reference}")));
     lines
+}
+
+/// Returns whether a rollback to `target` does more to the `live` objects than restart their pods.
+pub(super) fn has_effect(live: &Record, target: &Record) -> bool {
+    let live = by_reference(live);
+    let is_changed = |entry: &Entry| {
+        let fields = live.get(&entry.reference).map(|current| rolled_back_fields(current, entry));
+        fields.is_none_or(|fields| fields.iter().any(|field| !field.path.contains(CHECKSUM)))
+    };
+    by_reference(target).into_values().any(is_changed) || !target.removed.is_empty()
+}
+
+fn rolled_back_fields(current: &Entry, target: &Entry) -> Vec<Difference> {
+    let manifest = &target.manifest;
+    let sets_replicas = [&current.manifest, manifest].iter().any(|it| last_applied(it).pointer(REPLICAS).is_some());
+    let mut changed = match target.reference.kind.as_str() {
+        "Service" => of_objects(&current.manifest, &with_live_allocations(manifest, &current.manifest)),
+        _ => of_objects(&current.manifest, manifest),
+    };
+    changed.retain(|it| !it.path.contains(LAST_APPLIED) && (sets_replicas || it.path != "spec.replicas"));
+    changed
 }
 
 /// Returns a recorded Service as a rollback would leave it. The addresses and node ports that the server allocated keep
@@ -114,9 +140,36 @@ pub(crate) fn of_objects(from: &Value, to: &Value) -> Vec<Difference> {
         {
             annotations.retain(|name, _| !OMITTED.contains(&name.as_str()));
         }
+        use_keys_as_values(&mut object);
         object
     });
     differences(&from, &to)
+}
+
+/// Gives each stored variable its key as its value. The name of the Secret changes with any variable of the service, but a
+/// key changes only with its own value.
+fn use_keys_as_values(workload: &mut Value) {
+    for written in pod_spec(workload).into_iter().flat_map(containers).flat_map(|container| items(container, "env")) {
+        let variable: EnvVar = from_value(written).unwrap_or_default();
+        if let Some(selector) = stored_at(&variable) {
+            *written = json!({"name": variable.name, "value": selector.key});
+        }
+    }
+}
+
+/// Returns a variable's difference with its stored values.
+fn revealed(difference: &Difference, values: &StoredValues) -> String {
+    let [from, to] = [&difference.from, &difference.to]
+        .map(|value| value.as_str().and_then(|key| values.get(key)).map_or_else(|| value.clone(), Value::from));
+    Difference { path: difference.path.clone(), from, to }.to_string()
+}
+
+/// Returns whether a difference is about a stored value. A text that has gained or lost its references counts too, since
+/// its other version has the value in their place.
+fn is_of_stored_value(difference: &Difference) -> bool {
+    let both = [&difference.from, &difference.to];
+    let [had_helper, has_helper] = both.map(|value| value.to_string().contains(HELPER_PREFIX));
+    had_helper != has_helper || both.into_iter().filter_map(Value::as_str).any(|text| variable_of_key(text).is_some())
 }
 
 /// Returns the manifest of a recorded object. That lacks what the server or an autoscaler has chosen.
@@ -125,8 +178,14 @@ fn as_written(object: &Value) -> Value {
     if manifest.is_null() { object.clone() } else { manifest }
 }
 
+/// Returns a record's objects, except for the variables Secrets, whose changes show in the workloads.
 fn by_reference(record: &Record) -> BTreeMap<&Reference, &Entry> {
-    record.objects.iter().map(|entry| (&entry.reference, entry)).collect()
+    record
+        .objects
+        .iter()
+        .filter(|entry| !entry.reference.holds_variables())
+        .map(|entry| (&entry.reference, entry))
+        .collect()
 }
 
 /// No field of a Secret shows its value, since its annotations repeat its data.
@@ -136,7 +195,11 @@ fn line(object: &Reference, difference: &Difference, filter: &Filter) -> String 
         filter.hide(&mut hidden, Place::of_path(&difference.path, false));
         hidden == *value && value.to_string().len() <= MAX_VALUE_CHARS
     });
-    if object.kind != "Secret" && is_shown { difference.to_string() } else { without_values(difference) }
+    if object.kind != "Secret" && is_shown && !is_of_stored_value(difference) {
+        difference.to_string()
+    } else {
+        without_values(difference)
+    }
 }
 
 fn without_values(difference: &Difference) -> String {
@@ -187,7 +250,7 @@ mod tests {
             ("Deployment", json!({"spec": {"replicas": 2}})),
             ("Service", json!({})),
         ]);
-        let lines = lines(&from, &to);
+        let lines = lines(&from, &to, false);
         let start = ["~ deployment/web", "    spec.replicas: 1 -> 2", "- ingress/web", "~ secret/web"];
         assert_eq!(lines[..4], start);
         assert_eq!(lines[4], "    data.password: changed");

@@ -2,6 +2,7 @@
 
 use crate::api::{ApiClient, ApiRequest, encode, has_status, path_of};
 use crate::typed;
+use crate::variables::secrets_of_record;
 use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -175,14 +176,23 @@ impl History<'_> {
         Ok(self.api.find(ApiRequest::get(path)).await?.map(content))
     }
 
-    /// Returns the live version of each object in a record, leaving out those that no longer exist.
+    /// Returns the live version of each object in a record, leaving out those that no longer exist. It also includes the
+    /// Secrets from which the live workloads read their variables.
     pub(super) async fn live_objects(&self, record: &Record) -> anyhow::Result<Record> {
         let mut live = Record::default();
-        for Entry { reference, .. } in &record.objects {
-            let manifest = self.live(reference).await?;
-            live.objects.extend(manifest.map(|manifest| Entry { reference: reference.clone(), stage: 0, manifest }));
-        }
+        self.add_live(record.objects.iter().map(|entry| entry.reference.clone()).collect(), &mut live).await?;
+        let mut secrets = secrets_of_record(&live);
+        live.objects.iter().for_each(|entry| _ = secrets.remove(&entry.reference));
+        self.add_live(secrets.into_iter().collect(), &mut live).await?;
         Ok(live)
+    }
+
+    async fn add_live(&self, references: Vec<Reference>, live: &mut Record) -> anyhow::Result<()> {
+        for reference in references {
+            let manifest = self.live(&reference).await?;
+            live.objects.extend(manifest.map(|manifest| Entry { reference, stage: 0, manifest }));
+        }
+        Ok(())
     }
 
     /// Deletes a release that the controller has not started. Returns whether it has.

@@ -11,10 +11,11 @@ use anyhow::{Context as _, bail};
 use serde_json::json;
 use steersman_application::releases::{Entry, KEEPS_VALUES, Record, Release, current};
 use steersman_compose::{
-    EDITION, ONE_OFF, OneOffCommand, PROJECT_LABEL, SERVICE_KEY, SERVICE_LABEL, object_name, one_off_template,
-    project_label,
+    EDITION, ONE_OFF, OneOffCommand, PROJECT_LABEL, SERVICE_KEY, SERVICE_LABEL, add_secret_variables, object_name,
+    one_off_template, project_label,
 };
 use steersman_domain::compose::AWAIT_ATTACH;
+use steersman_domain::compose::variables::SALT;
 use steersman_domain::{Job, Kind, PodTemplateSpec, Shared};
 
 /// A project that has a current release.
@@ -55,6 +56,7 @@ impl ReleasedProject {
         if is_attached {
             template.metadata.annotations.insert(AWAIT_ATTACH, "true".into());
         }
+        self.store_variables(&mut template, &job_name, command).await?;
 
         let mut job = Job::default();
         job.metadata.name = job_name.as_str().into();
@@ -72,6 +74,26 @@ impl ReleasedProject {
         self.project.api.json(call.idempotent().query("fieldManager", "steer")).await.map(drop)
     }
 
+    /// Adds the command's own variables to its pod. Their Secret has the labels of the Job, so it is removed with it.
+    async fn store_variables(
+        &self,
+        template: &mut PodTemplateSpec,
+        job_name: &str,
+        command: &OneOffCommand,
+    ) -> anyhow::Result<()> {
+        let Project { api, name, namespace } = &self.project;
+        let container = template.spec.containers.first_mut().context("the released service has no container")?;
+        let salt = api.host.workspace.random_text()?;
+        let secret = add_secret_variables(Shared::make_mut(container), job_name, &command.variables, &salt);
+        let Some(mut secret) = secret else { return Ok(()) };
+        // The next deploy must not take this salt for the project's.
+        secret.metadata.annotations.remove(SALT);
+        secret.metadata.labels.insert(PROJECT_LABEL, project_label(name).into());
+        secret.metadata.labels.insert(SERVICE_LABEL, job_name.into());
+        let call = ApiRequest::post(path_of(Kind::Secret, Some(namespace)), &json!(secret));
+        api.json(call.idempotent().query("fieldManager", "steer")).await.map(drop)
+    }
+
     /// Returns a service's workload. A rollback contains no Jobs, so those come from the release that it returned to.
     async fn workload(&self, service: &str) -> anyhow::Result<Entry> {
         let Project { api, namespace, .. } = &self.project;
@@ -84,7 +106,7 @@ impl ReleasedProject {
         {
             if let Some(index) = record.objects.iter().position(|entry| is_workload(entry, &name)) {
                 if keeps_values {
-                    keep_secrets(history, &mut record).await?;
+                    return keep_secrets(history, record, &name).await;
                 }
                 return Ok(record.objects.swap_remove(index));
             }
@@ -101,9 +123,9 @@ fn is_workload(entry: &Entry, name: &str) -> bool {
     entry.reference.name == name && entry.manifest.pointer("/spec/template").is_some()
 }
 
-/// Gives an earlier release's objects the secrets that a rollback has kept.
-async fn keep_secrets(history: History<'_>, record: &mut Record) -> anyhow::Result<()> {
-    let live = history.live_objects(record).await?;
-    RevertedValues::find(&live, record).keep(record, Keep { secrets: true, variables: &[] });
-    Ok(())
+/// Returns a workload of an earlier release, with the secrets that a rollback has kept.
+async fn keep_secrets(history: History<'_>, mut record: Record, name: &str) -> anyhow::Result<Entry> {
+    let live = history.live_objects(&record).await?;
+    RevertedValues::find(&live, &record).keep(&mut record, Keep { secrets: true, ..Keep::default() });
+    record.objects.into_iter().find(|entry| is_workload(entry, name)).context("the release has no such service")
 }

@@ -3,11 +3,15 @@
 use super::history::{History, Waivers, author, next_number};
 use super::kept_values::{Keep, RevertedValues, sets_variable};
 use super::{DATA_NOTE, diff, numbered, progress};
+use crate::addresses::verify_release;
 use crate::api::{ApiRequest, path_of};
+use crate::files::Document;
 use crate::host::Host;
 use crate::maintenance;
 use crate::manifest::claims;
 use anyhow::{Context as _, bail, ensure};
+use std::collections::BTreeSet;
+use std::pin::pin;
 use std::time::Duration;
 use steersman_application::releases::{DEFAULT_TIMEOUT_SECONDS, KEEPS_VALUES, Phase, Record, Release, Spec, current};
 use steersman_domain::{Kind, Str};
@@ -30,6 +34,8 @@ pub struct RollbackOptions {
     pub secrets: SecretChoice,
     /// Variables that keep their current values, whether or not they look secret.
     pub kept_variables: Vec<String>,
+    /// Variables that get their old values, even if the other secrets keep their current ones.
+    pub restored_variables: Vec<String>,
     /// How long a crash or a rise in errors can still undo the rollback. By default, a rollback is observed only if it
     /// restores old secrets.
     pub observe: Option<Duration>,
@@ -40,7 +46,7 @@ pub struct RollbackOptions {
 /// What a rollback does with secrets that have changed since the release that it returns to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SecretChoice {
-    /// Ask the user. If nobody can answer, restore the old values with a warning.
+    /// Ask the user. If nobody can answer, keep the current values.
     #[default]
     Ask,
     /// Keep the current values.
@@ -57,6 +63,7 @@ impl Default for RollbackOptions {
             waivers: Waivers::default(),
             secrets: SecretChoice::Ask,
             kept_variables: Vec::new(),
+            restored_variables: Vec::new(),
             observe: None,
             dry_run: false,
         }
@@ -64,8 +71,15 @@ impl Default for RollbackOptions {
 }
 
 impl RollbackOptions {
-    fn keeps_values(&self) -> bool {
-        self.secrets == SecretChoice::Keep || !self.kept_variables.is_empty()
+    /// Returns whether a rollback that is already in progress treats the secrets as these options ask.
+    fn agrees_with(&self, other: &Release) -> bool {
+        let keeps_values = self.secrets == SecretChoice::Keep || !self.kept_variables.is_empty();
+        let restores_values = self.secrets == SecretChoice::Restore || !self.restored_variables.is_empty();
+        if other.metadata.annotations.contains_key(KEEPS_VALUES) { !restores_values } else { !keeps_values }
+    }
+
+    fn keep(&self, secrets: bool) -> Keep<'_> {
+        Keep { secrets, variables: &self.kept_variables, except: &self.restored_variables }
     }
 }
 
@@ -98,8 +112,11 @@ impl RollbackPlan {
         let source = source.with_context(|| format!("release {number} did not succeed, or is no longer kept"))?;
         let running = history.record(current(all).unwrap_or(target)).await?.unwrap_or_default();
         let mut record = source.for_rollback(&running);
-        if let Some(name) = options.kept_variables.iter().find(|name| !sets_variable(&record, name)) {
-            bail!("--keep-variable: no container in release {number} sets the variable {name}");
+        let named = [("--keep-variable", &options.kept_variables), ("--restore-variable", &options.restored_variables)];
+        for (flag, names) in named {
+            if let Some(name) = names.iter().find(|name| !sets_variable(&record, name)) {
+                bail!("{flag}: no container in release {number} sets the variable {name}");
+            }
         }
         let live = history.live_objects(&record).await?;
         if let Some(claim) = missing_claim(history, &record).await? {
@@ -110,24 +127,35 @@ impl RollbackPlan {
             );
         }
 
-        let reverted = RevertedValues::find(&live, &record);
-        let secrets = Vec::from_iter(reverted.secrets(&options.kept_variables)).join(", ");
-        let keeps_secrets = !secrets.is_empty() && wants_to_keep(&history.api.host, &secrets, number, options)?;
-        let is_edited = reverted.keep(&mut record, Keep { secrets: keeps_secrets, variables: &options.kept_variables });
+        // The values of a release in progress are unproven, and may be the very reason for the rollback.
+        let is_aborting = all.iter().any(|release| !release.phase().is_final());
+        let reverted = RevertedValues::find(if is_aborting { &running } else { &live }, &record);
+        let undecided = &reverted.secrets(options.keep(true)).kept - &reverted.secrets(options.keep(false)).kept;
+        let keep = options.keep(wants_to_keep(&history.api.host, &undecided, number, options)?);
+        let is_edited = reverted.keep(&mut record, keep);
         if is_edited {
             history.api.require_0_1_5("a rollback that keeps current values").await?;
         }
-        let mut plan =
-            RollbackPlan { changes: diff::of_rollback(&live, &record), record, is_edited, ..Self::default() };
-        if keeps_secrets {
-            plan.note = Some(format!("note: these secrets keep their current values: {secrets}"));
-        } else if !secrets.is_empty() {
-            plan.warning = Some(format!(
-                "Warning: these secrets get their old values back: {secrets}. To keep the current values instead, add \
-                 --keep-secrets"
-            ));
+        let mut plan = RollbackPlan { changes: diff::of_rollback(&live, &record), is_edited, ..Self::default() };
+        let secrets = reverted.secrets(keep);
+        if !secrets.kept.is_empty() {
+            let kept = listed(&secrets.kept);
+            let remedy = format!(
+                "To get the old values back, run `steer rollback {number}` with --restore-secrets, or with \
+                 --restore-variable NAME for one variable"
+            );
+            ensure!(
+                is_aborting || options.dry_run || diff::has_effect(&live, &record),
+                "nothing was rolled back: release {number} differs only in secrets, which keep their current values \
+                 because the old ones may have been revoked: {kept}. {remedy}"
+            );
+            plan.note = Some(format!("note: these secrets keep their current values: {kept}. {remedy}"));
         }
-        Ok(plan)
+        if !secrets.restored.is_empty() {
+            plan.warning =
+                Some(format!("Warning: these secrets get their old values back: {}", listed(&secrets.restored)));
+        }
+        Ok(RollbackPlan { record, ..plan })
     }
 
     fn show(&self, host: &Host) {
@@ -148,15 +176,25 @@ async fn missing_claim(history: History<'_>, record: &Record) -> anyhow::Result<
     Ok(None)
 }
 
-fn wants_to_keep(host: &Host, secrets: &str, number: u64, options: &RollbackOptions) -> anyhow::Result<bool> {
-    if options.secrets != SecretChoice::Ask || options.dry_run {
-        return Ok(options.secrets == SecretChoice::Keep);
+fn listed(names: &BTreeSet<String>) -> String {
+    Vec::from_iter(names.iter().map(String::as_str)).join(", ")
+}
+
+fn wants_to_keep(
+    host: &Host,
+    secrets: &BTreeSet<String>,
+    number: u64,
+    options: &RollbackOptions,
+) -> anyhow::Result<bool> {
+    if options.secrets != SecretChoice::Ask || options.dry_run || secrets.is_empty() {
+        return Ok(options.secrets != SecretChoice::Restore);
     }
+    let secrets = listed(secrets);
     let question =
         format!("These secrets have changed since release {number}: {secrets}.\nKeep their current values? [y/n] ");
     match host.output.ask(&question).map(|answer| answer.to_ascii_lowercase()).as_deref() {
-        Some("y" | "yes") => Ok(true),
-        Some("n" | "no") | None => Ok(false),
+        Some("y" | "yes") | None => Ok(true),
+        Some("n" | "no") => Ok(false),
         Some(_) => bail!("nothing was changed: answer y or n, or add --keep-secrets or --restore-secrets"),
     }
 }
@@ -166,7 +204,8 @@ fn wants_to_keep(host: &Host, secrets: &str, number: u64, options: &RollbackOpti
 /// If `interrupt` completes, this function stops waiting and the cluster continues the rollback.
 ///
 /// # Errors
-/// When there is no such release, or its pods do not become ready.
+/// When there is no such release, it differs only in secrets that are kept, its pods do not become ready, or visitors
+/// cannot reach one of its sites.
 pub async fn rollback(
     history: History<'_>,
     options: &RollbackOptions,
@@ -183,11 +222,11 @@ pub async fn rollback(
             && options.number.is_none_or(|number| number == target)
             && !options.waivers.no_site_checks
             && !options.dry_run
-            && (!options.keeps_values() || other.metadata.annotations.contains_key(KEEPS_VALUES))
+            && options.agrees_with(other)
         {
             let name = &other.metadata.name;
             host.show(&format!("release {name} by {} is already rolling back to release {target}", author(other)));
-            return progress::follow(history, other, interrupt).await;
+            return conclude(history, other, &options.waivers, interrupt).await;
         }
         let target = match options.number {
             Some(number) => numbered(&all, number)?,
@@ -230,10 +269,25 @@ pub async fn rollback(
         host.show(&format!("release {} rolls back to release {number}", release.metadata.name));
         plan.show(host);
         host.note(format!("note: {DATA_NOTE}"));
-        progress::follow(history, &release, interrupt).await?;
-        maintenance::note_if_on(history, &plan.record).await;
-        return Ok(());
+        return conclude(history, &release, &options.waivers, interrupt).await;
     }
+}
+
+/// Waits for a rollback, and then checks its sites as a deploy does.
+async fn conclude(
+    history: History<'_>,
+    release: &Release,
+    waivers: &Waivers,
+    interrupt: impl Future<Output = ()>,
+) -> anyhow::Result<()> {
+    let mut interrupt = pin!(interrupt);
+    progress::follow(history, release, &mut interrupt).await?;
+    let record = history.record(release).await?.unwrap_or_default();
+    maintenance::note_if_on(history, &record).await;
+    let documents =
+        record.objects.into_iter().map(|it| Document { origin: it.reference.to_string(), object: it.manifest });
+    let documents: Vec<Document> = documents.collect();
+    verify_release(history.api, release, &documents, !waivers.no_site_checks, interrupt).await
 }
 
 /// Returns the last release that differs from the current one and was never rolled back. If the workloads were changed
@@ -250,7 +304,7 @@ async fn last_good<'a>(history: History<'_>, all: &'a [Release]) -> anyhow::Resu
         let state = state_of(history, earlier).await?;
         // A rollback that kept the current secrets differs from its origin, but runs the same version.
         let is_running_version = origin(earlier, all) == origin(running, all);
-        if is_running_version || unwanted.iter().any(|other| diff::lines(other, &state).is_empty()) {
+        if is_running_version || unwanted.iter().any(|other| diff::lines(other, &state, false).is_empty()) {
             continue;
         }
         if earlier.status.as_ref().is_some_and(|status| status.is_site_down) {

@@ -10,6 +10,7 @@ mod project;
 mod releases;
 mod restricted;
 mod scripts;
+mod secrets;
 mod stopped;
 mod updates;
 

@@ -108,18 +108,23 @@ fn a_second_apply_changes_only_what_changed_and_keeps_volumes() {
     let specs = || {
         ["statefulset db", "job migrate", "deployment web"].map(|workload| {
             let printed = user.run(&format!("get {workload} -n shop -o json")).stdout;
-            serde_json::from_slice::<serde_json::Value>(&printed).expect("JSON")["spec"].take()
+            let mut spec = serde_json::from_slice::<serde_json::Value>(&printed).expect("JSON")["spec"].take();
+            // Only an apply salts the checksum of a secret.
+            spec["template"]["metadata"]["annotations"]["steersman.io/checksum"].take();
+            spec
         })
     };
     let before = specs();
-    let with_notes =
-        ["statefulset.apps/db", "job.batch/migrate", "deployment.apps/web"].map(|it| format!("{it} configured"));
+    let with_notes = ["secret/db-password", "statefulset.apps/db", "job.batch/migrate", "deployment.apps/web"]
+        .map(|it| format!("{it} configured"));
     assert_eq!(user.changes("apply -f converted.txt"), with_notes, "only an apply notes its files on the workloads");
     assert_eq!(specs(), before);
     assert_eq!(user.changes("apply -f ."), with_notes);
 
     user.write(".env", "GREETING=hi\r\n");
-    assert_eq!(user.changes("apply -f ."), ["deployment.apps/web configured"]);
+    let changes = user.changes("apply -f .");
+    assert!(changes[0].starts_with("secret/web.variables.") && changes[0].ends_with(" created"), "{changes:?}");
+    assert_eq!(changes[1..], ["deployment.apps/web configured"]);
 
     user.write("compose.yaml", &SHOP.replace("web:1", "web:2"));
     let replaced = ["job.batch/migrate deleted", "job.batch/migrate created", "deployment.apps/web configured"];

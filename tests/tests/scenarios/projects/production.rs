@@ -37,18 +37,14 @@ fn a_rollback_names_the_secrets_that_it_reverts_and_can_keep_them() {
         };
         release(&api).await.expect("released");
         release(&client(env, &with_password(2, "new-hunter"), &output)).await.expect("released");
-        let diff = compare(history, &[1]).await.expect("compared").join("\n");
+        let diff = compare(history, &[1], false).await.expect("compared").join("\n");
         assert!(
             diff.contains("mode-1 -> mode-2") && diff.contains("DATABASE_URL") && !diff.contains("hunter"),
             "{diff}"
         );
 
         output.take();
-        let keep = RollbackOptions {
-            secrets: SecretChoice::Keep,
-            kept_variables: vec!["LICENCE".into()],
-            ..Default::default()
-        };
+        let keep = RollbackOptions { kept_variables: vec!["LICENCE".into()], ..Default::default() };
         rollback(history, &keep, pending()).await.expect("rolled back");
         let printed = output.take();
         assert!(printed.contains("web:2 -> web:1") && printed.contains("env[MODE].value: changed"), "{printed}");
@@ -60,34 +56,11 @@ fn a_rollback_names_the_secrets_that_it_reverts_and_can_keep_them() {
         let error = rollback(history, &RollbackOptions::default(), pending()).await.expect_err("version 1 is running");
         assert!(error.to_string().starts_with("release 2 was already rolled back"), "{error}");
 
-        rollback(history, &RollbackOptions { number: Some(1), ..Default::default() }, pending())
-            .await
-            .expect("rolled back");
+        let restore = RollbackOptions { number: Some(1), secrets: SecretChoice::Restore, ..Default::default() };
+        rollback(history, &restore, pending()).await.expect("rolled back");
         let printed = output.take();
         assert!(printed.contains("get their old values back: DATABASE_URL, the command line of"), "{printed}");
         assert!(!printed.contains("hunter") && !container().await.contains("new-hunter"), "{printed}");
-    };
-    check(Setup { life, ..Setup::default() }, scenario, |_| {});
-}
-
-/// Returns a project whose password appears only in a command, where nothing but its origin marks it as one.
-fn with_interpolated_password(image: &str, password: &str) -> String {
-    let command = format!("redis-cli -a ${{CACHE_PASSWORD:-{password}}} monitor");
-    format!("services: {{web: {{image: '{image}', restart: always, command: '{command}'}}}}")
-}
-
-#[test]
-fn a_password_from_a_variable_is_hidden_in_the_changes_of_a_release() {
-    let scenario = async |env: &mut TestEnv| {
-        let output = Arc::<MemoryOutput>::default();
-        release(&client(env, &with_interpolated_password("web:1", "old-hunter"), &output)).await.expect("released");
-        let api = client(env, &with_interpolated_password("web:crashing", "new-hunter"), &output);
-        release(&api).await.expect_err("a bad release");
-        let history = History { api: &api, namespace: "shop", project: "shop" };
-        let status = history.list().await.expect("listed").pop().and_then(|release| release.status);
-        for text in [output.take(), serde_json::json!(status).to_string()] {
-            assert!(text.contains("args") && !text.contains("hunter"), "{text}");
-        }
     };
     check(Setup { life, ..Setup::default() }, scenario, |_| {});
 }

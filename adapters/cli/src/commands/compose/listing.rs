@@ -59,7 +59,8 @@ impl Ps {
         if let Some(found) = flags.find(&self.names, IfStopped::Fail).await? {
             let published = found.project.list().await?;
             for service in found.services.iter().filter(|service| self.all || service.one_off_of().is_none()) {
-                for container in Container::all_of(&found.project, service) {
+                for mut container in Container::all_of(&found.project, service) {
+                    container.reveal_variables().await?;
                     let mut summary = Summary::new(&container, &published);
                     if flags.is_shim {
                         summary.id = if self.quiet || self.no_trunc { container.id() } else { short_id(&container) };

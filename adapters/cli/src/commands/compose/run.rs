@@ -168,6 +168,9 @@ impl Run {
         let published =
             project.services[key].ports.iter().filter(|port| self.service_ports || is_from_flags(&port.keys.place));
         service.ports = published.cloned().collect();
+        for written in &self.environment {
+            service.mark_as_secret(written.split_once('=').map_or(written.as_str(), |(name, _)| name));
+        }
         service.stdin_open = streams.has_input;
         service.tty = streams.has_terminal;
         if !self.detach {

@@ -14,6 +14,7 @@ use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::time::{Duration, Instant};
+use steersman_domain::compose::variables::fill_helpers;
 
 impl Shim {
     /// Returns a running container, with the ID of its first process.
@@ -66,6 +67,10 @@ impl Shim {
         command: Vec<String>,
         timeout: Duration,
     ) -> Result<(), Failure> {
+        let variables = &self.running(name)?.1.launch.env;
+        let value_of =
+            |wanted: &str| variables.iter().rfind(|(name, _)| name == wanted).map(|(_, value)| value.as_str());
+        let command: Vec<String> = command.into_iter().map(|word| fill_helpers(&word, value_of)).collect();
         let started = self.start_beside(name, &command, None, StdioKind::default())?;
         self.track_command(started, waiter, timeout);
         Ok(())

@@ -5,6 +5,7 @@ use crate::load::dotenv::Format;
 use crate::load::error::LoadError;
 use crate::load::fields::Fields;
 use crate::load::node::Node;
+use crate::load::origins;
 use crate::load::reader::Source;
 use crate::load::scalars::{self, parse_port_range, parsed};
 use crate::model::{
@@ -83,6 +84,7 @@ fn attributes(fields: &mut Fields<'_>) -> Result<Service, LoadError> {
             .iter()
             .map(|(name, it)| (name.clone(), it.place.clone()))
             .collect(),
+        templates: origins::of_service(fields.mapping()),
         working_dir: fields.text("working_dir")?,
         user: fields.text("user")?,
         group_add: fields.texts("group_add")?,

@@ -79,7 +79,8 @@ impl Pod<'_> {
         // Another checkout of the project has another folder, whose name must not replace the pods.
         let origin = format!("./{}", origin.display());
         let hint = format!("files-{}", last_part(&origin));
-        let (secret, source) = carried.into_secret(place, &format!("{}-{hint}", self.name), &origin);
+        let (secret, source) =
+            carried.into_secret(place, &format!("{}-{hint}", self.name), &origin, &self.options.salt);
         if !self.objects.iter().any(|other| other.manifest == secret.manifest) {
             self.objects.push(secret);
         }

@@ -162,8 +162,7 @@ impl Pod<'_> {
     }
 
     fn add_file(&mut self, kind: FileKind, written: &FileMount) {
-        let entry = &kind.entries(self.project)[&written.source];
-        let object_name = names::shared_name(&written.source, &entry.name, entry.external, &entry.keys);
+        let (kind, object_name) = kind.stored_as(self.project, &written.source);
         if let Some(manifest) = self.context.files.get(&(kind.object_kind(), object_name.as_str())) {
             self.inputs += manifest;
         }

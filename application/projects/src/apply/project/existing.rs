@@ -100,7 +100,7 @@ impl LiveObject {
     }
 }
 
-/// Writes the Compose files of a project on its workloads, along with each service's lines and confidential text.
+/// Writes the Compose files of a project on its workloads, along with each service's lines.
 pub(super) fn record_files(compose: &mut Compose) {
     let paths: Vec<_> = compose.project.compose_files.iter().map(|path| path.to_string_lossy()).collect();
     let paths = json!(paths).to_string();
@@ -108,7 +108,6 @@ pub(super) fn record_files(compose: &mut Compose) {
         workload.annotate(FILES, &paths);
     }
     steersman_compose::record_lines(&compose.project, &mut compose.translation);
-    crate::hiding::record_confidential_text(&compose.project, &mut compose.translation);
 }
 
 /// Returns whether a workload was applied from a file that a project does not have. Only names count, since each run of

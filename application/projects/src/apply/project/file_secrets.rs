@@ -1,4 +1,5 @@
-//! The Secrets that carry the files of bind mounts. Each stays for as long as a revision of a workload mounts it.
+//! The Secrets that carry the files of bind mounts or the values of variables. Each stays for as long as a pod or a
+//! revision of a workload uses it.
 
 use super::ReconcileOptions;
 use super::actions::PlannedAction;
@@ -6,11 +7,13 @@ use super::existing::LiveObject;
 use crate::project::Project;
 use crate::project::services::Service;
 use crate::sources::Compose;
+use crate::variables::secrets_of_pod;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use steersman_compose::{CARRIED_FROM, Carry, Object, Options};
+use steersman_domain::compose::variables::is_secret_name;
 use steersman_domain::views::VerbatimTemplate;
-use steersman_domain::{ControllerRevision, PodSpec, PodTemplateSpec, ReplicaSet};
+use steersman_domain::{ControllerRevision, Pod, PodSpec, PodTemplateSpec, ReplicaSet};
 
 /// Sets the options by which the translation decides on each bind mount.
 pub(super) fn choose(options: &mut Options, services: &[Service], intent: &ReconcileOptions) {
@@ -26,7 +29,7 @@ pub(super) fn sources(compose: &Compose) -> BTreeSet<PathBuf> {
     origins.map(|origin| compose.project.directory.join(origin)).collect()
 }
 
-/// Keeps the earlier files of the project's services. The pods that serve until the end of a rollout need them for a
+/// Keeps the earlier files and variables of the project's services. The pods that serve until the end of a rollout need them for a
 /// restart, and so does `rollout undo`.
 pub(super) async fn keep_for_revisions(
     project: &Project,
@@ -38,26 +41,29 @@ pub(super) async fn keep_for_revisions(
     let mut outdated = Vec::new();
     for (object, action) in existing.iter().zip(actions) {
         let has_service = object.service().is_some_and(|name| services.contains(name));
-        if *action == PlannedAction::DeleteLast && has_service && object.metadata.annotations.contains_key(CARRIED_FROM)
-        {
+        let is_of_revision = object.metadata.annotations.contains_key(CARRIED_FROM) || is_secret_name(object.name());
+        if *action == PlannedAction::DeleteLast && has_service && is_of_revision {
             outdated.push((object, action));
         }
     }
     if outdated.is_empty() {
         return Ok(());
     }
-    let mounted = mounted_secrets(project).await?;
+    let used = used_secrets(project).await?;
     for (object, action) in outdated {
-        if mounted.contains(object.name()) {
+        if used.contains(object.name()) {
             *action = PlannedAction::Keep;
         }
     }
     Ok(())
 }
 
-/// Returns the Secrets in the volumes of all revisions. Jobs have none, and an apply replaces them as a whole.
-async fn mounted_secrets(project: &Project) -> anyhow::Result<BTreeSet<String>> {
+/// Returns the Secrets that revisions use, and those of unfinished pods such as a schedule's or a one-off command's.
+async fn used_secrets(project: &Project) -> anyhow::Result<BTreeSet<String>> {
     let mut names = BTreeSet::new();
+    for pod in project.list::<Pod>().await?.iter().filter(|pod| !pod.is_terminal()) {
+        names.extend(secret_names(&pod.spec));
+    }
     for set in project.list::<ReplicaSet>().await? {
         names.extend(secret_names(&set.spec.template.spec));
     }
@@ -70,8 +76,8 @@ async fn mounted_secrets(project: &Project) -> anyhow::Result<BTreeSet<String>> 
     Ok(names)
 }
 
-/// Returns the names of the Secrets that a pod mounts as volumes.
+/// Returns the names of the Secrets that a pod mounts as volumes or reads variables from.
 fn secret_names(spec: &PodSpec) -> impl Iterator<Item = String> {
     let secrets = spec.volumes.iter().filter_map(|volume| volume.secret.as_ref());
-    secrets.map(|secret| secret.secret_name.to_string())
+    secrets.map(|secret| secret.secret_name.clone()).chain(secrets_of_pod(spec)).map(String::from)
 }

@@ -23,6 +23,7 @@ use crate::project::services::Service;
 use crate::project::stage::Stage;
 use crate::project::waiting::{Until, Wait};
 use crate::sources::Compose;
+use crate::variables;
 use crate::watchdog::OnStall;
 use actions::PlannedAction;
 pub use existing::{CLAIM, FILES, LiveObject};
@@ -233,6 +234,7 @@ async fn prepare(
     let claims = existing.iter().filter(|object| object.kind() == CLAIM);
     compose.options.claims = claims.map(|claim| claim.name().to_owned()).collect();
     file_secrets::choose(&mut compose.options, &before, intent);
+    compose.options.salt = variables::salt(&project.api.host, existing.iter().map(|object| &object.metadata))?;
     compose.keep_registry_auth(&project.api).await?;
     compose.translate()?;
     notes::check_host_paths(compose)?;

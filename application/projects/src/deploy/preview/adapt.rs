@@ -7,9 +7,10 @@ use crate::manifest::{containers, items, pod_spec, remove};
 use anyhow::anyhow;
 use serde_json::Value;
 use std::collections::BTreeSet;
+use steersman_application::hiding::secret_values;
 use steersman_application::releases::KINDS;
-use steersman_domain::PodSpec;
 use steersman_domain::object::from_value;
+use steersman_domain::{PodSpec, Secret};
 
 /// The fields by which a Service takes addresses and ports outside of the cluster.
 const EXTERNAL_FIELDS: [&str; 8] = [
@@ -68,7 +69,7 @@ pub(super) fn all(host: &Host, preview: &Preview, documents: &mut Vec<Document>)
 /// Adapts one object. Returns whether it has lost a published port.
 fn adapt(preview: &Preview, object: &mut Value) -> Result<bool, Refusal> {
     let suffix = format!(".{}.svc", preview.production);
-    if object.to_string().contains(&suffix) {
+    if object.to_string().contains(&suffix) || secret_texts(object).any(|text| text.contains(&suffix)) {
         return Err(Refusal::ProductionService(suffix));
     }
     if let Some(metadata) = object.get_mut("metadata") {
@@ -95,6 +96,12 @@ fn adapt(preview: &Preview, object: &mut Value) -> Result<bool, Refusal> {
         }
         _ => Ok(false),
     }
+}
+
+/// Returns the decoded values of a Secret, which is where the values of variables are.
+fn secret_texts(object: &Value) -> impl Iterator<Item = String> {
+    let secret = (object_kind(object).1 == "Secret").then(|| crate::typed::resource::<Secret>(object));
+    secret.into_iter().flat_map(|secret| secret_values(&secret)).map(|(_, text)| text)
 }
 
 fn adapt_pod(spec: &mut Value) -> Result<bool, Refusal> {
@@ -198,6 +205,9 @@ mod tests {
         let connected = json!({"containers": [{"env": [{"name": "DB", "value": "db.shop.svc.cluster.local"}]}]});
         assert_eq!(pod(connected), Err(Refusal::ProductionService(".shop.svc".to_owned())));
         assert_eq!(adapted("v1", "PersistentVolumeClaim", json!({"volumeName": "db"})), Err(Refusal::ExistingVolume));
+        let mut secret = json!({"apiVersion": "v1", "kind": "Secret", "data": {"DB": "ZGIuc2hvcC5zdmM="}});
+        let refusal = adapt(&Preview::new("pr-7", "shop").unwrap(), &mut secret);
+        assert_eq!(refusal, Err(Refusal::ProductionService(".shop.svc".to_owned())));
         assert_eq!(adapted("v1", "PersistentVolume", json!({})), Err(Refusal::Kind("PersistentVolume".to_owned())));
     }
 }

@@ -63,7 +63,7 @@ fn an_environment_has_its_own_files_and_development_commands_leave_it_alone() {
     let shown = project.ok("releases -e production --diff 1") + &project.ok("rollback -e production --dry-run");
     has(&shown, "env[DB_PASSWORD].value: changed");
     assert!(!shown.contains("-pw"), "{shown}");
-    project.ok("rollback -e production --keep-secrets");
+    project.ok("rollback -e production");
     assert_eq!(run_once(&project, "echo $VERSION $DB_PASSWORD"), "1 second-pw");
     assert_eq!(project.ok("compose -e production run --rm -T migrate env").matches("PGPASSWORD=second-pw").count(), 1);
     has(&project.error("compose exec -e production web true"), "write `steer compose -e production exec");

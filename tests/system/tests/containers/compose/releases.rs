@@ -72,7 +72,8 @@ fn a_grant_releases_compares_previews_and_rolls_back() {
     set_version(&project, "two");
     project.ok(DEPLOY);
     let diff = project.ok("releases --diff 1 --kubeconfig ci");
-    has(&diff, "env[VERSION].value: one -> two");
+    has(&diff, "env[VERSION].value: changed");
+    has(&project.ok("releases --diff 1 --show-variables --kubeconfig ci"), "env[VERSION].value: one -> two");
     has(&diff, "~ secret/token\n    data.token: changed");
     let listed = project.ok("releases -o json --kubeconfig viewer");
     let releases: Value = serde_json::from_str(&listed).unwrap();
@@ -81,7 +82,7 @@ fn a_grant_releases_compares_previews_and_rolls_back() {
     has(&project.error("rollback 3 --kubeconfig ci"), "release 3 did not succeed");
 
     has(&project.ok("rollback --kubeconfig ci"), "release shop-5 rolls back to release 2");
-    assert_in_web(&project, "shop", "echo $VERSION; cat /data/file /run/secrets/token", "one\nkept\ntoken-one");
+    assert_in_web(&project, "shop", "echo $VERSION; cat /data/file /run/secrets/token", "one\nkept\ntoken-two");
 
     has(&project.ok(&format!("{DEPLOY} --preview a")), "uses the namespace shop-preview-a");
     assert_in_web(&project, "shop-preview-a", "echo $VERSION; ls /data", "two");

@@ -89,7 +89,8 @@ impl Ps {
             let services = list_visible(&api, PROJECT_LABEL).await?;
             let needs_volumes = self.filters.iter().any(|filter| filter.key == "volume");
             let volumes = if needs_volumes { Volume::all(&api).await? } else { Vec::new() };
-            for container in &containers {
+            for container in &mut containers {
+                container.reveal_variables().await?;
                 let mut summary = Summary::new(container, &services);
                 summary.id = if self.no_trunc { container.id() } else { short_id(container) };
                 summary.command =

@@ -51,7 +51,9 @@ impl Inspect {
             if kind != "volume"
                 && let Some(container) = Container::find(&containers, name)?
             {
-                found.push(Details::Container(Box::new(ContainerDetails::new(container, &services, &volumes))));
+                let mut container = container.clone();
+                container.reveal_variables().await?;
+                found.push(Details::Container(Box::new(ContainerDetails::new(&container, &services, &volumes))));
             } else if kind != "container"
                 && let Some(volume) = Volume::find(&volumes, name)?
             {
@@ -158,11 +160,6 @@ fn time_text(time: Option<Time>) -> String {
     if time.is_some() { timestamp(time).to_string() } else { "0001-01-01T00:00:00Z".to_owned() }
 }
 
-/// Reverses the escaping of dollar signs in a pod's command and variables.
-fn unescaped(text: &Str) -> String {
-    text.replace("$$", "$")
-}
-
 impl ContainerDetails {
     fn new(container: &Container, services: &[Service], volumes: &[Volume]) -> Self {
         let pod = &container.pod;
@@ -192,9 +189,9 @@ impl ContainerDetails {
             config: Config {
                 hostname: pod.hostname().to_string(),
                 image: spec.image.clone(),
-                entrypoint: spec.command.iter().map(unescaped).collect(),
-                cmd: spec.args.iter().map(unescaped).collect(),
-                env: spec.env.iter().map(|it| format!("{}={}", it.name, unescaped(&it.value))).collect(),
+                entrypoint: spec.command.iter().map(Str::to_string).collect(),
+                cmd: spec.args.iter().map(Str::to_string).collect(),
+                env: spec.env.iter().map(|it| format!("{}={}", it.name, it.value)).collect(),
                 working_dir: spec.working_dir.clone(),
                 labels: container.labels(),
             },

@@ -205,6 +205,7 @@ impl Run {
         let mut compose = flags.compose(&[])?;
         let mut service = one_off(&compose.project, &name);
         service.ports.clone_from(&compose.project.services[&name].ports);
+        compose.project.services[&name].environment.keys().for_each(|variable| service.mark_as_secret(variable));
         service.container_name = Some(name.clone());
         service.stdin_open = streams.has_input;
         service.tty = streams.has_terminal;
