@@ -9,8 +9,9 @@ use crate::{TIMEOUT, cluster, has};
 use serde_json::{Value, json};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use steersman_tests::kubectl::Running;
+use steersman_tests::netns::Hosts;
 use steersman_tests::process::{Signal, signal, write_script};
-use steersman_tests::steer::{SteerUp, binary};
+use steersman_tests::steer::{Options, SteerUp, binary};
 use steersman_tests::wait::until;
 
 const SHOP: &str = r#"
@@ -108,6 +109,30 @@ fn a_release_waits_for_a_registry_that_throttles_it() {
     let project = Project::new(&up, &format!("name: shop\n{services}\n"));
     has(&project.ok("deploy --observe 0"), "release shop-1 succeeded");
     has(&project.ok("get events -n shop"), "429 Too Many Requests");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_rollback_fails_like_a_deploy_if_a_hostname_has_no_certificate() {
+    Hosts::new("no-certificate").on(0, || {
+        let up = SteerUp::start_with(Options::with(&["--dashboard=off"]));
+        let project = Project::new(
+            &up,
+            "name: shop
+services:
+  web:
+    image: busybox:1
+    command: sh -c 'echo open > /index.html; exec httpd -f -p 8000 -h /'
+    stop_grace_period: 0s
+    x-steersman: {host: shop.example.com, port: 8000}",
+        );
+        std::fs::write(project.path().join("image.tar"), busybox().docker_archive(&["busybox:1"])).unwrap();
+        project.ok(&format!("image load --data-dir {} image.tar", up.data().path().display()));
+        for line in ["deploy --observe 0", "rollback 1"] {
+            has(&project.error(line), "is running, but visitors cannot reach ingress/web");
+        }
+        project.ok("rollback 1 --no-site-checks");
+    });
 }
 
 fn deployment(name: &str) -> String {
