@@ -73,6 +73,7 @@ pub mod rollout;
 pub mod sandbox;
 pub mod scheduling;
 pub mod service_account;
+pub mod service_account_secrets;
 pub mod snapshot;
 pub mod storage;
 #[doc(hidden)]

@@ -66,6 +66,7 @@ pub mod quota;
 pub mod recovery;
 pub mod reported;
 pub mod repository;
+pub mod restrictions;
 pub mod selector;
 #[doc(hidden)]
 pub mod sent_images;

@@ -8,6 +8,7 @@ mod databases;
 mod escape;
 mod extension;
 mod lines;
+mod mount_options;
 mod names;
 mod object;
 mod one_off;

@@ -387,13 +387,14 @@ mod tests {
         let object = json!({
             "metadata": {"name": "a"},
             "spec": {
-                "dnsPolicy": "ClusterFirst", "hostNetwork": false, "hostPID": true, "hostUsers": false,
+                "dnsPolicy": "ClusterFirst", "hostNetwork": false, "hostPID": true,
+                "securityContext": {"seLinuxChangePolicy": "Recursive"},
                 "containers": [{"name": "c", "tty": true, "stdin": false, "terminationMessagePolicy": "File"}],
                 "volumes": [{"name": "v", "fc": {"lun": 1}}, {"name": "w", "emptyDir": {}}],
             },
             "status": {"phase": "Running"},
         });
-        assert_eq!(carried_fields(POD, &object), ["spec.hostUsers", "spec.volumes[0].fc"]);
+        assert_eq!(carried_fields(POD, &object), ["spec.securityContext.seLinuxChangePolicy", "spec.volumes[0].fc"]);
     }
 
     #[test]

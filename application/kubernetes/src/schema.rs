@@ -5,7 +5,7 @@
 //!
 //! The table is embedded text, parsed on first use (about 2,700 lines). It has eight files.
 //! `cargo xtask generate schema` generates `types.tsv`. `defaults.tsv`, `neutral.tsv`, `values.tsv`,
-//! `acted.txt`, `quiet.txt`, `pointers.txt` and `always.txt` are maintained by hand. The table
+//! `acted.txt`, `quiet.txt`, `warned.txt`, `pointers.txt` and `always.txt` are maintained by hand. The table
 //! drives everything else in this crate. It contains no rules for values beyond their type.
 
 mod kinds;
@@ -151,7 +151,7 @@ pub struct Field {
     pub default: Option<Value>,
     /// Another value, besides the default, that is equivalent to absence.
     pub neutral: Option<Value>,
-    /// True if no user would notice that the field has no effect, so that there is no warning.
+    /// True if the field gets no warning although it is carried, because nodes handle it or no user would miss it.
     pub quiet: bool,
     /// Allowed values of a string field; empty if all are.
     pub values: Vec<String>,
@@ -328,6 +328,26 @@ mod tests {
     fn a_field_that_a_type_gains_has_no_effect_until_it_is_listed() {
         assert!(field("core.v1.HTTPGetAction", "path").acted);
         assert!(!field("core.v1.HTTPGetAction", "protocol").acted);
+    }
+
+    #[test]
+    fn every_carried_field_is_classified() {
+        let mut warned = Vec::new();
+        for line in include_str!("schema/warned.txt").lines().filter(|line| !line.starts_with('#')) {
+            let (type_name, names) = line.split_once(' ').expect(line);
+            warned.extend(names.split(' ').map(|name| format!("{type_name}.{name}")));
+        }
+        // Other types only occur inside a carried field or a status.
+        let is_used = |ty: &&Type| ty.fields.iter().any(|it| it.acted && !["apiVersion", "kind"].contains(&it.name));
+        let mut carried = Vec::new();
+        for ty in schema().types.iter().filter(is_used) {
+            let fields = ty.fields.iter().filter(|field| !field.acted && !field.quiet && field.name != "status");
+            carried.extend(fields.map(|field| format!("{}.{}", ty.name, field.name)));
+        }
+        let unlisted: Vec<&String> = carried.iter().filter(|field| !warned.contains(field)).collect();
+        assert!(unlisted.is_empty(), "enforce or refuse these fields, or list them in warned.txt: {unlisted:?}");
+        let stale: Vec<&String> = warned.iter().filter(|field| !carried.contains(field)).collect();
+        assert!(stale.is_empty(), "remove these fields from warned.txt: {stale:?}");
     }
 
     #[test]

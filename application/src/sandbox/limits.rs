@@ -5,6 +5,7 @@ use steersman_domain::compose::PROJECT_LABEL;
 use steersman_domain::container_network::NO_HOST_LOOPBACK;
 use steersman_domain::ledger::Resources;
 use steersman_domain::ports::Limits;
+use steersman_domain::restrictions::PIDS_LIMIT;
 use steersman_domain::{Container, Pod, Quantity};
 
 /// Returns the weight and the limits of a whole pod.
@@ -24,15 +25,40 @@ fn min_cpu_weight(pod: &Pod) -> i64 {
     if pod.metadata.labels.contains_key(PROJECT_LABEL) && !is_confined { 1000 } else { 0 }
 }
 
-/// Returns the limit of all containers that run together, with the overhead of the runtime. It is 0, which is no
-/// limit, if one container lacks a limit for the resource.
+/// Returns a limit in the pod's own `spec.resources`.
+pub(crate) fn declared_limit(pod: &Pod, resource: &str) -> Option<Quantity> {
+    pod.spec.resources().limits.get(resource).filter(|limit| limit.milli() > 0).cloned()
+}
+
+/// Lowers a container's limits to those that its pod declares. The pod's cgroup would enforce CPU and memory anyway, but
+/// programs size their heaps and thread pools by the container's cgroup.
+pub(crate) fn within_pod(pod: &Pod, limits: Limits) -> Limits {
+    /// The kernel rejects a higher `pids.max`.
+    const MAX_PIDS: i64 = 1 << 22;
+    let lowest =
+        |own: i64, of_pod: Option<i64>| of_pod.into_iter().chain([own]).filter(|it| *it > 0).min().unwrap_or(0);
+    let pids = pod.metadata.annotations.get(PIDS_LIMIT).and_then(|text| text.parse::<i64>().ok());
+    Limits {
+        cpu_request_milli: limits.cpu_request_milli,
+        cpu_limit_milli: lowest(limits.cpu_limit_milli, declared_limit(pod, "cpu").map(|it| it.milli())),
+        memory_limit_bytes: lowest(limits.memory_limit_bytes, declared_limit(pod, "memory").map(|it| it.value())),
+        pids_limit: lowest(limits.pids_limit, pids.map(|pids| pids.min(MAX_PIDS))),
+    }
+}
+
+/// Returns the pod's declared limit, or else that of all containers that run together, plus the runtime's overhead.
+/// Without a declared limit, it is 0, which means unlimited, if one container lacks a limit for the resource.
 fn total_limit(pod: &Pod, resource: &str, number: fn(&Quantity) -> i64) -> i64 {
+    let overhead = pod.spec.overhead.get(resource).map_or(0, number);
+    if let Some(limit) = declared_limit(pod, resource) {
+        return number(&limit).saturating_add(overhead);
+    }
     let mut containers = pod.spec.init_containers.iter().chain(&pod.spec.containers);
     if !containers.all(|container| container.resources.limits.get(resource).map_or(0, number) > 0) {
         return 0;
     }
     let total = number(&pod.together(Container::limited).get(resource).quantity());
-    total.saturating_add(pod.spec.overhead.get(resource).map_or(0, number))
+    total.saturating_add(overhead)
 }
 
 /// Returns the size of an `emptyDir` in memory: the least of its `sizeLimit`, the limit of the pod, and the allocatable
@@ -76,6 +102,21 @@ mod tests {
             json!({"initContainers": [init], "containers": [limited("1", "1Gi")], "overhead": {"memory": "1Mi"}});
         let limits = pod_limits(&pod(spec));
         assert_eq!((limits.cpu_limit_milli, limits.memory_limit_bytes), (1000, 0));
+    }
+
+    #[test]
+    fn declared_limits_bound_the_pod_and_each_container() {
+        let containers = json!([limited("1", "80Mi"), limited("1", "80Mi"), {}]);
+        let mut pod = pod(json!({"resources": {"limits": {"cpu": 2, "memory": "100Mi"}}, "containers": containers}));
+        let of_pod = pod_limits(&pod);
+        assert_eq!((of_pod.cpu_limit_milli, of_pod.memory_limit_bytes), (2000, 100 << 20));
+
+        let own = Limits { cpu_limit_milli: 500, pids_limit: 4096, ..Limits::default() };
+        assert_eq!(within_pod(&pod, own), Limits { memory_limit_bytes: 100 << 20, ..own });
+        for (annotated, expected) in [("10", 10), ("5000", 4096)] {
+            pod.metadata.annotations.insert(PIDS_LIMIT, annotated.into());
+            assert_eq!(within_pod(&pod, own).pids_limit, expected);
+        }
     }
 
     #[test]

@@ -41,6 +41,8 @@ lazy! {
         pub host_network: bool = "hostNetwork",
         pub host_ipc: bool = "hostIPC",
         pub host_pid: bool = "hostPID",
+        pub host_users: Option<bool> = "hostUsers",
+        pub resources: ResourceRequirements = "resources",
         pub share_process_namespace: bool = "shareProcessNamespace",
         pub automount_service_account_token: Option<bool> = "automountServiceAccountToken",
         pub ephemeral_containers: Vec<Shared<Container>> = "ephemeralContainers",
@@ -80,6 +82,8 @@ lazy! {
     VolumeMount {
         pub sub_path_expr: Str = "subPathExpr",
         pub mount_propagation: Option<Str> = "mountPropagation",
+        pub(crate) recursive_read_only: Str = "recursiveReadOnly",
+        pub(crate) bind_mount_options: Vec<Str> = "bindMountOptions",
     }
     ServiceAccount {
         pub automount_service_account_token: Option<bool> = "automountServiceAccountToken",

@@ -2,6 +2,7 @@
 
 use super::{ContainerStdio, Image};
 use crate::container_network::ClusterCidr;
+use crate::restrictions::Restrictions;
 use crate::{Map, Str, Uid};
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -257,6 +258,9 @@ pub struct StartOptions {
     /// The combined weight and limits for all the pod's containers, including whatever they leave in memory-backed
     /// volumes. There is no pod-level `pids_limit`. `None` leaves the pod's limits unchanged.
     pub pod_limits: Option<Limits>,
+    /// The container's other restrictions. They are only passed to the runtimes `container`, `process` and `simulated`.
+    /// With any other runtime, a container that has one does not start.
+    pub restrictions: Restrictions,
     /// The extended resources in the container's limits, with their amounts. A runtime ignores any that are not among
     /// its [`devices`](super::Runtime::devices).
     pub devices: Vec<(Str, i64)>,

@@ -2,9 +2,11 @@
 //! they exist (`pkg/api/pod/warnings.go`).
 
 use crate::certificates::{CertificateProjection, GENERATED_KEY_TYPES};
+use crate::restrictions::app_armor_profile;
 use crate::volume_settings::{ANY_NODE_PARAMETER, Setting, local_parameters};
 use crate::{
-    Container, Extra, KubernetesVersion, LOCAL_PROVISIONER, Map, Object, PodSpec, Quantity, StorageClass, Str,
+    Container, Extra, KubernetesVersion, LOCAL_PROVISIONER, Map, Object, ObjectMeta, PodSpec, Quantity, StorageClass,
+    Str,
 };
 use std::collections::BTreeMap;
 
@@ -38,7 +40,28 @@ pub fn advice(object: &Object) -> Vec<String> {
         }
     }
     check_key_types(spec, path, &mut found);
+    check_restrictions(spec, path, &mut found);
     found
+}
+
+/// Warns of the restrictions that no node can enforce, and of the part of `resources` that is not a restriction.
+fn check_restrictions(spec: &PodSpec, path: &str, found: &mut Vec<String>) {
+    if spec.host_users() == Some(false) {
+        found
+            .push(format!("{path}.hostUsers: user namespaces are not supported, so the pod will not start: remove it"));
+    }
+    let mut containers = spec.init_containers.iter().chain(&spec.containers);
+    if let Some(name) = containers.find_map(|container| app_armor_profile(&ObjectMeta::default(), spec, container)) {
+        found.push(format!(
+            "{path}: the AppArmor profile {name:?} cannot be applied, so the pod will not start: set \
+             appArmorProfile.type to RuntimeDefault"
+        ));
+    }
+    if !spec.resources().requests.is_empty() {
+        found.push(format!(
+            "{path}.resources.requests is stored but has no effect in Steersman: set requests on the containers"
+        ));
+    }
 }
 
 /// Warns of the parameters that a local class does not know, since a misspelt `standby` protects nothing.

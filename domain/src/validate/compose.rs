@@ -6,6 +6,7 @@ use crate::compose::{
     EXTRA_HOSTS, FILL_VOLUMES, HEALTH_CHECK, KEEP_CONTAINERS, NETWORKS, RESTART, RUN, RestartLimit, RunRequest,
     STABLE_ADDRESS, STOPS_WITH_NODE, can_be_filled, extra_host, is_host_name, items,
 };
+use crate::restrictions::Restrictions;
 use crate::{ObjectMeta, PodSpec, RestartPolicy, Service};
 
 /// Limit of each list. A controller or the DNS goes through all items whenever it needs one.
@@ -35,6 +36,9 @@ pub(super) fn pod(metadata: &ObjectMeta, spec: &PodSpec, path: &Path<'_>, errors
         }
     }
     host_name(metadata, DOMAIN_NAME, path, errors);
+    if let Err(invalid) = Restrictions::of_annotations(metadata) {
+        errors.forbidden(&path.key(invalid.key), invalid.rule);
+    }
     for key in [ANONYMOUS_VOLUMES, AWAIT_ATTACH, KEEP_CONTAINERS, STOPS_WITH_NODE] {
         if let Some(value) = metadata.annotations.get(key) {
             errors.one_of(&path.key(key), value, &["false", "true"]);
@@ -122,6 +126,7 @@ mod tests {
             ("extra-hosts", "my_db=10.0.0.1", "my_db"),
             ("fill-volumes", "data", "host"),
             ("health-check", r#"{"periodSeconds":5}"#, r#"{"interval":5}"#),
+            ("pids-limit", "10", "-1"),
             ("restart", "on-failure:3", "unless-stopped"),
             ("run", "stop:5", "start"),
         ] {

@@ -27,6 +27,7 @@ mod protobuf;
 mod releases;
 mod resize;
 mod responses;
+mod restrictions;
 mod revisions;
 mod stored;
 mod strict;

@@ -162,7 +162,7 @@ pub(super) fn container_capabilities(requested: &Identity, available: u64) -> Re
 }
 
 /// Returns the bit of a capability name, with or without `CAP_`.
-fn capability(name: &Str) -> Result<u64, RuntimeError> {
+pub(super) fn capability(name: &Str) -> Result<u64, RuntimeError> {
     let upper = name.to_ascii_uppercase();
     let short = upper.strip_prefix("CAP_").unwrap_or(&upper);
     CapabilitySet::from_name(short)

@@ -33,6 +33,9 @@ pub(super) struct SandboxFile {
     /// True if its shim sets variables that are not UTF-8. Those of releases up to 0.1.3 would leave them out.
     #[serde(default)]
     pub(super) sets_binary_variables: bool,
+    /// True if its shim enforces the restrictions in a launch request. Those of releases up to 0.1.5 would ignore them.
+    #[serde(default)]
+    pub(super) enforces_restrictions: bool,
 }
 
 /// The settings of a pod whose containers run in images.

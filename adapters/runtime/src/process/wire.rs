@@ -11,6 +11,7 @@ use super::record::ContainerState;
 use crate::device_setting::DeviceFile;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -19,6 +20,7 @@ use steersman_domain::container_action::ActionRequest;
 use steersman_domain::ports::{
     ContainerStdio, ExitRecord, Limits, MountPropagation, RuntimeError, StdioOptions, StreamTarget, TerminationMessage,
 };
+use steersman_domain::restrictions::{MountOptions, Ulimit};
 
 /// The protocol version.
 pub(super) const VERSION: u32 = 1;
@@ -189,9 +191,51 @@ pub(super) struct Launch {
     pub(super) is_init: bool,
     #[serde(default)]
     pub(super) oom_score: i32,
+    #[serde(default)]
+    pub(super) restrictions: LaunchRestrictions,
     /// Set if the container runs in an image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) image: Option<ImageRoot>,
+}
+
+/// The restrictions that the shim applies to a container, and to the commands that run in it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct LaunchRestrictions {
+    /// If true, the pod's limits hold even if those of its containers add up to more.
+    pub(super) has_fixed_pod_limits: bool,
+    pub(super) ulimits: Vec<Ulimit>,
+    pub(super) discards_output: bool,
+    /// The options of mounts, by their targets.
+    pub(super) mounts: BTreeMap<PathBuf, MountOptions>,
+    pub(super) permissions: Vec<Permissions>,
+    pub(super) seccomp: Option<SeccompFilter>,
+}
+
+/// The mode and the owner to give a volume's directory, or a file in a volume. `None` changes nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Permissions {
+    pub(super) path: PathBuf,
+    pub(super) mode: Option<u32>,
+    pub(super) user: Option<u32>,
+    pub(super) group: Option<u32>,
+}
+
+/// A compiled seccomp profile.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SeccompFilter {
+    pub(super) program: Vec<Instruction>,
+    /// If true, the default profile applies too.
+    pub(super) keeps_default: bool,
+}
+
+/// A BPF instruction, with the fields of the kernel's `struct sock_filter`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Instruction {
+    pub(super) code: u16,
+    pub(super) jt: u8,
+    pub(super) jf: u8,
+    pub(super) k: u32,
 }
 
 /// The image of a container, and its confinement.

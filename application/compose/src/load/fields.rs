@@ -122,7 +122,7 @@ impl<'a> Fields<'a> {
         let value = decode(&mut inner)?;
         inner.finish()?;
         for other in inner.other_keys {
-            self.other_keys.push(Key { name: format!("{key}.{}", other.name), place: other.place });
+            self.other_keys.push(Key { name: format!("{key}.{}", other.name), ..other });
         }
         Ok(value)
     }
@@ -146,7 +146,7 @@ impl<'a> Fields<'a> {
     pub(crate) fn allow(&mut self, keys: &[&'static str]) {
         for &key in keys {
             if let Some(node) = self.node(key) {
-                self.other_keys.push(Key { name: key.to_owned(), place: node.place.clone() });
+                self.other_keys.push(Key { name: key.to_owned(), place: node.place.clone(), value: node.to_json() });
             }
         }
     }

@@ -47,6 +47,8 @@ pub struct Key {
     /// `deploy.placement`, `networks.ipv4_address`, `volumes.consistency`.
     pub name: String,
     pub place: Place,
+    /// The value, after interpolation.
+    pub value: serde_json::Value,
 }
 
 /// The value of a key that begins with `x-`, after interpolation.

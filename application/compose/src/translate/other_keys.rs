@@ -1,63 +1,44 @@
-//! The keys of the specification that have no effect here, and the remedy for each.
+//! Reports the keys of the specification for which the model has no field.
+
+mod classes;
 
 use super::report::Report;
 use super::traefik;
-use crate::model::{Extension, Key, Place, Project};
+use crate::model::{Extension, Key, Place, Project, Warning};
+use classes::Class;
 use std::collections::BTreeMap;
 use steersman_domain::names::qualified_name;
 
 /// The only extension of a service that has an effect.
 pub(super) const EXTENSION: &str = "x-steersman";
 
-/// The keys without which a service cannot work.
-const REFUSED: [(&str, &str); 5] = [
-    ("pre_start", "make the step a service, and wait for it with `condition: service_completed_successfully`"),
-    ("volumes.image", "remove it, and mount the whole image"),
-    ("template_driver", "write the final text, with variables of the Compose file if needed"),
-    ("provider models", "it needs a Docker plugin: run that program as a service with an image"),
-    ("credential_spec", "it is for Windows containers: use an image for Linux"),
-];
-
-/// The remedies by the beginnings of keys. The first match counts.
-const IGNORED: [(&str, &str); 16] = [
-    ("attachable", "every pod with the network's label joins the network: remove this key"),
-    ("version", "it is obsolete: remove it"),
-    ("logging attach", "the node keeps and rotates the logs: read them with `steer logs`, and remove this key"),
-    ("cpu_ cpuset", "limit the CPU with `cpus`, or reserve it with `deploy.resources.reservations.cpus`"),
-    ("mem oom_", "limit the memory with `mem_limit`, or reserve it with `mem_reservation`"),
-    ("runtime", "there is only one container runtime: remove this key. For a GPU, write `gpus: all`"),
-    ("device_cgroup_rules", "list the files in `devices`"),
-    (
-        "networks.ipv networks.link_local networks.mac_address mac_address ipam",
-        "the cluster chooses the addresses: connect to the name of the service, and remove this key",
-    ),
-    ("enable_ipv", "containers have IPv4 only: remove this key"),
-    ("external_links", "connect to a service of another project by the name SERVICE.PROJECT"),
-    ("deploy.placement", "print the manifests with `steer convert`, and give the pod a nodeSelector"),
-    (
-        "deploy.rollback_config deploy.update_config",
-        "a rollout continues once its new pods are ready, and `steer rollout undo` reverts it: remove this key",
-    ),
-    ("volumes.consistency", "it is for Docker on macOS: remove it"),
-    ("storage_opt blkio_config", "all containers of a node share its disk: remove this key"),
-    ("userns_mode uts cgroup isolation", "the node chooses the namespaces and cgroups: remove this key"),
-    ("build.", "remove it, or build the image yourself and add it with `steer image load`"),
-];
+/// The options that users add to a short `volumes` entry to restrict it, although the syntax has no such options.
+const RESTRICTING_MOUNT_OPTIONS: [&str; 6] = ["noexec", "nosuid", "nodev", "readonly", "read_only", "rro"];
 
 /// Reports the keys for which the model has no field, and extensions that look like a mistake.
 pub(super) fn report(project: &Project, report: &mut Report) {
-    let mut keys: Vec<&Key> = project.other_keys.iter().collect();
-    keys.extend(project.services.values().flat_map(|service| &service.other_keys));
-    keys.extend(project.networks.values().flat_map(|network| &network.other_keys));
-    keys.extend(project.secrets.values().chain(project.configs.values()).flat_map(|object| &object.other_keys));
-    for Key { name, place } in keys {
-        if name == "use_api_socket" {
-            report.refuse(place, format!("{name} is not supported: {}", traefik::without_socket(project)));
-        } else if let Some(remedy) = remedy(&REFUSED, name) {
-            report.refuse(place, format!("{name} is not supported: {remedy}"));
-        } else {
-            let remedy = remedy(&IGNORED, name).unwrap_or("a cluster has no such setting: remove this key");
-            report.warn(place, format!("{name} has no effect: {remedy}"));
+    report_keys(project, &project.other_keys, classes::PROJECT, report);
+    for service in project.services.values() {
+        report_keys(project, &service.other_keys, classes::SERVICE, report);
+    }
+    for network in project.networks.values() {
+        report_keys(project, &network.other_keys, classes::NETWORK, report);
+        if let Some(driver @ ("none" | "null")) = network.driver.as_deref() {
+            let risk = "so the network's services would be connected";
+            let message = format!("the driver {driver} is not supported, {risk}: give them `network_mode: none`");
+            report.refuse(network.keys.of("driver"), message);
+        }
+    }
+    for object in project.secrets.values().chain(project.configs.values()) {
+        report_keys(project, &object.other_keys, classes::FILE, report);
+    }
+    for warning in &project.warnings {
+        if let Warning::UnknownMountOption { place, option } = warning
+            && RESTRICTING_MOUNT_OPTIONS.contains(&option.as_str())
+        {
+            let remedy = "write `ro` for a read-only mount. For other options, use a volume with \
+                `driver_opts: {type: none, o: 'bind,noexec', device: PATH}`";
+            report.refuse(place, format!("the mount would lack its option {option}: {remedy}"));
         }
     }
 
@@ -70,9 +51,24 @@ pub(super) fn report(project: &Project, report: &mut Report) {
     }
 }
 
-fn remedy(table: &[(&'static str, &'static str)], key: &str) -> Option<&'static str> {
-    let row = table.iter().find(|(starts, _)| starts.split(' ').any(|start| key.starts_with(start)));
-    row.map(|(_, remedy)| *remedy)
+fn report_keys(project: &Project, keys: &[Key], table: classes::Table, report: &mut Report) {
+    for Key { name, place, value } in keys {
+        match classes::of(table, name) {
+            Some(Class::Applied) => {}
+            Some(Class::Harmless(remedy)) => report.warn(place, format!("{name} has no effect: {remedy}")),
+            Some(Class::Needed(remedy)) => report.refuse(place, format!("{name} is not supported: {remedy}")),
+            Some(Class::NeedsEngine) => {
+                report.refuse(place, format!("{name} is not supported: {}", traefik::without_socket(project)));
+            }
+            Some(Class::Restricting { remedy, is_harmless, .. }) if is_harmless(value) => {
+                report.warn(place, format!("{name} has no effect: {remedy}"));
+            }
+            Some(Class::Restricting { risk, remedy, .. }) => {
+                report.refuse(place, format!("{name} is not supported, so the service would {risk}: {remedy}"));
+            }
+            None => report.refuse(place, format!("{name} is not supported, and may restrict the service: remove it")),
+        }
+    }
 }
 
 /// Reports the extensions that are meant for Steersman. The others hold anchors, or are for other tools.

@@ -9,6 +9,7 @@ mod network;
 mod ports;
 mod process;
 mod resources;
+mod restrictions;
 mod security;
 mod volumes;
 
@@ -67,6 +68,8 @@ pub(super) struct Pod<'a> {
     volumes: Volumes,
     /// The paths of the container's mounts.
     mount_points: BTreeSet<String>,
+    /// The options of the mounts that have any, by their paths.
+    mount_options: BTreeMap<String, String>,
     /// The claims of anonymous volumes, the Secrets of bind mounts, the Services, the policy and the Ingress.
     pub(super) objects: Vec<Object>,
     /// The content of the secrets and configs. Programs read those when they start.
@@ -107,6 +110,7 @@ impl<'a> Pod<'a> {
             container: Container { name: name.as_str().into(), image, ..Container::default() },
             volumes: Volumes::default(),
             mount_points: BTreeSet::new(),
+            mount_options: BTreeMap::new(),
             name,
             report,
             annotations,
@@ -130,6 +134,7 @@ impl<'a> Pod<'a> {
         pod.add_health_check();
         pod.add_security();
         pod.add_resources();
+        pod.add_restrictions();
         pod.add_mounts();
         pod.add_ports();
         pod.add_extension();

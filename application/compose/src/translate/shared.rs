@@ -49,11 +49,11 @@ impl<'a> Backing<'a> {
     }
 }
 
-fn driver_option<'a>(volume: &'a Volume, name: &str) -> &'a str {
+pub(super) fn driver_option<'a>(volume: &'a Volume, name: &str) -> &'a str {
     volume.driver_opts.get(name).map_or("", String::as_str)
 }
 
-pub(super) fn mount_options(volume: &Volume) -> impl Iterator<Item = &str> {
+fn mount_options(volume: &Volume) -> impl Iterator<Item = &str> {
     driver_option(volume, "o").split(',').map(str::trim).filter(|option| !option.is_empty())
 }
 
@@ -112,7 +112,7 @@ pub(super) fn claims(project: &Project, edition: Edition, report: &mut Report) -
                 object.add_labels(&volume.labels, volume.keys.of("labels"), report);
                 claims.push(object);
             }
-            Backing::HostPath(_) | Backing::Nfs { .. } | Backing::Memory => report_mount_options(volume, report),
+            Backing::HostPath(_) | Backing::Nfs { .. } | Backing::Memory => {}
             Backing::Unsupported => report.refuse(
                 place,
                 format!(
@@ -124,14 +124,6 @@ pub(super) fn claims(project: &Project, edition: Edition, report: &mut Report) -
         }
     }
     claims
-}
-
-fn report_mount_options(volume: &Volume, report: &mut Report) {
-    for option in mount_options(volume) {
-        if !is_bind_option(option) && !matches!(option, "rw" | "ro") && !option.starts_with("addr=") {
-            report.warn(volume.keys.of("driver_opts"), format!("the mount option {option} has no effect: remove it"));
-        }
-    }
 }
 
 /// One of the two kinds of files that a project provides.

@@ -3,6 +3,7 @@
 mod binds;
 mod editions;
 mod reports;
+mod restrictions;
 mod storage;
 
 use super::*;

@@ -7,7 +7,7 @@ use super::expand::expand_within;
 use super::files::{confined_path, without_current_dir};
 use super::oom_score::oom_score;
 use crate::pod::roles::{Role, find_container, init_role, starts_once};
-use crate::sandbox::Budget;
+use crate::sandbox::{Budget, within_pod};
 use std::cell::{Cell, OnceCell};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -61,7 +61,7 @@ pub fn container_spec(
         command,
         working_dir: (!container.working_dir.is_empty()).then(|| PathBuf::from(container.working_dir.as_str())),
         identity: identity(pod, container)?,
-        limits: limits(container, pids_limit),
+        limits: within_pod(pod, limits(container, pids_limit)),
         mounts,
         env: environment.variables,
     })

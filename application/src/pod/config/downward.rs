@@ -3,6 +3,7 @@
 
 use super::error::ConfigError;
 use crate::pod::roles::find_container;
+use crate::sandbox::declared_limit;
 use steersman_domain::ledger::Resources;
 use steersman_domain::{Container, DownwardApiVolumeFile, Map, Pod, Quantity, ResourceFieldSelector, Str};
 
@@ -11,7 +12,7 @@ pub(super) fn value(pod: &Pod, file: &DownwardApiVolumeFile, allocatable: &Resou
     if let Some(field) = &file.resource_field_ref {
         let name = &field.container_name;
         let found = find_container(pod, name).ok_or_else(|| ConfigError(format!("container {name} not found")))?;
-        return resource_field(found.1, field, allocatable);
+        return resource_field(pod, found.1, field, allocatable);
     }
     let path = file.field_ref.as_ref().map_or("", |field| field.field_path.as_str());
     match path {
@@ -72,6 +73,7 @@ fn format_map(map: &Map<Str>) -> String {
 
 /// Returns a request or limit of a container, in units of the divisor.
 pub(super) fn resource_field(
+    pod: &Pod,
     container: &Container,
     field: &ResourceFieldSelector,
     allocatable: &Resources,
@@ -80,8 +82,9 @@ pub(super) fn resource_field(
     let unknown = || ConfigError(format!("unsupported container resource : {resource}"));
     let (side, name) = resource.split_once('.').ok_or_else(unknown)?;
     let amounts = &container.resources;
+    let of_pod = declared_limit(pod, name);
     let quantity = match side {
-        "limits" => amounts.limits.get(name),
+        "limits" => amounts.limits.get(name).or(of_pod.as_ref()),
         "requests" => amounts.requests.get(name).or(amounts.limits.get(name)),
         _ => return Err(unknown()),
     };

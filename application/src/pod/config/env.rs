@@ -239,5 +239,5 @@ fn resource_value(input: EnvInput<'_>, field: &ResourceFieldSelector) -> Result<
             .ok_or_else(|| ConfigError(format!("container {} not found", field.container_name)))?
             .1
     };
-    downward::resource_field(container, field, input.allocatable)
+    downward::resource_field(input.pod, container, field, input.allocatable)
 }

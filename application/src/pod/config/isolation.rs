@@ -6,6 +6,7 @@ use crate::sandbox::namespaces;
 use std::net::Ipv4Addr;
 use steersman_domain::container_network::{NO_HOST_LOOPBACK, NODE_LOOPBACK, seen_from_container};
 use steersman_domain::ports::{Image, SandboxOptions, StartOptions};
+use steersman_domain::restrictions::Restrictions;
 use steersman_domain::{Container, Pod, Str, compose};
 
 /// Returns the namespaces of a pod on a node with these addresses, which allows only safe sysctls. The error names a
@@ -16,16 +17,13 @@ pub fn sandbox_options(pod: &Pod, host_ips: &[Str]) -> Result<SandboxOptions, Co
 
 /// Returns the start options of a container that runs in an image, without those that depend on its node.
 pub fn image_start_options(pod: &Pod, container: &Container, image: Image) -> Result<StartOptions, ConfigError> {
-    with_image(start_options(container), pod, container, image)
+    let mut options = start_options(container);
+    options.restrictions = restrictions(pod, container, "container")?;
+    Ok(with_image(options, pod, container, image))
 }
 
 /// Adds the start options of a container that runs in an image.
-pub fn with_image(
-    mut options: StartOptions,
-    pod: &Pod,
-    container: &Container,
-    image: Image,
-) -> Result<StartOptions, ConfigError> {
+pub fn with_image(mut options: StartOptions, pod: &Pod, container: &Container, image: Image) -> StartOptions {
     options.image = Some(image);
     options.keeps_entrypoint = container.command.is_empty();
     options.no_new_privileges =
@@ -36,14 +34,24 @@ pub fn with_image(
     options.keeps_files = compose::keeps_containers(pod);
     options.image_user = pod.metadata.annotations.get(compose::USER).cloned();
     options.target_container = container.target_container();
-    options.is_unconfined = match pod.spec.seccomp_type(container).as_str() {
-        "" | "RuntimeDefault" => false,
-        "Unconfined" => true,
-        other => {
-            return Err(ConfigError(format!("unsupported seccompProfile {other:?}: use RuntimeDefault or Unconfined")));
-        }
-    };
-    Ok(options)
+    options.is_unconfined = pod.spec.seccomp_type(container) == "Unconfined";
+    options
+}
+
+/// Returns the restrictions that a runtime has to enforce for a container. A runtime that does not know about
+/// restrictions would ignore them, so for those, any restriction is an error.
+pub fn restrictions(pod: &Pod, container: &Container, runtime: &str) -> Result<Restrictions, ConfigError> {
+    let restrictions = Restrictions::of(pod, container).map_err(|error| ConfigError(error.to_string()))?;
+    if matches!(runtime, "container" | "process" | "simulated") {
+        return Ok(restrictions);
+    }
+    match restrictions.settings().as_slice() {
+        [] => Ok(Restrictions::default()),
+        settings => Err(ConfigError(format!(
+            "the runtime {runtime} cannot enforce this pod's restrictions: use a container image, or remove {}",
+            settings.join(", ")
+        ))),
+    }
 }
 
 /// Returns the volumes that are to start with the files of an image.
@@ -81,6 +89,16 @@ mod tests {
         assert_eq!(options(json!({"hostNetwork": false})), Ok(SandboxOptions::default()));
         let shared = options(json!({"hostNetwork": true, "shareProcessNamespace": true})).unwrap();
         assert_eq!((shared.host_network, shared.pid_namespace), (Some(Ipv4Addr::new(192, 0, 2, 7)), PidNamespace::Pod));
+    }
+
+    #[test]
+    fn a_runtime_that_would_ignore_a_restriction_does_not_get_the_container() {
+        let spec = json!({"resources": {"limits": {"memory": "1Gi"}}});
+        let limited: Pod = serde_json::from_value(json!({"spec": spec})).unwrap();
+        let container = Container::default();
+        assert!(restrictions(&limited, &container, "process").unwrap().limits_pod_memory);
+        assert!(restrictions(&limited, &container, "task").unwrap_err().0.ends_with("remove spec.resources.limits"));
+        assert_eq!(restrictions(&Pod::default(), &container, "task"), Ok(Restrictions::default()));
     }
 
     #[test]

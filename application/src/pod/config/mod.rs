@@ -34,7 +34,7 @@ pub use env::environment_for;
 pub use env::{EnvInput, Environment, environment};
 pub use error::ConfigError;
 pub use expand::expand;
-pub use isolation::{host_seen_from, image_start_options, sandbox_options, with_image};
+pub use isolation::{host_seen_from, image_start_options, restrictions, sandbox_options, with_image};
 pub(crate) use sources::secret_values;
 pub use sources::{Sources, pull_credentials};
 #[doc(hidden)]

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use steersman_domain::certificates::{BUNDLE_SOURCE, BundleProjection, CERTIFICATE_SOURCE, CertificateProjection};
 use steersman_domain::ledger::Resources;
 use steersman_domain::ports::VolumeContent;
+use steersman_domain::restrictions::MOUNT_OPTIONS;
 use steersman_domain::{
     KeyToPath, NfsVolumeSource, Node, PersistentVolume, PersistentVolumeClaim, Pod, ProjectedVolumeSource, Quantity,
     Str, Volume,
@@ -167,6 +168,15 @@ fn persistent(
     }
     if spec.volume_mode == "Block" {
         return error("is a block device, which only CSI drivers provide: use volumeMode Filesystem".into());
+    }
+    // Kubernetes applies mount options to a local volume, but not to a hostPath.
+    let options = if spec.local.is_some() { spec.mount_options() } else { Vec::new() };
+    let mut options = options.iter().flat_map(|entry| entry.split(','));
+    if let Some(option) = options.find(|option| matches!(*option, "ro" | "noexec" | "nosuid")) {
+        return error(format!(
+            "would be mounted without its option {option}: remove it from mountOptions, and set readOnly or the \
+             annotation {MOUNT_OPTIONS} on the pod"
+        ));
     }
     match (volume.made_by().and(context.root), &spec.local, &spec.host_path) {
         // Resolved by name instead of the stored path, because the data directory may have moved.
@@ -405,6 +415,7 @@ b="2""#
         for (volume, expected) in [
             (json!({"spec": {"iscsi": {"lun": 0}}}), "has the unsupported type iscsi: use local"),
             (json!({"spec": {"volumeMode": "Block"}}), "is a block device"),
+            (json!({"spec": {"local": {"path": "/a"}, "mountOptions": ["noatime,noexec"]}}), "its option noexec"),
             (json!({"spec": {"nodeAffinity": elsewhere}}), "is not reachable from node n1"),
             (
                 json!({"spec": {"claimRef": {"name": "other", "namespace": "d", "uid": "u"}}}),

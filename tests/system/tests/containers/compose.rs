@@ -9,6 +9,7 @@ mod ports;
 mod project;
 mod releases;
 mod restricted;
+mod restrictions;
 mod scripts;
 mod stopped;
 mod updates;

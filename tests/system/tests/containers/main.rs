@@ -41,6 +41,7 @@ mod registry;
 mod releases;
 mod resize;
 mod restarts;
+mod restrictions;
 mod rootless;
 mod routed;
 mod router;

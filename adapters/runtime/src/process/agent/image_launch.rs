@@ -12,7 +12,7 @@ use crate::process::accounts::{self, Account};
 use crate::process::identity::{self, Credentials};
 use crate::process::record::VolumeFile;
 use crate::process::signal_names::signal;
-use crate::process::wire::{ImageRoot, ImageVolume, Launch, MountPoint};
+use crate::process::wire::{ImageRoot, ImageVolume, Launch, LaunchRestrictions, MountPoint};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use steersman_domain::compose::STOP_SIGNAL;
@@ -95,6 +95,7 @@ pub(super) async fn prepare(
         starts_once: options.starts_once,
         is_init: spec.init,
         oom_score: options.oom_score,
+        restrictions: LaunchRestrictions::default(),
         image: Some(ImageRoot {
             stop_signal: stop_signal(&pod.sandbox.spec.annotations, config.stop_signal.as_deref())?,
             layers: contents.layers,

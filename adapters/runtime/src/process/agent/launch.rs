@@ -10,7 +10,7 @@ use crate::layout;
 use crate::process::cgroup::Controller;
 use crate::process::identity;
 use crate::process::record::VolumeFile;
-use crate::process::wire::{Launch, MountPoint};
+use crate::process::wire::{Launch, LaunchRestrictions, MountPoint};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Component, Path, PathBuf};
@@ -158,6 +158,7 @@ pub(super) fn prepare(
         starts_once: options.starts_once,
         is_init: spec.init,
         oom_score: options.oom_score,
+        restrictions: LaunchRestrictions::default(),
         image: None,
     })
 }

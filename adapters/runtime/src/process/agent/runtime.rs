@@ -2,7 +2,8 @@
 
 use super::pod::unexpected;
 use super::{
-    ProcessRuntime, block_volumes, devices, image_launch, inspection, launch, logs, network, nfs, streams, volumes,
+    ProcessRuntime, block_volumes, devices, image_launch, inspection, launch, logs, network, nfs, restrictions,
+    streams, volumes,
 };
 use crate::layout;
 use crate::process::disk_check::CheckedDirectory;
@@ -193,6 +194,7 @@ impl Runtime for ProcessRuntime {
             None => launch::prepare(&self.inner, &pod, spec, options, self.inner.rewriting().await.is_ok())?,
         };
         launch::add_binary_variables(&pod, options, &mut launch)?;
+        restrictions::add(&self.inner, &pod, spec, &options.restrictions, &mut launch)?;
         block_volumes::add(&self.inner, &pod, &options.volume_devices, &mut launch)?;
         devices::add(&self.inner, &pod, &options.devices, &spec.env, &mut launch).await?;
         if let Some(logs) = &self.inner.node.logs {

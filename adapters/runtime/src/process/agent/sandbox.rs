@@ -151,6 +151,7 @@ impl Inner {
     fn sandbox_file(&self, spec: &SandboxSpec, ip: Ipv4Addr, isolation: Option<Isolation>) -> SandboxFile {
         SandboxFile {
             sets_binary_variables: true,
+            enforces_restrictions: true,
             spec: spec.clone(),
             ip,
             cgroups: self.detected.cgroups.clone(),

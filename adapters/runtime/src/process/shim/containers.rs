@@ -66,6 +66,7 @@ impl Shim {
             return Err(Failure::CannotRun { message: message.to_owned(), exit_code: 137 });
         }
         self.pod_limits = launch.pod_limits.unwrap_or(self.pod_limits);
+        self.has_fixed_pod_limits = launch.restrictions.has_fixed_pod_limits;
         self.limit_pod(Some(launch.limits))?;
         self.remove_old_attempts(&launch);
         // The shim writes there only when it starts a container or crashes.

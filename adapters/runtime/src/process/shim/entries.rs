@@ -6,7 +6,7 @@ use super::state::Shim;
 use super::stdio::StdioKind;
 use crate::layout;
 use crate::process::identity::Credentials;
-use crate::process::wire::{Failure, ImageRoot, Launch};
+use crate::process::wire::{Failure, ImageRoot, Launch, LaunchRestrictions};
 use std::fs::File;
 use std::io;
 use std::path::Path;
@@ -64,7 +64,9 @@ impl Shim {
         };
         // Its end would end all containers, so it gets the lowest score.
         let image = Some(ImageRoot::default());
-        let launch = Launch { credentials, image, working_dir: None, oom_score: i32::MIN, ..first.clone() };
+        let restrictions = LaunchRestrictions::default();
+        let launch =
+            Launch { credentials, restrictions, image, working_dir: None, oom_score: i32::MIN, ..first.clone() };
         let point = self.dir.join(layout::MNT);
         let program = Program {
             launch: &launch,

@@ -5,9 +5,9 @@
 #![expect(unsafe_code, reason = "the child forks again, and closes the descriptors of the shim")]
 
 use super::isolation::{self, Entry};
-use super::mounts;
 use super::reports::{self, Report};
 use super::stdio::{self, ChildEnds, ParentEnds, StdioKind};
+use super::{mounts, restrictions};
 use crate::process::oom;
 use crate::process::sys::{exec, namespaces, seccomp, signals};
 use crate::process::wire::{Failure, Launch};
@@ -241,8 +241,11 @@ unsafe fn finish_process(
         // SAFETY: `ends` and `shared_memory` were consumed above, and the steps below use no descriptor
         // of `program`. The caller guarantees the same for the rest of the process.
         step("descriptors", unsafe { namespaces::close_all_but(report.as_fd()) })?;
-        step("seccomp", isolation::confine(image, launch.credentials.capabilities))?;
+        if launch.restrictions.seccomp.as_ref().is_none_or(|custom| custom.keeps_default) {
+            step("seccomp", isolation::confine(image, launch.credentials.capabilities))?;
+        }
     }
+    step("ulimits", restrictions::set_ulimits(&launch.restrictions.ulimits))?;
     enter_directory(program)?;
     set_credentials(launch)?;
     if let Some(dir) = &launch.working_dir {
@@ -325,14 +328,18 @@ fn set_credentials(launch: &Launch) -> Result<(), Failure> {
         let gid = rustix::process::Gid::from_raw(group);
         step("group", rustix::thread::set_thread_res_gid(gid, gid, gid))?;
     }
-    step("capabilities", rustix::thread::set_keep_capabilities(!caps.is_empty()))?;
+    // A custom seccomp filter is installed last, so that it need not allow these steps. Without no_new_privs, that takes
+    // CAP_SYS_ADMIN. The program does not get it: an exec derives the capabilities from the bounding set.
+    let needs_admin = launch.restrictions.seccomp.is_some() && !want.no_new_privs;
+    let held = if needs_admin { caps | CapabilitySet::SYS_ADMIN } else { caps };
+    step("capabilities", rustix::thread::set_keep_capabilities(!held.is_empty()))?;
     if let Some(user) = want.user {
         let uid = rustix::process::Uid::from_raw(user);
         step("user", rustix::thread::set_thread_res_uid(uid, uid, uid))?;
     }
     // In an image, only root and programs with file capabilities keep them, as in containerd.
     let inheritable = if launch.image.is_some() { CapabilitySet::empty() } else { caps };
-    let sets = rustix::thread::CapabilitySets { effective: caps, permitted: caps, inheritable };
+    let sets = rustix::thread::CapabilitySets { effective: held, permitted: held, inheritable };
     step("capabilities", rustix::thread::set_capabilities(None, sets))?;
     // Only ambient capabilities survive an exec as a non-root user.
     for bit in (0..64_u32).filter(|bit| inheritable.bits() & (1 << bit) != 0) {
@@ -348,10 +355,19 @@ fn run(program: &Program<'_>, command: &Command) -> Failure {
     let cannot =
         |reason: &str, exit_code| Failure::CannotRun { message: format!("exec: {name:?}: {reason}"), exit_code };
     let mut denied = None;
+    let mut pending_filter = program.launch.restrictions.seccomp.as_ref();
     for candidate in &command.candidates {
+        let exists = || Path::new(OsStr::from_bytes(candidate.as_bytes())).exists();
+        // The filter may forbid the calls that look for the program.
+        if pending_filter.is_some() && !exists() {
+            continue;
+        }
+        if let Err(failure) = step("seccomp", pending_filter.take().map_or(Ok(()), restrictions::install)) {
+            return failure;
+        }
         let error = exec::execve(candidate, &command.args, &command.env);
         match error.raw_os_error() {
-            Some(libc::ENOENT) if Path::new(OsStr::from_bytes(candidate.as_bytes())).exists() => {
+            Some(libc::ENOENT) if exists() => {
                 let message = "no such file or directory: the program exists, but its `#!` interpreter or dynamic \
                                loader does not";
                 return cannot(message, 127);

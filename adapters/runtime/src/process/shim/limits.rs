@@ -2,7 +2,7 @@
 //!
 //! The agent sends the limits of the pod with each start and each resize. The cgroup of the pod never gets less than
 //! its running containers have together: they are resized one after another, and version 1 refuses a CPU quota that is
-//! below that of a child.
+//! below that of a child. The exception is a pod that declares its own limits, which cannot be resized.
 
 use super::state::Shim;
 use crate::process::config::UsageSource;
@@ -45,7 +45,7 @@ impl Shim {
     pub(super) fn limit_pod(&mut self, coming: Option<Limits>) -> Result<(), Failure> {
         let running = self.containers.values().filter_map(|container| container.running.as_ref());
         let containers: Vec<Limits> = running.map(|running| running.launch.limits).chain(coming).collect();
-        let limits = covering(self.pod_limits, &containers);
+        let limits = if self.has_fixed_pod_limits { self.pod_limits } else { covering(self.pod_limits, &containers) };
         if self.enforced_limits == Some(limits) {
             return Ok(());
         }

@@ -20,6 +20,7 @@ mod pause;
 mod probe;
 mod processes;
 mod reports;
+mod restrictions;
 mod router;
 mod running;
 mod server;

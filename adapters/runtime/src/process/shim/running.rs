@@ -105,7 +105,9 @@ impl Running {
                 false
             }
             Ok(n) => {
-                self.log.write(stream, &buffer[..n]);
+                if !self.launch.restrictions.discards_output {
+                    self.log.write(stream, &buffer[..n]);
+                }
                 attached_to(sessions, &self.launch.name).for_each(|attachment| attachment.write(stream, &buffer[..n]));
                 true
             }

@@ -43,6 +43,8 @@ pub(super) struct Shim {
     pub(super) containers: BTreeMap<Str, Container>,
     /// The limits of the whole pod, as the agent has last sent them.
     pub(super) pod_limits: Limits,
+    /// True if the pod declares those limits itself.
+    pub(super) has_fixed_pod_limits: bool,
     /// The limits that the cgroups of the pod have.
     pub(super) enforced_limits: Option<Limits>,
     pub(super) commands: BTreeMap<u64, RunningCommand>,
@@ -87,6 +89,7 @@ impl Shim {
             connections: BTreeMap::new(),
             containers: BTreeMap::new(),
             pod_limits: Limits::default(),
+            has_fixed_pod_limits: false,
             enforced_limits: None,
             commands: BTreeMap::new(),
             sessions: Sessions::new(),

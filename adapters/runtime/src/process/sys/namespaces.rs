@@ -65,11 +65,19 @@ pub(in crate::process) fn change_mount(
     propagation: MountPropagationFlags,
     is_recursive: bool,
 ) -> io::Result<()> {
-    // `struct mount_attr`: attributes to set and to clear, propagation, and a user namespace.
-    let request: [u64; 4] = [attributes.bits().into(), 0, propagation.bits().into(), 0];
+    set_mount_attributes(mount, &[attributes.bits().into(), 0, propagation.bits().into(), 0], is_recursive)
+}
+
+/// Removes attributes from one mount.
+pub(in crate::process) fn clear_mount_attributes(mount: BorrowedFd<'_>, attributes: MountAttrFlags) -> io::Result<()> {
+    set_mount_attributes(mount, &[0, attributes.bits().into(), 0, 0], false)
+}
+
+/// `request` is a `struct mount_attr`: attributes to set and to clear, propagation, and a user namespace.
+fn set_mount_attributes(mount: BorrowedFd<'_>, request: &[u64; 4], is_recursive: bool) -> io::Result<()> {
     let flags = libc::AT_EMPTY_PATH | if is_recursive { libc::AT_RECURSIVE } else { 0 };
     let fd = mount.as_raw_fd();
-    let size = size_of_val(&request);
+    let size = size_of_val(request);
     // SAFETY: the kernel only reads the path and the structure, whose size it is given.
     check(unsafe { libc::syscall(libc::SYS_mount_setattr, fd, c"".as_ptr(), flags, request.as_ptr(), size) }).map(drop)
 }

@@ -1,15 +1,20 @@
 //! The volumes, secrets and configs in a container.
 
 use super::{Pod, volumes};
-use crate::model::{self, FileMount, Mount, MountKind, Place};
+use crate::model::{self, FileMount, Mount, MountKind};
+use crate::translate::mount_options::{MountSettings, Storage};
 use crate::translate::names;
 use crate::translate::one_off::is_one_off;
 use crate::translate::shared::{self, Backing, FileKind};
+use serde_json::json;
 use std::path::Path;
 use steersman_domain::compose::{ANONYMOUS_VOLUMES, FILL_VOLUMES};
+use steersman_domain::restrictions::{MOUNT_OPTIONS, MountOptions};
 use steersman_domain::{ConfigMapVolumeSource, SecretVolumeSource, Volume, VolumeMount};
 
 const SHARED_MEMORY: &str = "/dev/shm";
+/// The permission bit that lets every user read a file.
+const READABLE_BY_ALL: u32 = 0o004;
 
 impl Pod<'_> {
     pub(super) fn add_mounts(&mut self) {
@@ -25,12 +30,15 @@ impl Pod<'_> {
             self.add_volumes_from(entry);
         }
         if service.shm_size.is_some() && !self.mount_points.contains(SHARED_MEMORY) {
-            self.mount_memory(SHARED_MEMORY, service.shm_size, false);
+            self.mount_memory(SHARED_MEMORY, MountSettings { size: service.shm_size, ..MountSettings::default() });
         }
         for kind in FileKind::ALL {
             for mount in kind.mounts(service) {
                 self.add_file(kind, mount);
             }
+        }
+        if !self.mount_options.is_empty() {
+            self.annotate(MOUNT_OPTIONS, &json!(self.mount_options).to_string());
         }
         self.add_image_volumes();
         if !self.volumes.filled.is_empty() {
@@ -48,13 +56,9 @@ impl Pod<'_> {
             (MountKind::Volume, Some(key)) => self.add_named_volume(mount, key, &project.volumes[key], read_only),
             (MountKind::Volume, None) => self.add_anonymous_volume(owner, mount, read_only),
             (MountKind::Tmpfs, _) => {
-                if mount.tmpfs.mode.is_some() {
-                    self.report.warn(
-                        mount.tmpfs.keys.of("mode"),
-                        "mode has no effect because all users have write access: remove it",
-                    );
-                }
-                self.mount_memory(target, mount.tmpfs.size, read_only);
+                let defaults = MountSettings::of_tmpfs(self.options.edition);
+                let options = MountOptions { mode: mount.tmpfs.mode, ..defaults.options };
+                self.mount_memory(target, MountSettings { options, size: mount.tmpfs.size, read_only });
             }
             (MountKind::Image, Some(image)) => {
                 let name = self.volumes.add(last_part(target), volumes::image(image), false);
@@ -100,6 +104,13 @@ impl Pod<'_> {
         let backing = Backing::of(key, volume);
         // A node copies nothing to a path of its host or of a server.
         let is_filled = matches!(backing, Backing::Claim(_) | Backing::Memory) && !written.volume.nocopy;
+        let storage = if matches!(backing, Backing::Memory) { Storage::Memory } else { Storage::Existing };
+        let options = shared::driver_option(volume, "o");
+        let settings = match backing {
+            // The volume itself has been reported.
+            Backing::Unsupported => MountSettings::default(),
+            _ => MountSettings::default().with(options, storage, volume.keys.of("driver_opts"), &mut self.report),
+        };
         let source = match backing {
             Backing::Claim(claim) => self.use_claim(claim),
             Backing::HostPath(path) => {
@@ -112,14 +123,14 @@ impl Pod<'_> {
                     let message = "services cannot share an in-memory volume: remove `driver_opts`";
                     self.report.refuse(volume.keys.of("driver_opts"), message);
                 }
-                volumes::memory(None)
+                volumes::memory(settings.size)
             }
-            // The volume itself has been reported.
             Backing::Unsupported => return,
         };
         self.has_storage = true;
         let name = self.volumes.add(key, source, is_filled);
-        let read_only = read_only || shared::mount_options(volume).any(|option| option == "ro");
+        let read_only = read_only || settings.read_only;
+        self.add_mount_options(&written.target, settings.options);
         let sub_path = written.volume.subpath.as_deref().unwrap_or_default().into();
         self.add_mount(VolumeMount { sub_path, ..mount(&name, &written.target, read_only) });
     }
@@ -127,19 +138,9 @@ impl Pod<'_> {
     /// Adds an entry of `tmpfs`, which is `PATH` or `PATH:OPTIONS`.
     fn add_tmpfs_entry(&mut self, entry: &str) {
         let (target, options) = entry.split_once(':').unwrap_or((entry, ""));
-        let mut size = None;
-        let mut read_only = false;
-        for option in options.split(',') {
-            match option {
-                "" | "rw" | "exec" | "nodev" | "mode=777" | "mode=1777" => {}
-                "ro" => read_only = true,
-                _ => match option.strip_prefix("size=").and_then(mount_size) {
-                    Some(bytes) => size = Some(bytes),
-                    None => self.warn("tmpfs", format!("the mount option {option} has no effect: remove it")),
-                },
-            }
-        }
-        self.mount_memory(target, size, read_only);
+        let defaults = MountSettings::of_tmpfs(self.options.edition);
+        let settings = defaults.with(options, Storage::Memory, self.service.keys.of("tmpfs"), &mut self.report);
+        self.mount_memory(target, settings);
     }
 
     /// Adds an entry of `volumes_from`, which is `SERVICE` or `SERVICE:MODE`. The service's own mounts take precedence.
@@ -168,10 +169,17 @@ impl Pod<'_> {
             self.inputs += manifest;
         }
         let mut default_mode = written.mode.and_then(|mode| i32::try_from(mode & 0o777).ok());
-        if has_other_owner(written) {
-            // A mode for that owner would keep the owner from reading a file of root.
+        let mut hint = written.source.clone();
+        if has_other_owner(written) && written.mode.is_some_and(|mode| mode & READABLE_BY_ALL == 0) {
+            let owner = self.file_owner(written);
+            self.add_mount_options(&written.target, owner);
+            // Mounts that share a volume share the file, and so its owner.
+            hint = format!("{hint}-{owner}");
+        } else if has_other_owner(written) {
             default_mode = None;
-            self.report_owner(&written.keys.place);
+            let effect = "the file belongs to root, and all users of the container may read it";
+            let message = format!("uid and gid have no effect ({effect}): remove them, or add `mode: 0400`");
+            self.report.warn(&written.keys.place, message);
         }
         let mut source = Volume::default();
         let name = object_name.into();
@@ -183,18 +191,32 @@ impl Pod<'_> {
                 source.config_map = Some(ConfigMapVolumeSource { name, default_mode, ..Default::default() });
             }
         }
-        let name = self.volumes.add(&written.source, source, false);
+        let name = self.volumes.add(&hint, source, false);
         self.add_mount(VolumeMount { sub_path: written.source.as_str().into(), ..mount(&name, &written.target, true) });
     }
 
-    fn report_owner(&mut self, place: &Place) {
-        let effect = "the file belongs to root, and all users of the container may read it";
-        self.report.warn(place, format!("uid and gid have no effect ({effect}): remove uid, gid and mode"));
+    fn file_owner(&mut self, written: &FileMount) -> MountOptions {
+        let mut owner = MountOptions::default();
+        for (key, id) in [("uid", &written.uid), ("gid", &written.gid)] {
+            if let Some(id) = id
+                && !owner.set(&format!("{key}={id}"))
+            {
+                self.report.refuse(written.keys.of(key), format!("{key} {id:?} is not an ID: write a number"));
+            }
+        }
+        owner
     }
 
-    fn mount_memory(&mut self, target: &str, bytes: Option<u64>, read_only: bool) {
-        let name = self.volumes.add(last_part(target), volumes::memory(bytes), false);
-        self.add_mount(mount(&name, target, read_only));
+    fn mount_memory(&mut self, target: &str, settings: MountSettings) {
+        let name = self.volumes.add(last_part(target), volumes::memory(settings.size), false);
+        self.add_mount(mount(&name, target, settings.read_only));
+        self.add_mount_options(target, settings.options);
+    }
+
+    fn add_mount_options(&mut self, target: &str, options: MountOptions) {
+        if options != MountOptions::default() {
+            self.mount_options.insert(target.to_owned(), options.to_string());
+        }
     }
 
     pub(super) fn add_mount(&mut self, mount: VolumeMount) {
@@ -219,18 +241,4 @@ pub(super) fn last_part(path: &str) -> &str {
 
 fn has_other_owner(mount: &FileMount) -> bool {
     mount.uid.iter().chain(&mount.gid).any(|id| id != "0")
-}
-
-/// Parses a size as `mount` takes it: bytes, or a number with `k`, `m` or `g`.
-fn mount_size(text: &str) -> Option<u64> {
-    let text = text.to_ascii_lowercase();
-    let digits = text.trim_end_matches(['k', 'm', 'g']);
-    let unit: u64 = match &text[digits.len()..] {
-        "" => 1,
-        "k" => 1 << 10,
-        "m" => 1 << 20,
-        "g" => 1 << 30,
-        _ => return None,
-    };
-    digits.parse::<u64>().ok()?.checked_mul(unit)
 }

@@ -9,13 +9,16 @@ use steersman_domain::Quantity;
 const DEVICE_PREFIX: &str = "devices.steersman.io/";
 /// The number of containers that may have one device. Docker has no limit.
 const DEVICE_SHARES: u32 = 100;
+/// The period of a CPU quota in microseconds, unless the service sets `cpu_period`.
+const DEFAULT_CPU_PERIOD: f64 = 100_000.0;
 
 impl Pod<'_> {
     pub(super) fn add_resources(&mut self) {
         let service = self.service;
         let limits = &service.deploy.resources.limits;
         let reservations = &service.deploy.resources.reservations;
-        self.add_amounts("cpu", cpu(service.cpus.or(limits.cpus)), cpu(reservations.cpus));
+        let cores = service.cpus.or(limits.cpus).into_iter().chain(self.cpu_quota()).reduce(f64::min);
+        self.add_amounts("cpu", cpu(cores), cpu(reservations.cpus));
         let memory_limit = memory(service.mem_limit.or(limits.memory));
         self.add_amounts("memory", memory_limit, memory(service.mem_reservation.or(reservations.memory)));
 
@@ -25,26 +28,28 @@ impl Pod<'_> {
                 "cpu_shares has no effect: give the weight as `deploy.resources.reservations.cpus`",
             );
         }
-        let remedy = "each container uses its node's limit: set that with --pod-max-pids";
-        if service.pids_limit.is_some() {
-            self.warn("pids_limit", format!("pids_limit has no effect: {remedy}"));
-        }
-        for amounts in [limits, reservations] {
-            if amounts.pids.is_some() {
-                self.report.warn(amounts.keys.of("pids"), format!("pids has no effect: {remedy}"));
-            }
-        }
-        if !service.ulimits.is_empty() {
-            let remedy = "a container may open 65,536 files, and inherits the other limits of `steer` on its node: \
-                raise them there, or run `ulimit` in the command";
-            self.warn("ulimits", format!("ulimits has no effect: {remedy}"));
-        }
         for device in &service.devices {
             self.add_device(device);
         }
         for request in service.gpus.iter().chain(&reservations.devices) {
             self.add_gpu(request);
         }
+    }
+
+    /// Returns the number of cores that `cpu_quota` and `cpu_period` allow, if they set a limit.
+    fn cpu_quota(&mut self) -> Option<f64> {
+        let quota = self.microseconds("cpu_quota");
+        let period = self.microseconds("cpu_period");
+        Some(quota? / period.unwrap_or(DEFAULT_CPU_PERIOD))
+    }
+
+    fn microseconds(&mut self, key: &str) -> Option<f64> {
+        let value = self.other_key(key).filter(|value| *value != "")?;
+        let number = value.as_f64().or_else(|| value.as_str()?.parse().ok()).filter(|number| number.is_finite());
+        if number.is_none() {
+            self.refuse(key, format!("{key} must be a number of microseconds: write one, or use `cpus`"));
+        }
+        number.filter(|number| *number > 0.0)
     }
 
     fn add_amounts(&mut self, resource: &str, limit: Option<Quantity>, reservation: Option<Quantity>) {
@@ -66,8 +71,9 @@ impl Pod<'_> {
             return self.add_cdi_device(source, &keys.place);
         }
         if !permissions.contains('r') || !permissions.contains('w') {
-            let message = "device permissions have no effect: restrict the device file on the host";
-            self.report.warn(&keys.place, message);
+            let remedy = "remove the permissions, and restrict the device file on the host";
+            let message = format!("the service would be able to read and write {source}: {remedy}");
+            self.report.refuse(&keys.place, message);
         }
         let files = if source == target { source.clone() } else { format!("{source}@{target}") };
         let resource = format!("{DEVICE_PREFIX}{}", dns_label(&files.replace("@/", "@")));

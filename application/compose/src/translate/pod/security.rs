@@ -1,13 +1,21 @@
 //! The user of a container, its privileges, and the namespaces that it shares.
 
 use super::{Pod, distinct};
+use crate::Files;
 use crate::translate::object::set_field;
 use serde_json::{Value, json};
+use std::io;
+use std::path::Path;
 use steersman_domain::compose::{USER, is_sysctl_of_own_network};
+use steersman_domain::restrictions::seccomp::{InvalidProfile, Profile};
+use steersman_domain::restrictions::{SECCOMP_PROFILE, is_unconfined_selinux_type};
 use steersman_domain::{Capabilities, PodSecurityContext, SecurityContext, Shared, Str};
 
 /// The beginnings of the sysctls of which each pod has its own.
 const SYSCTLS_OF_PODS: [&str; 5] = ["net.", "kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue."];
+
+/// A pod's annotations may have 256 KiB in total. Docker's default profile takes about 10 KiB.
+const MAX_PROFILE_KIB: usize = 128;
 
 impl Pod<'_> {
     pub(super) fn add_security(&mut self) {
@@ -101,30 +109,48 @@ impl Pod<'_> {
     fn add_security_option(&mut self, option: &str) {
         let (name, value) = option.split_once([':', '=']).unwrap_or((option, "true"));
         match (name, value) {
-            ("no-new-privileges", "true") if !self.service.privileged => {
-                self.security().allow_privilege_escalation = Some(false);
+            ("no-new-privileges", "true" | "1") | ("seccomp", "builtin") if self.service.privileged => {
+                let remedy = "remove `privileged` and list what the service needs in `cap_add`, or remove this option";
+                self.refuse("security_opt", format!("a privileged service would run without {option}: {remedy}"));
             }
+            ("no-new-privileges", "true" | "1") => self.security().allow_privilege_escalation = Some(false),
             ("seccomp", "unconfined") => {
                 set_field(&mut self.security().extra, "seccompProfile", json!({"type": "Unconfined"}));
             }
-            ("seccomp", "builtin") => self.declare_default_protection(),
+            ("seccomp", "builtin") => self.declare_seccomp(json!({"type": "RuntimeDefault"})),
+            ("seccomp", path) => self.add_seccomp_profile(path),
             // These ask for what every container has.
-            ("no-new-privileges", "false") | ("apparmor", "unconfined") | ("label", "disable") => {}
-            _ => self.warn(
+            ("no-new-privileges", "false" | "0") | ("apparmor", "unconfined") | ("label", "disable") => {}
+            _ if is_harmless_option(name, value) => {
+                self.warn("security_opt", format!("security_opt {option} has no effect: remove it"));
+            }
+            _ => self.refuse(
                 "security_opt",
                 format!(
-                    "security_opt {option} has no effect: remove it. The supported options are `seccomp:builtin`, \
-                     `seccomp:unconfined`, and `no-new-privileges` without `privileged`"
+                    "security_opt {option} is not supported, so the service would run without it: remove it. The \
+                     supported options are `no-new-privileges`, and `seccomp` with a file, `builtin` or `unconfined`"
                 ),
             ),
         }
     }
 
-    /// Sets two fields that change nothing at run time, but that the `restricted` Pod Security level requires. They are
-    /// opt-in because adding them to an existing service would replace its pods.
-    fn declare_default_protection(&mut self) {
+    /// Puts a profile into the pod, so that it reaches every node and belongs to its release.
+    fn add_seccomp_profile(&mut self, path: &str) {
+        match read_seccomp_profile(self.context.disk, &self.project.directory.join(path)) {
+            Ok(profile) => self.annotate(SECCOMP_PROFILE, &profile),
+            Err(error) => {
+                let remedy = "correct the profile, or remove this option to use the default one";
+                self.refuse("security_opt", format!("the seccomp profile {path} cannot be applied: {error}: {remedy}"));
+            }
+        }
+        self.declare_seccomp(json!({"type": "Localhost", "localhostProfile": SECCOMP_PROFILE}));
+    }
+
+    /// Sets two fields that the `restricted` Pod Security level requires. Even for the default profile they are opt-in,
+    /// because adding them to an existing service would replace its pods.
+    fn declare_seccomp(&mut self, profile: Value) {
         let security = self.security();
-        set_field(&mut security.extra, "seccompProfile", json!({"type": "RuntimeDefault"}));
+        set_field(&mut security.extra, "seccompProfile", profile);
         if security.run_as_user.is_some_and(|user| user != 0) {
             security.run_as_non_root = Some(true);
         }
@@ -150,6 +176,35 @@ impl Pod<'_> {
         let remedy = "remove it, print the manifests with `steer convert`, and move both containers into one pod";
         self.refuse(key, format!("{key} cannot refer to another container, since each service is a pod: {remedy}"));
     }
+}
+
+/// Returns whether a security option relaxes a restriction, or asks for the runtime's default.
+fn is_harmless_option(name: &str, value: &str) -> bool {
+    match (name, value) {
+        ("systempaths", "unconfined") | ("writable-cgroups" | "unmask", _) => true,
+        ("apparmor", "docker-default") | ("label", "nested") => true,
+        ("label", label) => label.strip_prefix("type:").is_some_and(is_unconfined_selinux_type),
+        _ => false,
+    }
+}
+
+/// The reason why a seccomp profile cannot be sent to the cluster.
+#[derive(Debug, thiserror::Error)]
+enum ProfileError {
+    #[error("cannot read it: {0}")]
+    Unreadable(#[from] io::Error),
+    #[error(transparent)]
+    Invalid(#[from] InvalidProfile),
+    #[error("it is larger than {MAX_PROFILE_KIB} KiB")]
+    TooLarge,
+}
+
+/// Returns a profile without its white space.
+fn read_seccomp_profile(disk: &dyn Files, path: &Path) -> Result<String, ProfileError> {
+    let text = disk.read_text(path)?;
+    Profile::parse(text.as_bytes())?;
+    let compact = serde_json::from_str::<Value>(&text).map_err(InvalidProfile::from)?.to_string();
+    if compact.len() > MAX_PROFILE_KIB << 10 { Err(ProfileError::TooLarge) } else { Ok(compact) }
 }
 
 /// Returns the ID of a user or group, if it is known without the files of the image.

@@ -6,11 +6,11 @@ use super::*;
 fn a_key_without_an_effect_gets_a_warning_with_its_line() {
     for (keys, words) in [
         ("logging: {driver: json-file}", "logging has no effect: the node keeps"),
-        ("cpu_quota: 5000", "limit the CPU with `cpus`"),
+        ("cpu_rt_runtime: 5000", "limit the CPU with `cpus`"),
         ("deploy: {placement: {constraints: [node.role==manager]}}", "nodeSelector"),
         ("deploy: {mode: global}", "DaemonSet"),
         ("networks: {default: {ipv4_address: 192.0.2.1}}", "the cluster chooses the addresses"),
-        ("ulimits: {nofile: 1024}", "ulimits has no effect"),
+        ("ulimits: {memlock: -1}", "cannot exceed the hard limit"),
         ("group_add: [video]", "the group video is not added"),
         ("gpus: [{count: 2}]", "the service gets one GPU"),
         ("dns: 192.0.2.1", "forwarders"),

@@ -1,13 +1,25 @@
-//! The `imagePullSecrets` of a service account, which its pods inherit.
+//! The Secrets of a service account: the `imagePullSecrets` that its pods inherit, and those that they may use.
 
 use crate::api::write::batch::WriteBatch;
 use serde_json::value::RawValue;
 use std::sync::Arc;
 use steersman_application::client::ApiError;
 use steersman_application::service_account::account_of;
-use steersman_domain::{IMAGE_PULL_SECRETS, Pod, ServiceAccount};
+use steersman_application::service_account_secrets;
+use steersman_domain::{IMAGE_PULL_SECRETS, Pod, Resource as _, ServiceAccount};
 
 impl WriteBatch<'_> {
+    /// Rejects a pod that uses a Secret that its account does not allow.
+    pub(crate) async fn check_account_secrets(&mut self, pod: &Pod) -> Result<(), ApiError> {
+        if !self.api.admits_service_accounts() {
+            return Ok(());
+        }
+        let stored = self.get_cached(&account_of(pod)).await?;
+        let Some(account) = stored.as_ref().and_then(|stored| stored.typed::<ServiceAccount>()) else { return Ok(()) };
+        service_account_secrets::check(pod, account)
+            .map_err(|unlisted| ApiError::Forbidden { key: pod.key(), message: unlisted.to_string() })
+    }
+
     /// Copies the references into a pod that has none of its own. Its node may then read the Secrets.
     pub(crate) async fn inherit_pull_secrets(&mut self, pod: &mut Arc<Pod>) -> Result<(), ApiError> {
         if !self.api.admits_service_accounts() || !pod.spec.image_pull_secrets().is_empty() {

@@ -86,6 +86,7 @@ impl WriteBatch<'_> {
         self.admit_storage(&mut object).await?;
         if let Object::Pod(pod) = &mut object {
             self.add_token_volume(pod).await?;
+            self.check_account_secrets(pod).await?;
             self.inherit_pull_secrets(pod).await?;
             self.confine(pod).await?;
             self.admit_classes(pod, old.and_then(Stored::typed::<Pod>).map(|old| &**old)).await?;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_application::pod::config::{
     CREDENTIALS_PATH, ConfigError, EnvInput, Sources, TOKEN_VOLUME, ValueKind, container_spec, credential_mount,
-    environment_for, host_seen_from, pod_start_options, with_image,
+    environment_for, host_seen_from, pod_start_options, restrictions, with_image,
 };
 use steersman_application::pod::{Block, Observation, StartFailure, grace};
 use steersman_application::sandbox::pod_limits;
@@ -203,14 +203,12 @@ async fn prepare(
     // Another container may have been resized while this one waited for its image.
     let allocated = core.registry.view(&pod.metadata.uid).map(|view| view.pod);
     options.pod_limits = Some(pod_limits(allocated.as_ref().unwrap_or(pod)));
-    let options = match images {
-        Some(images) => {
-            options.image_volumes = images.volumes;
-            with_image(options, pod, container, images.root)
-        }
-        None => Ok(options),
-    };
-    let options = options.map_err(|error| context.block(REASON, error.0, REJECTED_RETRY_INTERVAL))?;
+    options.restrictions = restrictions(pod, container, start.runtime.handler())
+        .map_err(|error| context.block(REASON, error.0, REJECTED_RETRY_INTERVAL))?;
+    if let Some(images) = images {
+        options.image_volumes = images.volumes;
+        options = with_image(options, pod, container, images.root);
+    }
     let spec = container_spec(pod, container, start.attempt, environment, core.config.pids_limit);
     Ok((spec.map_err(wait_for_sources)?, options))
 }

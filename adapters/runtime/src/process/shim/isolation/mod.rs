@@ -17,6 +17,7 @@ mod devices;
 mod fill;
 mod implied;
 mod kernel_mounts;
+mod mount_options;
 mod profile;
 mod program_file;
 mod root;

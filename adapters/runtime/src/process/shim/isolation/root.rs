@@ -2,7 +2,7 @@
 //! volumes. It is built by the container's first process, in a mount namespace of its own.
 
 use super::tree::{self, INERT, READ_ONLY, Tree};
-use super::{devices, fill, implied, kernel_mounts};
+use super::{devices, fill, implied, kernel_mounts, mount_options};
 use crate::layout;
 use crate::process::shim::mounts::{check_target, open_source};
 use crate::process::sys::exec;
@@ -58,6 +58,7 @@ pub(super) fn enter(plan: &RootPlan<'_>) -> Result<(), Failure> {
         }
     }
     fill_volumes(&root, launch)?;
+    launch.restrictions.permissions.iter().try_for_each(mount_options::set_permissions)?;
     let declared = declared_volumes(&root, plan)?;
     step("/proc", kernel_mounts::proc(&root, image.is_privileged, plan.has_own_pids))?;
     step("/sys", kernel_mounts::sys(&root, image.is_privileged))?;
@@ -176,6 +177,9 @@ fn volumes(
             (None, None) => tree::copy(open_source(mount)?, "", attributes),
         };
         let volume = step(&target, volume)?;
+        if let Some(options) = plan.launch.restrictions.mounts.get(&mount.target) {
+            step(&target, mount_options::restrict(volume.as_fd(), options, mount.read_only))?;
+        }
         step(&target, root.attach(&volume, &mount.target))?;
         if !is_privileged && image.is_none() {
             let source = mount.source.join(&mount.sub_path);

@@ -1,0 +1,47 @@
+//! The Secrets that a service account allows its pods to use.
+
+use serde::Deserialize;
+use steersman_domain::{IMAGE_PULL_SECRETS, Kind, Pod, ServiceAccount, Str};
+
+/// The annotation with which an account limits its pods to the Secrets that it lists.
+const ENFORCE: &str = "kubernetes.io/enforce-mountable-secrets";
+
+/// A Secret that a pod uses although its account does not list it.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("service account {account} has {ENFORCE} and does not list the Secret {secret}: add it to `{list}` there")]
+pub struct UnlistedSecret {
+    account: Str,
+    secret: Str,
+    list: &'static str,
+}
+
+#[derive(Deserialize)]
+struct Reference {
+    #[serde(default)]
+    name: Str,
+}
+
+/// Checks a new pod's Secret volumes, variables and pull Secrets, as Kubernetes' ServiceAccount admission does.
+///
+/// # Errors
+/// With the first Secret that the account does not allow.
+pub fn check(pod: &Pod, account: &ServiceAccount) -> Result<(), UnlistedSecret> {
+    let value = account.metadata.annotations.get(ENFORCE).map_or("", Str::as_str);
+    // These are the spellings that Go parses as true.
+    if !matches!(value, "true" | "True" | "TRUE" | "t" | "T" | "1") {
+        return Ok(());
+    }
+    let spec = &pod.spec;
+    let containers = spec.init_containers.iter().chain(&spec.containers);
+    let references = containers.flat_map(|container| container.env_references(&pod.metadata.namespace));
+    let mut used: Vec<Str> = references.filter(|key| key.kind == Kind::Secret).map(|key| key.name).collect();
+    used.extend(spec.volumes.iter().filter_map(|volume| Some(volume.secret.as_ref()?.secret_name.clone())));
+    for (list, secrets) in [("secrets", used), (IMAGE_PULL_SECRETS, spec.image_pull_secrets())] {
+        let listed: Vec<Reference> =
+            account.extra.get(list).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
+        if let Some(secret) = secrets.into_iter().find(|secret| listed.iter().all(|it| it.name != *secret)) {
+            return Err(UnlistedSecret { account: account.metadata.name.clone(), secret, list });
+        }
+    }
+    Ok(())
+}
