@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 pub use sources::{Provision, Sources, Start};
 use steersman_domain::compose::ImagePin;
 use steersman_domain::ports::{HeldImage, StdioOptions, StreamTarget};
-use steersman_domain::sent_images::{owner, written_name};
+use steersman_domain::sent_images::{namespace_secret, owner, written_name};
 use steersman_domain::{ImageReference, MicroTime, Node, Pod, Str, Time};
 pub use suppliers::Suppliers;
 
@@ -134,4 +134,11 @@ pub fn uses_image(pod: &Pod, image: &ImageReference) -> bool {
 /// Returns a pull secret of a pod as the audience of an image names it.
 pub fn secret_name(pod: &Pod, secret: &str) -> Str {
     format!("{}/{secret}", pod.metadata.namespace).into()
+}
+
+/// Returns everything that an image's audience can name to admit a pod: its namespace and its pull secrets.
+pub fn secret_names(pod: &Pod) -> Vec<Str> {
+    let mut secrets = vec![namespace_secret(&pod.metadata.namespace)];
+    secrets.extend(pod.spec.image_pull_secrets().iter().map(|secret| secret_name(pod, secret)));
+    secrets
 }

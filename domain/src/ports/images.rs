@@ -63,7 +63,7 @@ impl HeldImage {
         match &self.origin.audience {
             ImageAudience::Unknown => self.image.is_loaded,
             ImageAudience::All => true,
-            ImageAudience::Secret(secret) => secrets.contains(secret),
+            ImageAudience::Secret(_) => self.origin.admits(secrets),
         }
     }
 
@@ -102,17 +102,51 @@ pub struct ImageOrigin {
     pub copied_from: Option<Str>,
     /// Which pods on other nodes may get the image.
     pub audience: ImageAudience,
+    /// Other pull secrets that the registry has accepted for this image, each as `NAMESPACE/NAME`, oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub verified_secrets: Vec<Str>,
 }
+
+/// Limits the size of an image's record. If a Secret is dropped from the list, the registry is asked about it again.
+const MAX_VERIFIED_SECRETS: usize = 64;
 
 impl ImageOrigin {
     /// Returns the origin of an image from an archive.
     pub fn loaded(at: MicroTime) -> Self {
-        ImageOrigin { loaded_at: Some(at), copied_from: None, audience: ImageAudience::All }
+        ImageOrigin { loaded_at: Some(at), audience: ImageAudience::All, ..ImageOrigin::default() }
     }
 
     /// Returns the origin of an image from a registry.
     pub fn pulled(audience: ImageAudience) -> Self {
-        ImageOrigin { loaded_at: None, copied_from: None, audience }
+        ImageOrigin { audience, ..ImageOrigin::default() }
+    }
+
+    /// Returns whether a pod with these pull secrets may use the image without asking the registry. Only an image that
+    /// was pulled with a Secret is restricted.
+    pub fn admits(&self, secrets: &[Str]) -> bool {
+        match &self.audience {
+            ImageAudience::Unknown | ImageAudience::All => true,
+            ImageAudience::Secret(first) => secrets.iter().any(|it| it == first || self.verified_secrets.contains(it)),
+        }
+    }
+
+    /// Records that the registry also serves a restricted image to another audience. Returns whether that is news.
+    pub fn widen(&mut self, audience: &ImageAudience) -> bool {
+        match (&self.audience, audience) {
+            (ImageAudience::Secret(_), ImageAudience::All) => {
+                self.audience = ImageAudience::All;
+                self.verified_secrets.clear();
+                true
+            }
+            (_, ImageAudience::Secret(secret)) if !self.admits(std::slice::from_ref(secret)) => {
+                if self.verified_secrets.len() >= MAX_VERIFIED_SECRETS {
+                    self.verified_secrets.remove(0);
+                }
+                self.verified_secrets.push(secret.clone());
+                true
+            }
+            _ => false,
+        }
     }
 }
 
@@ -372,6 +406,19 @@ mod tests {
             let held = HeldImage::new(image, Vec::new(), origin);
             assert_eq!(secrets.each_ref().map(|secrets| held.is_for(secrets)), expected, "{user:?}");
         }
+    }
+
+    #[test]
+    fn an_image_admits_the_secrets_that_the_registry_accepted_for_it() {
+        let of = |name: &str| ImageAudience::Secret(name.into());
+        let admitted = |origin: &ImageOrigin| ["a/key", "b/key", "c/key"].map(|name| origin.admits(&[name.into()]));
+        let mut origin = ImageOrigin::pulled(of("a/key"));
+        assert_eq!((admitted(&origin), origin.admits(&[])), ([true, false, false], false));
+        assert!(origin.widen(&of("b/key")) && !origin.widen(&of("b/key")) && !origin.widen(&ImageAudience::Unknown));
+        assert_eq!(admitted(&origin), [true, true, false]);
+        (0..MAX_VERIFIED_SECRETS).for_each(|index| _ = origin.widen(&of(&format!("other/{index}"))));
+        assert_eq!(admitted(&origin), [true, false, false]);
+        assert!(origin.widen(&ImageAudience::All) && origin.admits(&[]) && !origin.widen(&of("c/key")));
     }
 
     #[test]

@@ -28,7 +28,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::SystemTime;
 use steersman_domain::ImageReference;
-use steersman_domain::ports::{Image, ImageError, ImageOrigin};
+use steersman_domain::ports::{Image, ImageAudience, ImageError, ImageOrigin};
 use steersman_files::{Durability, Replacement};
 
 pub(super) const NAMES: &str = "names";
@@ -199,6 +199,12 @@ impl Disk {
             record.ok_or_else(|| ImageError::NotFound(format!("{name} no longer refers to image {id}")))?;
         record.image.name = further.into();
         self.put_record(&record)
+    }
+
+    /// Records that the registry serves an image to another audience, so that its pods do not have to ask again.
+    pub(super) fn widen_audience(&self, image: &Image, audience: &ImageAudience) -> Result<(), ImageError> {
+        let Some(mut record) = self.record(&image.name).filter(|record| record.image == *image) else { return Ok(()) };
+        if record.origin.widen(audience) { self.put_record(&record) } else { Ok(()) }
     }
 
     /// Returns a small blob if it is present and intact.

@@ -169,7 +169,9 @@ impl Pull {
         if let Some(present) = present
             && repository.current_digest(reference.version()).await?.is_some_and(|digest| digest == present.digest)
         {
-            return Ok(present.clone());
+            let disk = self.disk.clone();
+            let image = present.clone();
+            return blocking(move || disk.widen_audience(&image, &origin.audience).map(|()| image)).await;
         }
         let (digest, document) = repository.manifest(reference.version()).await?;
         let is_index = matches!(document, Document::Index(_));

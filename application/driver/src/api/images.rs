@@ -14,10 +14,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client as _, Selection};
 use steersman_application::image_sharing::{
-    ImageCommand, Offer, Search, Suppliers, is_trusted, secret_name, uses_image,
+    ImageCommand, Offer, Search, Suppliers, is_trusted, secret_names, uses_image,
 };
 use steersman_domain::ports::{PodStream, Scope, StreamRequest};
-use steersman_domain::sent_images::{namespace_secret, owner};
+use steersman_domain::sent_images::owner;
 use steersman_domain::{ImageReference, Key, Kind, Node, Pod, Str, Uid};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -108,11 +108,7 @@ impl Api {
             Err(error) => return Err(error),
         };
         match stored.as_ref().and_then(|stored| stored.typed::<Pod>()) {
-            Some(pod) if pod.spec.node_name == node && uses_image(pod, &reference) => {
-                let mut secrets = vec![namespace_secret(&pod.metadata.namespace)];
-                secrets.extend(pod.spec.image_pull_secrets().iter().map(|secret| secret_name(pod, secret)));
-                Ok(secrets)
-            }
+            Some(pod) if pod.spec.node_name == node && uses_image(pod, &reference) => Ok(secret_names(pod)),
             _ => {
                 let message = format!("node {node} may fetch only the images that its own pods use");
                 Err(ApiError::Forbidden { key: key.clone(), message })

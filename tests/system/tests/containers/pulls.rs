@@ -280,6 +280,28 @@ async fn accounts_are_tried_in_order() {
 }
 
 #[tokio::test]
+async fn a_private_image_admits_each_secret_that_the_registry_accepts() {
+    let f = Fixture::new();
+    f.registry.filter(|request, response| match request.header("authorization") {
+        BASIC => response,
+        _ => Response::error(401, "authentication required").header("www-authenticate: Basic realm=\"r\""),
+    });
+    for (secret, password, is_accepted) in
+        [("a/key", "secret", true), ("b/key", "old", false), ("c/key", "secret", true)]
+    {
+        f.registry.take_requests();
+        let account = RegistryCredential { username: "ada".into(), password: password.into() };
+        let mut request = PullRequest::new(f.name.parse().unwrap());
+        request.secrets.insert(account.clone(), secret.into());
+        request.credentials.push(account);
+        assert_eq!(f.store.pull(&request, &|_| {}).await.is_ok(), is_accepted, "{secret}");
+    }
+    assert!(!f.registry.take_requests().iter().any(|request| is_layer(request, &f.image)));
+    let origin = f.store.describe(&f.name.parse().unwrap()).await.unwrap().unwrap().origin;
+    assert_eq!(["a/key", "b/key", "c/key"].map(|secret| origin.admits(&[secret.into()])), [true, false, true]);
+}
+
+#[tokio::test]
 async fn tokens_are_fetched_and_stay_with_the_registry() {
     let f = Fixture::new();
     let storage = Registry::start();

@@ -1,7 +1,7 @@
 //! Provides the image that a pod names by its ID.
 
 use super::provide::{fetch_with_reports, find_or_pull};
-use super::sources::{Wanted, guarded, is_confined};
+use super::sources::{Wanted, find_usable, guarded, is_confined};
 use super::{PodImages, peers};
 use crate::node_agent::core::{Context, DEPENDENCY_RETRY_INTERVAL, EventRecord, RETRY_INTERVAL};
 use steersman_application::image_sharing::{Search, Sources};
@@ -21,9 +21,9 @@ pub(super) async fn provide(
 ) -> Result<Image, Block> {
     let sent = if pin.in_registry.is_none() { stored_name(&context.pod.metadata.namespace, &pin.name) } else { None };
     for name in sent.iter().chain([&pin.name, wanted.reference]) {
-        let found = guarded(store.find(name)).await;
+        let found = find_usable(context, store, name).await;
         let found = found.map_err(|error| context.block("ImageInspectError", error.to_string(), RETRY_INTERVAL))?;
-        if let Some(image) = found.filter(|image| is_pinned(image, pin)) {
+        if let Some((image, _)) = found.filter(|(image, _)| is_pinned(image, pin)) {
             context.record_event(EventRecord::normal("Pulled", wanted.subject, wanted.already_present()));
             return Ok(keep(store, name, image, pin).await);
         }

@@ -3,10 +3,10 @@
 use super::peers;
 use crate::node_agent::core::Context;
 use crate::supervision::catch_async;
-use steersman_application::image_sharing::{Search, Sources, Start};
+use steersman_application::image_sharing::{Search, Sources, Start, secret_names};
 use steersman_application::pod::PullFailures;
 use steersman_domain::container_network::NO_HOST_LOOPBACK;
-use steersman_domain::ports::{ImageError, ImageStore};
+use steersman_domain::ports::{Image, ImageError, ImageOrigin, ImageStore};
 use steersman_domain::sent_images::stored_name;
 use steersman_domain::{ImageReference, PullPolicy, Str};
 
@@ -57,16 +57,28 @@ async fn sources_on_node(
     reference: &ImageReference,
     policy: PullPolicy,
 ) -> Result<Sources, ImageError> {
-    let present = guarded(store.find(reference)).await?;
-    let held = if present.is_some() { guarded(store.describe(reference)).await? } else { None };
+    let (present, origin) = find_usable(context, store, reference).await?.unzip();
     Ok(Sources {
         reference: reference.clone(),
         policy,
         is_confined: is_confined(context),
         present,
-        origin: held.map(|held| held.origin).unwrap_or_default(),
+        origin: origin.unwrap_or_default(),
         offers: Vec::new(),
     })
+}
+
+/// Returns the node's image, unless it was pulled with a Secret and the registry has not accepted any of the pod's
+/// Secrets for it. Such an image counts as missing, so the pod's pull checks its credentials. This also applies to
+/// restarts, because a pod's image can be changed.
+pub(super) async fn find_usable(
+    context: &Context,
+    store: &dyn ImageStore,
+    reference: &ImageReference,
+) -> Result<Option<(Image, ImageOrigin)>, ImageError> {
+    let Some(image) = guarded(store.find(reference)).await? else { return Ok(None) };
+    let origin = guarded(store.describe(reference)).await?.map(|held| held.origin).unwrap_or_default();
+    Ok(origin.admits(&secret_names(&context.pod)).then_some((image, origin)))
 }
 
 /// Returns what the node has of the namespace's image, unless no sent image can serve the container.

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::controllers::fnv64;
 use steersman_domain::ports::{
-    BlobSource, Clock, HeldImage, Image, ImageBlob, ImageDetails, ImageError, ImageOrigin, ImageStore, ProgressFn,
-    PullProgress, PullRequest, RegistryCredential, StreamOutput, StreamReceiver,
+    BlobSource, Clock, HeldImage, Image, ImageAudience, ImageBlob, ImageDetails, ImageError, ImageOrigin, ImageStore,
+    ProgressFn, PullProgress, PullRequest, RegistryCredential, StreamOutput, StreamReceiver,
 };
 use steersman_domain::{ImageReference, MicroTime, Probe, Str};
 
@@ -104,7 +104,16 @@ impl ImageStore for SimulatedImages {
             progress(PullProgress { done_bytes: second * BYTES_PER_SECOND, total_bytes });
             self.clock.sleep(Duration::from_secs(1)).await;
         }
-        let origin = ImageOrigin::pulled(request.audience(published.credential.as_ref()));
+        let audience = request.audience(published.credential.as_ref());
+        let present = self.state.lock().present.get(&request.reference.to_string()).map(|held| held.origin.clone());
+        let origin = match present {
+            Some(mut origin) if matches!(origin.audience, ImageAudience::Secret(_)) => {
+                origin.widen(&audience);
+                origin.copied_from = None;
+                origin
+            }
+            _ => ImageOrigin::pulled(audience),
+        };
         Ok(self.add(&request.reference, total_bytes, origin))
     }
 

@@ -339,6 +339,39 @@ async fn the_secrets_of_a_pod_open_the_registry() {
 }
 
 #[tokio::test]
+async fn an_image_that_was_pulled_with_a_secret_serves_only_pods_whose_credentials_were_checked() {
+    let (fixture, images) = fixture();
+    let credential = Some(RegistryCredential { username: "a".into(), password: "b".into() });
+    images.publish("app:1".parse().unwrap(), PublishedImage { credential, ..PublishedImage::default() });
+    images.load(&"public:1".parse().unwrap());
+    // {"auths":{"docker.io":{"auth":"YTpi"}}}, and the same with the password "c".
+    let right = "eyJhdXRocyI6eyJkb2NrZXIuaW8iOnsiYXV0aCI6IllUcGkifX19";
+    let wrong = "eyJhdXRocyI6eyJkb2NrZXIuaW8iOnsiYXV0aCI6IllUcGoifX19";
+    for (name, config) in [("first", right), ("second", right), ("wrong", wrong)] {
+        let secret = json!({"metadata": {"name": name, "namespace": "default"}, "data": {".dockerconfigjson": config}});
+        fixture.create(Object::from_value(Kind::Secret, secret).unwrap());
+    }
+    let with_secret = |secret: &str| {
+        json!({"imagePullSecrets": [{"name": secret}], "containers": [{"name": "a", "image": "app:1"}]}).to_string()
+    };
+    for (index, (secret, pulls)) in
+        [("first", 1), ("first", 1), ("second", 2), ("second", 2), ("first", 2)].into_iter().enumerate()
+    {
+        let name = format!("p{index}");
+        fixture.create_pod(&name, &with_secret(secret));
+        fixture.until(&name, Pod::is_ready).await;
+        assert_eq!(images.pulls(), pulls, "{name}");
+    }
+    let mounted = with_volume("app:1", "").replacen(r#""image":"app:1""#, r#""image":"public:1""#, 1);
+    for (name, spec) in [("none", POD.to_owned()), ("wrong", with_secret("wrong")), ("mounted", mounted)] {
+        fixture.create_pod(name, &spec);
+        fixture.until(name, |pod| message(pod).ends_with("authentication required")).await;
+    }
+    fixture.create_pod("never", r#"{"containers":[{"name":"a","image":"app:1","imagePullPolicy":"Never"}]}"#);
+    fixture.until("never", |pod| message(pod).contains("pull policy of Never")).await;
+}
+
+#[tokio::test]
 async fn the_image_of_a_volume_is_pulled_by_its_own_policy() {
     let (fixture, images) = fixture();
     images.load(&"app:1".parse().unwrap());
