@@ -1,4 +1,4 @@
-//! TLS for browsers: server certificates are signed by the cluster's CA, and clients need none.
+//! TLS for browsers: the server's chain leads to the authority for browsers, and clients need no certificate.
 
 use parking_lot::Mutex;
 use rustls::ServerConfig;
@@ -68,13 +68,9 @@ impl Tls {
 
     fn issue(&self) -> Result<(String, ServerConfig), IssueError> {
         let names: Vec<&str> = self.names.iter().map(String::as_str).collect();
-        let identity = self.authority.server(&names, &self.addresses)?;
+        let identity = self.authority.browser_server(&names, &self.addresses)?;
         let key = PrivateKeyDer::from_pem_slice(identity.key.as_bytes())?;
-        let chain = [identity.certificate.as_str(), self.authority.certificate()];
-        let chain = chain
-            .map(|pem| CertificateDer::from_pem_slice(pem.as_bytes()))
-            .into_iter()
-            .collect::<Result<Vec<_>, _>>()?;
+        let chain = CertificateDer::pem_slice_iter(identity.certificate.as_bytes()).collect::<Result<Vec<_>, _>>()?;
         let provider = steersman_network::tls::provider();
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?

@@ -134,6 +134,9 @@ pub fn open(
         false => {
             let authority =
                 cluster.shared_authority().context("serving the dashboard to other hosts requires certificates")?;
+            if let Err(error) = authority.write_browser_roots(&addresses) {
+                out::eprintln(format!("warning: browsers cannot verify the dashboard's certificate: {error}"));
+            }
             Some(Tls::new(authority, vec!["localhost".to_owned()], addresses))
         }
     };

@@ -3,6 +3,7 @@
 //! each start and renewed while a server runs, so only the CA is stored. The CA can be replaced in stages
 //! while it is in use.
 
+mod browser;
 pub(crate) mod key_set;
 pub(crate) mod node;
 pub(crate) mod pods;

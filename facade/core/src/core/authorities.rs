@@ -72,12 +72,13 @@ impl Certificates for Authorities {
 
     fn issue(&self, host: &str) -> Result<KeyPair, String> {
         let authority = self.authority.as_ref().ok_or("the cluster has no certificate authority")?;
-        let Identity { certificate, key } = authority.server(&[host], &[]).map_err(|error| error.to_string())?;
+        let Identity { certificate, key } =
+            authority.browser_server(&[host], &[]).map_err(|error| error.to_string())?;
         Ok(KeyPair { chain: certificate, key })
     }
 
     fn has_issued(&self, pair: &KeyPair) -> bool {
-        self.authority.as_ref().is_none_or(|authority| authority.has_issued(&pair.chain))
+        self.authority.as_ref().is_none_or(|authority| authority.has_issued_for_browsers(&pair.chain))
     }
 
     fn acme_directory(&self) -> Option<Str> {

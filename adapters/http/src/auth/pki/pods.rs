@@ -108,7 +108,7 @@ impl PodSigner for PodAuthority {
 }
 
 /// Returns the key on P-256 that follows from a secret.
-fn derived_key(mut secret: [u8; 32]) -> Result<KeyPair, CertificateError> {
+pub(super) fn derived_key(mut secret: [u8; 32]) -> Result<KeyPair, CertificateError> {
     // A scalar is below the order of the group.
     secret[0] &= 0x7f;
     let sec1 = p256::SecretKey::from_slice(&secret).map_err(failed)?.to_sec1_der().map_err(failed)?;
@@ -127,7 +127,7 @@ fn root_params(key: &KeyPair) -> CertificateParams {
 }
 
 /// Returns whether a certificate has the content of a root, and a valid signature by its own key. Both are DER.
-fn is_same_root(certificate: &[u8], root: &[u8]) -> bool {
+pub(super) fn is_same_root(certificate: &[u8], root: &[u8]) -> bool {
     let (Ok((_, certificate)), Ok((_, root))) = (parse_x509_certificate(certificate), parse_x509_certificate(root))
     else {
         return false;

@@ -253,6 +253,7 @@ impl Authority {
         if current.keys != keys.api {
             current.next.get_or_init(|| Box::new(next));
         }
+        self.update_browser_roots();
         self.changes.send_replace(());
         Ok(())
     }

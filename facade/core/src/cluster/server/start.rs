@@ -225,6 +225,7 @@ fn authority(options: &ClusterBuilder, data_dir: Option<&DataDirLease>) -> Resul
         None if options.listen.is_some() => Authority::generate()?,
         None => return Ok(None),
     };
+    authority.update_browser_roots();
     Ok(Some(authority.with_node_lifetime(options.node_certificate_lifetime)))
 }
 
