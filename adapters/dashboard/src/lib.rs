@@ -1,7 +1,7 @@
 //! The dashboard: pages for browsers, served by the process that serves the API.
 //!
 //! It has its own listener and origin. A browser signs in with a one-time link or a bearer token
-//! ([`Sessions`]) and gets a cookie, which the API never accepts. Requests for objects are
+//! ([`Sessions`]) and gets a cookie and a page key, which the API never accepts. Requests for objects are
 //! forwarded to the API inside the process as the signed-in user ([`steersman_http::HttpApi`]), so
 //! only the API's authorization rules apply. On a laptop, they go to the API of another machine instead ([`Remote`]).
 //!
@@ -19,6 +19,7 @@
 
 mod api;
 mod cluster;
+mod credentials;
 mod files;
 mod forward;
 mod listener;

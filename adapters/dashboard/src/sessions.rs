@@ -1,8 +1,7 @@
-//! Sessions and one-time links. A session is a random cookie, a link a random key. The server
+//! Sessions and one-time links. A session is a pair of random secrets, a link a random key. The server
 //! stores only their hashes, so a leaked file or memory dump gives no access.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use crate::credentials::{Credentials, random_secret};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -68,11 +67,7 @@ fn hash(secret: &str) -> String {
     Sha256::digest(secret.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Adds an entry and returns its secret.
-fn add(entries: &mut Entries, user: &User, expires: u64, persistent: bool) -> Result<String, getrandom::Error> {
-    let mut bits = [0; 24];
-    getrandom::fill(&mut bits)?;
-    let secret = URL_SAFE_NO_PAD.encode(bits);
+fn add(entries: &mut Entries, secret: &str, user: &User, expires: u64, persistent: bool) {
     let now = now();
     entries.retain(|_, entry| entry.expires > now);
     if entries.len() >= MAX_ENTRIES {
@@ -80,10 +75,9 @@ fn add(entries: &mut Entries, user: &User, expires: u64, persistent: bool) -> Re
         first.map(|key| entries.remove(&key));
     }
     entries.insert(
-        hash(&secret),
+        hash(secret),
         Entry { user: user.name.to_string(), groups: user.groups.to_vec(), expires, persistent, token: None },
     );
-    Ok(secret)
 }
 
 fn user(entry: &Entry) -> Option<User> {
@@ -105,7 +99,9 @@ impl Sessions {
     /// # Errors
     /// If the system has no random numbers.
     pub fn create_link(&self, user: &User) -> Result<String, getrandom::Error> {
-        add(&mut self.links.lock(), user, now() + LINK_LIFETIME.as_secs(), false)
+        let key = random_secret()?;
+        add(&mut self.links.lock(), &key, user, now() + LINK_LIFETIME.as_secs(), false);
+        Ok(key)
     }
 
     /// Returns the user of a link and invalidates the link.
@@ -114,36 +110,37 @@ impl Sessions {
         user(&entry)
     }
 
-    /// Signs a user in and returns the value of the cookie. `persistent` allows the session to be
+    /// Signs a user in and returns the secrets of the session. `persistent` allows the session to be
     /// persisted.
-    pub(crate) fn sign_in(&self, user: &User, persistent: bool) -> Result<String, getrandom::Error> {
+    pub(crate) fn sign_in(&self, user: &User, persistent: bool) -> Result<Credentials, getrandom::Error> {
+        let credentials = Credentials::generate()?;
         let mut sessions = self.sessions.lock();
-        let cookie = add(&mut sessions, user, now() + SESSION_LIFETIME.as_secs(), persistent)?;
+        add(&mut sessions, &credentials.joined(), user, now() + SESSION_LIFETIME.as_secs(), persistent);
         self.save(&sessions);
-        Ok(cookie)
+        Ok(credentials)
     }
 
-    /// Returns the user of a session cookie.
-    pub(crate) fn find(&self, cookie: &str) -> Option<User> {
-        self.sessions.lock().get(&hash(cookie)).and_then(user)
+    /// Returns the user of a session.
+    pub(crate) fn find(&self, credentials: &Credentials) -> Option<User> {
+        self.sessions.lock().get(&hash(&credentials.joined())).and_then(user)
     }
 
     /// Lets a session end with a token.
-    pub(crate) fn bind(&self, cookie: &str, token: String) {
-        if let Some(entry) = self.sessions.lock().get_mut(&hash(cookie)) {
+    pub(crate) fn bind(&self, credentials: &Credentials, token: String) {
+        if let Some(entry) = self.sessions.lock().get_mut(&hash(&credentials.joined())) {
             entry.token = Some(Token(token));
         }
     }
 
     /// Returns the token with which a session ends, if any.
-    pub(crate) fn token(&self, cookie: &str) -> Option<String> {
-        Some(self.sessions.lock().get(&hash(cookie))?.token.as_ref()?.0.clone())
+    pub(crate) fn token(&self, credentials: &Credentials) -> Option<String> {
+        Some(self.sessions.lock().get(&hash(&credentials.joined()))?.token.as_ref()?.0.clone())
     }
 
-    /// Ends the session of a cookie.
-    pub(crate) fn sign_out(&self, cookie: &str) {
+    /// Ends a session.
+    pub(crate) fn sign_out(&self, credentials: &Credentials) {
         let mut sessions = self.sessions.lock();
-        if sessions.remove(&hash(cookie)).is_some() {
+        if sessions.remove(&hash(&credentials.joined())).is_some() {
             self.save(&sessions);
         }
     }
@@ -179,13 +176,13 @@ mod tests {
     #[test]
     fn a_session_ends_on_expiry_or_sign_out() {
         let sessions = Sessions::default();
-        let cookie = sessions.sign_in(&ann(), true).expect("random numbers");
-        assert_eq!(sessions.find(&cookie), Some(ann()));
-        sessions.sign_out(&cookie);
-        assert_eq!(sessions.find(&cookie), None);
-        let cookie = sessions.sign_in(&ann(), true).expect("random numbers");
+        let session = sessions.sign_in(&ann(), true).expect("random numbers");
+        assert_eq!(sessions.find(&session), Some(ann()));
+        sessions.sign_out(&session);
+        assert_eq!(sessions.find(&session), None);
+        let session = sessions.sign_in(&ann(), true).expect("random numbers");
         sessions.sessions.lock().values_mut().for_each(|entry| entry.expires = now());
-        assert_eq!(sessions.find(&cookie), None);
+        assert_eq!(sessions.find(&session), None);
     }
 
     #[test]
@@ -194,22 +191,22 @@ mod tests {
         let file = dir.path().join("sessions.json");
         let before = Sessions::with_file(file.clone());
         let by_token = before.sign_in(&ann(), false).expect("random numbers");
-        let cookie = before.sign_in(&ann(), true).expect("random numbers");
+        let session = before.sign_in(&ann(), true).expect("random numbers");
         assert_eq!(before.find(&by_token), Some(ann()));
         assert_eq!(Sessions::with_file(file.clone()).find(&by_token), None, "its token may be withdrawn");
-        assert!(!std::fs::read_to_string(&file).expect("written").contains(&cookie));
-        assert_eq!(Sessions::with_file(file.clone()).find(&cookie), Some(ann()));
+        assert!(!std::fs::read_to_string(&file).expect("written").contains(&session.cookie));
+        assert_eq!(Sessions::with_file(file.clone()).find(&session), Some(ann()));
         std::fs::write(&file, "broken").expect("written");
-        assert_eq!(Sessions::with_file(file).find(&cookie), None);
+        assert_eq!(Sessions::with_file(file).find(&session), None);
     }
 
     #[test]
     fn the_oldest_entry_is_evicted_at_the_limit() {
         let mut entries = Entries::new();
-        let first = add(&mut entries, &ann(), now() + 10, true).expect("random numbers");
-        for _ in 0..MAX_ENTRIES {
-            add(&mut entries, &ann(), now() + 20, true).expect("random numbers");
+        add(&mut entries, "first", &ann(), now() + 10, true);
+        for index in 0..MAX_ENTRIES {
+            add(&mut entries, &index.to_string(), &ann(), now() + 20, true);
         }
-        assert_eq!((entries.len(), entries.contains_key(&hash(&first))), (MAX_ENTRIES, false));
+        assert_eq!((entries.len(), entries.contains_key(&hash("first"))), (MAX_ENTRIES, false));
     }
 }

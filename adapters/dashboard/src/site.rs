@@ -3,6 +3,7 @@
 
 use crate::api::Api;
 use crate::cluster::{self, HEARTBEAT_INTERVAL};
+use crate::credentials::Credentials;
 use crate::files::Files;
 use crate::forward;
 use crate::logs;
@@ -13,7 +14,7 @@ use crate::remote::Remote;
 use crate::sessions::{SESSION_LIFETIME, Sessions};
 use futures_util::stream::{self, StreamExt as _};
 use http::header::{self, HeaderName};
-use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
+use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
 use serde_json::{Value, json};
 use std::net::IpAddr;
@@ -124,15 +125,16 @@ impl Site {
         response
     }
 
-    async fn route<B>(&self, request: Request<B>) -> Result<Response<Body>, Rejection>
+    async fn route<B>(&self, mut request: Request<B>) -> Result<Response<Body>, Rejection>
     where
         B: hyper::body::Body<Data = bytes::Bytes, Error: Into<BoxError>> + Send + 'static,
     {
         let path = request.uri().path().to_owned();
         self.check_host(&request)?;
+        let credentials = Credentials::take(request.headers_mut(), &self.0.cookie);
         if path == "/session" {
             self.check_origin(&request)?;
-            return self.session(request).await;
+            return self.session(request, credentials).await;
         }
         let is_api = forward::is_api(&path);
         let machine = self.1.clone().zip(path.strip_prefix("/machines/"));
@@ -140,8 +142,8 @@ impl Site {
             return self.file(&request);
         }
         self.check_origin(&request)?;
-        let cookie = self.cookie_of(request.headers()).ok_or_else(Rejection::signed_out)?;
-        let user = self.user(&cookie).await.ok_or_else(Rejection::signed_out)?;
+        let credentials = credentials.ok_or_else(Rejection::signed_out)?;
+        let user = self.user(&credentials).await.ok_or_else(Rejection::signed_out)?;
         if let Some((machines, subject)) = machine {
             return machines::respond(machines, &user, request.method().clone(), subject.to_owned()).await;
         }
@@ -157,9 +159,9 @@ impl Site {
                     true => None,
                     false => Some(members::namespaces(&self.0.api, &user, "list").await?),
                 };
-                let heartbeats = stream::unfold((self.clone(), cookie), async |(site, cookie)| {
+                let heartbeats = stream::unfold((self.clone(), credentials), async |(site, credentials)| {
                     tokio::time::sleep(HEARTBEAT_INTERVAL).await;
-                    site.is_live(&cookie).await.then_some(((), (site, cookie)))
+                    site.is_live(&credentials).await.then_some(((), (site, credentials)))
                 });
                 cluster::stream(&api, query, namespaces.as_deref(), heartbeats.boxed()).await
             }
@@ -168,18 +170,18 @@ impl Site {
     }
 
     /// Returns the user of a session.
-    async fn user(&self, cookie: &str) -> Option<User> {
-        let user = self.0.sessions.find(cookie)?;
-        match self.0.sessions.token(cookie) {
+    async fn user(&self, credentials: &Credentials) -> Option<User> {
+        let user = self.0.sessions.find(credentials)?;
+        match self.0.sessions.token(credentials) {
             Some(token) => members::token_user(&self.0.api, &token).await,
             None => Some(user),
         }
     }
 
     /// Returns whether a session lasts, and its API still responds. The watches of a server that has vanished stay open.
-    async fn is_live(&self, cookie: &str) -> bool {
+    async fn is_live(&self, credentials: &Credentials) -> bool {
         match &self.0.api {
-            _ if self.user(cookie).await.is_none() => false,
+            _ if self.user(credentials).await.is_none() => false,
             Api::InProcess(_) => true,
             remote @ Api::Remote(_) => members::remote_user(remote).await.is_ok(),
         }
@@ -207,31 +209,37 @@ impl Site {
     }
 
     /// Signs in, signs out, or returns the signed-in user.
-    async fn session<B>(&self, request: Request<B>) -> Result<Response<Body>, Rejection>
+    async fn session<B>(
+        &self,
+        request: Request<B>,
+        credentials: Option<Credentials>,
+    ) -> Result<Response<Body>, Rejection>
     where
         B: hyper::body::Body<Data = bytes::Bytes, Error: Into<BoxError>> + Send + 'static,
     {
-        let cookie = self.cookie_of(request.headers());
         let sessions = &self.0.sessions;
         match *request.method() {
             Method::GET => {
-                let user = self.user(&cookie.unwrap_or_default()).await.ok_or_else(Rejection::signed_out)?;
+                let credentials = credentials.ok_or_else(Rejection::signed_out)?;
+                let user = self.user(&credentials).await.ok_or_else(Rejection::signed_out)?;
                 Ok(json_response(StatusCode::OK, &self.user_json(&user).await?))
             }
             Method::DELETE => {
-                cookie.into_iter().for_each(|cookie| sessions.sign_out(&cookie));
+                credentials.iter().for_each(|credentials| sessions.sign_out(credentials));
                 Ok(self.with_cookie(Response::new(Body::empty()), "", 0))
             }
             Method::POST => {
                 let (user, token) = self.authenticate(request.into_body()).await?;
                 // A browser has one session at a time.
-                cookie.into_iter().for_each(|cookie| sessions.sign_out(&cookie));
-                let cookie = sessions.sign_in(&user, token.is_none()).map_err(|error| {
+                credentials.iter().for_each(|credentials| sessions.sign_out(credentials));
+                let credentials = sessions.sign_in(&user, token.is_none()).map_err(|error| {
                     Rejection::new(StatusCode::SERVICE_UNAVAILABLE, format!("failed to generate random bytes: {error}"))
                 })?;
-                token.filter(|_| !user.can_read()).into_iter().for_each(|token| sessions.bind(&cookie, token));
-                let response = json_response(StatusCode::CREATED, &self.user_json(&user).await?);
-                Ok(self.with_cookie(response, &cookie, SESSION_LIFETIME.as_secs()))
+                token.filter(|_| !user.can_read()).into_iter().for_each(|token| sessions.bind(&credentials, token));
+                let mut json = self.user_json(&user).await?;
+                json["pageKey"] = credentials.page_key.into();
+                let response = json_response(StatusCode::CREATED, &json);
+                Ok(self.with_cookie(response, &credentials.cookie, SESSION_LIFETIME.as_secs()))
             }
             _ => Err(Rejection::method_not_allowed()),
         }
@@ -302,12 +310,6 @@ impl Site {
             json["hasMachines"] = true.into();
         }
         Ok(json)
-    }
-
-    fn cookie_of(&self, headers: &HeaderMap) -> Option<String> {
-        let lines = headers.get_all(header::COOKIE).into_iter().filter_map(|line| line.to_str().ok());
-        let mut pairs = lines.flat_map(|line| line.split(';')).filter_map(|pair| pair.trim().split_once('='));
-        pairs.find(|(name, _)| *name == self.0.cookie).map(|(_, value)| value.to_owned())
     }
 
     fn with_cookie(&self, mut response: Response<Body>, value: &str, seconds: u64) -> Response<Body> {

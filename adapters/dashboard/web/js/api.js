@@ -1,4 +1,35 @@
-// Requests to the server. Scripts cannot read the session cookie that authenticates them.
+// Requests to the server. They are authenticated by the session cookie, which scripts cannot read, together with the page
+// key, which services on other ports of this host never receive.
+
+const PAGE_KEY = 'steersman-page-key';
+/** The page key in a browser that blocks storage. It lasts until the page is closed. */
+let unstoredKey = null;
+
+/** Returns the page key. All tabs share the cookie, so they share the key too. */
+function pageKey() {
+  try {
+    return unstoredKey ?? localStorage.getItem(PAGE_KEY) ?? '';
+  } catch {
+    return '';
+  }
+}
+
+/** Keeps the page key of a new session. */
+export function setPageKey(key) {
+  try {
+    localStorage.setItem(PAGE_KEY, key);
+    unstoredKey = null;
+  } catch {
+    unstoredKey = key;
+  }
+}
+
+/** Like `fetch`, as the signed-in user. */
+export const request = (path, options = {}) => fetch(path, {...options, headers: {...options.headers, [PAGE_KEY]: pageKey()}});
+
+/** Opens a WebSocket as the signed-in user. */
+export const openSocket = (path, protocol) =>
+  new WebSocket(location.origin.replace('http', 'ws') + path, [protocol, `${PAGE_KEY}.${pageKey()}`]);
 
 /** An error response, with the server's message. */
 export class Refused extends Error {
@@ -32,7 +63,7 @@ async function checked(response) {
 export async function send(path, {method = 'GET', body, type = 'application/json', accept = 'application/json', signal} = {}) {
   const text = body === undefined || typeof body === 'string' ? body : JSON.stringify(body);
   const headers = body === undefined ? {Accept: accept} : {Accept: accept, 'Content-Type': type};
-  return checked(await fetch(path, {method, headers, body: text, signal, cache: 'no-store'}));
+  return checked(await request(path, {method, headers, body: text, signal, cache: 'no-store'}));
 }
 
 /** Returns the JSON of a response. */

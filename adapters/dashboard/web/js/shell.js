@@ -1,5 +1,5 @@
 // A shell in a container: `exec` over a WebSocket, with the session and the permissions of the user.
-import {get} from './api.js';
+import {get, openSocket} from './api.js';
 import {h, patch} from './dom.js';
 import {pathOf} from './history.js';
 import {address, head, page} from './parts.js';
@@ -119,7 +119,7 @@ customElements.define(
       const pod = this.getAttribute('pod');
       const query = new URLSearchParams({container: this.container.value, stdin: true, stdout: true, tty: true});
       for (const word of COMMAND) query.append('command', word);
-      const socket = new WebSocket(`${location.origin.replace('http', 'ws')}${pathOf('Pod', ns, pod)}/exec?${query}`, PROTOCOL);
+      const socket = openSocket(`${pathOf('Pod', ns, pod)}/exec?${query}`, PROTOCOL);
       const decoder = new TextDecoder();
       let opened = false;
       Object.assign(this, {socket, screen: new Screen(), typedAhead: ''});

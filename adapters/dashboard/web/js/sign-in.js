@@ -1,12 +1,14 @@
 // Sign-in by a token, or by a one-time link that is removed from the URL at once. Neither is stored.
-import {get, send} from './api.js';
+import {get, send, setPageKey} from './api.js';
 import {h} from './dom.js';
 
 /** The signed-in user: {user, canWrite, hasMachines, mirror}. */
 export let user = null;
 
 const begin = async body => {
-  user = await (await send('/session', {method: 'POST', body})).json();
+  const {pageKey, ...signedIn} = await (await send('/session', {method: 'POST', body})).json();
+  setPageKey(pageKey);
+  user = signedIn;
 };
 
 /** Signs in by the one-time link in the URL, if any. Returns the error message on failure. */

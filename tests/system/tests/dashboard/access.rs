@@ -27,7 +27,7 @@ fn request(origin: &str, line: &str, head: &[&str], body: &str) -> (u16, String,
 
 const SAME_ORIGIN: &str = "Sec-Fetch-Site: same-origin";
 
-/// Signs in and returns the `Set-Cookie` header line.
+/// Signs in and returns the header lines with which a browser proves the session: the cookie, and then the page key.
 fn sign_in(origin: &str, body: &str) -> Result<String, String> {
     let (code, head, body) = request(origin, "POST /session", &[SAME_ORIGIN, "Content-Type: application/json"], body);
     if code != 201 {
@@ -35,7 +35,9 @@ fn sign_in(origin: &str, body: &str) -> Result<String, String> {
     }
     let cookie = head.lines().find_map(|line| line.strip_prefix("set-cookie: ")).expect("a cookie");
     assert!(cookie.contains("HttpOnly") && cookie.contains("SameSite=Strict"), "{cookie}");
-    Ok(cookie.to_owned())
+    let user: Value = serde_json::from_str(&body).expect("JSON");
+    let page_key = user["pageKey"].as_str().expect("a page key");
+    Ok(format!("Cookie: {}\r\nSteersman-Page-Key: {page_key}", cookie.split(';').next().expect("a pair")))
 }
 
 fn steer(up: &SteerUp, words: &[&str]) -> String {
@@ -79,7 +81,7 @@ fn only_same_origin_requests_are_accepted() {
         403,
         "cross-site sign-in is rejected"
     );
-    let cookie = cookie_of(site, &body).expect("the link is new");
+    let cookie = sign_in(site, &body).expect("the link is new");
     assert!(sign_in(site, &body).expect_err("it was used").contains("run `steer dashboard` for a new one"));
 
     // The cookie works only here, and only from the dashboard's own pages.
@@ -99,10 +101,11 @@ fn only_same_origin_requests_are_accepted() {
         assert_eq!(request(site, "GET /cluster", &[foreign, &cookie], "").0, 403, "{foreign}");
     }
     check_handshakes(site, &cookie);
+    check_partial_credentials(site, &cookie);
     let api = format!("{}/api/v1/pods", up.url());
-    let curl =
-        ["--silent", "--insecure", "--output", "/dev/null", "--write-out", "%{http_code}", "--header", &cookie, &api];
-    let output = std::process::Command::new("curl").args(curl).output().expect("curl starts");
+    let curl = ["--silent", "--insecure", "--output", "/dev/null", "--write-out", "%{http_code}", &api];
+    let headers = cookie.lines().flat_map(|line| ["--header", line]);
+    let output = std::process::Command::new("curl").args(curl).args(headers).output().expect("curl starts");
     assert_eq!(String::from_utf8_lossy(&output.stdout), "401", "the API knows no cookies");
     // A page cannot impersonate another user.
     let (_, _, who) = request(
@@ -115,8 +118,8 @@ fn only_same_origin_requests_are_accepted() {
 
     // Read-only: everything except Secrets, and no changes.
     let viewer = steer(&up, &["dashboard", "--view"]);
-    let by_link = cookie_of(site, &format!("{{\"link\":\"{}\"}}", key(&viewer))).expect("a new link");
-    let by_token = cookie_of(site, "{\"token\":\"look-token\"}").expect("a known token");
+    let by_link = sign_in(site, &format!("{{\"link\":\"{}\"}}", key(&viewer))).expect("a new link");
+    let by_token = sign_in(site, "{\"token\":\"look-token\"}").expect("a known token");
     for cookie in [&by_link, &by_token] {
         assert_eq!(request(site, "GET /api/v1/nodes", &[SAME_ORIGIN, cookie], "").0, 200);
         assert_eq!(request(site, "GET /api/v1/secrets", &[SAME_ORIGIN, cookie], "").0, 403);
@@ -161,9 +164,22 @@ fn check_handshakes(site: &str, cookie: &str) {
     }
 }
 
-/// Signs in and returns the `Cookie` header for a browser.
-fn cookie_of(origin: &str, body: &str) -> Result<String, String> {
-    sign_in(origin, body).map(|cookie| format!("Cookie: {}", cookie.split(';').next().expect("a pair")))
+/// Checks that a service on another port, which receives the cookie, can neither use nor end the session.
+fn check_partial_credentials(site: &str, session: &str) {
+    let (cookie, page_key) = session.split_once("\r\n").expect("two headers");
+    let own = format!("Origin: {site}");
+    for partial in [cookie, page_key, &format!("{cookie}\r\nSteersman-Page-Key: guess")] {
+        for line in ["GET /api/v1/secrets", "GET /yaml/api/v1/secrets", "GET /session", "GET /cluster", "GET /logs"] {
+            assert_eq!(request(site, line, &[&own, partial], "").0, 401, "{line}");
+        }
+        assert_eq!(handshake(site, "exec", &own, partial).0, 401);
+        request(site, "DELETE /session", &[&own, partial], "");
+    }
+    let (code, _, user) = request(site, "GET /session", &[&own, session], "");
+    assert!(code == 200 && !user.contains("pageKey"), "{user}");
+    let as_protocol =
+        session.replace("Steersman-Page-Key: ", "Sec-WebSocket-Protocol: v4.channel.k8s.io, steersman-page-key.");
+    assert_eq!(handshake(site, "exec", &own, &as_protocol).0, 404, "the API looks for the pod");
 }
 
 #[test]

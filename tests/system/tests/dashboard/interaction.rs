@@ -56,7 +56,7 @@ const PAGES: [(&str, &str); 7] = [
 /// Cordons or uncordons a node and returns the milliseconds until the map shows it.
 const CHANGE: &str = "(async () => {
     const began = performance.now(), headers = {'Content-Type': 'application/merge-patch+json'};
-    await fetch('/api/v1/nodes/simulated-0002', {method: 'PATCH', headers, body: '{\"spec\":{\"unschedulable\":CLOSED}}'});
+    await (await import('/js/api.js')).request('/api/v1/nodes/simulated-0002', {method: 'PATCH', headers, body: '{\"spec\":{\"unschedulable\":CLOSED}}'});
     while (document.querySelector('main').textContent.includes('is cordoned') !== CLOSED) await new Promise(requestAnimationFrame);
     return performance.now() - began;
 })()";

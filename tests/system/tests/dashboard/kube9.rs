@@ -23,8 +23,9 @@ async fn nodes_are_added_and_deleted() {
     assert_eq!(up.kubectl().ok(&["get", "nodes", "--output=name"]), "");
     assert_eq!(page.errors, Vec::<String>::new());
 
-    let viewer = "fetch('/session', {method: 'POST', body: JSON.stringify({link: KEY})})\
-        .then(() => fetch('/machines/1', {method: 'POST'})).then(response => response.status)";
+    let viewer = "import('/js/api.js').then(api => api.get('/session', {method: 'POST', body: {link: KEY}})\
+        .then(user => api.setPageKey(user.pageKey)).then(() => api.request('/machines/1', {method: 'POST'})))\
+        .then(response => response.status)";
     let mut dashboard = std::process::Command::new(steersman_tests::steer::binary());
     let printed =
         dashboard.args(["dashboard", "--view", "--kubeconfig"]).arg(up.kubeconfig()).output().expect("starts");

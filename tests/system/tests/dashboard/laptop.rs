@@ -21,7 +21,8 @@ async fn open(steer: &Kubectl, words: &[&str], page: &mut Page) -> Running {
 }
 
 async fn status(page: &mut Page, method: &str, path: &str) -> Value {
-    page.eval(&format!("fetch('{path}', {{method: '{method}'}}).then(response => response.status)")).await
+    let request = format!("api.request('{path}', {{method: '{method}'}})");
+    page.eval(&format!("import('/js/api.js').then(api => {request}).then(response => response.status)")).await
 }
 
 #[tokio::test]
@@ -29,7 +30,8 @@ async fn a_grant_opens_the_dashboard_of_its_namespace_and_rolls_back() {
     let up = super::start(Options::with(&["--default-runtime", "process"]));
     let admin = up.kubectl().with_program(binary());
     let file = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(&file, admin.ok(&["access", "grant", "ann", "--role=edit", "--namespace=shop"])).expect("written");
+    let grant = ["access", "grant", "ann", "--role=edit", "--namespace=shop", "--allow-host-access"];
+    std::fs::write(&file, admin.ok(&grant)).expect("written");
     let steer = Kubectl::new(&binaries()[0], file.path()).with_program(binary());
     let k = up.kubectl().in_namespace("shop");
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "ours"}, "spec": {

@@ -41,7 +41,7 @@ const LIST: &str = r#"{
 const CHANGE: &str = "(async () => {
     const name = `new-${Date.now()}`, began = performance.now(), headers = {'Content-Type': 'application/json'};
     const spec = {runtimeClassName: 'simulated', containers: [{name: 'main', image: 'new'}]};
-    await fetch('/api/v1/namespaces/default/pods', {method: 'POST', headers, body: JSON.stringify({apiVersion: 'v1', kind: 'Pod', metadata: {name}, spec})});
+    await (await import('/js/api.js')).request('/api/v1/namespaces/default/pods', {method: 'POST', headers, body: JSON.stringify({apiVersion: 'v1', kind: 'Pod', metadata: {name}, spec})});
     while (!document.querySelector('main').textContent.includes(name)) await new Promise(requestAnimationFrame);
     return performance.now() - began;
 })()";

@@ -35,10 +35,12 @@ async fn a_member_sees_its_namespace_until_its_access_is_revoked() {
     page.navigate("#/kind/ConfigMap").await;
     page.wait_text("our-settings").await;
     assert!(!page.contains("their-settings").await);
-    let status = |path: &str| format!("fetch('{path}').then(response => response.status)");
+    let status = |path: &str| {
+        format!("import('/js/api.js').then(api => api.request('{path}')).then(response => response.status)")
+    };
     assert_eq!(page.eval(&status("/api/v1/namespaces/default/pods")).await, 403);
     assert_eq!(
-        page.eval("fetch('/session').then(response => response.json()).then(user => user.canWrite)").await,
+        page.eval("import('/js/api.js').then(api => api.get('/session')).then(user => user.canWrite)").await,
         true
     );
 

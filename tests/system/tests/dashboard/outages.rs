@@ -31,7 +31,7 @@ async fn the_dashboard_resumes_after_a_server_restart() {
 
     // After signing out in another tab, the page requests a sign-in and keeps its URL.
     page.navigate("#/map").await;
-    page.eval("fetch('/session', {method: 'DELETE'}).then(() => 0)").await;
+    page.eval("import('/js/api.js').then(api => api.request('/session', {method: 'DELETE'})).then(() => 0)").await;
     page.wait_text("Your session has ended.").await;
     page.screenshot("signed-out").await;
     page.eval("document.querySelector('[name=token]').focus()").await;

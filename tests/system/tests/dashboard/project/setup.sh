@@ -7,7 +7,7 @@ set -eu
 
 for grant in editor:edit viewer:view; do
   name=${grant%:*}
-  "$STEER" access grant "$name" --role "${grant#*:}" --namespace team >"$name.kubeconfig"
+  "$STEER" access grant "$name" --role "${grant#*:}" --namespace team --allow-host-access >"$name.kubeconfig"
   # The token is the last word of the kubeconfig.
   awk 'NF { word = $NF } END { print word }' "$name.kubeconfig" >"$name.token"
 done
