@@ -46,6 +46,8 @@ pub mod eviction;
 pub mod fencing;
 #[doc(hidden)]
 pub mod gateway;
+#[doc(hidden)]
+pub mod grants;
 mod hash;
 pub mod healing;
 #[doc(hidden)]

@@ -129,7 +129,8 @@ class Site:
 
     def roll(self, version: int) -> None:
         container = {"name": "web", "command": ["steer", "example", "http", "--port=8080", f"--version={version}"]}
-        template = {"metadata": {"labels": {"app": "pods"}}, "spec": {"containers": [container]}}
+        pod = {"runtimeClassName": "process", "containers": [container]}
+        template = {"metadata": {"labels": {"app": "pods"}}, "spec": pod}
         spec = {"replicas": 3, "selector": {"matchLabels": {"app": "pods"}}, "template": template}
         path = "/apis/apps/v1/namespaces/default/deployments"
         self.apply(path, "Deployment", {"metadata": {"name": "pods"}, "spec": spec})

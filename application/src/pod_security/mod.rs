@@ -1,6 +1,7 @@
 //! Pod Security admission: the labels of a namespace choose standards, and `checks` has the rules of each.
 
 mod checks;
+mod templates;
 
 pub use checks::{Subject, Violation};
 use serde::Deserialize;
@@ -8,9 +9,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 use steersman_domain::ObjectMeta;
 use steersman_domain::validate::{FieldError, FieldErrorKind};
+pub use templates::{POD_TEMPLATES, TemplateKind};
 
 /// The prefix of the labels.
 const PREFIX: &str = "pod-security.kubernetes.io/";
+/// The label that sets the level that a namespace enforces.
+pub const ENFORCE: &str = "pod-security.kubernetes.io/enforce";
 
 /// The settings of a server: the fields of Kubernetes' `PodSecurityConfiguration`.
 ///
@@ -57,6 +61,9 @@ pub struct Standard {
 }
 
 impl Standard {
+    /// The latest version of the level that keeps pods away from their hosts.
+    pub const BASELINE: Standard = Standard { level: Level::Baseline, minor: None };
+
     /// Returns whether it allows everything.
     pub fn is_privileged(self) -> bool {
         self.level == Level::Privileged

@@ -13,6 +13,7 @@ mod discovery;
 mod ephemeral;
 mod exchanges;
 mod fixture;
+mod images;
 mod impersonation;
 mod kinds;
 mod lists;

@@ -33,7 +33,7 @@ async fn programs_of_the_host_are_refused_by_any_name_and_for_controllers_too() 
     let env = cluster(json!({})).await;
     add_class(&env, "harmless", "task").await;
     let imageless = |name| with(name, "containers", json!([{"name": "main", "image": "none", "command": ["id"]}]));
-    env.post(PODS, &imageless("before")).await.expect(201);
+    env.post(PODS, &with("before", "runtimeClassName", json!("harmless"))).await.expect(201);
     label(&env, "enforce", "baseline").await.expect(200);
     for (pod, runtime) in [(imageless("a"), "process"), (with("b", "runtimeClassName", json!("harmless")), "task")] {
         let message = env.post(PODS, &pod).await.failure(403, "Forbidden");

@@ -9,7 +9,7 @@ use steersman_domain::{Key, Kind, Object};
 
 impl TestEnv {
     /// Stores an object unchanged, as an earlier release did.
-    async fn store_raw(&self, kind: Kind, mut value: Value) {
+    pub(crate) async fn store_raw(&self, kind: Kind, mut value: Value) {
         value["metadata"]["namespace"] = json!("default");
         value["metadata"]["uid"] = json!("of-old-times");
         value["metadata"]["generation"] = json!(1);
@@ -228,8 +228,8 @@ async fn a_host_binary_replaces_an_image_only_on_request() {
     let bare = TestEnv::with_runtime("container", Some("process")).await;
     for (name, container, class, runtime) in [
         ("a", json!({"image": "nginx", "command": command}), None, "container"),
-        ("b", json!({"image": "none", "command": command}), None, "process"),
-        ("c", json!({"command": command}), None, "process"),
+        ("b", json!({"image": "none", "command": command}), Some("process"), "process"),
+        ("c", json!({"command": command}), Some("process"), "process"),
         ("d", json!({"image": "nginx", "command": command}), Some("process"), "process"),
     ] {
         let response = bare.post(PODS, &with(name, container, class)).await;
@@ -237,9 +237,9 @@ async fn a_host_binary_replaces_an_image_only_on_request() {
         assert_eq!(response.expect(201)["spec"]["runtimeClassName"], runtime, "{name}");
     }
     assert_eq!(bare.post(DEPLOYMENTS, &deployment("web")).await.warnings(), [""; 0]);
-    for explicit in ["process", "container"] {
+    for (explicit, second) in [("process", "none"), ("container", "redis")] {
         let env = TestEnv::with_runtime(explicit, None).await;
-        for (name, image) in [("a", "nginx"), ("b", "none")] {
+        for (name, image) in [("a", "nginx"), ("b", second)] {
             let response = env.post(PODS, &with(name, json!({"image": image}), None)).await;
             assert_eq!(
                 (response.warnings().len(), &response.expect(201)["spec"]["runtimeClassName"]),

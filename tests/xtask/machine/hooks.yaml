@@ -2,6 +2,7 @@ apiVersion: v1
 kind: Pod
 metadata: {name: hooks}
 spec:
+  runtimeClassName: process
   terminationGracePeriodSeconds: 120
   containers:
   - name: main

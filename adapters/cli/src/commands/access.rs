@@ -4,6 +4,7 @@
 //! the role, a user with `edit` could get further tokens for them, without an end date.
 
 mod addresses;
+mod host_access;
 
 use crate::client::{
     Api, ApiRequest, ClientFlags, SERVERS_EXTENSION, ScopeFlags, check_certificate, has_status, is_loopback,
@@ -15,6 +16,8 @@ use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Duration;
+use steersman_application::grants::{self, HOST_ACCESS, IN_NAMESPACE, ROLE, UNTIL};
+use steersman_domain::views::rbac::Role;
 use steersman_domain::{Map, Str, Time, names, spans};
 use steersman_projects::releases::history::ACCESS_NAMESPACE as NAMESPACE;
 use steersman_projects::typed;
@@ -23,14 +26,6 @@ const NAMESPACES: &str = "/api/v1/namespaces";
 const CLUSTER_ADMIN: &str = "cluster-admin";
 const ACCOUNTS: &str = "/api/v1/namespaces/steersman-access/serviceaccounts";
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
-/// On a service account created by `steer access grant`: the namespace it can access. Absent if the grant covers all
-/// namespaces.
-const IN_NAMESPACE: &str = "steersman.io/access-namespace";
-/// On a service account created by `steer access grant`: the role it was granted.
-const ROLE: &str = "steersman.io/access-role";
-/// On a service account created by `steer access grant`: when its access expires.
-const UNTIL: &str = "steersman.io/access-until";
-const POD_SECURITY: &str = "pod-security.kubernetes.io/enforce";
 
 /// The response to a TokenRequest.
 #[derive(Deserialize)]
@@ -70,7 +65,7 @@ pub enum Access {
     /// List the grants
     #[command(visible_alias = "ls")]
     List(ClientFlags),
-    /// Revoke a grant immediately
+    /// Revoke a grant immediately, and close its watches and streams
     Revoke {
         /// Name of the grant
         #[arg(value_parser = name)]
@@ -100,6 +95,10 @@ pub struct Grant {
     /// certificate covers
     #[arg(long)]
     remote: bool,
+    /// Let the user's pods use host paths, host ports, privileged containers and the process runtime. This gives the user
+    /// control of the hosts. Without it, a role that can create pods sets the namespace's Pod Security level to `baseline`
+    #[arg(long)]
+    allow_host_access: bool,
     #[command(flatten)]
     scope: ScopeFlags,
 }
@@ -150,18 +149,14 @@ impl Grant {
         }
         let addresses = Addresses::of(&api, self.server.clone()).await;
         let mut remarks = Vec::from_iter(self.check_address(&addresses).await?);
-        let kind = role_kind(&api, namespace, role).await?;
+        let found = find_role(&api, namespace, role).await?;
+        if let Some(namespace) = namespace.filter(|_| found.can_create_pods && !self.allow_host_access) {
+            host_access::check(&api, namespace, name).await?;
+        }
         let until = Time::from_secs(out::now()).after(*ttl);
-        create_account(&api, name, namespace, role, until).await?;
-        let issue = async {
-            let enforces_pod_security = match namespace {
-                Some(namespace) => prepare_namespace(&api, namespace).await?,
-                None => false,
-            };
-            remarks.extend(self.warnings(namespace, enforces_pod_security));
-            self.issue(&api, namespace, kind).await
-        };
-        let token = match issue.await {
+        create_account(&api, &self, namespace, until).await?;
+        remarks.extend(self.warning(namespace));
+        let token = match self.issue(&api, namespace, &found).await {
             Ok(token) => token,
             Err(error) => {
                 revoke(&api, name).await.with_context(|| format!("{error:#}; run `steer access revoke {name}`"))?;
@@ -198,57 +193,58 @@ impl Grant {
         Ok((self.remote && self.server.is_none() && addresses.is_private()).then(|| note.to_owned()))
     }
 
-    /// Binds the role to the account, and returns a token.
-    async fn issue(&self, api: &Api, namespace: Option<&str>, role_kind: &str) -> anyhow::Result<String> {
+    /// Returns a token for the account, and binds the role to it. The binding comes last, so that the user never has the
+    /// role in a namespace that is still unprotected.
+    async fn issue(&self, api: &Api, namespace: Option<&str>, role: &FoundRole) -> anyhow::Result<String> {
         let name = &self.name;
-        let binding = json!({"metadata": {"name": format!("{NAMESPACE}:{name}")},
-            "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": role_kind, "name": self.role},
-            "subjects": [{"kind": "ServiceAccount", "namespace": NAMESPACE, "name": name}]});
         // If the account of an earlier grant was deleted by hand, its binding would give its role to this one.
         match delete_binding(api, None, name).await {
             Err(error) if has_status(&error, 403) => {}
             deleted => deleted?,
         }
-        api.json(ApiRequest::post(bindings(namespace), &binding)).await?;
         let request = json!({"spec": {"expirationSeconds": self.ttl.as_secs()}});
         let issued = api.json(ApiRequest::post(format!("{ACCOUNTS}/{name}/token"), &request)).await?;
-        Ok(Issued::deserialize(issued).context("the server's response has no token")?.status.token)
+        let token = Issued::deserialize(issued).context("the server's response has no token")?.status.token;
+        if let Some(namespace) = namespace {
+            prepare_namespace(api, namespace).await?;
+            if role.can_create_pods {
+                host_access::settle(api, namespace, name, self.allow_host_access).await?;
+            }
+        }
+        let binding = json!({"metadata": {"name": format!("{NAMESPACE}:{name}")},
+            "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": role.kind, "name": self.role},
+            "subjects": [{"kind": "ServiceAccount", "namespace": NAMESPACE, "name": name}]});
+        api.json(ApiRequest::post(bindings(namespace), &binding)).await?;
+        Ok(token)
     }
 
-    /// Returns the warnings about a role that reaches less far than its name says, or further.
-    fn warnings(&self, namespace: Option<&str>, enforces_pod_security: bool) -> Vec<String> {
+    /// Returns the warning about a role that reaches less far than its name says, or further.
+    fn warning(&self, namespace: Option<&str>) -> Option<String> {
         let Grant { name, role, .. } = self;
-        let mut warnings = Vec::new();
         match namespace {
-            Some(namespace) => {
-                if role == CLUSTER_ADMIN {
-                    warnings.push(format!(
-                        "warning: {role} applies only to the namespace {namespace}: for cluster-wide access, run \
-                         `steer access revoke {name}`, and grant it with --all-namespaces"
-                    ));
-                }
-                if role != "view" && !enforces_pod_security {
-                    warnings.push(format!(
-                        "warning: a user who can create pods controls their hosts, unless Pod Security is enforced: \
-                         kubectl label namespace {namespace} {POD_SECURITY}=baseline"
-                    ));
-                }
-            }
-            None if role == "view" || role == CLUSTER_ADMIN => {}
-            None => warnings.push(
+            Some(namespace) if role == CLUSTER_ADMIN => Some(format!(
+                "warning: {role} applies only to the namespace {namespace}: for cluster-wide access, run \
+                 `steer access revoke {name}`, and grant it with --all-namespaces"
+            )),
+            Some(_) => None,
+            None if role == "view" || role == CLUSTER_ADMIN => None,
+            None => Some(
                 "warning: a user who can create pods or tokens in all namespaces controls the hosts and the other grants"
                     .to_owned(),
             ),
         }
-        warnings
     }
 }
 
-async fn create_account(api: &Api, name: &str, namespace: Option<&str>, role: &str, until: Time) -> anyhow::Result<()> {
+async fn create_account(api: &Api, grant: &Grant, namespace: Option<&str>, until: Time) -> anyhow::Result<()> {
+    let name = &grant.name;
     create(api, NAMESPACES, &json!({"metadata": {"name": NAMESPACE}})).await?;
     let mut annotations = Map::<Str>::default();
-    annotations.insert(ROLE, role.into());
+    annotations.insert(ROLE, grant.role.as_str().into());
     annotations.insert(UNTIL, until.to_string().into());
+    if grant.allow_host_access {
+        annotations.insert(HOST_ACCESS, "true".into());
+    }
     // Without this annotation, earlier releases refuse to revoke the grant. They would leave its ClusterRoleBinding.
     if let Some(namespace) = namespace {
         annotations.insert(IN_NAMESPACE, namespace.into());
@@ -258,15 +254,13 @@ async fn create_account(api: &Api, name: &str, namespace: Option<&str>, role: &s
     Ok(())
 }
 
-/// Creates a namespace if it is missing, which the user of a grant may not. Returns whether it enforces Pod Security.
-async fn prepare_namespace(api: &Api, namespace: &str) -> anyhow::Result<bool> {
-    let Some(found) = api.find(ApiRequest::get(format!("{NAMESPACES}/{namespace}"))).await? else {
-        if create(api, NAMESPACES, &json!({"metadata": {"name": namespace}})).await? {
-            out::eprintln(format!("namespace/{namespace} created"));
-        }
-        return Ok(false);
-    };
-    Ok(typed::metadata(&found).labels.get(POD_SECURITY).is_some_and(|level| level != "privileged"))
+/// Creates a namespace if it is missing, which the user of a grant may not.
+async fn prepare_namespace(api: &Api, namespace: &str) -> anyhow::Result<()> {
+    let is_missing = api.find(ApiRequest::get(format!("{NAMESPACES}/{namespace}"))).await?.is_none();
+    if is_missing && create(api, NAMESPACES, &json!({"metadata": {"name": namespace}})).await? {
+        out::eprintln(format!("namespace/{namespace} created"));
+    }
+    Ok(())
 }
 
 /// Returns the path of the bindings of a namespace, or of the cluster.
@@ -289,13 +283,23 @@ async fn create(api: &Api, path: &str, object: &Value) -> anyhow::Result<bool> {
     }
 }
 
-async fn role_kind(api: &Api, namespace: Option<&str>, role: &str) -> anyhow::Result<&'static str> {
+/// The Role or ClusterRole of a grant.
+struct FoundRole {
+    kind: &'static str,
+    can_create_pods: bool,
+}
+
+async fn find_role(api: &Api, namespace: Option<&str>, role: &str) -> anyhow::Result<FoundRole> {
     let mut encoded = String::new();
     crate::client::encode(role, &mut encoded);
     let of_namespace = namespace.map(|namespace| ("Role", format!("namespaces/{namespace}/roles")));
     for (kind, path) in of_namespace.into_iter().chain([("ClusterRole", "clusterroles".into())]) {
-        if !role.is_empty() && api.find(ApiRequest::get(format!("{RBAC}/{path}/{encoded}"))).await?.is_some() {
-            return Ok(kind);
+        if !role.is_empty()
+            && let Some(found) = api.find(ApiRequest::get(format!("{RBAC}/{path}/{encoded}"))).await?
+        {
+            let content =
+                Role::deserialize(found).with_context(|| format!("cannot read the rules of the role {role}"))?;
+            return Ok(FoundRole { kind, can_create_pods: grants::can_create_pods(&content) });
         }
     }
     let others = namespace.map_or_else(|| "clusterroles".to_owned(), |namespace| format!("roles -n {namespace}"));

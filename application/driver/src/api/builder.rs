@@ -27,7 +27,8 @@ impl ApiBuilder {
         self
     }
 
-    /// Sets the runtime of pods that specify neither a runtime nor an image. `None` is the default one.
+    /// Sets the runtime of pods that specify neither a runtime nor an image. `None` is the default one. If the default
+    /// runtime is `container`, only workloads that are already stored can have such pods.
     pub fn imageless_runtime(mut self, handler: Option<&str>) -> Self {
         self.0.imageless_runtime =
             handler.map(|handler| steersman_domain::Str::from(handler).into()).unwrap_or_default();

@@ -38,7 +38,7 @@ pub(crate) fn shared_database() {
 pub(crate) fn failover() {
     const DEPLOYMENT: &str = r#"{"apiVersion":"apps/v1","kind":"Deployment","metadata":{"name":"late"},"spec":{
         "selector":{"matchLabels":{"app":"late"}},
-        "template":{"metadata":{"labels":{"app":"late"}},"spec":{"containers":[{"name":"main","image":"none"}]}}}}"#;
+        "template":{"metadata":{"labels":{"app":"late"}},"spec":{"containers":[{"name":"main","image":"late"}]}}}}"#;
     let postgres = Postgres::start();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let mut times = Vec::new();

@@ -156,7 +156,7 @@ fn old_names_of_settings_work_and_both_at_once_are_refused() {
 #[test]
 fn pods_tolerate_lost_nodes_as_long_as_the_settings_say() {
     let tolerated = |up: &SteerUp| {
-        up.kubectl().ok(&["run", "p", "--image=none"]);
+        up.kubectl().ok(&["run", "p", "--image=app"]);
         let path = "-ojsonpath={range .spec.tolerations[*]}{.key}={.tolerationSeconds} {end}";
         up.kubectl().ok(&["get", "pod", "p", path]).replace("node.kubernetes.io/", "").trim().to_owned()
     };

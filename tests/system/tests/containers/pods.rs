@@ -73,7 +73,10 @@ fn the_image_gives_the_defaults() {
     assert_eq!((&ended(&k, "message")["message"], &ended(&k, "message")["exitCode"]), (&json!("gave up\n"), &json!(3)));
     has(&ended(&k, "missing")["message"].to_string(), "not found in the image");
     has(&waiting_message(&k, "none", "CreateContainerConfigError"), "neither an entrypoint nor a command");
-    apply(&k, &[once("process", json!({"image": "none", "command": ["steer", "version", "--client"]}))]);
+    let mut process = once("process", json!({"image": "none", "command": ["steer", "version", "--client"]}));
+    k.fails_with(&["create", "-f", "-"], &process.to_string(), &["image: Required value"]);
+    process["spec"]["runtimeClassName"] = json!("process");
+    apply(&k, &[process]);
     has(&ended(&k, "process")["containerID"].to_string(), "process://");
 }
 

@@ -254,7 +254,8 @@ fn a_host_that_cannot_route_says_so_and_runs_no_isolated_pod() {
     k.wait_for_output(TIMEOUT, &["get", "node", "a", "--output=json"], &["cannot open /dev/net/tun"]);
 
     // This pod bypasses the scheduler. As a process it needs no tun device, so only the policy holds it back.
-    let spec = json!({"nodeName": "a", "containers": [{"name": "main", "image": "none", "command": ["sleep", "600"]}]});
+    let spec = json!({"nodeName": "a", "runtimeClassName": "process",
+        "containers": [{"name": "main", "image": "none", "command": ["sleep", "600"]}]});
     apply(&k, &[json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "bound"}, "spec": spec})]);
     k.wait_for(TIMEOUT, "pod/bound", "{.status.containerStatuses[0].state.waiting.reason}", "NetworkPolicyNotEnforced");
     k.wait_for_output(TIMEOUT, &["get", "events"], &["the NetworkPolicy closed selects the pod"]);

@@ -109,7 +109,7 @@ fn a_granted_kubeconfig_has_one_role_in_one_namespace_until_it_is_revoked() {
     k.ok(&["create", "namespace", "team"]);
     let grant = ["access", "grant", "ann", "--role=edit", "--namespace=team"];
     let granted = steer.run(&[&grant[..], &["--ttl=30d"]].concat());
-    assert!(granted.stderr.contains("unless Pod Security is enforced"), "{granted}");
+    assert!(granted.stderr.contains("namespace/team now enforces the Pod Security level baseline"), "{granted}");
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(file.path(), &granted.stdout).expect("written");
     let ann = Kubectl::new(&binaries()[0], file.path());

@@ -62,8 +62,8 @@ fn a_cluster_runs_in_the_background_until_it_is_stopped() {
     );
     let nodes = || user.ok(&["get", "nodes"]);
     until(TIMEOUT, "its node is ready", || nodes().contains(" Ready"), nodes);
-    let sleeper =
-        "apiVersion: v1\nkind: Pod\nmetadata: {name: a}\nspec: {containers: [{name: a, command: [sleep, '98741.5']}]}";
+    let sleeper = "apiVersion: v1\nkind: Pod\nmetadata: {name: a}\nspec: {runtimeClassName: process, \
+         containers: [{name: a, command: [sleep, '98741.5']}]}";
     std::fs::write(user.home().join("a.yaml"), sleeper).expect("written");
     user.ok(&["apply", "-f", user.home().join("a.yaml").to_str().expect("UTF-8")]);
     let sleeps = || process::find_by_args(|words| words.last().is_some_and(|word| word == "98741.5"));
@@ -214,7 +214,7 @@ fn a_start_in_the_background_that_fails_is_reported() {
     let (success, output) = user.steer(&[&User::UP[..], &["-f", missing.to_str().expect("UTF-8")]].concat());
     assert!(!success && output.contains("missing.yaml") && output.contains("exited before it was ready"), "{output}");
     let job = "apiVersion: batch/v1\nkind: Job\nmetadata: {name: j}\nspec: {backoffLimit: 0, template: {spec: \
-               {restartPolicy: Never, containers: [{name: a, command: ['false']}]}}}";
+               {runtimeClassName: process, restartPolicy: Never, containers: [{name: a, command: ['false']}]}}}";
     std::fs::write(&missing, job).expect("written");
     let (success, output) = user.steer(&[&User::UP[..], &["--wait", "-f", missing.to_str().expect("UTF-8")]].concat());
     assert!(!success && output.contains("not all workloads became ready: job/j"), "{output}");

@@ -16,6 +16,7 @@ apiVersion: v1
 kind: Pod
 metadata: {name: keeper}
 spec:
+  runtimeClassName: process
   volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]
   containers: [{name: a, command: [sleep, 'SECONDS'], volumeMounts: [{name: data, mountPath: /var/run/data}]}]
 ";

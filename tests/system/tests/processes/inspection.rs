@@ -10,7 +10,8 @@ use steersman_tests::wait::until;
 fn start(kubectl: &Kubectl, name: &str, command: &[&str]) {
     let container = json!({"name": "main", "image": "none", "command": command});
     let metadata = json!({"name": name, "labels": {"app": name}});
-    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {"containers": [container]}});
+    let spec = json!({"runtimeClassName": "process", "containers": [container]});
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec});
     let spec = json!({"selector": {"app": name}, "ports": [{"port": 8080}]});
     let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec});
     kubectl.ok_with(&["apply", "-f", "-"], &format!("{pod}\n{service}"));

@@ -4,6 +4,7 @@
 use super::TIMEOUT;
 use super::durability::{Backend, check_durability, client};
 use super::failing_disk::why;
+use serde_json::json;
 use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -119,7 +120,12 @@ fn deletions_and_a_restart_work_on_a_full_disk() {
         let up = backend.start(&disk.path());
         let k = up.kubectl();
         for name in ["first", "second"] {
-            k.ok(&["create", "deployment", name, "--image", "none", "--", "sleep", "600"]);
+            let labels = json!({"app": name});
+            let pod =
+                json!({"runtimeClassName": "process", "containers": [{"name": "main", "command": ["sleep", "600"]}]});
+            let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name, "labels": labels},
+                "spec": {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}}});
+            k.ok_with(&["create", "-f", "-"], &deployment.to_string());
             k.ok(&["rollout", "status", "deployment", name]);
         }
         let mut ballast = std::fs::File::create(disk.path().join("ballast")).expect("made");

@@ -1,6 +1,8 @@
 //! Admission of objects: defaults and checks that need other objects.
 
 mod defaults;
+mod grants;
+mod images;
 pub(crate) mod network;
 pub(crate) mod pod;
 mod pod_security;

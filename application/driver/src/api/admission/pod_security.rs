@@ -8,7 +8,8 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use steersman_application::client::ApiError;
-use steersman_application::pod_security::{Standard, Subject};
+use steersman_application::grants;
+use steersman_application::pod_security::{POD_TEMPLATES, Standard, Subject};
 use steersman_domain::container_network::NO_HOST_LOOPBACK;
 use steersman_domain::object::from_value;
 use steersman_domain::ports::{ListQuery, Scope};
@@ -18,21 +19,13 @@ use steersman_domain::{Key, Kind, Object, ObjectMeta, Pod, PodSpec, RuntimeClass
 const MAX_CHECKED_PODS: usize = 3000;
 
 /// Returns the JSON pointer to the pod or its template.
-fn template_pointer(key: &Key) -> Option<&'static str> {
+pub(super) fn template_pointer(key: &Key) -> Option<&'static str> {
     let names = key.kind_names();
-    match (names.group, names.plural) {
-        ("", "pods") => Some(""),
-        ("", "podtemplates") => Some("/template"),
-        ("apps", "deployments" | "replicasets" | "daemonsets" | "statefulsets")
-        | ("", "replicationcontrollers")
-        | ("batch", "jobs") => Some("/spec/template"),
-        ("batch", "cronjobs") => Some("/spec/jobTemplate/spec/template"),
-        _ => None,
-    }
+    POD_TEMPLATES.iter().find(|kind| kind.plural == names.plural && kind.group == names.group).map(|kind| kind.pointer)
 }
 
 /// Returns whether an update of a pod leaves its programs as they are. Such a pod may stay.
-fn keeps_programs(new: &Object, old: Option<&Object>) -> bool {
+pub(super) fn keeps_programs(new: &Object, old: Option<&Object>) -> bool {
     let images = |spec: &PodSpec| -> Vec<Str> {
         let debuggers = spec.ephemeral_containers().into_iter().map(|container| container.image.clone());
         spec.init_containers.iter().chain(&spec.containers).map(|it| it.image.clone()).chain(debuggers).collect()
@@ -41,7 +34,7 @@ fn keeps_programs(new: &Object, old: Option<&Object>) -> bool {
 }
 
 /// Describes the first new endpoint that is a listener on the loopback of each host, and no process pod.
-fn host_endpoint(new: &Object, old: Option<&Object>) -> Option<String> {
+pub(super) fn host_endpoint(new: &Object, old: Option<&Object>) -> Option<String> {
     fn on_host(object: &Object) -> BTreeSet<Ipv4Addr> {
         let all: Vec<&Str> = match object {
             Object::Endpoints(endpoints) => {
@@ -89,6 +82,9 @@ fn describe(subject: &Subject, standard: Standard) -> Option<String> {
 impl WriteBatch<'_> {
     /// Refuses a pod or endpoint that its namespace does not allow, and new errors in the labels of a namespace.
     pub(crate) async fn check_pod_security(&mut self, new: &Object, old: Option<&Object>) -> Result<(), ApiError> {
+        if let Some(account) = grants::account_of(&self.user) {
+            Box::pin(self.check_grant(&account, new, old)).await?;
+        }
         let settings = &self.api.pod_security;
         let key = new.key();
         if let Object::Namespace(_) = new {
@@ -147,7 +143,7 @@ fn unreadable(error: impl ToString) -> ApiError {
 
 impl Api {
     /// Returns what is checked of an object, unless its runtime class is exempt.
-    async fn subject(&self, object: &Object) -> Result<Option<Subject>, ApiError> {
+    pub(super) async fn subject(&self, object: &Object) -> Result<Option<Subject>, ApiError> {
         let mut whole: Value = serde_json::from_slice(&object.manifest()).map_err(unreadable)?;
         let template = template_pointer(&object.key()).and_then(|pointer| whole.pointer_mut(pointer));
         let Some(mut template) = template.map(Value::take).filter(|it| it["spec"].is_object()) else { return Ok(None) };

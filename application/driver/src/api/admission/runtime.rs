@@ -1,7 +1,7 @@
 //! The default runtime of pods, and warnings about it.
 //!
 //! A program on the host must never run in place of an image by accident. Therefore only two kinds
-//! of pods can get another runtime than the default: those without an image (see
+//! of pods can get another runtime than the default: those of a stored workload without images (see
 //! `ApiBuilder::imageless_runtime`), and those whose images are all names that the host program has
 //! given to its functions (see `ApiBuilder::function_images`).
 

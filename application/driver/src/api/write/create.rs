@@ -82,6 +82,8 @@ impl WriteBatch<'_> {
                 self.add_topology_labels(Arc::make_mut(pod)).await?;
             }
         }
+        // This comes before the defaults, which record the runtime of a pod.
+        let missing_images = self.missing_images(&object, old.map(|old| &old.object)).await?;
         admit(self.api, &mut object)?;
         self.admit_storage(&mut object).await?;
         if let Object::Pod(pod) = &mut object {
@@ -109,6 +111,10 @@ impl WriteBatch<'_> {
         }
         self.check_limits(None, &object).await?;
         self.check_pod_security(&object, None).await?;
+        // Pod Security comes first, because this error suggests a runtime that it may forbid.
+        if !missing_images.is_empty() {
+            return Err(ApiError::Invalid { key: key_of(&object), errors: missing_images });
+        }
         let before = old.map(|old| &old.object);
         let quota = self.open_quota_ledger(before, Some(&object), &mut preconditions).await?;
         self.admit_to_quotas(quota, before, &object)?;

@@ -42,6 +42,13 @@ impl WriteBatch<'_> {
         !self.user.is_empty() && !self.user.starts_with("system:node:")
     }
 
+    /// Refuses an update that violates Pod Security, or that removes an image without choosing another runtime.
+    async fn check_host_access(&mut self, new: &Object, old: &Object) -> Result<(), ApiError> {
+        self.check_pod_security(new, Some(old)).await?;
+        let errors = self.missing_images(new, Some(old)).await?;
+        if errors.is_empty() { Ok(()) } else { Err(ApiError::Invalid { key: key_of(new), errors }) }
+    }
+
     /// Replaces a part of an object. An update without changes creates no revision. An update that
     /// removes the last finalizer of a terminating object deletes it.
     pub(crate) async fn plan_update(&mut self, mut new: Object, part: Part) -> Result<Plan, ApiError> {
@@ -96,7 +103,7 @@ impl WriteBatch<'_> {
             self.admit_expansion(new, old).await?;
         }
         if part == Part::Main || key.kind == Kind::Namespace {
-            self.check_pod_security(&new, Some(&old.object)).await?;
+            self.check_host_access(&new, &old.object).await?;
         }
         if is_removable(&new) {
             return self.plan_removal(old).await;

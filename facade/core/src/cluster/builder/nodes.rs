@@ -150,6 +150,9 @@ impl ClusterBuilder {
 
     /// Sets the runtime for pods that specify neither a `runtimeClassName` nor an image. You only need this if it
     /// should differ from the default runtime.
+    ///
+    /// If the default runtime is `container`, new pods and workloads without an image are rejected, so this applies
+    /// only to the pods of workloads that are already stored.
     #[must_use]
     pub fn imageless_runtime(mut self, handler: &str) -> Self {
         self.imageless_runtime = Some(handler.into());

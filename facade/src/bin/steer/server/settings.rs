@@ -69,7 +69,7 @@ pub(crate) struct Serve {
     #[arg(long, value_name = "CIDR")]
     cluster_cidr: Option<ClusterCidr>,
     /// Runtime for pods that do not set `runtimeClassName`. `process` ignores the image and runs the pod's commands
-    /// directly on this host. Default: pods with an image run as containers, and pods without one run as processes
+    /// directly on this host. Default: container
     #[arg(long, value_name = "NAME", value_parser = ["task", "process", "container", "simulated"])]
     default_runtime: Option<String>,
     /// Seconds between evaluations of each autoscaler
@@ -329,7 +329,8 @@ impl ServeOptions {
             .max_requests(self.max_requests.into())
             .continue_token_lifetime(self.continue_token_lifetime)
             .tokens(self.tokens.as_deref().map(token_file::read).transpose()?.unwrap_or_default());
-        // Every image is a container, even one with the name of a built-in function.
+        // Every image is a container, even one with the name of a built-in function. The API rejects new workloads
+        // without an image, but those that are already stored run as processes.
         let builder = match self.default_runtime {
             None => builder.default_runtime("container").imageless_runtime("process"),
             Some(_) => builder,
