@@ -25,6 +25,8 @@ pub(crate) struct Call<'a> {
     pub(crate) identity: &'a Identity,
     /// User of the identity.
     pub(crate) user: &'a User,
+    /// The grant whose end also ends the streams of this request.
+    pub(crate) grant: Option<&'a crate::auth::grant::Grant>,
     pub(crate) method: &'a Method,
     pub(crate) uri: &'a Uri,
     pub(crate) headers: &'a HeaderMap,

@@ -3,6 +3,7 @@
 
 use crate::audit::Record;
 use crate::auth::attributes::verb;
+use crate::auth::grant::Grant;
 use crate::auth::pki::Peer;
 use crate::auth::registration::NodeConnection;
 use crate::call::Call;
@@ -121,7 +122,7 @@ impl ApiService {
         warnings: &mut Vec<String>,
         record: &mut Option<Box<Record>>,
     ) -> Result<Response<Body>, Failure> {
-        let identity = self.authenticate(route.as_ref(), parts, record).await?;
+        let (identity, grant) = self.authenticate(route.as_ref(), parts, record).await?;
         let _seats = self.take_seats(route.as_ref(), parts, &identity.user).await?;
         let body = match record {
             Some(record) => record.read_body(&parts.method, body).await?,
@@ -132,6 +133,7 @@ impl ApiService {
             service: self,
             identity: &identity,
             user: &identity.user,
+            grant: grant.as_deref(),
             method: &parts.method,
             uri: &parts.uri,
             headers: &parts.headers,
@@ -152,7 +154,7 @@ impl ApiService {
         {
             return Ok(response);
         }
-        match route {
+        let response = match route {
             None => Box::pin(call.unknown_path(body)).await,
             Some(Route::Endpoint(endpoint, path)) => call.endpoint(endpoint, path, body).await,
             Some(Route::Object(address)) if address.is_connect() => call.connect(&address, body).await,
@@ -161,7 +163,11 @@ impl ApiService {
                 Err(Failure::not_acceptable())
             }
             Some(Route::Object(address)) => call.object_or_subresource(&address, body).await,
-        }
+        }?;
+        Ok(match grant.as_deref() {
+            Some(grant) => response.map(|body| body.abort_on(Grant::ended(Some(grant)))),
+            None => response,
+        })
     }
 
     /// Returns the custom resource with a path, by the definitions that this server knows.

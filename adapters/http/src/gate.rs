@@ -3,6 +3,7 @@
 
 use crate::audit::{Record, Target};
 use crate::auth::attributes::{attributes, verb};
+use crate::auth::grant::Grant;
 use crate::auth::registration::NodeConnection;
 use crate::auth::tokens::TokenError;
 use crate::auth::user::bearer;
@@ -42,24 +43,27 @@ impl ApiService {
         Some(Box::new(Record::new(log, self.api(), parts, verb, target)))
     }
 
-    /// Returns the user of a request, or the user that it impersonates.
+    /// Returns the user of a request, or the user that it impersonates, and the grant behind its credentials.
     pub(crate) async fn authenticate(
         &self,
         route: Option<&Route>,
         parts: &Parts,
         record: &mut Option<Box<Record>>,
-    ) -> Result<Identity, Failure> {
+    ) -> Result<(Identity, Option<Box<Grant>>), Failure> {
         let identity = if is_public(route) { Identity::anonymous() } else { self.credentials(parts).await? };
         record.iter_mut().for_each(|record| record.authenticated(&identity));
         if is_public(route) {
-            return Ok(identity);
+            return Ok((identity, None));
         }
+        let grant = Grant::of(self.api(), &identity);
         if let Some(connection) = parts.extensions.get::<Permit>() {
             connection.charge(|| self.shares().connections.take(&identity.user))?;
         }
-        let Some(other) = self.impersonated(&identity.user, &parts.headers).await? else { return Ok(identity) };
+        let Some(other) = self.impersonated(&identity.user, &parts.headers).await? else {
+            return Ok((identity, grant));
+        };
         record.iter_mut().for_each(|record| record.impersonates(&other));
-        Ok(other)
+        Ok((other, grant))
     }
 
     async fn credentials(&self, parts: &Parts) -> Result<Identity, Failure> {

@@ -2,6 +2,7 @@
 
 mod audit;
 mod escalation;
+mod grants;
 mod queues;
 mod roles;
 mod tokens;

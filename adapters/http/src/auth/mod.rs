@@ -1,6 +1,7 @@
 //! Authentication: certificates, tokens, and the credentials of joining nodes and servers.
 
 pub(crate) mod attributes;
+pub(crate) mod grant;
 pub(crate) mod join;
 pub(crate) mod jwt;
 pub(crate) mod oidc;

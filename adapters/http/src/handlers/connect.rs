@@ -65,7 +65,7 @@ impl Call<'_> {
                 StreamTarget::Exec { container, command, stdio }
             }
         };
-        let upgrade = Upgrade::of(self.headers, self.extensions)?;
+        let upgrade = Upgrade::of(self.headers, self.extensions, self.grant)?;
         let command = Command { dialer, target, stdio };
         let stopping = self.service.stopping();
         Ok(match upgrade.transport {
@@ -90,7 +90,7 @@ impl Call<'_> {
         let listed = self.query.all("ports").flat_map(|list| list.split(',')).filter(|port| !port.is_empty());
         let listed = listed.map(parse).collect::<Result<Vec<_>, _>>()?;
         let dialer = Dialer::new(self.service, &*self.pod(&address.partial_key()).await?)?;
-        let upgrade = Upgrade::of(self.headers, self.extensions)?;
+        let upgrade = Upgrade::of(self.headers, self.extensions, self.grant)?;
         let stopping = self.service.stopping();
         let protocol = match upgrade.transport {
             Transport::Spdy => upgrade.negotiate(&[PORT_FORWARD])?,

@@ -64,7 +64,7 @@ impl ApiService {
         }
         let user = match self.authenticate(None, &parts, &mut None).await {
             Err(failure) if failure.code == StatusCode::UNAUTHORIZED => return Ok(Access::Unauthorized),
-            identity => identity?.user,
+            authenticated => authenticated?.0.user,
         };
         let subresource = &request.subresource;
         let attrs = Attributes { verb: "get", resource: "nodes", subresource, name: node, ..Attributes::default() };

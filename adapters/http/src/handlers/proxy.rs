@@ -112,8 +112,14 @@ impl Call<'_> {
             |error: &dyn std::fmt::Display| unavailable(format!("error trying to reach service: {error}"));
         let dialer = Dialer::new(self.service, &pod)?;
         let stream = dialer.open(StreamTarget::Port(port)).await.map_err(|error| unreachable(&error))?;
-        let sent =
-            proxy::send(stream, target.is_https.then_some(ip), request, self.extensions, self.service.stopping());
+        let sent = proxy::send(
+            stream,
+            target.is_https.then_some(ip),
+            request,
+            self.extensions,
+            self.grant,
+            self.service.stopping(),
+        );
         let mut response = Box::pin(sent).await.map_err(|error| unreachable(&error))?;
         if let Some(location) = response.headers_mut().get_mut(header::LOCATION)
             && let Some(rewritten) = location.to_str().ok().and_then(|link| through_proxy(link, &host, prefix))

@@ -1,5 +1,6 @@
 //! Forwards one HTTP request to a port of a pod, without the client's credentials.
 
+use crate::auth::grant::Grant;
 use crate::permits::Permit;
 use crate::wire::body::{Body, BoxError};
 use crate::wire::websocket::{header_tokens, protocols};
@@ -63,8 +64,9 @@ pub(crate) fn request_headers(client: &HeaderMap) -> HeaderMap {
     headers
 }
 
-/// Returns a stream as a socket. The stream ends when the socket is dropped or the server stops.
-fn into_socket(stream: PodStream, mut stopping: watch::Receiver<bool>) -> DuplexStream {
+/// Returns a stream as a socket. The stream ends when the socket is dropped, the grant ends or the server stops.
+fn into_socket(stream: PodStream, grant: Option<&Grant>, mut stopping: watch::Receiver<bool>) -> DuplexStream {
+    let revoked = Grant::ended(grant);
     let PodStream { mut input, mut output } = stream;
     let (socket, ours) = tokio::io::duplex(BUFFER_BYTES);
     let (mut reader, mut writer) = tokio::io::split(ours);
@@ -82,6 +84,7 @@ fn into_socket(stream: PodStream, mut stopping: watch::Receiver<bool>) -> Duplex
             {}
         };
         tokio::select! {
+            _ = revoked => {}
             () = to_pod => {}
             () = from_pod => {}
             _ = stopping.wait_for(|stop| *stop) => {}
@@ -97,9 +100,10 @@ pub(crate) async fn send(
     tls: Option<IpAddr>,
     request: Request<Body>,
     client: &Extensions,
+    grant: Option<&Grant>,
     stopping: watch::Receiver<bool>,
 ) -> Result<Response<Body>, BoxError> {
-    let socket = into_socket(stream, stopping);
+    let socket = into_socket(stream, grant, stopping);
     let Some(ip) = tls else { return exchange(socket, request, client).await };
     let connector = TlsConnector::from(Arc::new(crate::webhook::tls::config(None, None)?));
     exchange(Box::pin(connector.connect(ServerName::from(ip), socket)).await?, request, client).await

@@ -1,5 +1,6 @@
 //! An upgraded connection as two bounded queues of messages, with or without WebSocket framing.
 
+use crate::auth::grant::Grant;
 use crate::permits::Permit;
 use crate::wire::body::Body;
 use crate::wire::websocket::{accept_key, header_tokens};
@@ -58,6 +59,7 @@ pub(crate) struct Upgrade<'a> {
     headers: &'a HeaderMap,
     connection: OnUpgrade,
     permit: Option<Permit>,
+    grant: Option<&'a Grant>,
 }
 
 impl<'a> Upgrade<'a> {
@@ -65,7 +67,11 @@ impl<'a> Upgrade<'a> {
     ///
     /// # Errors
     /// If it asks for neither WebSocket nor SPDY, or its connection cannot be upgraded.
-    pub(crate) fn of(headers: &'a HeaderMap, extensions: &Extensions) -> Result<Self, Failure> {
+    pub(crate) fn of(
+        headers: &'a HeaderMap,
+        extensions: &Extensions,
+        grant: Option<&'a Grant>,
+    ) -> Result<Self, Failure> {
         let has = |name, wanted: &str| header_tokens(headers, name).any(|token| token.eq_ignore_ascii_case(wanted));
         let transport = match has(header::CONNECTION, "upgrade") {
             true if has(header::UPGRADE, "websocket") => accept_key(headers).map(|_| Transport::WebSocket),
@@ -75,7 +81,7 @@ impl<'a> Upgrade<'a> {
         let (Some(transport), Some(connection)) = (transport, extensions.get::<OnUpgrade>().cloned()) else {
             return Err(Failure::bad_request("Upgrade request required"));
         };
-        Ok(Upgrade { transport, headers, connection, permit: extensions.get::<Permit>().cloned() })
+        Ok(Upgrade { transport, headers, connection, permit: extensions.get::<Permit>().cloned(), grant })
     }
 
     /// Returns the client's first protocol that is supported. A WebSocket client that offers none
@@ -100,7 +106,7 @@ impl<'a> Upgrade<'a> {
         })
     }
 
-    /// Switches to a protocol, and runs a session until it ends or `stopping` becomes true.
+    /// Switches to a protocol, and runs a session until it ends, the grant ends or `stopping` becomes true.
     pub(crate) fn accept<F>(
         self,
         protocol: &'static str,
@@ -110,7 +116,8 @@ impl<'a> Upgrade<'a> {
     where
         F: Future<Output = ()> + Send,
     {
-        let Upgrade { transport, headers, connection, permit } = self;
+        let Upgrade { transport, headers, connection, permit, grant } = self;
+        let revoked = Grant::ended(grant);
         tokio::spawn(async move {
             let _permit = permit;
             let Ok(connection) = connection.await else { return };
@@ -120,6 +127,8 @@ impl<'a> Upgrade<'a> {
                 tokio::time::sleep(STOP_GRACE_PERIOD).await;
             };
             tokio::select! {
+                biased;
+                _ = revoked => {}
                 () = Box::pin(run(reader, writer, session)) => {}
                 () = stopped => {}
             }

@@ -60,7 +60,7 @@ impl Call<'_> {
     fn upgrade_to(&self, dialer: Dialer, words: Vec<String>, stdio: StdioOptions) -> Result<Response<Body>, Failure> {
         let target = StreamTarget::Exec { container: Str::default(), command: words, stdio };
         let command = Command { dialer, target, stdio };
-        let upgrade = Upgrade::of(self.headers, self.extensions)?;
+        let upgrade = Upgrade::of(self.headers, self.extensions, self.grant)?;
         let protocol = upgrade.negotiate(&[V5])?;
         Ok(upgrade
             .accept(protocol, self.service.stopping(), move |messages| command.over_websocket(protocol, messages)))

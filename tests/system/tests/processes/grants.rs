@@ -69,6 +69,78 @@ fn a_pipeline_runs_a_project_with_a_grant_for_its_namespace() {
 }
 
 #[test]
+fn a_grant_that_can_create_pods_keeps_them_off_the_hosts() {
+    let up = SteerUp::start_with(Options::with(&["--nodes", "0"]));
+    let dir = tempfile::tempdir().expect("a folder");
+    let admin = up.kubectl();
+    let steer = admin.with_program(binary());
+    let level = |namespace: &str| {
+        admin.ok(&[
+            "get",
+            "namespace",
+            namespace,
+            r"-ojsonpath={.metadata.labels.pod-security\.kubernetes\.io/enforce}",
+        ])
+    };
+    let spec =
+        "{restartPolicy: Never, containers: [{name: a, image: a}], volumes: [{name: a, hostPath: {path: /srv}}]}";
+    let pod = format!("{{apiVersion: v1, kind: Pod, metadata: {{name: a}}, spec: {spec}}}");
+
+    grant(&up, dir.path(), "viewer --role=view --namespace=shop");
+    assert_eq!(level("shop"), "");
+    let (ann, _) = grant(&up, dir.path(), "ann --role=edit --namespace=new");
+    assert_eq!(level("new"), "baseline");
+    ann.fails_with(&["apply", "-f", "-"], &pod, &["violates PodSecurity"]);
+
+    // A CronJob has no pods between its runs.
+    let job = format!("{{schedule: '@yearly', jobTemplate: {{spec: {{template: {{spec: {spec}}}}}}}}}");
+    let cron_job = format!("{{apiVersion: batch/v1, kind: CronJob, metadata: {{name: copy}}, spec: {job}}}");
+    steer.ok_with(&["apply", "--namespace=shop", "-f", "-"], &cron_job);
+    let refused = ["access", "grant", "ci", "--role=edit", "--namespace=shop"];
+    steer.fails(&refused, &["cronjob/copy in shop: hostPath volumes", "--allow-host-access"]);
+    let (ci, _) = grant(&up, dir.path(), "ci --role=edit --namespace=shop --allow-host-access");
+    assert_eq!(level("shop"), "");
+    ci.ok_with(&["apply", "-f", "-"], &pod);
+}
+
+#[test]
+fn a_grant_does_not_weaken_the_default_level_of_the_server() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let file = dir.path().join("admission.yaml");
+    let settings = "{apiVersion: apiserver.config.k8s.io/v1, kind: AdmissionConfiguration, plugins: [{name: PodSecurity, \
+        configuration: {apiVersion: pod-security.admission.config.k8s.io/v1, kind: PodSecurityConfiguration, \
+        defaults: {enforce: restricted}}}]}";
+    std::fs::write(&file, settings).expect("written");
+    let flag = format!("--admission-control-config-file={}", file.display());
+    let up = SteerUp::start_with(Options::with(&["--nodes", "0", &flag]));
+    let (ann, _) = grant(&up, dir.path(), "ann --role=edit --namespace=shop");
+    ann.with_program(&binaries()[0]).fails(&["run", "a", "--image=a"], &["violates PodSecurity \"restricted"]);
+}
+
+#[test]
+fn revoking_a_grant_closes_its_watches_and_streams() {
+    let up = SteerUp::start();
+    let dir = tempfile::tempdir().expect("a folder");
+    let admin = up.kubectl();
+    let (ann, _) = grant(&up, dir.path(), "ann --role=edit --namespace=default --allow-host-access");
+    let ann = ann.with_program(&binaries()[0]);
+    let overrides = r#"--overrides={"spec": {"terminationGracePeriodSeconds": 0}}"#;
+    admin.ok(&["run", "a", "--image=none", overrides, "--command", "--", "sh", "-c", "echo started; exec sleep 600"]);
+    admin.ok(&["wait", "--for=condition=Ready", "pod/a", "--timeout=60s"]);
+    let streams = [
+        (ann.start(&["get", "pods", "--watch"]), "Running"),
+        (ann.start(&["logs", "a", "--follow"]), "started"),
+        (ann.start(&["exec", "a", "--", "sh", "-c", "echo inside; exec sleep 600"]), "inside"),
+        (ann.start(&["port-forward", "a", "--address=127.0.0.1", ":8080"]), "Forwarding"),
+    ];
+    streams.iter().for_each(|(stream, text)| stream.wait_for_output(TIMEOUT, text));
+    admin.with_program(binary()).ok(&["access", "revoke", "ann"]);
+    for (stream, text) in streams {
+        has(&stream.finish(TIMEOUT).stdout, text);
+    }
+}
+
+#[test]
 fn an_administrator_has_the_whole_cluster_also_when_the_first_server_is_down() {
     let mut first = Backend::Raft.first(&[]);
     let others = [(); 2].map(|()| Backend::Raft.another(&first, &[]));
