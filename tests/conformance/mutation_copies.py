@@ -232,7 +232,7 @@ class Copy:
             with self.visited():
                 yield
         finally:
-            self.steer("delete", f"namespace/{self.name}", "--wait=false")
+            self.steer("delete", f"namespace/{self.name}", "--delete-volumes", "--wait=false")
 
     def outages(self) -> list[str]:
         """Describes each series of failed visits since the application first served."""

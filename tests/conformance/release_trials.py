@@ -152,7 +152,7 @@ class Checkout:
     def remove(self) -> None:
         for command in self.commands:
             command.process.kill()
-        self.site.server.read("delete", f"namespace/{self.name}", "--wait=false")
+        self.site.server.read("delete", f"namespace/{self.name}", "--delete-volumes", "--wait=false")
 
 
 class Trial(Checkout):

@@ -139,7 +139,8 @@ def play_round(hosts: list[Host], steer: Path, number: int) -> None:
         insist(leader, "curl", "--silent", "--fail", "--fail-early", *retries, "--header", f"Host: {host}", *urls)
     if number >= len(nodes):
         earlier = churn.namespace_of(number - len(nodes))
-        insist(leader, steer, "delete", "namespace", earlier, "--ignore-not-found", "--wait", timeout)
+        flags = ("--delete-volumes", "--ignore-not-found", "--wait", timeout)
+        insist(leader, steer, "delete", "namespace", earlier, *flags)
 
 
 def measure(hosts: list[Host], sysroot: Path, kubectl: Path) -> dict[str, int]:

@@ -1,6 +1,8 @@
 //! `steer delete`: deletes objects by name, by selector or from manifests, and waits until they are
 //! gone.
 
+mod volume_data;
+
 use crate::client::{self, Api, ApiRequest, Discovery, Resource, Scope, ScopeFlags, Select, has_status};
 use crate::compose_flags::{ComposeFlags, ReleasedFlag};
 use crate::local::shell_quote;
@@ -39,6 +41,9 @@ pub struct Delete {
     /// Delete all objects of the given type
     #[arg(long)]
     all: bool,
+    /// Do not ask for confirmation before deleting a namespace along with the data in its volumes
+    #[arg(long)]
+    delete_volumes: bool,
     #[command(flatten)]
     how: DeleteFlags,
     #[command(flatten)]
@@ -128,6 +133,10 @@ pub async fn run(delete: Delete) -> anyhow::Result<()> {
     };
     if to_delete.is_empty() {
         out::eprintln("No resources found");
+    }
+    if !delete.delete_volumes && !delete.how.dry_run {
+        let namespaces = to_delete.iter().filter(|object| object.resource.is("", "Namespace"));
+        volume_data::confirm(&api, &namespaces.map(|object| object.name.as_str()).collect::<Vec<_>>()).await?;
     }
     let mut failures = Vec::new();
     let mut deleting = Vec::new();
