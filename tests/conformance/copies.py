@@ -1,6 +1,6 @@
 """Copies the volumes of PostgreSQL, SQLite and a mapped file under load, while parts are killed and disks are full.
 
-Each copy is one `steer backup save --volumes` under one fault. It may fail, and is then repeated without the fault. But
+Each copy is one `steer backup save` under one fault. It may fail, and is then repeated without the fault. But
 every archive that it leaves must show one moment, and no container may stay frozen. Each disk that is filled must
 make at least one backup fail.
 """
@@ -229,7 +229,7 @@ class Run:
         """Saves a backup and checks it. Returns whether it has succeeded, and whether the victim was killed."""
         at_least = writers.counters(self.volumes / self.names["mapped"])[-1]
         frozen = freezers()
-        command: list[Word] = [self.steer, "backup", "save", "--volumes", f"--backup-dir={self.backups}"]
+        command: list[Word] = [self.steer, "backup", "save", f"--backup-dir={self.backups}"]
         with (self.output / "client.log").open("ab") as log:
             client = subprocess.Popen(command, env=self.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         is_killed = False

@@ -245,7 +245,7 @@ class Life:
         return Backup(server, file, orders, self.expected.releases.copy(), self.expected.password)
 
     def save(self) -> Backup:
-        self.backup = self.take_backup(r"objects saved to (\S+)", "save", "--volumes")
+        self.backup = self.take_backup(r"objects saved to (\S+)", "save")
         return self.backup
 
     def save_to_repository(self) -> Backup:
@@ -298,7 +298,7 @@ class Life:
         eventually(lambda: self.checks.has_backup_since(released_at))
         backup = self.save_to_repository()
         client = self.team.laptop
-        client.steer("delete", "namespace", NAMESPACE)
+        client.steer("delete", "namespace", NAMESPACE, "--delete-volumes")
         self.expect_state_of(backup)
         client.steer("backup", "restore", backup.file, f"--namespace={NAMESPACE}")
         self.checks.site_works(self.expected)

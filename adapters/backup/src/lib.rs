@@ -11,6 +11,7 @@ mod folder;
 mod objects;
 mod queue;
 mod repository;
+mod reserve;
 
 pub use folder::{Backup, BackupFolder, FolderStore, VolumeArchives};
 pub use objects::objects_of;

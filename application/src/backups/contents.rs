@@ -1,6 +1,7 @@
 //! The files that a backup of some objects has, and the data that it leaves out.
 
 use super::binds::{self, Outside, STAND_IN};
+use super::recorded_binds;
 use crate::claims::consistency_groups::ConsistencyGroups;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -20,10 +21,20 @@ pub const SKIP: &str = "steersman.io/skip-backup";
 const SYSTEM_DIRECTORIES: [&str; 9] = ["/", "/boot", "/etc", "/home", "/root", "/tmp", "/usr", "/var", "/var/lib"];
 
 const WITHOUT_POD: &str = "no scheduled pod mounts it";
+const WITHOUT_VOLUMES: &str = "--without-volumes is set";
+const WITHOUT_BINDS: &str = "backup-bind-mounts is set to false";
+const CONTAINS_BACKUPS: &str = "it contains the backups";
 
 /// The kinds whose objects decide the contents.
-pub const KINDS: [Kind; 6] =
-    [Kind::PersistentVolume, Kind::PersistentVolumeClaim, Kind::Pod, Kind::Deployment, Kind::StatefulSet, Kind::Job];
+pub const KINDS: [Kind; 7] = [
+    Kind::Namespace,
+    Kind::PersistentVolume,
+    Kind::PersistentVolumeClaim,
+    Kind::Pod,
+    Kind::Deployment,
+    Kind::StatefulSet,
+    Kind::Job,
+];
 
 /// Returns whether the files of a claim are left out of backups.
 pub fn is_skipped(claim: &PersistentVolumeClaim) -> bool {
@@ -134,8 +145,8 @@ pub struct Contents {
     pub groups: Vec<Vec<Item>>,
     /// The data that is not saved.
     pub left_out: BTreeSet<LeftOut>,
-    /// The titles of the bind mounts that a larger [`Extent`] would save.
-    pub unrequested_binds: Vec<String>,
+    /// The names of the bind mounts whose services were removed, for example by `compose down`.
+    pub unused_binds: BTreeSet<Str>,
     /// The namespaces and paths of the workloads without a pod on a node.
     stopped: BTreeSet<(Str, String)>,
     /// The images among the left-out data.
@@ -164,8 +175,7 @@ impl Contents {
             contents.add_local_images(pod);
         }
         contents.add_stopped_workloads(objects, &pods);
-        contents.unrequested_binds.sort();
-        contents.unrequested_binds.dedup();
+        contents.add_recorded_binds(objects, extent, location, &mut binds);
         all.extend(binds.into_values());
         contents.groups = in_turns(consistency_groups.divide(all, |item| &item.name));
         contents
@@ -176,10 +186,9 @@ impl Contents {
     #[must_use]
     pub fn with_stopped_binds(mut self, backup: &RepositoryBackup) -> Self {
         for bind in backup.copies.iter().filter_map(|copy| copy.bind.clone()) {
-            if self.stopped.contains(&(bind.namespace.clone(), bind.path.clone())) {
-                let title = stopped_title(&bind.namespace, &bind.path);
-                self.left_out.retain(|left| left.text != format!("{title}: {WITHOUT_POD}"));
-                let name = binds::name_of(&bind.node, &bind.path);
+            let name = binds::name_of(&bind.node, &bind.path);
+            if self.is_stopped(&bind) && !self.items().any(|item| item.name == name) {
+                self.forget_stopped(&bind);
                 self.groups.push(vec![Item { name, node: bind.node.clone(), origin: Origin::Bind(bind) }]);
             }
         }
@@ -239,9 +248,7 @@ impl Contents {
                 Some(_) if claim.is_some_and(|claim| is_skipped(claim)) => {
                     self.leave_out(namespace, &title, &format!("it has the annotation {SKIP}"));
                 }
-                Some(_) if extent == Extent::Objects => {
-                    self.leave_out(namespace, &title, "use --volumes to include it")
-                }
+                Some(_) if extent == Extent::Objects => self.leave_out(namespace, &title, WITHOUT_VOLUMES),
                 Some(node) => {
                     let origin = Origin::Volume(Arc::clone(volume), claim_name);
                     items.push(Item { name: meta.name.clone(), node: node.clone(), origin });
@@ -276,11 +283,8 @@ impl Contents {
                     self.leave_out(namespace, &title, &format!("{reason}, but it is saved as part of a parent mount"));
                 }
                 (Some(reason), _) => self.leave_out(namespace, &title, &reason),
-                (None, Extent::Objects) => self.leave_out(namespace, &title, "use --volumes to include it"),
-                (None, Extent::Volumes) => {
-                    self.leave_out(namespace, &title, "set `backup-bind-mounts = true` to include it");
-                    self.unrequested_binds.push(title);
-                }
+                (None, Extent::Objects) => self.leave_out(namespace, &title, WITHOUT_VOLUMES),
+                (None, Extent::Volumes) => self.leave_out(namespace, &title, WITHOUT_BINDS),
                 (None, Extent::VolumesAndBinds) => {
                     let name = binds::name_of(node, &bind.path);
                     items.push(Item { name, node: node.clone(), origin: Origin::Bind(bind) });
@@ -288,6 +292,58 @@ impl Contents {
             }
         }
         items
+    }
+
+    /// Adds the recorded bind mounts that no pod has mounted, if their service is stopped or their project still has a
+    /// claim.
+    fn add_recorded_binds(
+        &mut self,
+        objects: &[Object],
+        extent: Extent,
+        location: &str,
+        items: &mut BTreeMap<Str, Item>,
+    ) {
+        let claims = objects.iter().filter_map(PersistentVolumeClaim::from_object).map(|claim| &claim.metadata);
+        let owners: BTreeSet<(&Str, Option<&Str>)> =
+            claims.map(|claim| (&claim.namespace, claim.labels.get(PROJECT_LABEL))).collect();
+        for namespace in objects.iter().filter(|object| object.kind() == Kind::Namespace).map(Object::meta) {
+            for recorded in recorded_binds::read(namespace) {
+                // The claim of an `external` volume has no project.
+                let has_claims =
+                    [Some(&recorded.project), None].iter().any(|it| owners.contains(&(&namespace.name, *it)));
+                let bind = Bind { node: recorded.node, path: recorded.path, namespace: namespace.name.clone() };
+                let name = binds::name_of(&bind.node, &bind.path);
+                let is_stopped = self.is_stopped(&bind);
+                if items.contains_key(&name) || !(is_stopped || has_claims) {
+                    continue;
+                }
+                self.forget_stopped(&bind);
+                let title = binds::title(&bind);
+                match extent {
+                    Extent::Objects => self.leave_out(&bind.namespace, &title, WITHOUT_VOLUMES),
+                    Extent::Volumes => self.leave_out(&bind.namespace, &title, WITHOUT_BINDS),
+                    Extent::VolumesAndBinds if Path::new(location).starts_with(&bind.path) => {
+                        self.leave_out(&bind.namespace, &title, CONTAINS_BACKUPS);
+                    }
+                    Extent::VolumesAndBinds => {
+                        if !is_stopped {
+                            self.unused_binds.insert(name.clone());
+                        }
+                        items.insert(name.clone(), Item { name, node: bind.node.clone(), origin: Origin::Bind(bind) });
+                    }
+                }
+            }
+        }
+    }
+
+    fn is_stopped(&self, bind: &Bind) -> bool {
+        self.stopped.contains(&(bind.namespace.clone(), bind.path.clone()))
+    }
+
+    /// Takes a stopped workload's path off the left-out data, now that its node is known.
+    fn forget_stopped(&mut self, bind: &Bind) {
+        let text = format!("{}: {WITHOUT_POD}", stopped_title(&bind.namespace, &bind.path));
+        self.left_out.retain(|left| left.text != text);
     }
 
     /// Names the images of a pod that no registry has.
@@ -334,14 +390,14 @@ fn claim_of(item: &Item) -> Option<&str> {
 }
 
 /// Returns why a bind mount of a project is not saved.
-fn objection(pod: &Pod, outside: &Outside, location: &str) -> Option<String> {
+pub(super) fn objection(pod: &Pod, outside: &Outside, location: &str) -> Option<String> {
     let skipped = items(&pod.metadata, SKIP);
     if skipped == ["true"] || outside.targets.iter().any(|target| is_listed(target, &skipped)) {
         Some(format!("its service has the annotation {SKIP}"))
     } else if SYSTEM_DIRECTORIES.contains(&outside.path.as_str()) {
         Some("it is a system directory".into())
     } else if Path::new(location).starts_with(&outside.path) {
-        Some("it contains the backups".into())
+        Some(CONTAINS_BACKUPS.into())
     } else {
         None
     }

@@ -4,6 +4,7 @@
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::time::Duration;
 use steersman_domain::backups::{DataPart, sanitize};
 use steersman_domain::{ConfigMap, Key, Kind, Time};
 
@@ -13,6 +14,10 @@ const REPOSITORY: &str = "repository";
 const SERVERS: &str = "servers";
 /// Maximum number of entries in a list of the record.
 const MAX_ENTRIES: usize = 5;
+/// Takes the place of the server's name in the trouble of an on-demand backup.
+const ON_DEMAND: &str = "on-demand";
+/// How long an incomplete on-demand backup is reported, unless a complete backup follows.
+const ON_DEMAND_VALIDITY: Duration = Duration::from_secs(24 * 3600);
 
 /// The reasons of findings and Events.
 pub const FAILED: &str = "BackupFailed";
@@ -26,8 +31,6 @@ pub const DAMAGED: &str = "BackupDamaged";
 pub const EMPTIED: &str = "VolumeEmptied";
 /// The reason of a node's Event about a pod that a restore of the cluster has removed, and of the finding for it.
 pub const NEWER_THAN_BACKUP: &str = "NewerThanBackup";
-/// Scheduled backups do not have the bind mounts of Compose projects, and no setting says that they should not.
-pub const BINDS_UNSAVED: &str = "BindMountsNotSaved";
 /// The reason of the Event of a claim whose restore was given up, and of those that end such a state.
 pub const RESTORE_FAILED: &str = "RestoreFailed";
 /// The files of a backup are in their place.
@@ -63,8 +66,6 @@ pub struct RepositoryHealth {
     pub failure: Option<String>,
     /// The first of the volumes that the last backup lacks, each with the cause.
     pub gaps: Vec<String>,
-    /// The first of the bind mounts that scheduled backups leave out for want of a request.
-    pub unsaved_binds: Vec<String>,
     /// The first of the volumes that used to contain files and were empty in the last backup, each as a sentence.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub emptied: Vec<String>,
@@ -101,7 +102,6 @@ impl RepositoryHealth {
     pub fn end_schedule(&mut self) {
         self.overdue_at = None;
         self.failure = None;
-        self.unsaved_binds.clear();
     }
 }
 
@@ -117,7 +117,7 @@ pub struct Damage {
 /// A trouble of one server. The server renews it, so that it ends by itself when that server is gone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerTrouble {
-    /// [`FAILED`] or [`KEPT_ASIDE`].
+    /// [`FAILED`], [`PARTIAL`] or [`KEPT_ASIDE`].
     pub reason: String,
     /// Its description.
     pub message: String,
@@ -145,8 +145,33 @@ impl Health {
         Health { repository: part(map, REPOSITORY), servers: part(map, SERVERS) }
     }
 
-    /// Writes the record into its ConfigMap, which may be a new one.
-    pub fn write_to(&self, map: &mut ConfigMap) {
+    /// Edits the record in a ConfigMap, which may be a new one. The ConfigMap stays untouched if nothing changes.
+    pub fn edit(map: &mut ConfigMap, edit: &dyn Fn(&mut Health)) {
+        let before = Health::of(map);
+        let mut after = before.clone();
+        edit(&mut after);
+        if after != before {
+            after.write_to(map);
+        }
+    }
+
+    /// Records why an on-demand backup to a folder is incomplete. A complete one has every volume, so it also makes up
+    /// for the gaps in the servers' scheduled backups.
+    pub fn add_on_demand_backup(&mut self, problem: Option<&str>, now: Time) {
+        let Some(message) = problem else {
+            return self.servers.retain(|_, trouble| trouble.reason != PARTIAL);
+        };
+        let until = now.after(ON_DEMAND_VALIDITY);
+        let trouble = ServerTrouble { reason: PARTIAL.into(), message: message.to_owned(), until };
+        self.set_trouble(ON_DEMAND, PARTIAL, Some(trouble), now);
+    }
+
+    /// Forgets an incomplete on-demand backup, because a later backup has every volume.
+    pub fn clear_on_demand_gaps(&mut self, now: Time) {
+        self.set_trouble(ON_DEMAND, PARTIAL, None, now);
+    }
+
+    fn write_to(&self, map: &mut ConfigMap) {
         map.metadata.namespace = NAMESPACE.into();
         map.metadata.name = NAME.into();
         map.data.insert(REPOSITORY, serde_json::json!(self.repository).to_string().into());

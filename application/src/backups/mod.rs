@@ -1,7 +1,9 @@
 //! The decisions about backups. `steersman_driver::backups` carries them out, for a repository and for a folder alike.
 //!
 //! - [`contents`], [`binds`]: the files that a backup has, and those that it names as left out.
+//! - [`recorded_binds`]: the bind mounts of projects whose pods are gone.
 //! - [`selection`]: the backup that a name means, and those that have expired.
+//! - [`folder`]: how many copies of each volume a folder keeps.
 //! - [`restore`]: the plan of a restore.
 //! - [`timetable`], [`changes`]: when a backup is due, by the schedule or after a release.
 //! - [`emptied`]: the volumes that have lost all their files.
@@ -12,8 +14,10 @@ pub mod binds;
 pub mod changes;
 pub mod contents;
 pub mod emptied;
+pub mod folder;
 pub mod health;
 pub mod protocol;
+pub mod recorded_binds;
 pub mod restore;
 pub mod selection;
 #[cfg(test)]

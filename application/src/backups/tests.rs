@@ -2,7 +2,9 @@
 
 use super::binds::name_of;
 use super::contents::{Contents, Extent, Item, SKIP};
+use super::health::{Health, PARTIAL, ServerTrouble};
 use super::protocol::RestoreRequest;
+use super::recorded_binds;
 use super::restore::Present;
 use super::restore::cluster::{ClusterPlan, Files};
 use super::restore::locate::{self, Answer, Location};
@@ -18,11 +20,13 @@ use std::time::Duration;
 use steersman_domain::backups::{
     BackupRetention, Bind, FillStage, ImageCopy, PlaceState, RepositoryBackup, StandbyMoment, VolumeCopy,
 };
-use steersman_domain::compose::{DEPENDS_ON, IMAGE_ID, IMAGE_SOURCE, PROJECT_LABEL, pinned_name};
+use steersman_domain::compose::{DEPENDS_ON, IMAGE_ID, IMAGE_SOURCE, PROJECT_LABEL, SERVICE_LABEL, pinned_name};
 use steersman_domain::cron::Cron;
+use steersman_domain::dynamic::builtin::ROLE_BINDING;
 use steersman_domain::volume_copies::{Copies, StandbyRecord};
 use steersman_domain::{
-    DIRECTORY, JOB_CONTROLLER_UID, Key, Kind, Node, Object, PersistentVolume, Time, Uid, VOLUMES_DIRECTORY,
+    DIRECTORY, JOB_CONTROLLER_UID, Key, Kind, Node, Object, PersistentVolume, Pod, Resource as _, Time, Uid,
+    VOLUMES_DIRECTORY,
 };
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -131,6 +135,90 @@ fn the_bind_mount_of_a_stopped_service_stays_in_the_backups_that_have_had_it() {
     assert!(contents(&backup).left_out.is_empty());
 }
 
+/// Returns the namespace `shop` after it has had each of these pods in turn.
+fn namespace_after(pods: &[Value]) -> Object {
+    let mut namespace = Object::from_value(Kind::Namespace, json!({"metadata": {"name": "shop"}})).expect("valid");
+    for pod in pods {
+        let pod = Pod::from_object(&saved(Kind::Pod, "pod", pod.clone())).cloned().expect("a pod");
+        recorded_binds::update(namespace.meta_mut(), &[pod], &[]);
+    }
+    namespace
+}
+
+fn pod_of(service: &str, spec: &Value) -> Value {
+    json!({"metadata": {"labels": {PROJECT_LABEL: "shop", SERVICE_LABEL: service}}, "spec": spec})
+}
+
+fn claim_of_project(project: &str) -> Object {
+    saved(Kind::PersistentVolumeClaim, "data", json!({"metadata": {"labels": {PROJECT_LABEL: project}}}))
+}
+
+#[test]
+fn a_bind_mount_is_saved_without_its_pod_for_as_long_as_the_project_has_a_claim_or_the_service() {
+    let web = pod_of("web", &writer());
+    let without_mounts = json!({"nodeName": "a"});
+    let mut skipped = web.clone();
+    skipped["metadata"]["annotations"] = json!({SKIP: "true"});
+    let mut unscheduled = web.clone();
+    unscheduled["spec"]["nodeName"] = json!("");
+    let mut one_off = web.clone();
+    one_off["metadata"]["ownerReferences"] = json!([{"kind": "Job", "name": "run", "uid": "run", "controller": true}]);
+    let stopped = saved(Kind::StatefulSet, "web", json!({"spec": {"replicas": 0, "template": {"spec": writer()}}}));
+    for (pods, rest, is_saved) in [
+        (vec![web.clone()], claim_of_project("shop"), true),
+        (vec![web.clone(), pod_of("db", &without_mounts)], claim_of_project("shop"), true),
+        (vec![web.clone()], claim(), true),
+        (vec![web.clone()], stopped, true),
+        (vec![web.clone()], claim_of_project("other"), false),
+        (vec![web.clone(), pod_of("web", &without_mounts)], claim_of_project("shop"), false),
+        (vec![web, skipped], claim_of_project("shop"), false),
+        (vec![unscheduled], claim_of_project("shop"), false),
+        (vec![one_off], claim_of_project("shop"), false),
+    ] {
+        let contents = Contents::of(&[namespace_after(&pods), rest], Extent::VolumesAndBinds, "");
+        let expected = is_saved.then_some("bind mount /srv/uploads of shop on node a");
+        assert_eq!(titles(&contents).concat(), expected.as_slice(), "{pods:?}");
+        assert!(contents.left_out.is_empty(), "{:?}", contents.left_out);
+    }
+}
+
+#[test]
+fn the_bind_mount_of_a_removed_service_is_restored_with_its_namespace_but_not_with_a_copy() {
+    let all = vec![namespace_after(&[pod_of("web", &writer())]), claim_of_project("shop")];
+    let mut backup = RepositoryBackup::new("manual", hours(0), "");
+    backup.copies = Contents::of(&all, Extent::VolumesAndBinds, "").items().map(|it| it.copy(&backup.name)).collect();
+    let plan = plan_of("shop", &json!({}), &backup, all.clone(), None).expect("planned");
+    assert_eq!(plan.fills.len(), 1);
+    assert!(plan.namespace.meta().annotations.contains_key(recorded_binds::BIND_MOUNTS));
+    let copy = plan_of("shop", &json!({}), &backup, all, Some("trial")).expect("planned");
+    assert!(copy.fills.is_empty() && copy.namespace.meta().annotations.is_empty());
+}
+
+#[test]
+fn the_restore_of_a_namespace_lists_the_roles_of_grants() {
+    let binding =
+        |name| json!({"apiVersion": "rbac.authorization.k8s.io/v1", "metadata": {"name": name, "namespace": "shop"}});
+    let bindings = ["steersman-access:ann", "other"].map(|name| ROLE_BINDING.object(binding(name)).expect("valid"));
+    let backup = RepositoryBackup::new("manual", hours(0), "");
+    let warnings = plan_of("shop", &json!({}), &backup, bindings.into(), None).expect("planned").warnings;
+    let command = "`steer delete rolebinding steersman-access:ann -n shop`";
+    assert!(matches!(&warnings[..], [warning] if warning.contains(command)), "{warnings:?}");
+}
+
+#[test]
+fn a_complete_on_demand_backup_ends_the_reports_of_incomplete_ones() {
+    let mut health = Health::default();
+    let trouble = ServerTrouble { reason: PARTIAL.into(), message: "scheduled".into(), until: hours(24) };
+    health.set_trouble("a", PARTIAL, Some(trouble), hours(0));
+    let scheduled = health.clone();
+    health.add_on_demand_backup(Some("the node is down"), hours(1));
+    assert_eq!(health.servers.len(), 2);
+    health.clear_on_demand_gaps(hours(2));
+    assert_eq!(health, scheduled);
+    health.add_on_demand_backup(None, hours(3));
+    assert_eq!(health, Health::default());
+}
+
 #[test]
 fn the_restore_of_a_cluster_replaces_only_volumes_and_only_on_request() {
     let objects = project(json!({"labels": {PROJECT_LABEL: "shop"}}));
@@ -139,6 +227,11 @@ fn the_restore_of_a_cluster_replaces_only_volumes_and_only_on_request() {
     backup.copies =
         Contents::of(&objects, Extent::VolumesAndBinds, "").items().map(|it| it.copy(&backup.name)).collect();
     let stages = |files| ClusterPlan::of(&backup, &objects, files).fills.iter().map(|it| it.stage).collect::<Vec<_>>();
+    assert_eq!(stages(Files::OwnReplaced), [FillStage::Staged, FillStage::IfMissing]);
+    let mut later = RepositoryBackup::new("after-change", hours(1), "");
+    later.copies.clone_from(&backup.copies);
+    let borrowed = ClusterPlan::of(&later, &objects, Files::OwnReplaced).fills;
+    assert_eq!(borrowed.iter().map(|it| it.stage).collect::<Vec<_>>(), [FillStage::IfMissing; 2]);
     assert_eq!(stages(Files::Untouched), []);
     assert_eq!(stages(Files::Missing), [FillStage::IfMissing, FillStage::IfMissing]);
     assert_eq!(stages(Files::Replaced), [FillStage::Staged, FillStage::IfMissing]);

@@ -19,6 +19,8 @@ pub struct Backups {
     /// The text of the schedule.
     pub(crate) line: String,
     pub(crate) retention: usize,
+    pub(crate) volume_retention: usize,
+    pub(crate) has_binds: bool,
     pub(crate) folder: Option<PathBuf>,
 }
 
@@ -27,6 +29,8 @@ impl Backups {
     pub const FOLDER: &'static str = "backups";
     /// Default number of backups to keep.
     pub const RETENTION: usize = 5;
+    /// Default number of copies to keep of each volume.
+    pub const VOLUME_RETENTION: usize = 2;
 
     /// Schedules backups with a cron expression, evaluated in UTC.
     ///
@@ -37,6 +41,8 @@ impl Backups {
             schedule: Cron::parse(line)?,
             line: line.trim().to_owned(),
             retention: Self::RETENTION,
+            volume_retention: Self::VOLUME_RETENTION,
+            has_binds: true,
             folder: None,
         })
     }
@@ -45,6 +51,21 @@ impl Backups {
     #[must_use]
     pub fn retention(mut self, backups: usize) -> Self {
         self.retention = backups.max(1);
+        self
+    }
+
+    /// Sets how many copies of each volume to keep in the backup directory. The default is 2, and 0 leaves volumes out.
+    #[must_use]
+    pub fn volume_retention(mut self, copies: usize) -> Self {
+        self.volume_retention = copies;
+        self
+    }
+
+    /// Sets whether the backups in the backup directory include Compose projects' writable bind mounts. By default they
+    /// do.
+    #[must_use]
+    pub fn bind_mounts(mut self, are_saved: bool) -> Self {
+        self.has_binds = are_saved;
         self
     }
 

@@ -3,15 +3,18 @@
 use super::EXTENSION;
 use crate::DiskQueue;
 use std::fs;
-use std::io;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use steersman_domain::backups::{Fill, FillStage};
+use steersman_store::write_whole;
 
 const ARCHIVE: &str = ".tar.gz";
+/// The file that lists the volumes whose archives contain no files, one per line. It exists only if there are any.
+const EMPTY_VOLUMES: &str = "empty-volumes";
 /// The end of the directory's name until its backup is committed.
 pub(super) const UNFINISHED: &str = ".volumes.new";
 
-/// The directory with the volumes of a backup. It exists only if they were requested.
+/// The directory with the volumes of a backup. A backup without volumes has none.
 #[derive(Clone, Debug)]
 pub struct VolumeArchives(PathBuf);
 
@@ -44,6 +47,19 @@ impl VolumeArchives {
             files.filter_map(|file| Some(file.file_name().to_str()?.strip_suffix(ARCHIVE)?.to_owned())).collect();
         names.sort();
         names
+    }
+
+    /// Returns the names of the volumes that had no files.
+    pub(super) fn empty_volumes(&self) -> Vec<String> {
+        fs::read_to_string(self.0.join(EMPTY_VOLUMES)).unwrap_or_default().lines().map(str::to_owned).collect()
+    }
+
+    /// Records the names of the volumes that had no files.
+    pub(super) fn set_empty_volumes(&self, volumes: &[&str]) -> io::Result<()> {
+        if volumes.is_empty() {
+            return Ok(());
+        }
+        write_whole(&self.0.join(EMPTY_VOLUMES), |file| writeln!(file, "{}", volumes.join("\n")))
     }
 
     /// Hands archives to the stopped server of a data directory, which restores them after its start.

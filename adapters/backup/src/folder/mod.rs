@@ -3,6 +3,7 @@
 
 mod archives;
 mod store;
+mod trimming;
 
 use crate::remove_if_present;
 use archives::UNFINISHED;
@@ -92,7 +93,11 @@ impl BackupFolder {
             let entry = entry?;
             let name = entry.file_name();
             if let Some((series, time)) = name.to_str().and_then(parse_name) {
-                let size = entry.metadata()?.len();
+                let size = match entry.metadata() {
+                    // Another series may be pruned at the same time.
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                    metadata => metadata?.len(),
+                };
                 all.push(Backup { path: entry.path(), series: series.to_owned(), time, size });
             }
         }

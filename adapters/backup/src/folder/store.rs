@@ -1,8 +1,9 @@
 //! A folder as a store. The archives of a backup have temporary names until its commit.
 
 use super::archives::VolumeArchives;
-use super::{Backup, BackupFolder, EXTENSION};
+use super::{Backup, BackupFolder, EXTENSION, parse_name};
 use crate::file_reader::FileReader;
+use crate::reserve::SpaceGuard;
 use crate::{blocking, objects_of};
 use async_trait::async_trait;
 use flate2::read::GzDecoder;
@@ -10,19 +11,22 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use steersman_application::backups::folder::borrow_copies;
 use steersman_domain::backups::{
-    ArchiveReader, ArchiveWriter, BackupStore, DataPart, RepositoryBackup, StoreFailure, VolumeCopy, Written,
+    ArchiveReader, ArchiveWriter, BackupStore, CopyContent, DataPart, RepositoryBackup, StoreFailure, VolumeCopy,
+    Written,
 };
 use steersman_domain::ports::SavedState;
 use steersman_domain::{Object, Time};
 use steersman_store::StateFile;
 
 /// The suffix of an archive that shows no single moment. A restore does not take it, but it may be the only copy.
-const TORN: &str = "torn";
+pub(super) const TORN: &str = "torn";
 
 /// The backups of a folder. The ID of a snapshot is the path of its file.
 #[derive(Clone, Debug)]
-pub struct FolderStore(BackupFolder);
+pub struct FolderStore(pub(super) BackupFolder);
 
 fn failed(path: &Path, error: &io::Error) -> String {
     format!("{}: {error}", path.display())
@@ -44,12 +48,34 @@ impl FolderStore {
         let mut backup = RepositoryBackup::new(series, time, "");
         backup.snapshot = file.display().to_string();
         let archives = VolumeArchives::of(file);
+        let empty = archives.empty_volumes();
         for volume in archives.volumes() {
             let mut copy = VolumeCopy::new(&volume, &backup.name);
+            if empty.contains(&volume) {
+                copy.content = CopyContent::Empty;
+            }
             copy.snapshot = archives.file(&volume).display().to_string();
             backup.copies.push(copy);
         }
         backup
+    }
+
+    /// Like [`Self::describe`], but takes the volumes that the backup lacks from the other backups in its folder. A file
+    /// that was renamed stands alone.
+    pub fn describe_for_restore(file: &Path, time: Time) -> RepositoryBackup {
+        let mut backup = Self::describe(file, "file", time);
+        let Ok(file) = std::path::absolute(file) else { return backup };
+        if let (Some(folder), Some((_, saved_at))) =
+            (file.parent(), file.file_name().and_then(|it| parse_name(it.to_str()?)))
+        {
+            let all = FolderStore::new(BackupFolder::new(folder)).describe_all().unwrap_or_default();
+            borrow_copies(&mut backup, saved_at, &all);
+        }
+        backup
+    }
+
+    fn describe_all(&self) -> io::Result<Vec<RepositoryBackup>> {
+        Ok(self.0.list()?.iter().map(|Backup { path, series, time, .. }| Self::describe(path, series, *time)).collect())
     }
 
     /// Reads an archive to its checksum. Blocks.
@@ -60,7 +86,7 @@ impl FolderStore {
         io::copy(&mut GzDecoder::new(File::open(archive)?), &mut io::sink()).map(drop)
     }
 
-    fn unusable(&self, error: &io::Error) -> StoreFailure {
+    pub(super) fn unusable(&self, error: &io::Error) -> StoreFailure {
         StoreFailure::Unusable(failed(self.0.path(), error))
     }
 
@@ -80,6 +106,8 @@ impl FolderStore {
                 fs::remove_file(torn)?;
             }
         }
+        let empty = backup.copies.iter().filter(|copy| copy.content == CopyContent::Empty);
+        unfinished.set_empty_volumes(&empty.map(|copy| copy.volume.as_str()).collect::<Vec<_>>())?;
         File::open(unfinished.path())?.sync_all()?;
         fs::rename(unfinished.path(), archives.path())
     }
@@ -100,8 +128,7 @@ impl BackupStore for FolderStore {
     }
 
     async fn list(&self) -> Result<Vec<RepositoryBackup>, StoreFailure> {
-        let backups = self.0.list().map_err(|error| self.unusable(&error))?;
-        Ok(backups.iter().map(|Backup { path, series, time, .. }| Self::describe(path, series, *time)).collect())
+        self.describe_all().map_err(|error| self.unusable(&error))
     }
 
     async fn write_archive(
@@ -115,8 +142,16 @@ impl BackupStore for FolderStore {
         created.map_err(|error| self.unusable(&error))?;
         let path = unfinished.file(&copy.volume);
         let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&path);
-        let file = file.map_err(|error| self.unusable(&error))?;
-        Ok(Box::new(FileWriter { file, path, final_path: archives.file(&copy.volume), bytes: 0, is_kept: false }))
+        let file = Arc::new(file.map_err(|error| self.unusable(&error))?);
+        let space = SpaceGuard::new(self.0.path());
+        Ok(Box::new(FileWriter {
+            file,
+            space,
+            path,
+            final_path: archives.file(&copy.volume),
+            bytes: 0,
+            is_kept: false,
+        }))
     }
 
     async fn commit(&self, backup: &RepositoryBackup, state: SavedState) -> Result<u64, StoreFailure> {
@@ -165,7 +200,8 @@ impl BackupStore for FolderStore {
 
 /// An archive in the unfinished directory of its backup. Dropping it before its end removes it.
 struct FileWriter {
-    file: File,
+    file: Arc<File>,
+    space: SpaceGuard,
     path: PathBuf,
     /// Its path after the commit.
     final_path: PathBuf,
@@ -185,23 +221,31 @@ impl FileWriter {
     fn failure(&self, error: &io::Error) -> StoreFailure {
         StoreFailure::Archive(format!("writing to {}", failed(&self.final_path, error)))
     }
+
+    async fn sync(&self) -> io::Result<()> {
+        let file = self.file.clone();
+        blocking(move || file.sync_all()).await
+    }
 }
 
 #[async_trait]
 impl ArchiveWriter for FileWriter {
     async fn write(&mut self, data: &[u8]) -> Result<(), StoreFailure> {
         self.bytes += data.len() as u64;
-        self.file.write_all(data).map_err(|error| self.failure(&error))
+        self.space.take(data.len()).map_err(|error| self.failure(&error))?;
+        let file = self.file.clone();
+        let data = data.to_vec();
+        blocking(move || file.as_ref().write_all(&data)).await.map_err(|error| self.failure(&error))
     }
 
     async fn finish(mut self: Box<Self>) -> Result<Written, StoreFailure> {
-        self.file.sync_all().map_err(|error| self.failure(&error))?;
+        self.sync().await.map_err(|error| self.failure(&error))?;
         self.is_kept = true;
         Ok(Written { snapshot: self.final_path.display().to_string(), bytes: self.bytes, new_bytes: None })
     }
 
     async fn finish_torn(self: Box<Self>) -> Option<String> {
-        self.file.sync_all().ok()?;
+        self.sync().await.ok()?;
         fs::rename(&self.path, self.path.with_added_extension(TORN)).ok()?;
         Some(self.final_path.with_added_extension(TORN).display().to_string())
     }

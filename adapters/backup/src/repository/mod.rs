@@ -77,8 +77,7 @@ impl BackupRepository {
         self
     }
 
-    /// Sets whether backups have the writable bind mounts of Compose projects. By default they do, but a schedule that
-    /// began with an earlier release only warns of them.
+    /// Sets whether backups have the writable bind mounts of Compose projects. By default they do.
     #[must_use]
     pub fn bind_mounts(mut self, are_saved: bool) -> Self {
         self.binds = Some(are_saved);

@@ -9,6 +9,7 @@ use super::process::{damage, is_unreadable};
 use super::restic::Session;
 use super::upload::Upload;
 use super::volume_stream::{self, SnapshotReader, SnapshotWriter};
+use crate::reserve::SpaceGuard;
 use crate::{blocking, objects_of};
 use async_trait::async_trait;
 use std::path::PathBuf;
@@ -99,7 +100,8 @@ impl BackupStore for ResticStore {
         copy: &VolumeCopy,
     ) -> Result<Box<dyn ArchiveWriter>, StoreFailure> {
         let upload = Upload::begin(&self.session, volume_stream::FILE, catalog::tags_of_copy(backup, copy))?;
-        Ok(Box::new(SnapshotWriter::new(upload)))
+        let address = &self.session.restic.address;
+        Ok(Box::new(SnapshotWriter::new(upload, address.starts_with('/').then(|| SpaceGuard::new(address)))))
     }
 
     async fn commit(&self, backup: &RepositoryBackup, state: SavedState) -> Result<u64, StoreFailure> {

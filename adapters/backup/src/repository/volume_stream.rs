@@ -6,6 +6,7 @@
 use super::BackupRepository;
 use super::restic::{Download, Restic, Session};
 use super::upload::Upload;
+use crate::reserve::SpaceGuard;
 use async_trait::async_trait;
 use flate2::Compression;
 use flate2::write::{GzDecoder, GzEncoder};
@@ -24,11 +25,13 @@ fn damaged(error: &io::Error) -> StoreFailure {
 pub(super) struct SnapshotWriter {
     upload: Upload,
     decoder: GzDecoder<Vec<u8>>,
+    /// `None` unless the repository is a directory.
+    space: Option<SpaceGuard>,
 }
 
 impl SnapshotWriter {
-    pub(super) fn new(upload: Upload) -> Self {
-        SnapshotWriter { upload, decoder: GzDecoder::new(Vec::new()) }
+    pub(super) fn new(upload: Upload, space: Option<SpaceGuard>) -> Self {
+        SnapshotWriter { upload, decoder: GzDecoder::new(Vec::new()), space }
     }
 }
 
@@ -41,6 +44,9 @@ impl ArchiveWriter for SnapshotWriter {
                 0 => return Err(damaged(&io::Error::other("unexpected data after the end of the archive"))),
                 length => data = &data[length..],
             }
+            if let Some(space) = &mut self.space {
+                space.take(self.decoder.get_ref().len()).map_err(archive_failure)?;
+            }
             self.upload.write(self.decoder.get_ref()).await?;
             self.decoder.get_mut().clear();
         }
@@ -48,7 +54,7 @@ impl ArchiveWriter for SnapshotWriter {
     }
 
     async fn finish(self: Box<Self>) -> Result<Written, StoreFailure> {
-        let SnapshotWriter { mut upload, decoder } = *self;
+        let SnapshotWriter { mut upload, decoder, .. } = *self;
         upload.write(&decoder.finish().map_err(|error| damaged(&error))?).await?;
         ArchiveWriter::finish(Box::new(upload)).await
     }

@@ -4,6 +4,7 @@
 //! the role, a user with `edit` could get further tokens for them, without an end date.
 
 mod addresses;
+pub mod restored;
 
 use crate::client::{
     Api, ApiRequest, ClientFlags, SERVERS_EXTENSION, ScopeFlags, check_certificate, has_status, is_loopback,

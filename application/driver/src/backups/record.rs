@@ -23,14 +23,14 @@ impl Server {
     pub(super) async fn record(&self, edit: &(dyn Fn(&mut Health) + Sync)) {
         let edit_object = |object: &mut Object| {
             if let Object::ConfigMap(map) = object {
-                edit_health(Arc::make_mut(map), edit);
+                Health::edit(Arc::make_mut(map), edit);
             }
         };
         let write = async {
             let options = options("backup");
             while !change(&*self.api, &health::key(), Part::Main, &options, &edit_object).await? {
                 let mut map = ConfigMap::default();
-                edit_health(&mut map, edit);
+                Health::edit(&mut map, edit);
                 if map.data.is_empty() {
                     break;
                 }
@@ -63,16 +63,6 @@ impl Server {
             ..Default::default()
         };
         self.event(about, "Warning", reason, message).await;
-    }
-}
-
-/// Applies an edit to the health record in a ConfigMap. The ConfigMap stays untouched if nothing changes.
-fn edit_health(map: &mut ConfigMap, edit: &dyn Fn(&mut Health)) {
-    let before = Health::of(map);
-    let mut after = before.clone();
-    edit(&mut after);
-    if after != before {
-        after.write_to(map);
     }
 }
 

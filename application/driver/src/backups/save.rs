@@ -8,12 +8,15 @@ use crate::overlap::Running;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 use steersman_application::backups::contents::{Contents, Item};
+use steersman_application::backups::health::first_of;
 use steersman_application::backups::selection;
 use steersman_application::claims::last_backup::{BackupPlace, LastBackup};
+use steersman_application::client::ApiError;
 use steersman_domain::backups::{
     BackupRetention, BackupStore, CopyContent, Inventory, Report, RepositoryBackup, StoreFailure, VolumeCopy,
 };
 use steersman_domain::ports::{Clock, SavedState};
+use steersman_domain::volume_copies::RESTORING;
 use steersman_domain::{Str, Time};
 
 /// The time for which a group is copied alone. The next one then begins beside it.
@@ -32,6 +35,9 @@ const BYTES_PER_SECOND: u64 = 256 * 1024;
 const ENTRIES_PER_SECOND: u64 = 100;
 /// The time for a group whose node does not report its size.
 const UNMEASURED_BUDGET: Duration = Duration::from_secs(12 * 3600);
+
+/// The words with which a node reports a missing path. Its reply has no error code.
+const NOT_FOUND: &str = "No such file or directory";
 
 /// The writing of a backup.
 #[allow(missing_debug_implementations, reason = "it has only ports")]
@@ -84,6 +90,12 @@ impl Saved {
             _ => format!("{gaps} of {total} volumes"),
         };
         Some(BackupError::Incomplete(format!("the backup is missing {missing}")))
+    }
+
+    /// Describes the gaps for a finding, if there are any. `location` is that of the store.
+    pub fn problem(&self, location: &str) -> Option<String> {
+        let gaps = first_of(self.shortfalls()).join("; ");
+        self.incomplete().map(|_| format!("the backup {} in {location} is incomplete: {gaps}", self.backup.name))
     }
 
     /// Returns a sentence for each volume and image that the backup lacks.
@@ -155,6 +167,10 @@ impl<'a> Save<'a> {
         backup.left_out = contents.left_out.iter().map(|left| left.text.clone()).collect();
         let mut gaps = Vec::new();
         for (item, outcome) in attempts.into_iter().flat_map(|attempt| attempt.group.iter().zip(attempt.outcomes)) {
+            let outcome = match outcome {
+                Outcome::Failed(cause) => self.review_failure(item, cause, contents, &backup.name).await,
+                outcome => outcome,
+            };
             match outcome {
                 Outcome::Copied(copy) => backup.copies.push(copy),
                 Outcome::LeftOut(reason) => backup.left_out.push(format!("{}: {reason}", item.title())),
@@ -184,6 +200,32 @@ impl<'a> Save<'a> {
             self.report.warn(format!("not included: {text}"));
         }
         Ok(Saved { backup, state_bytes, gaps, missing_images: Vec::new() })
+    }
+
+    /// Decides whether an item that could not be read is a gap. It is not if there were no files to protect.
+    async fn review_failure(&self, item: &Item, cause: String, contents: &Contents, backup: &str) -> Outcome {
+        // People move or delete a project's directory after `compose down`. In case that was an accident, its last
+        // files stay in the backups.
+        if contents.unused_binds.contains(&item.name) && cause.contains(NOT_FOUND) {
+            let Some(mut copy) = self.earlier_copy(item).cloned() else {
+                return Outcome::LeftOut("it no longer exists");
+            };
+            self.report.warn(format!("{} no longer exists: the backup keeps its last saved files", item.title()));
+            backup.clone_into(&mut copy.backup);
+            return Outcome::Copied(copy);
+        }
+        // A store that shares copies falls back on the previous copy, which it does only for a gap.
+        if let Some(volume) = item.volume()
+            && !self.store.shares_copies()
+        {
+            if volume.metadata.annotations.contains_key(RESTORING) {
+                return Outcome::LeftOut("it is being restored from another backup");
+            }
+            if matches!(self.source.node_of(volume).await, Err(ApiError::NotFound(_))) {
+                return Outcome::LeftOut("it was deleted during the backup");
+            }
+        }
+        Outcome::Failed(cause)
     }
 
     async fn note_backup(&self, item: &Item, copy: &VolumeCopy, time: Time) {
@@ -326,7 +368,8 @@ impl<'a> Save<'a> {
                     continue;
                 }
                 (None, Some(_)) => {
-                    outcomes[index] = Some(Outcome::LeftOut("its node is stopped, or too old to save bind mounts"));
+                    let cause = "its node is stopped, or too old to save bind mounts: start or upgrade that node";
+                    outcomes[index] = Some(Outcome::Failed(cause.into()));
                     continue;
                 }
                 (_, None) => None,

@@ -13,9 +13,9 @@ use steersman_domain::{Key, Kind, Object, ObjectReference, Resource, Str, Time};
 const MAX_WRITES: u32 = 5;
 
 /// All objects of a cluster at one revision.
-#[allow(missing_debug_implementations, reason = "it has Secrets in plain text")]
+#[allow(missing_debug_implementations, reason = "it may have Secrets in plain text")]
 pub struct StateWithObjects {
-    /// Their text, with Secrets in plain text.
+    /// Their text. For a repository, Secrets are in plain text.
     pub text: SavedState,
     /// The objects of the kinds that decide the contents of a backup.
     pub objects: Vec<Object>,

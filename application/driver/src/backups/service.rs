@@ -57,8 +57,7 @@ pub struct RepositorySettings {
     pub schedule: Option<Cron>,
     /// The backups to keep.
     pub retention: BackupRetention,
-    /// Whether backups have the bind mounts of Compose projects. Without a choice they do, except for a schedule that
-    /// has so far left them out: they may be far larger than all volumes.
+    /// Whether backups include the bind mounts of Compose projects. By default they do.
     pub binds: Option<bool>,
 }
 
@@ -249,11 +248,11 @@ impl Operation<'_> {
 
     /// Writes a backup, checks the repository, and records the result.
     async fn save(&self, series: &str, occasion: Occasion<'_>) -> Result<Saved, BackupError> {
-        let RepositoryService { server, settings, .. } = self.service;
+        let server = &self.service.server;
         // An unreachable repository fails here, before any pod is paused.
         let earlier = self.own_backups().await?;
         let known = server.health().await?.repository;
-        let (saved, contents) = Box::pin(self.write(series, occasion, &earlier, known.damage.is_none())).await?;
+        let saved = Box::pin(self.write(series, occasion, &earlier, known.damage.is_none())).await?;
 
         let timetable = if let Occasion::Schedule(timetable) = occasion { Some(timetable) } else { None };
         let is_whole_cluster = !matches!(occasion, Occasion::Change(_));
@@ -262,14 +261,13 @@ impl Operation<'_> {
         let emptied = emptied::describe(&saved.backup, &earlier);
         emptied.iter().for_each(|text| self.report.warn(format!("warning: {text}")));
         let emptied = first_of(emptied);
-        let unsaved = if settings.binds.is_none() { first_of(contents.unrequested_binds) } else { Vec::new() };
         let record = |health: &mut Health| {
             health.repository.emptied.clone_from(&emptied);
             if is_whole_cluster || !gaps.is_empty() {
                 health.repository.gaps.clone_from(&gaps);
             }
-            if timetable.is_some() || settings.binds.is_some() {
-                health.repository.unsaved_binds.clone_from(&unsaved);
+            if is_whole_cluster && gaps.is_empty() {
+                health.clear_on_demand_gaps(time);
             }
         };
         server.record(&record).await;
@@ -292,13 +290,10 @@ impl Operation<'_> {
         occasion: Occasion<'_>,
         earlier: &[RepositoryBackup],
         is_intact: bool,
-    ) -> Result<(Saved, Contents), BackupError> {
+    ) -> Result<Saved, BackupError> {
         let RepositoryService { server, settings, .. } = self.service;
         let mut backup = RepositoryBackup::new(series, server.clock.now(), &server.cluster().await?.0);
-        let last_scheduled = earlier.iter().rfind(|backup| backup.series == SCHEDULED);
-        let is_customary =
-            matches!(occasion, Occasion::Request { .. }) || last_scheduled.is_none_or(|last| last.has_binds);
-        backup.has_binds = settings.binds.unwrap_or(is_customary);
+        backup.has_binds = settings.binds.unwrap_or(true);
         let reusable = earlier.last().filter(|_| is_intact).map_or(&[][..], |last| &last.images);
         let missing_images = self.images().save(&mut backup, reusable).await?;
         missing_images.iter().for_each(|text| self.report.warn(text.clone()));
@@ -318,7 +313,7 @@ impl Operation<'_> {
             ..Save::new(server, &*self.store, &*server.clock, &*self.report)
         };
         let saved = save.run(backup, &contents, state.text).await?;
-        Ok((Saved { missing_images, ..saved }, contents))
+        Ok(Saved { missing_images, ..saved })
     }
 
     /// Removes the expired backups of one series. Without a series, it also frees what interrupted backups have left.

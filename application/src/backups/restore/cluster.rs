@@ -14,6 +14,8 @@ pub enum Files {
     Missing,
     /// The files of all volumes, and the bind mounts that are lost. A bind mount may be a user's working directory.
     Replaced,
+    /// Like `Replaced` for the copies that the backup made itself, and like `Missing` for copies from other backups.
+    OwnReplaced,
 }
 
 /// The plan for the files of a cluster.
@@ -40,16 +42,17 @@ impl ClusterPlan {
                 plan.warnings.push(format!("not included: {title}: its files will not be restored"));
                 continue;
             };
+            let is_replaced = files == Files::Replaced || (files == Files::OwnReplaced && copy.backup == backup.name);
             let (stage, step) = match files {
                 Files::Untouched => {
                     plan.steps.push(format!("{title}: leave its files as they are"));
                     continue;
                 }
-                Files::Replaced if item.bind().is_none() => (
+                _ if is_replaced && item.bind().is_none() => (
                     FillStage::Staged,
                     format!("replace its files on node {}, and set the current ones aside", item.node),
                 ),
-                Files::Replaced | Files::Missing => {
+                Files::Replaced | Files::OwnReplaced | Files::Missing => {
                     (FillStage::IfMissing, format!("restore its files only if they are missing on node {}", item.node))
                 }
             };

@@ -69,6 +69,7 @@ fn older_files(title: &str, copy: &VolumeCopy, backup: &RepositoryBackup) -> Opt
         ));
     }
     (copy.backup != backup.name).then(|| {
-        format!("the files of {title} are older than the objects in this backup: they are from {}", copy.backup)
+        let age = if copy.time() > backup.time { "newer" } else { "older" };
+        format!("the files of {title} are {age} than the objects in this backup: they are from {}", copy.backup)
     })
 }

@@ -7,11 +7,13 @@ use super::{PlannedFill, Present, fill, older_files};
 use crate::backups::Refusal;
 use crate::backups::binds;
 use crate::backups::contents::is_skipped;
+use crate::backups::recorded_binds::BIND_MOUNTS;
 use crate::client::Write;
-use crate::releases::PREVIEW_OF;
+use crate::releases::{ACCESS_NAMESPACE, PREVIEW_OF};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use steersman_domain::backups::{Bind, Fill, FillStage, ImageCopy, VolumeCopy};
+use steersman_domain::dynamic::builtin::ROLE_BINDING;
 use steersman_domain::{DIRECTORY, Key, Object, PersistentVolume, PersistentVolumeClaim, Str, Uid};
 
 /// The changes of a restore, in their order.
@@ -64,6 +66,7 @@ impl Plan {
         namespace.meta_mut().name = selected.target.clone();
         if selected.is_copy() {
             namespace.meta_mut().labels.remove(PREVIEW_OF);
+            namespace.meta_mut().annotations.remove(BIND_MOUNTS);
         }
         let others = objects::plan(&selected.objects, &selected.target);
         let plan = Plan {
@@ -98,6 +101,8 @@ impl Plan {
             ));
         }
         plan.warnings.extend(selected.left_out.iter().map(|text| format!("not included: {text}")));
+        let created = plan.objects.iter().map(|new| &new.object).filter(|it| !present.objects.contains(&it.key()));
+        plan.warnings.extend(created.filter_map(grant_warning));
         if !plan.objects.is_empty() {
             let missing = plan.objects.iter().filter(|new| !present.objects.contains(&new.object.key())).count();
             let total = plan.objects.len();
@@ -258,6 +263,21 @@ impl Planner<'_> {
             ));
         }
     }
+}
+
+/// Returns a warning if an object is the RoleBinding of a grant. If that grant was revoked, its old kubeconfig stays
+/// invalid, but the role would go to any new grant with the same name.
+fn grant_warning(object: &Object) -> Option<String> {
+    let key = object.key();
+    let binding = key.object_name();
+    let grant = binding.strip_prefix(ACCESS_NAMESPACE)?.strip_prefix(':')?;
+    let namespace = key.object_namespace();
+    ROLE_BINDING.contains(&key).then(|| {
+        format!(
+            "grant {grant} gets its role in {namespace} back: to take it away, run `steer delete rolebinding {binding} \
+             -n {namespace}`"
+        )
+    })
 }
 
 /// Returns whether a backup was meant to have the files of a claim.

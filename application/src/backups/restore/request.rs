@@ -124,7 +124,10 @@ impl Selected {
             let key = object.key();
             key.kind == Kind::PersistentVolume || key.is_served() && key.object_namespace() == wanted
         });
+        // The Namespace records the bind mounts of removed services.
+        all.push(selected.namespace.clone());
         let contents = Contents::of(&all, Extent::VolumesAndBinds, "").with_stopped_binds(backup).with_images(backup);
+        all.pop();
         selected.groups = contents.group_names();
         for item in contents.items() {
             selected.binds.extend(item.bind().map(|bind| (bind.clone(), backup.copy_of(&item.name).cloned())));

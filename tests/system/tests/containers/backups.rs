@@ -33,7 +33,7 @@ pub(crate) fn check_restore_on_a_new_machine(steer: &Path, mut up: SteerUp) {
     );
     let before = shell(&k, "postgres-0", files);
     let old = up.data();
-    let saved = backup(steer, old.path(), &["save", "--volumes", "--backup-dir", old.path().to_str().unwrap()]);
+    let saved = backup(steer, old.path(), &["save", "--backup-dir", old.path().to_str().unwrap()]);
     has(&saved, "1 of 1 volumes saved");
     let file = saved.lines().next().unwrap().rsplit_once(' ').unwrap().1;
     up.stop(Signal::TERM);
@@ -148,4 +148,20 @@ fn a_compose_project_returns_with_its_bind_mounts_and_its_copy_writes_to_none() 
     k.wait_for_output(TIMEOUT, &["logs", "web-0"], &["upload\nrun\npage\n"]);
     run("echo later > data/file; steer backup repository restore -n shop --path data --as earlier");
     assert_eq!(run("cat data/file earlier/file"), "later\nupload\n");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn bind_mounts_are_saved_after_compose_down_for_as_long_as_the_volumes_exist() {
+    let repository = Repository::new();
+    let up = repository.start(options(&[]));
+    let run = |script: &str| repository.shell(&up, script);
+    fs::write(repository.0.path().join("compose.yaml"), PROJECT).unwrap();
+    run("mkdir data cache; echo upload > data/file; steer compose up --wait; steer compose down");
+    has(&run("steer backup save"), "2 of 2 volumes saved");
+    has(&run("steer backup repository save"), "2 of 2 volumes saved");
+    has(&run("rm -r data; steer backup repository save"), "no longer exists: the backup keeps its last saved files");
+    run("steer backup restore -n shop");
+    assert_eq!(run("cat data/file"), "upload\n");
+    has(&run("steer compose down --volumes; steer backup repository save"), "0 of 0 volumes saved");
 }

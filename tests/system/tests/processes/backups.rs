@@ -1,5 +1,6 @@
 //! Scheduled backups, and restores into every store, also after an interruption.
 
+mod defaults;
 mod moments;
 pub(super) mod repository;
 mod stores;
@@ -118,7 +119,10 @@ fn backups_run_on_schedule_and_failures_are_reported() {
 #[test]
 fn backups_are_listed_pruned_and_restored() {
     let mut up = SteerUp::start_with(Options::with(&["--nodes", "0", "--backup-schedule-cron", "off"]));
+    let steer = up.kubectl().with_program(binary());
+    steer.ok(&["access", "grant", "ann", "--role", "view"]);
     let file = with_backup(&up);
+    steer.ok(&["access", "revoke", "ann"]);
     let data = up.data();
     let file = file.as_str();
     let dir = text(data.path());
@@ -146,6 +150,7 @@ fn backups_are_listed_pruned_and_restored() {
     assert_eq!(names(data.path()), before, "a rejected command changes nothing");
 
     let printed = ok(&backup(&up, &restore));
+    assert!(printed.contains("role view in default") && printed.contains("`steer access revoke ann`"), "{printed}");
     let former = printed.lines().find_map(|line| line.strip_prefix("the old state is kept in "));
     let former = Path::new(former.unwrap_or_else(|| panic!("{printed}"))).to_owned();
     assert!(former.join("raft").is_dir() && former.join("member.json").is_file());

@@ -4,13 +4,16 @@ use crate::finding::Finding;
 use crate::view::{LONG_GRACE, View, last_seen};
 use std::collections::BTreeMap;
 use steersman_application::backups::health::{
-    self, BINDS_UNSAVED, DAMAGED, EMPTIED, FAILED, Health, KEPT_ASIDE, NEWER_THAN_BACKUP, OVERDUE, PARTIAL,
-    RESTORE_FAILED, RESTORE_SKIPPED, RESTORED, RepositoryHealth,
+    self, DAMAGED, EMPTIED, FAILED, Health, KEPT_ASIDE, NEWER_THAN_BACKUP, OVERDUE, PARTIAL, RESTORE_FAILED,
+    RESTORE_SKIPPED, RESTORED, RepositoryHealth,
 };
 use steersman_domain::meta::condition;
 use steersman_domain::{ConfigMap, Event, Key, Kind, Node, PersistentVolumeClaim, Resource as _};
 
 const ASIDE_REMEDY: &str = "Copy out anything you need, then delete it.";
+const PARTIAL_REMEDY: &str = "Fix that problem, then run `steer backup save`. If the disk is too small, choose another \
+     backup-dir or set up a backup repository. To exclude a volume, annotate its claim or its Compose service with \
+     steersman.io/skip-backup=true.";
 
 /// Returns the finding for the directories that a node keeps without a volume.
 pub(crate) fn kept_aside(node: &Node) -> Option<Finding> {
@@ -48,6 +51,7 @@ pub(crate) fn check_backup_record(view: &View<'_>, map: &ConfigMap) -> Vec<Findi
     for (name, trouble) in servers.iter().filter(|(_, trouble)| trouble.until > view.scene.now) {
         let finding = match trouble.reason.as_str() {
             KEPT_ASIDE => Finding::warning(&key, KEPT_ASIDE, &trouble.message).remedy(ASIDE_REMEDY),
+            PARTIAL => Finding::error(&key, PARTIAL, &trouble.message).remedy(PARTIAL_REMEDY),
             reason => Finding::error(&key, reason, &trouble.message)
                 .remedy("Fix that problem, or choose another backup-dir. The server retries automatically."),
         };
@@ -87,11 +91,6 @@ fn check_repository(view: &View<'_>, key: &Key, health: &RepositoryHealth) -> Ve
                       (for a claim, add `--claim NAME --replace`). If it is empty on purpose, run `steer backup \
                       repository save --accept-empty`.";
         findings.push(Finding::warning(key, EMPTIED, health.emptied.join("; ")).remedy(remedy));
-    }
-    if !health.unsaved_binds.is_empty() {
-        let cause = format!("scheduled backups leave out {}", health.unsaved_binds.join("; "));
-        let remedy = "Set `backup-bind-mounts = true` on the servers, or `false` if other tools back up these mounts.";
-        findings.push(Finding::warning(key, BINDS_UNSAVED, cause).remedy(remedy));
     }
     findings
 }

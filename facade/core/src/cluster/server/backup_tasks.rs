@@ -2,13 +2,17 @@
 
 use super::cluster_settings::Settings;
 use super::old_state;
-use super::repository_task::RepositoryTask;
+use super::repository_task::{RepositoryTask, States};
 use super::{Cluster, ClusterBuilder, StartError};
 use crate::core::Core;
 use crate::{BackupFolder, Backups};
 use std::sync::Arc;
 use steersman_backup::{DiskQueue, FolderStore};
-use steersman_driver::backups::{Filler, Fills, FolderSchedule, Server, report_kept_aside};
+use steersman_domain::backups::BackupRetention;
+use steersman_domain::ports::SavedSecrets;
+use steersman_driver::backups::{
+    Filler, Fills, FolderSchedule, FolderSettings, Server, record_bind_mounts, report_kept_aside,
+};
 use steersman_system::spawn;
 
 /// The backups of a server that is about to start its nodes.
@@ -71,8 +75,10 @@ impl BackupTasks {
         } else if options.server.backup_repository.is_some() {
             return Err(StartError::NoPlace);
         }
-        self.start_folder(cluster, core, options)?;
+        self.start_folder(cluster, core, options, settings)?;
         if cluster.server.data_dir.is_some() && !core.is_mirror {
+            let server = self.server.clone();
+            cluster.loops.push(spawn(core.supervised("bind-mounts", move |_| record_bind_mounts(server.clone()))));
             let options = options.clone();
             let task = report_kept_aside(self.server, move || old_state::kept_aside(options.clone()));
             cluster.loops.push(spawn(core.supervisor.once("kept-aside", Box::pin(task))));
@@ -80,7 +86,13 @@ impl BackupTasks {
         Ok(())
     }
 
-    fn start_folder(&self, cluster: &mut Cluster, core: &Core, options: &ClusterBuilder) -> Result<(), StartError> {
+    fn start_folder(
+        &self,
+        cluster: &mut Cluster,
+        core: &Core,
+        options: &ClusterBuilder,
+        settings: &Settings,
+    ) -> Result<(), StartError> {
         let Some(backups) = &options.server.backups else { return Ok(()) };
         let folder = BackupFolder::new(match (&backups.folder, &cluster.server.data_dir) {
             (Some(dir), _) => dir.clone(),
@@ -88,8 +100,17 @@ impl BackupTasks {
             (None, None) => return Err(StartError::NoPlace),
         });
         let store = Arc::new(FolderStore::new(folder.clone()));
-        let schedule =
-            Arc::new(FolderSchedule::new(self.server.clone(), cluster.server.admin.clone(), store, backups.retention));
+        let repository = settings.repository.subscribe();
+        let settings = FolderSettings {
+            retention: BackupRetention::last(backups.retention),
+            // A mirror has only the objects of its volumes.
+            volume_copies: if core.is_mirror { 0 } else { backups.volume_retention },
+            has_binds: backups.has_binds,
+            has_repository: Box::new(move || repository.borrow().as_ref().is_some_and(|plan| plan.backups.is_some())),
+        };
+        let admin = cluster.server.admin.clone();
+        let states = Arc::new(States { admin: admin.clone(), secrets: SavedSecrets::Encrypted });
+        let schedule = Arc::new(FolderSchedule::new(self.server.clone(), admin, states, store, settings));
         // The metrics survive a restart. If the folder is unreadable, the next backup reports that.
         if let Some(last) = folder.list().unwrap_or_default().iter().rfind(|it| it.series == schedule.series()) {
             schedule.set_last(last.time, last.size);

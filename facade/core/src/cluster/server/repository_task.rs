@@ -85,7 +85,7 @@ impl RepositoryTask {
         let service = Arc::new(RepositoryService::new(
             self.filler.server.clone(),
             self.consensus.clone(),
-            Arc::new(States(self.admin.clone())),
+            Arc::new(States { admin: self.admin.clone(), secrets: SavedSecrets::Plain }),
             stores,
             self.filler.fills.clone(),
             RepositorySettings { schedule, retention, binds },
@@ -97,12 +97,15 @@ impl RepositoryTask {
 }
 
 /// The states of a cluster, in the format of `steer state`.
-struct States(Arc<dyn ClusterAdmin>);
+pub(super) struct States {
+    pub(super) admin: Arc<dyn ClusterAdmin>,
+    pub(super) secrets: SavedSecrets,
+}
 
 #[async_trait]
 impl SavedStates for States {
     async fn save(&self) -> Result<StateWithObjects, ClusterAdminError> {
-        let state = self.0.save(SavedSecrets::Plain).await?;
+        let state = self.admin.save(self.secrets).await?;
         let decoded = tokio::task::spawn_blocking(move || decode_state(state)).await.map_err(io::Error::from).flatten();
         decoded.map_err(|error| ClusterAdminError::Unavailable(error.to_string()))
     }

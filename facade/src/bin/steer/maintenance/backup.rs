@@ -1,7 +1,7 @@
 //! `steer backup`: saves, lists, prunes and restores backups.
 
 mod node_names;
-mod plan;
+pub(super) mod plan;
 mod repository;
 pub(crate) mod repository_restore;
 mod sources;
@@ -12,6 +12,7 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use plan::RestoreChoices;
 use sources::{RunningCluster, StoppedCluster, Terminal};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use steersman::domain::ports::{Clock as _, SavedSecrets};
 use steersman::{
@@ -19,24 +20,26 @@ use steersman::{
     VolumeArchives,
 };
 use steersman_application::backups::contents::{Contents, Extent, KINDS};
+use steersman_application::backups::folder::Expired;
 use steersman_application::backups::restore::cluster::{ClusterPlan, Files};
 use steersman_application::backups::selection::LATEST;
 use steersman_backup::{DiskQueue, FolderStore, objects_of};
 use steersman_cli::client::{Api, ClientFlags};
 use steersman_cli::local;
 use steersman_cli::out;
-use steersman_domain::backups::{BackupStore as _, split_name};
+use steersman_domain::Time;
+use steersman_domain::backups::{BackupRetention, BackupStore as _, split_name};
 use steersman_driver::backups::Source;
 
 /// Subcommands of `backup`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Backup {
-    /// Back up the running cluster, or a stopped one if you pass --data-dir or --store
+    /// Back up the running cluster and its volumes, or a stopped one if you pass --data-dir or --store
     Save(Save),
     /// List backups, oldest first
     #[command(visible_alias = "ls")]
     List(BackupDirArgs),
-    /// Remove the oldest backups in each series
+    /// Remove the oldest backups in each series, except those that hold the last copy of a volume
     Prune(Prune),
     /// Restore a whole stopped cluster, or with --namespace, part of a running one. A copy of anything that it replaces
     /// is kept
@@ -63,8 +66,11 @@ pub(crate) struct Save {
     /// Prefix for the file name
     #[arg(long, value_name = "NAME", default_value = "on-demand")]
     name: String,
-    /// Also back up the files in volumes that nodes provisioned for claims, and in Compose projects' bind mounts
+    /// Save only the objects, and leave out the files in volumes and bind mounts
     #[arg(long)]
+    without_volumes: bool,
+    /// Include the files in volumes and bind mounts, which is the default
+    #[arg(long, hide = true, conflicts_with = "without_volumes")]
     volumes: bool,
     /// Backup directory. Default: the configured directory, or `backups` in the data directory
     #[arg(long, value_name = "DIR")]
@@ -140,7 +146,7 @@ pub(crate) async fn run(backup: Backup) -> anyhow::Result<()> {
     match backup {
         Backup::Save(save) => Box::pin(save_backup(save)).await,
         Backup::List(dir) => list(&dir.open()?).await,
-        Backup::Prune(prune) => prune_series(&prune),
+        Backup::Prune(prune) => prune_series(&prune).await,
         Backup::Restore(arguments) => Box::pin(restore(*arguments)).await,
         Backup::Repository(command) => Box::pin(repository::run(command)).await,
     }
@@ -170,7 +176,8 @@ impl BackupDirArgs {
     }
 }
 
-async fn save_backup(Save { name, volumes, backup_dir, client, place: store_options }: Save) -> anyhow::Result<()> {
+async fn save_backup(arguments: Save) -> anyhow::Result<()> {
+    let Save { name, without_volumes, volumes, backup_dir, client, place: store_options } = arguments;
     let store = FolderStore::new(resolve_backup_dir(backup_dir.as_ref(), store_options.data_dir.as_ref())?);
     let source: Box<dyn Source>;
     let text = if store_options.is_set() {
@@ -185,16 +192,26 @@ async fn save_backup(Save { name, volumes, backup_dir, client, place: store_opti
     };
     // Detects an interrupted download.
     let state = StateFile::read(&text)?;
-    let extent = if volumes { Extent::VolumesAndBinds } else { Extent::Objects };
+    let extent = if without_volumes { Extent::Objects } else { Extent::VolumesAndBinds };
     let contents = Contents::of(&objects_of(&state, |kind| KINDS.contains(&kind))?, extent, &store.location());
     let clock = SystemClock::new();
     let save = steersman_driver::backups::Save::new(&*source, &store, &clock, &Terminal);
     let backup = RepositoryBackup::new(&name, clock.now(), "");
-    let saved =
-        save.run(backup, &contents, Box::new(std::iter::once(text.into()))).await.context("writing the backup")?;
+    let saved = save.run(backup, &contents, Box::new(std::iter::once(text.into()))).await;
+    if !without_volumes && !store_options.is_set() {
+        let location = store.location();
+        let problem = match &saved {
+            Ok(saved) => saved.problem(&location),
+            Err(error) => Some(format!("an on-demand backup to {location} failed: {error}")),
+        };
+        if let Err(error) = RunningCluster(Api::new(&client)?).record_backup(problem.as_deref(), clock.now()).await {
+            out::eprintln(format!("warning: the result could not be recorded for `steer why`: {error:#}"));
+        }
+    }
+    let saved = saved.context("writing the backup")?;
     let file = store.file_of(&saved.backup);
     out::println(format!("{} objects saved to {}", state.objects.len(), file.display()))?;
-    if volumes {
+    if volumes || !contents.groups.is_empty() {
         let archives = VolumeArchives::of(&file);
         // Scripts copy this directory, even if it is empty.
         std::fs::create_dir_all(archives.path()).with_context(|| archives.path().display().to_string())?;
@@ -206,7 +223,7 @@ async fn save_backup(Save { name, volumes, backup_dir, client, place: store_opti
 async fn list(dir: &BackupFolder) -> anyhow::Result<()> {
     let all = dir.list().with_context(|| dir.path().display().to_string())?;
     let describe = |backup: &steersman::Backup| FolderStore::describe(&backup.path, &backup.series, backup.time);
-    let Some(newest) = all.last().map(describe) else {
+    let Some(newest) = all.last().map(|backup| FolderStore::describe_for_restore(&backup.path, backup.time)) else {
         return out::println(format!("no backups in {}", dir.path().display()));
     };
     let titles = ["NAME", "SIZE", "CREATED", "LOCATION", "VOLUMES"].map(str::to_owned).to_vec();
@@ -238,23 +255,31 @@ fn print_lacks(backup: &str, lacks: &[String]) {
     }
 }
 
-fn prune_series(prune: &Prune) -> anyhow::Result<()> {
+async fn prune_series(prune: &Prune) -> anyhow::Result<()> {
     let dir = prune.folder.open()?;
     let from_settings = || {
         anyhow::Ok(steersman_cli::settings::setting("backup-retention")?.map(|text| text.parse::<usize>()).transpose()?)
     };
     let retention = prune.backup_retention.map_or_else(from_settings, |flag| Ok(Some(flag.into())))?;
-    let context = || dir.path().display().to_string();
-    let names = dir.list().with_context(context)?.into_iter().map(|backup| backup.series);
-    let series: std::collections::BTreeSet<_> = names.filter(|series| series.starts_with(&prune.name)).collect();
-    let mut count = 0;
-    for series in series {
-        for removed in dir.prune(&series, retention.unwrap_or(Backups::RETENTION)).with_context(context)? {
-            out::println(format!("{} removed", removed.name()))?;
-            count += 1;
-        }
+    let retention = BackupRetention::last(retention.unwrap_or(Backups::RETENTION));
+    let store = FolderStore::new(dir);
+    let all = store.list().await?;
+    let existing = existing_volumes(&store, &all).await;
+    let exists = |volume: &str| existing.as_ref().is_none_or(|names| names.contains(volume));
+    let end_of_time = Time::from_micros(i64::MAX);
+    let mut expired = Expired::of(&all, &retention, usize::MAX, &exists, end_of_time).backups;
+    expired.retain(|backup| backup.series.starts_with(&prune.name));
+    store.remove("", &expired, end_of_time, true).await?;
+    for backup in &expired {
+        out::println(format!("{} removed", store.file_of(backup).file_name().unwrap_or_default().display()))?;
     }
-    if count == 0 { out::println("nothing to remove") } else { Ok(()) }
+    if expired.is_empty() { out::println("nothing to remove") } else { Ok(()) }
+}
+
+/// Returns the volumes and bind mounts that the cluster had in its newest backup, or `None` if that cannot be read.
+async fn existing_volumes(store: &FolderStore, all: &[RepositoryBackup]) -> Option<BTreeSet<String>> {
+    let objects = store.read_objects(all.last()?).await.ok()?;
+    Some(Contents::of(&objects, Extent::VolumesAndBinds, "").items().map(|item| item.name.to_string()).collect())
 }
 
 /// Returns the cluster that `up` and `server` would start with these flags and settings.
@@ -315,8 +340,8 @@ async fn restore_file(
     let data_dir = local::data_dir(store_options.data_dir.clone())?;
     // Where the cluster still is, this command takes it back as a whole. Elsewhere, it has lost its server.
     let is_rollback = data_dir.join("kubeconfig").exists() && !only_missing;
-    let files = choices.files(if is_rollback { Files::Replaced } else { Files::Missing });
-    let plan = plan::show(&context(), &FolderStore::describe(file, "file", state.time), &state, files)?;
+    let files = choices.files(if is_rollback { Files::OwnReplaced } else { Files::Missing });
+    let plan = plan::show(&context(), &FolderStore::describe_for_restore(file, state.time), &state, files)?;
     for archive in plan.fills.iter().map(|planned| &planned.fill.snapshot) {
         FolderStore::verify(archive.as_ref()).with_context(|| {
             format!(

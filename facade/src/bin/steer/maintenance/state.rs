@@ -182,6 +182,7 @@ fn read(path: &Path) -> anyhow::Result<StateFile> {
 async fn load(Load { file, place: store_options }: Load) -> anyhow::Result<()> {
     let state = read(&file)?;
     store_options.new_cluster()?.load_state(&state).await?;
+    super::backup::plan::grants(&state)?.iter().for_each(out::eprintln);
     out::println(format!("{} objects loaded, from revision {} of {}", state.objects.len(), state.revision, state.time))
 }
 

@@ -148,6 +148,9 @@ pub(crate) struct Serve {
     /// Number of scheduled backups to keep
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     backup_retention: u16,
+    /// Number of copies of each volume to keep in the backup directory. With 0, scheduled backups there leave out volumes
+    #[arg(long, value_name = "N", default_value_t = 2)]
+    backup_volume_retention: u16,
     /// Backup directory. Default: `backups` in the data directory
     #[arg(long, value_name = "DIR")]
     backup_dir: Option<PathBuf>,
@@ -156,8 +159,7 @@ pub(crate) struct Serve {
     /// Repository retention policy: how many of the latest backups to keep, and how many daily, weekly and monthly ones
     #[arg(long, value_name = "COUNTS", default_value = "last=5,daily=7,weekly=4,monthly=6")]
     backup_keep: BackupRetention,
-    /// Whether repository backups include Compose projects' writable bind mounts. Default: true, but a schedule started
-    /// by an older release only warns about them
+    /// Whether scheduled backups and repository backups include Compose projects' writable bind mounts. Default: true
     #[arg(long, value_name = "BOOL")]
     backup_bind_mounts: Option<bool>,
     /// Start from this repository backup, or from `latest`, unless the data directory already contains a cluster
@@ -358,7 +360,10 @@ impl Serve {
         if self.backup_schedule_cron == OFF {
             return Ok(None);
         }
-        let backups = Backups::at(&self.backup_schedule_cron)?.retention(self.backup_retention.into());
+        let backups = Backups::at(&self.backup_schedule_cron)?
+            .retention(self.backup_retention.into())
+            .volume_retention(self.backup_volume_retention.into())
+            .bind_mounts(self.backup_bind_mounts.unwrap_or(true));
         let dir = self.backup_dir.as_ref().map(std::path::absolute).transpose()?;
         Ok(Some(dir.into_iter().fold(backups, Backups::folder)))
     }

@@ -122,7 +122,7 @@ services:
 EOF
 as_editor apply -f wiki --namespace team
 
-"$STEER" backup save --volumes --backup-dir "$PWD/backups"
+"$STEER" backup save --backup-dir "$PWD/backups"
 # The record that scheduled backups to a repository write.
 "$STEER" apply -f - <<EOF
 apiVersion: v1

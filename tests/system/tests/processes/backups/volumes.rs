@@ -11,7 +11,7 @@ use steersman_tests::steer::{Options, SteerUp, free_address};
 use steersman_tests::wait::until;
 
 /// Starts a pod that prints the file `word` of its claim, if there is one, at its start.
-fn start_reader(k: &Kubectl, name: &str, mounts: &Path) {
+pub(super) fn start_reader(k: &Kubectl, name: &str, mounts: &Path) {
     let path = text(&mounts.join(name));
     let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name},
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}});
@@ -25,7 +25,7 @@ fn start_reader(k: &Kubectl, name: &str, mounts: &Path) {
     wait_for(k, &["logs", name], "started");
 }
 
-fn wait_for(k: &Kubectl, args: &[&str], expected: &str) {
+pub(super) fn wait_for(k: &Kubectl, args: &[&str], expected: &str) {
     until(TIMEOUT, expected, || k.run(args).stdout.contains(expected), || k.run(args).to_string());
 }
 
@@ -34,10 +34,10 @@ fn saved_path(printed: &str) -> &str {
 }
 
 #[test]
-fn volumes_of_an_agent_are_saved_on_request_and_replaced_under_a_running_pod() {
+fn volumes_of_an_agent_are_saved_by_default_and_replaced_under_a_running_pod() {
     let address = free_address();
-    let start =
-        |data| SteerUp::start_with(Options { listen: Some(address.clone()), data, ..Options::with(&["--nodes", "0"]) });
+    let options = || Options::with(&["--nodes", "0", "--backup-schedule-cron", "off"]);
+    let start = |data| SteerUp::start_with(Options { listen: Some(address.clone()), data, ..options() });
     let mut up = start(None);
     let agent = Agent::join(&up, "worker");
     let k = up.kubectl();
@@ -55,9 +55,9 @@ fn volumes_of_an_agent_are_saved_on_request_and_replaced_under_a_running_pod() {
     let data = up.data();
     let data_dir = text(data.path());
     let folder = data.path().join("backups");
-    let without = ok(&backup(&up, &["save", "--backup-dir", &text(&folder)]));
+    let without = ok(&backup(&up, &["save", "--without-volumes", "--backup-dir", &text(&folder)]));
     assert!(without.contains("not included") && without.contains("claim default/db"), "{without}");
-    let with = ok(&backup(&up, &["save", "--volumes", "--backup-dir", &text(&folder)]));
+    let with = ok(&backup(&up, &["save", "--backup-dir", &text(&folder)]));
     assert!(with.contains("1 of 1 volumes saved") && with.contains("MiB saved"), "{with}");
     let recorded = k.json(&["get", "pv", &volume])["metadata"]["annotations"]["steersman.io/last-backup"].to_string();
     assert!(recorded.contains(&format!(".volumes/{volume}.tar.gz")), "{recorded}");
@@ -79,7 +79,11 @@ fn volumes_of_an_agent_are_saved_on_request_and_replaced_under_a_running_pod() {
     assert!(!names(data.path()).iter().any(|name| name.starts_with("before-restore")), "nothing has changed");
     fs::write(&archive, whole).expect("written");
     let printed = ok(&restore(&without));
-    assert!(printed.contains("not included") && printed.contains("claim default/db"), "{printed}");
+    assert!(printed.contains("claim default/db: restore its files only if they are missing"), "{printed}");
+    let alone = data.path().join("alone.state.gz");
+    fs::copy(saved_path(&without), &alone).expect("copied");
+    let printed = ok(&backup(&up, &["restore", &text(&alone), "--data-dir", &data_dir]));
+    assert!(printed.contains("not included: claim default/db"), "{printed}");
     assert!(!ok(&restore(&with)).contains("not included"));
 
     let up = start(Some(data.clone()));

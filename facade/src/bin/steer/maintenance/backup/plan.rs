@@ -5,8 +5,10 @@ use steersman::{RepositoryBackup, StateFile};
 use steersman_application::backups::contents::KINDS;
 use steersman_application::backups::restore::cluster::{ClusterPlan, Files};
 use steersman_backup::objects_of;
+use steersman_cli::commands::access::restored::describe_grants;
 use steersman_cli::out;
 use steersman_domain::backups::{Fill, FillStage};
+use steersman_domain::{Kind, Time};
 
 /// The flags of such a restore.
 #[derive(Debug, Default, Args)]
@@ -44,11 +46,18 @@ pub(super) fn show(
     let plan = ClusterPlan::of(backup, &objects_of(state, |kind| KINDS.contains(&kind))?, files);
     out::println(format!("restoring from {name}"))?;
     out::println(format!("  restore all objects as of {}, and set aside any existing ones", backup.time))?;
-    for step in &plan.steps {
+    for step in plan.steps.iter().chain(&grants(state)?) {
         out::println(format!("  {step}"))?;
     }
     plan.warnings.iter().for_each(out::eprintln);
     Ok(plan)
+}
+
+/// Describes the grants that a saved state makes valid again.
+pub(in crate::maintenance) fn grants(state: &StateFile) -> anyhow::Result<Vec<String>> {
+    let accounts = state.objects.iter().filter(|saved| saved.key.kind == Kind::ServiceAccount);
+    let accounts = accounts.map(|saved| saved.value()).collect::<Result<Vec<_>, _>>()?;
+    Ok(describe_grants(&accounts, Time::from_secs(out::now())))
 }
 
 /// Returns the entries for the queue of the server.

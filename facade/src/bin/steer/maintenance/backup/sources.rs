@@ -1,10 +1,11 @@
-//! The ways from `steer backup save --volumes` to the files of a cluster, and its messages.
+//! The ways from `steer backup save` to the files of a cluster, and its messages.
 
 use anyhow::{Context as _, bail};
 use async_trait::async_trait;
 use serde_json::json;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use steersman_application::backups::health::{self, Health};
 use steersman_application::claims::last_backup::{LAST_BACKUP, LastBackup};
 use steersman_application::client::ApiError;
 use steersman_cli::client::{Api, ApiRequest, ChannelReceiver, ChannelSender, has_status};
@@ -14,7 +15,7 @@ use steersman_domain::backups::Report;
 use steersman_domain::ports::{
     PodStream, RuntimeError, StreamInput, StreamOutput, StreamReceiver, StreamSender, VolumeDirectories as _,
 };
-use steersman_domain::{PersistentVolume, Str};
+use steersman_domain::{ConfigMap, PersistentVolume, Resource as _, Str, Time};
 use steersman_driver::api::saves::{FilesCommand, SaveVolumes};
 use steersman_driver::backups::{Source, VolumeRequest};
 use steersman_runtime::Directories;
@@ -43,6 +44,23 @@ fn unavailable(error: &anyhow::Error) -> ApiError {
 pub(super) struct RunningCluster(pub(super) Api);
 
 impl RunningCluster {
+    /// Records for `steer why` that a backup is incomplete, or with no `problem`, that it is complete.
+    pub(super) async fn record_backup(&self, problem: Option<&str>, now: Time) -> anyhow::Result<()> {
+        let key = health::key();
+        let collection = format!("/api/v1/namespaces/{}/configmaps", key.namespace);
+        let path = format!("{collection}/{}", key.name);
+        let stored = self.0.find(ApiRequest::get(&path)).await?.map(serde_json::from_value::<ConfigMap>).transpose()?;
+        let before = stored.clone().unwrap_or_default();
+        let mut map = before.clone();
+        Health::edit(&mut map, &|health| health.add_on_demand_backup(problem, now));
+        let call = match stored {
+            _ if map == before => return Ok(()),
+            Some(_) => ApiRequest::patch(path, "application/merge-patch+json", &json!(map)),
+            None => ApiRequest::post(collection, &json!(map)),
+        };
+        self.0.json(call).await.map(drop)
+    }
+
     /// Opens a stream of the endpoint for states. Returns `None` if the server or the node does not know it.
     async fn open(&self, query: &[(&'static str, &str)]) -> Result<Option<PodStream>, ApiError> {
         let mut call = ApiRequest::get("/apis/steersman.io/v1/state");
@@ -66,9 +84,10 @@ impl RunningCluster {
 #[async_trait]
 impl Source for RunningCluster {
     async fn node_of(&self, volume: &PersistentVolume) -> Result<Str, ApiError> {
-        let present = self.0.json(ApiRequest::get(format!("/api/v1/persistentvolumes/{}", volume.metadata.name))).await;
-        let present = present.and_then(|json| Ok(serde_json::from_value::<PersistentVolume>(json)?));
-        Ok(present.map_err(|error| unavailable(&error))?.made_by().cloned().unwrap_or_default())
+        let found = self.0.find(ApiRequest::get(format!("/api/v1/persistentvolumes/{}", volume.metadata.name))).await;
+        let json = found.map_err(|error| unavailable(&error))?.ok_or_else(|| ApiError::NotFound(volume.key()))?;
+        let present = serde_json::from_value::<PersistentVolume>(json).map_err(|error| unavailable(&error.into()))?;
+        Ok(present.made_by().cloned().unwrap_or_default())
     }
 
     async fn command(&self, node: &str, command: &FilesCommand) -> Result<Option<PodStream>, ApiError> {
