@@ -150,7 +150,7 @@ fn down_unmounts_the_volumes_of_pods_and_refuses_other_mounts() {
 }
 
 #[test]
-fn a_restart_repeats_all_flags_and_a_start_keeps_the_addresses() {
+fn a_restart_and_a_start_keep_the_flags_until_they_are_forgotten() {
     let user = User::new();
     let (success, output) = user.steer(&["restart"]);
     assert!(!success && output.contains("no previous start is recorded"), "{output}");
@@ -179,14 +179,37 @@ fn a_restart_repeats_all_flags_and_a_start_keeps_the_addresses() {
 
     user.ok(&["down"]);
     let output = user.ok(&["up", "--detach"]);
-    let remembered = format!("remembered from the last start: --dashboard=off --listen={listen} --node-name=kept");
+    let remembered =
+        format!("remembered from the last start: --dashboard=off --listen={listen} --max-pods=7 --node-name=kept");
     assert!(output.contains(&ready) && output.matches(&remembered).count() == 1, "{output}");
-    assert!(output.contains("the last start also used --max-pods=7"), "{output}");
+    has_room_for("7");
+    user.ok(&["restart", "--forget", "max-pods"]);
     has_room_for("110");
 
     user.ok(&["down"]);
     let output = user.ok(&[&User::UP[..], &["--forget"]].concat());
     assert!(output.contains("dashboard: ") && !output.contains("remembered"), "{output}");
+    user.ok(&["down"]);
+}
+
+#[test]
+fn a_start_keeps_the_settings_file_or_is_refused() {
+    let user = User::new();
+    let [file, log] = ["own.toml", "audit.log"].map(|name| user.home().join(name));
+    std::fs::write(&file, format!("nodes = 0\naudit-log-path = {:?}", log.to_str().expect("UTF-8"))).expect("written");
+    user.ok(&[&User::UP[..], &["--config", file.to_str().expect("UTF-8")]].concat());
+    user.ok(&["down"]);
+    std::fs::remove_file(&log).expect("it was written");
+    user.ok(&User::UP);
+    assert!(log.exists(), "the file still applies");
+    user.ok(&["down"]);
+
+    let (success, output) = user.steer(&[&User::UP[..], &["--config=/dev/null"]].concat());
+    assert!(!success && output.contains("audit-log-path") && output.contains("--forget=config"), "{output}");
+    std::fs::remove_file(&file).expect("removed");
+    let (success, output) = user.steer(&User::UP);
+    assert!(!success && output.contains("own.toml") && output.contains("--forget=config"), "{output}");
+    user.ok(&[&User::UP[..], &["--forget=config"]].concat());
     user.ok(&["down"]);
 }
 

@@ -148,11 +148,12 @@ fn alerts_acme_and_backups_go_on_under_another_leader() {
 fn a_restart_changes_or_removes_a_setting() {
     let (alerts, _requests) = receiver();
     let flags = |label: &str| [format!("--findings-webhook=http://{alerts}"), format!("--findings-labels=v={label}")];
+    let without_alerts = ["--forget=findings-webhook,findings-labels".to_owned()];
     let [first, second, third] = ["a", "b", "c"].map(|name| Server::new(name, OsString::new()));
     let mut a = first.start(&flags("1"));
     assert!(steer(&a, "cluster status").contains("label v=1\n  set by a, in use on a\n"));
     a.stop(Signal::TERM);
-    a = first.start(&[]);
+    a = first.start(&without_alerts);
     assert!(!steer(&a, "cluster status").contains("alerts"), "a single server has only its flags");
 
     let mut b = second.join(&a);
@@ -169,10 +170,10 @@ fn a_restart_changes_or_removes_a_setting() {
     wait_for(&c, "why", &[differ], &[]);
 
     a.stop(Signal::TERM);
-    a = first.start(&[]);
+    a = first.start(&without_alerts);
     wait_for(&a, "cluster status", &["label v=2\n  set by b, in use on a, b, c"], &[differ]);
     b.stop(Signal::TERM);
-    b = second.start(&[]);
+    b = second.start(&without_alerts);
     wait_for(&b, "cluster status", &["voters: 3"], &["alerts"]);
 }
 

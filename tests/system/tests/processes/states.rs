@@ -224,7 +224,7 @@ fn a_stopped_cluster_migrates_to_another_store() {
     std::fs::rename(data.path().join("objects.db"), data.path().join("left.db")).expect("it is there");
     ok(&state(&up, &back));
     // Without `--store`, existing SQLite data in the data directory is migrated.
-    let up = restart(data.clone(), &[]);
+    let up = restart(data.clone(), &["--forget=store"]);
     assert!(data.path().join("raft").is_dir() && data.path().join("objects.db.moved").exists());
     let k = up.kubectl();
     k.wait_for(TIMEOUT, "deployment/web", "{.status.readyReplicas}", "2");

@@ -5,6 +5,7 @@
 
 #[cfg(test)]
 mod reference;
+mod remembered;
 mod show;
 mod start;
 
@@ -12,8 +13,9 @@ use clap::builder::Resettable;
 use clap::error::{ContextKind, ContextValue};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, Id, Parser};
+pub(crate) use remembered::server_setting;
+use remembered::{NewStart, Remembered};
 pub(crate) use show::{Config, run};
-use start::Remembered;
 pub(crate) use start::Start;
 use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
@@ -299,13 +301,40 @@ fn config_argument(args: &[OsString]) -> Option<OsString> {
     std::env::var_os(variable(CONFIG_FLAG))
 }
 
-/// Returns what the data directory of a command line remembers. The parser reports invalid arguments later.
-fn remembered(command: &Command, name: &str, args: &[OsString], file: Option<&File>) -> Remembered {
+/// Parses a start before the last start's settings are added. Returns nothing for invalid arguments, which the full
+/// parser reports later, and for a service, which remembers nothing.
+fn parse_start(command: &Command, name: &str, args: &[OsString]) -> Option<(Command, ArgMatches)> {
     let parser = subcommand(command, name).clone().mut_args(|arg| arg.required(false));
-    match parser.clone().try_get_matches_from(&args[1..]) {
-        Ok(matches) if !matches.get_flag("forget") && !start::is_service() => Remembered::find(&parser, &matches, file),
-        Ok(_) | Err(_) => Remembered::default(),
+    let matches = parser.clone().try_get_matches_from(&args[1..]).ok()?;
+    if start::is_service() { None } else { Some((parser, matches)) }
+}
+
+/// Returns the settings file of a start. If the data directory remembers that file, it is added to `args`.
+fn settings_file(command: &Command, name: &str, args: &mut Vec<OsString>) -> anyhow::Result<Option<File>> {
+    let named = config_argument(args);
+    let file = file::find(named.clone())?;
+    let (None, Some((parser, matches))) = (named, parse_start(command, name, args)) else { return Ok(file) };
+    let start = NewStart { command: &parser, matches: &matches, file: file.as_ref() };
+    let Some(remembered) = start.remembered_file()? else { return Ok(file) };
+    args.splice(2..2, ["--config".into(), remembered.file.path.clone().into()]);
+    if let Some(data_dir) = remembered.data_dir {
+        args.splice(2..2, ["--data-dir".into(), data_dir.into()]);
     }
+    Ok(Some(remembered.file))
+}
+
+/// Returns what the data directory of a command line remembers.
+///
+/// # Errors
+/// When the start would lose a setting.
+fn remembered(command: &Command, name: &str, args: &[OsString], file: Option<&File>) -> anyhow::Result<Remembered> {
+    let Some((parser, matches)) = parse_start(command, name, args) else { return Ok(Remembered::default()) };
+    let start = NewStart { command: &parser, matches: &matches, file };
+    let remembered = start.remembered()?;
+    if !start.only_applies() {
+        steersman_cli::errors::combine_errors(remembered.refusals.iter().cloned().map(anyhow::Error::msg).collect())?;
+    }
+    Ok(remembered)
 }
 
 /// Parses the command line, with settings from the environment, the settings file and the last start. Also returns the
@@ -322,11 +351,12 @@ pub(crate) fn command_line<Cli: Parser>(
         args.get(1).and_then(|word| word.to_str()).and_then(|word| COMMANDS.into_iter().find(|name| *name == word));
     let mut file = None;
     let mut last = Remembered::default();
+    let mut notes = Vec::new();
     let mut start = None;
     let mut args = std::borrow::Cow::Borrowed(args);
     if let Some(name) = name {
         args = renamed::rewrite_flags(&args, name == file::AGENT).map_err(anyhow::Error::msg)?.into();
-        file = file::find(config_argument(&args))?;
+        file = settings_file(&command, name, args.to_mut())?;
         let mut errors = variable_errors(subcommand(&command, name));
         errors.extend(file.iter().flat_map(|file| file_errors(&command, file)));
         steersman_cli::errors::combine_errors(errors)?;
@@ -335,20 +365,27 @@ pub(crate) fn command_line<Cli: Parser>(
         if let Some(file) = &file {
             command = with_file(command, name, file);
         }
-        last = remembered(&command, name, &args, file.as_ref());
+        last = remembered(&command, name, &args, file.as_ref())?;
+        notes = last.notes(subcommand(&command, name));
         args.to_mut().splice(2..2, start::words(&last.kept).into_iter().map(OsString::from));
     }
-    let matches = command.clone().try_get_matches_from(args.iter()).unwrap_or_else(|error| error.exit());
+    let matches = command.clone().try_get_matches_from(args.iter()).unwrap_or_else(|error| {
+        // The error may be about a remembered flag.
+        notes.iter().for_each(steersman_cli::out::eprintln);
+        error.exit()
+    });
     if let Some((name, matches)) = matches.subcommand().filter(|(name, _)| COMMANDS.contains(name)) {
         let conflicts = conflicts(name, matches, file.as_ref());
         // The process in the background reads the same, and its output is shown.
         let is_repeated = matches.get_flag("detach") && std::env::var_os(BACKGROUND_ENV).is_none();
         if !is_repeated || !conflicts.is_empty() {
-            last.notes().into_iter().for_each(steersman_cli::out::eprintln);
+            notes.into_iter().for_each(steersman_cli::out::eprintln);
         }
         steersman_cli::errors::combine_errors(conflicts.into_iter().map(anyhow::Error::msg).collect())?;
         if !start::is_service() {
-            start = Some(Start::new(subcommand(&command, name), matches));
+            let mut record = Start::new(subcommand(&command, name), matches, file.as_ref());
+            record.has_forgotten = last.has_forgotten;
+            start = Some(record);
         }
     }
     Ok((Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit()), start))

@@ -1,7 +1,8 @@
 //! `steer config`: shows the settings with their sources, and checks them.
 
 use super::file::{self, File};
-use super::start::{Flags, Remembered};
+use super::remembered::NewStart;
+use super::start::{Flags, is_secret};
 use super::{
     COMMANDS, CONFIG_FLAG, conflicts, file_errors, origin, settings, subcommand, unknown_variables, variable,
     variable_errors, with_file, with_variables,
@@ -42,7 +43,13 @@ pub(crate) fn run(config: Config, command: Command) -> anyhow::Result<()> {
     };
     let command = with_variables(command);
     let named = path.map(PathBuf::into_os_string).or_else(|| std::env::var_os(variable(CONFIG_FLAG)));
-    let file = file::find(named)?;
+    let mut file = file::find(named.clone())?;
+    if named.is_none()
+        && let Ok((parser, matches)) = parse_settings(&command, of.as_deref().unwrap_or("up"), None)
+    {
+        let start = NewStart { command: &parser, matches: &matches, file: file.as_ref() };
+        file = start.remembered_file()?.map(|remembered| remembered.file).or(file);
+    }
     let mut errors: Vec<_> = file.iter().flat_map(|file| file_errors(&command, file)).collect();
     errors.extend(unknown_variables(&command).into_iter().map(anyhow::Error::msg));
     let mut seen = std::collections::BTreeSet::new();
@@ -53,7 +60,7 @@ pub(crate) fn run(config: Config, command: Command) -> anyhow::Result<()> {
     steersman_cli::errors::combine_errors(errors)?;
     if let Some(of) = of {
         let (parser, matches) = parse_settings(&command, &of, file.as_ref())?;
-        let kept = Remembered::find(&parser, &matches, file.as_ref()).kept;
+        let kept = NewStart { command: &parser, matches: &matches, file: file.as_ref() }.remembered()?.kept;
         return out::print(&render_settings(&command, &of, file.as_ref(), &kept)?);
     }
     let mut errors = Vec::new();
@@ -100,7 +107,11 @@ fn render_settings(command: &Command, name: &str, file: Option<&File>, kept: &Fl
     let mut text = if name == file::AGENT { format!("[{}]\n", file::AGENT) } else { String::new() };
     for (key, arg) in settings(&parser) {
         if let Some(values) = kept.get(key) {
-            text += &format!("{key} = {}  # the last start\n", format_toml(arg, values));
+            text += &match &values[..] {
+                [] => format!("{key} = true  # the last start\n"),
+                _ if is_secret(key, arg, values) => format!("# {key}: set by the last start, value hidden\n"),
+                _ => format!("{key} = {}  # the last start\n", format_toml(arg, values)),
+            };
             continue;
         }
         let id = arg.get_id().as_str();

@@ -1,37 +1,23 @@
 //! The record of the last start in a data directory.
 //!
-//! `steer restart` repeats all of it. Another start keeps only addresses and names, on which other hosts depend: a
-//! script that leaves out `--leave-pods` or `--token-auth-file` means it. The settings file is not recorded, so that a
-//! line which is removed there has no effect any longer.
+//! `steer restart` repeats all of it, and `remembered` decides what another start keeps. The settings file is read again
+//! on every start. Its record only serves to notice what has changed.
 
-use super::{File, origin, settings};
+use super::{File, settings};
 use anyhow::Context as _;
 use clap::parser::ValueSource;
-use clap::{Arg, ArgMatches, Command};
+use clap::{Arg, ArgMatches, Command, ValueHint};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use steersman_cli::local::{self, default_state_dir, shell_quote};
+use steersman_cli::local::{self, default_state_dir};
 use steersman_cli::settings::file::AGENT;
 use steersman_cli::settings::{CONFIG_FLAG, variable};
 use steersman_serving::BACKGROUND_ENV;
 
 /// The record in the data directory.
 const FILE: &str = "last-start.json";
-/// The settings that the next start keeps.
-const KEPT: [&str; 9] = [
-    "listen",
-    "advertise-address",
-    "tls-san",
-    "dashboard",
-    "tunnel-port",
-    "server-name",
-    "node-name",
-    "server",
-    "node-ip",
-];
 /// The settings that are not recorded: the place of the record, and what a start does only once.
 const UNRECORDED: [&str; 8] = ["data-dir", "filename", "no-compose", "wait", "strict", "join", "token", "restore"];
 
@@ -45,15 +31,66 @@ pub(crate) struct Start {
     /// The working directory, to which paths are relative.
     pub(crate) directory: PathBuf,
     /// The settings from flags and variables.
-    flags: Flags,
+    pub(super) flags: Flags,
     /// The settings whose values are left out, since they have a password or are not UTF-8.
     withheld: BTreeSet<String>,
+    /// The settings file, if the start read one.
+    #[serde(default)]
+    pub(super) file: Option<FileRecord>,
+    /// True if `--forget` has removed a setting of the start before this one.
+    #[serde(skip)]
+    pub(super) has_forgotten: bool,
     /// True if `steer up` applies the Compose file of its directory by default. The first start of a cluster sets it.
     #[serde(default)]
     pub(crate) applies_folder: bool,
     /// The entries of `--devices` that a Compose file has added.
     #[serde(default)]
     pub(crate) compose_devices: Vec<String>,
+}
+
+/// What a start read from its settings file.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct FileRecord {
+    pub(super) path: PathBuf,
+    /// The values as they were written. A secret setting has none.
+    pub(super) settings: Flags,
+}
+
+impl FileRecord {
+    pub(super) fn of(command: &Command, file: &File) -> Self {
+        let mut recorded = Flags::new();
+        for (key, arg) in settings(command).filter(|(key, _)| !UNRECORDED.contains(key)) {
+            if let Some(values) = written(command, file, key) {
+                recorded.insert(key.to_owned(), if is_secret(key, arg, values) { Vec::new() } else { values.to_vec() });
+            }
+        }
+        FileRecord { path: std::path::absolute(&file.path).unwrap_or_else(|_| file.path.clone()), settings: recorded }
+    }
+}
+
+/// Returns the values that a settings file has for a command's setting.
+fn written<'a>(command: &Command, file: &'a File, key: &str) -> Option<&'a [String]> {
+    let for_agent = command.get_name() == AGENT;
+    file.entries.iter().find(|entry| entry.for_agent == for_agent && entry.key == key).map(|entry| &entry.values[..])
+}
+
+/// Returns whether a setting's values must not be shown, or copied from the settings file.
+pub(super) fn is_secret(key: &str, arg: &Arg, values: &[String]) -> bool {
+    // A store is secret only because its URL may have a password.
+    values.iter().any(|value| has_password(value)) || arg.is_hide_env_values_set() && key != "store"
+}
+
+/// Returns a setting's values with their relative paths resolved from `directory`.
+pub(super) fn absolute(key: &str, arg: &Arg, values: &[String], directory: &Path) -> Vec<String> {
+    let resolve = |path: &str| directory.join(path).display().to_string();
+    let resolved = values.iter().map(|value| match (key, value.split_once(':')) {
+        ("store", Some(("sqlite", path))) => format!("sqlite:{}", resolve(path)),
+        ("backup-repository", None) => resolve(value),
+        // `-` stands for standard output.
+        _ if arg.get_value_hint() == ValueHint::AnyPath && value != "-" => resolve(value),
+        _ => value.clone(),
+    });
+    resolved.collect()
 }
 
 /// Returns whether a URL has a password, before its host or as a parameter.
@@ -74,20 +111,16 @@ pub(super) fn words(flags: &Flags) -> Vec<String> {
     words
 }
 
-/// Returns flags as a user would type them.
-fn quoted(flags: &Flags) -> Vec<String> {
-    words(flags).iter().map(|word| shell_quote(word)).collect()
-}
-
 /// Returns whether a service manager has started this process. Its unit then has all flags, and nothing is remembered.
 pub(super) fn is_service() -> bool {
     std::env::var_os("NOTIFY_SOCKET").is_some() && std::env::var_os(BACKGROUND_ENV).is_none()
 }
 
 /// Returns the data directory of a parsed command.
-fn data_dir(command: &Command, matches: &ArgMatches) -> Option<PathBuf> {
+pub(super) fn data_dir(command: &Command, matches: &ArgMatches, file: Option<&File>) -> Option<PathBuf> {
     let default = if command.get_name() == AGENT { local::default_agent_dir() } else { default_state_dir() };
-    matches.get_one::<PathBuf>("data_dir").cloned().or(default.ok())
+    let configured = file.and_then(|file| written(command, file, "data-dir")?.first()).map(PathBuf::from);
+    matches.get_one::<PathBuf>("data_dir").cloned().or(configured).or(default.ok())
 }
 
 /// Returns whether a data directory has no cluster yet, or one that was created with the default of `steer up`.
@@ -101,13 +134,15 @@ fn applies_folder(data_dir: &Path) -> bool {
 
 impl Start {
     /// Returns the record of a parsed command.
-    pub(super) fn new(command: &Command, matches: &ArgMatches) -> Self {
+    pub(super) fn new(command: &Command, matches: &ArgMatches, file: Option<&File>) -> Self {
         let mut start = Start {
             command: command.get_name().to_owned(),
             directory: std::env::current_dir().unwrap_or_default(),
             flags: Flags::new(),
             withheld: BTreeSet::new(),
-            applies_folder: data_dir(command, matches).is_some_and(|dir| applies_folder(&dir)),
+            file: file.map(|file| FileRecord::of(command, file)),
+            has_forgotten: false,
+            applies_folder: data_dir(command, matches, file).is_some_and(|dir| applies_folder(&dir)),
             compose_devices: Vec::new(),
         };
         let config = command.get_arguments().filter(|arg| arg.get_long() == Some(CONFIG_FLAG));
@@ -133,7 +168,7 @@ impl Start {
         let texts: Option<Vec<String>> = values.map(|value| value.to_str().map(str::to_owned)).collect();
         match texts {
             Some(values) if !values.iter().any(|value| has_password(value)) => {
-                _ = self.flags.insert(key.to_owned(), values)
+                _ = self.flags.insert(key.to_owned(), absolute(key, arg, &values, &self.directory))
             }
             _ => _ = self.withheld.insert(key.to_owned()),
         }
@@ -158,6 +193,17 @@ impl Start {
         if let Err(error) = saved {
             tracing::warn!(%error, "cannot write {FILE}: the settings of this start will not be remembered");
         }
+    }
+
+    /// Removes a setting from the record.
+    pub(crate) fn forget(&mut self, key: &str) {
+        self.flags.remove(key);
+        self.withheld.remove(key);
+    }
+
+    /// Returns whether the start had a setting whose value could not be recorded.
+    pub(super) fn is_withheld(&self, key: &str) -> bool {
+        self.withheld.contains(key)
     }
 
     /// Returns the flags that repeat this start.
@@ -189,79 +235,14 @@ impl Start {
 
     /// Returns whether an earlier start had all settings of this one.
     pub(crate) fn is_covered_by(&self, earlier: &Start) -> bool {
-        self.withheld.is_subset(&earlier.withheld)
+        !self.has_forgotten
+            && self.withheld.is_subset(&earlier.withheld)
             && self.flags.iter().all(|(key, values)| earlier.flags.get(key) == Some(values))
     }
 
     /// Returns the value of a setting that is a path.
     pub(crate) fn path(&self, key: &str) -> Option<PathBuf> {
         Some(self.directory.join(self.flags.get(key)?.first()?))
-    }
-}
-
-/// The settings of the last start that a new command does not set itself.
-#[derive(Debug, Default)]
-pub(super) struct Remembered {
-    /// The settings that apply again.
-    pub(super) kept: Flags,
-    /// The others.
-    dropped: Flags,
-}
-
-impl Remembered {
-    /// Looks into the data directory of a parsed command.
-    pub(super) fn find(command: &Command, matches: &ArgMatches, file: Option<&File>) -> Self {
-        let is_agent = command.get_name() == AGENT;
-        let Some(data_dir) = data_dir(command, matches) else { return Remembered::default() };
-        match Start::read(&data_dir) {
-            Ok(Some(last)) if (last.command == AGENT) == is_agent => Remembered::of(last, command, matches, file),
-            // The start itself reports a directory that cannot be used.
-            Err(error) if error.is::<serde_json::Error>() => {
-                steersman_cli::out::eprintln(format!(
-                    "note: {error:#}: settings from the last start were not restored"
-                ));
-                Remembered::default()
-            }
-            Ok(_) | Err(_) => Remembered::default(),
-        }
-    }
-
-    fn of(mut last: Start, command: &Command, matches: &ArgMatches, file: Option<&File>) -> Self {
-        let is_unset = |key: &str, arg: &Arg| {
-            origin(command.get_name(), key, matches.value_source(arg.get_id().as_str()), file) == "default"
-        };
-        let unset: Vec<&str> = settings(command).filter(|(key, arg)| is_unset(key, arg)).map(|(key, _)| key).collect();
-        // A single address in `--listen` is also the default of the advertised one.
-        let listened = last.flags.get("listen").and_then(|values| values.first()?.parse::<SocketAddr>().ok());
-        let listen =
-            if unset.contains(&"listen") { None } else { matches.try_get_one::<SocketAddr>("listen").ok().flatten() };
-        let has_moved =
-            listen.is_some_and(|new| !new.ip().is_unspecified() && Some(new.ip()) != listened.map(|it| it.ip()));
-        let mut remembered = Remembered::default();
-        for key in unset {
-            if let Some(values) = last.flags.remove(key) {
-                let is_kept = KEPT.contains(&key) && !(has_moved && key == "advertise-address");
-                let flags = if is_kept { &mut remembered.kept } else { &mut remembered.dropped };
-                flags.insert(key.to_owned(), values);
-            } else if last.withheld.contains(key) {
-                remembered.dropped.insert(key.to_owned(), Vec::new());
-            }
-        }
-        remembered
-    }
-
-    /// Returns the lines that show the remembered settings to the user.
-    pub(super) fn notes(&self) -> Vec<String> {
-        let mut notes = Vec::new();
-        if !self.kept.is_empty() {
-            let flags = quoted(&self.kept).join(" ");
-            notes.push(format!("note: remembered from the last start: {flags} (use --forget to start without them)"));
-        }
-        if !self.dropped.is_empty() {
-            let flags = quoted(&self.dropped).join(" ");
-            notes.push(format!("note: the last start also used {flags}, which this start does not reuse"));
-        }
-        notes
     }
 }
 
@@ -281,27 +262,7 @@ mod tests {
 
     fn record(line: &str) -> Start {
         let (command, matches) = parse(line);
-        Start::new(&command, &matches)
-    }
-
-    /// Returns the kept and the dropped flags.
-    fn remembered(last: &str, next: &str) -> [String; 2] {
-        let (command, matches) = parse(next);
-        let Remembered { kept, dropped } = Remembered::of(record(last), &command, &matches, None);
-        [kept, dropped].map(|flags| words(&flags).join(" "))
-    }
-
-    #[test]
-    fn only_addresses_and_names_are_kept() {
-        let last = "up --listen 0.0.0.0:1 --advertise-address 192.0.2.1 --nodes 2 --leave-pods";
-        let others = "--leave-pods --nodes=2";
-        assert_eq!(remembered(last, "up"), ["--advertise-address=192.0.2.1 --listen=0.0.0.0:1", others]);
-        assert_eq!(
-            remembered(last, "up --listen 0.0.0.0:2 --nodes 1"),
-            ["--advertise-address=192.0.2.1", "--leave-pods"]
-        );
-        assert_eq!(remembered(last, "server --listen 127.0.0.1:1"), ["", "--advertise-address=192.0.2.1"]);
-        assert_eq!(remembered("agent --server https://h:1 --token a.b.c", "agent"), ["--server=https://h:1", ""]);
+        Start::new(&command, &matches, None)
     }
 
     #[test]
@@ -330,14 +291,13 @@ mod tests {
 
     #[test]
     fn secrets_and_single_actions_are_not_recorded() {
-        let start = record("up -f a.yaml --wait --detach --forget --data-dir d --runtimes process,task --config c");
-        assert_eq!(start.flags().expect("whole"), ["--config=c", "--runtimes=process", "--runtimes=task"]);
+        let start = record("up -f a.yaml --wait --detach --forget --data-dir d --runtimes process,task --config /c");
+        assert_eq!(start.flags().expect("whole"), ["--config=/c", "--runtimes=process", "--runtimes=task"]);
         assert_eq!(record("up --store postgres://me@db:5432/a").flags().expect("whole").len(), 1);
         for store in ["postgres://me:secret@db/a", "postgres://db/a?password=secret"] {
             let start = record(&format!("up --store {store}"));
             assert!(!serde_json::to_string(&start).expect("JSON").contains("secret"));
             assert!(start.flags().expect_err("withheld").to_string().contains("set STEERSMAN_STORE"));
-            assert_eq!(remembered(&format!("up --store {store}"), "up"), ["", "--store"]);
         }
     }
 }

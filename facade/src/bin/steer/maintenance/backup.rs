@@ -259,12 +259,14 @@ fn prune_series(prune: &Prune) -> anyhow::Result<()> {
 
 /// Returns the cluster that `up` and `server` would start with these flags and settings.
 pub(super) fn cluster_builder(store_options: &StoreOptions) -> anyhow::Result<ClusterBuilder> {
-    let from_settings =
-        || anyhow::Ok(steersman_cli::settings::setting("store")?.map(|text| text.parse::<Storage>()).transpose()?);
+    let data_dir = local::data_dir(store_options.data_dir.clone())?;
+    let setting = |key: &str| crate::config::server_setting(&data_dir, key);
+    let from_settings = || anyhow::Ok(setting("store")?.map(|text| text.parse::<Storage>()).transpose()?);
     let storage = store_options.store.clone().map_or_else(from_settings, |store| Ok(Some(store)))?;
-    let builder = Cluster::builder().data_dir(local::data_dir(store_options.data_dir.clone())?);
+    let builder = Cluster::builder().data_dir(data_dir.clone());
     let builder = builder.storage(storage.unwrap_or(Storage::Raft));
-    let keys = path_setting(store_options.encryption_keys.as_ref(), "encryption-keys")?;
+    let keys = store_options.encryption_keys.clone().or(setting("encryption-keys")?.map(PathBuf::from));
+    let keys = keys.map(std::path::absolute).transpose()?;
     Ok(keys.into_iter().fold(builder, ClusterBuilder::encryption_keys))
 }
 

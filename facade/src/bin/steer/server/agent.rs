@@ -49,9 +49,9 @@ pub(crate) struct Agent {
     /// Data directory. Default: $XDG_STATE_HOME/steersman/agent
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Ignore the addresses and names that were saved in the data directory on the last start
-    #[arg(long)]
-    forget: bool,
+    /// Start without these comma-separated settings from the last start, or without any of them if none is listed
+    #[arg(long, value_name = "SETTINGS", num_args = 0..=1, value_delimiter = ',')]
+    forget: Vec<String>,
     /// Source of pod usage metrics
     #[arg(long, value_name = "SOURCE", default_value = "runtimes", value_parser = METRICS_SOURCES)]
     metrics_source: String,

@@ -10,7 +10,11 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 use steersman::{DataDirError, Leftovers, LeftoversError};
+use steersman_cli::settings::variable;
 use steersman_cli::{local, out};
+
+/// This setting is passed in its variable, because its URLs are secret and every user can read a command line.
+const WEBHOOK_SETTING: &str = "findings-webhook";
 
 /// The arguments of `restart`.
 #[derive(Debug, Args)]
@@ -21,6 +25,9 @@ pub(crate) struct Restart {
     /// How long to wait for processes to stop, such as `30s`; `0s` kills them immediately
     #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = steersman::domain::spans::read)]
     grace: Duration,
+    /// Restart without these comma-separated settings, such as `audit-log-path`
+    #[arg(long, value_name = "SETTINGS", value_delimiter = ',')]
+    forget: Vec<String>,
 }
 
 /// Runs `restart`, and replaces this process by the start. `check` tests a command line with the settings.
@@ -29,7 +36,7 @@ pub(crate) struct Restart {
 /// When the start cannot be repeated. What runs is then not stopped.
 pub(crate) async fn run(restart: Restart, check: fn(&[OsString]) -> anyhow::Result<()>) -> anyhow::Result<()> {
     let data_dir = local::node_dir(restart.data_dir)?;
-    let Some(start) = Start::read(&data_dir)? else {
+    let Some(mut start) = Start::read(&data_dir)? else {
         bail!(
             "no previous start is recorded in {}: use `steer down` and then `steer up` or `steer agent`, or `systemctl \
              restart` for a service",
@@ -37,6 +44,12 @@ pub(crate) async fn run(restart: Restart, check: fn(&[OsString]) -> anyhow::Resu
         );
     };
     let mut line: Vec<OsString> = vec!["steer".into(), start.command.as_str().into()];
+    for key in &restart.forget {
+        start.forget(key);
+        line.push(format!("--forget={key}").into());
+    }
+    let webhooks = start.values(WEBHOOK_SETTING).map(|urls| (variable(WEBHOOK_SETTING), urls.join(",")));
+    start.forget(WEBHOOK_SETTING);
     line.extend(start.flags()?.into_iter().map(OsString::from));
     if start.command == "up" {
         // A restart applies nothing.
@@ -60,6 +73,6 @@ pub(crate) async fn run(restart: Restart, check: fn(&[OsString]) -> anyhow::Resu
             pid.map(|pid| format!(" (pid {pid})")).unwrap_or_default()
         );
     }
-    let error = Command::new(&program).args(&line[1..]).exec();
+    let error = Command::new(&program).args(&line[1..]).envs(webhooks).exec();
     Err(error).with_context(|| format!("cannot start {}", program.display()))
 }

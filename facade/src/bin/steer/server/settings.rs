@@ -30,9 +30,9 @@ pub(crate) struct Serve {
     /// Data directory. Default: $XDG_STATE_HOME/steersman
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Ignore the addresses and names that were saved in the data directory on the last start
-    #[arg(long)]
-    forget: bool,
+    /// Start without these comma-separated settings from the last start, or without any of them if none is listed
+    #[arg(long, value_name = "SETTINGS", num_args = 0..=1, value_delimiter = ',')]
+    forget: Vec<String>,
     /// Where to store objects: `raft` (in the data directory, replicated to servers that join), `sqlite:PATH`,
     /// `postgres://USER:PASSWORD@HOST/DATABASE` or `memory`. Default: `raft`
     #[arg(long, value_name = "STORE", hide_env_values = true)]
