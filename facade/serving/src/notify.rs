@@ -51,6 +51,11 @@ pub fn ready(status: &str) -> Watchdog {
     }))
 }
 
+/// Reports that the command keeps running although part of its start failed. Call it before [`ready`].
+pub fn incomplete() {
+    send(&[NotifyState::Errno(rustix::io::Errno::INVAL.raw_os_error().cast_unsigned())]);
+}
+
 /// Reports that the command is stopping.
 pub fn stopping(pods: PodShutdown) {
     let status = match pods {

@@ -51,9 +51,9 @@ impl StopSignals {
 ///
 /// # Errors
 /// When the command fails, or the runtime cannot be created.
-pub fn block_on<F>(serve: impl FnOnce(StopSignals) -> F) -> anyhow::Result<()>
+pub fn block_on<T, F>(serve: impl FnOnce(StopSignals) -> F) -> anyhow::Result<T>
 where
-    F: Future<Output = anyhow::Result<()>>,
+    F: Future<Output = anyhow::Result<T>>,
 {
     init_log();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;

@@ -17,6 +17,7 @@ use crate::server::settings::{MAX_PODS, METRICS_SOURCES, POD_MAX_PIDS, Serve, Se
 use crate::server::sysctl_flags::SysctlFlags;
 use anyhow::Context as _;
 use clap::Args;
+use folder::Need;
 use pod_gate::PodGate;
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -67,7 +68,7 @@ pub(crate) struct Up {
     /// cannot become ready
     #[arg(long)]
     wait: bool,
-    /// Exit if a manifest is rejected; implied by `--wait`. Default: print the error and skip that manifest
+    /// Exit if a manifest is rejected; implied by `--wait`. Default: print the error and keep the cluster running
     #[arg(long)]
     strict: bool,
     /// Leave pods running when the cluster stops. The next start adopts them, or you can stop them with `steer down`
@@ -235,15 +236,17 @@ pub(crate) fn run_up(mut options: UpOptions, mut start: Option<Start>) -> anyhow
         }
         return background::start(options);
     }
-    let (mut sources, need) = folder::read(&mut options, folder, start.as_mut())?;
+    let (mut sources, mut need) = folder::read(&mut options, folder, start.as_mut())?;
     let rules = RecoveryRules { restarts: options.node_restarts, ..RecoveryRules::default() };
     let builder = options.serve.builder()?.healing(options.serve.healing().recovery(rules));
     let program = std::env::current_exe().context("cannot find the path of this program")?;
     let source = options.metrics_source.as_str();
     let max_pods = options.max_pods.to_string();
     let runtimes: Vec<&str> = options.runtimes.iter().map(String::as_str).filter(|name| *name != "task").collect();
-    let flags = ["--metrics-source", source, "--max-pods", &max_pods, "--node-runtimes", &runtimes.join(",")]
-        .map(OsString::from);
+    // These nodes get all their settings from this start.
+    let flags =
+        ["--forget", "--metrics-source", source, "--max-pods", &max_pods, "--node-runtimes", &runtimes.join(",")]
+            .map(OsString::from);
     let flags = flags.into_iter().chain(image_flags::to_flags(&options.images));
     let flags = flags.chain(eviction_flags::to_flags(&options.eviction)).chain(options.sysctls.to_flags());
     let flags = flags.chain([format!("--pod-max-pids={}", options.pod_max_pids).into()]);
@@ -255,7 +258,7 @@ pub(crate) fn run_up(mut options: UpOptions, mut start: Option<Start>) -> anyhow
         let watcher = tokio::select! {
             biased;
             () = stop.signalled() => return Ok(()),
-            prepared = folder::prepare(&mut sources, &images, options.watch, need) => prepared?,
+            prepared = folder::prepare(&mut sources, &images, options.watch, &mut need) => prepared?,
         };
         let (in_process, provisioned) = options.nodes;
         let gate = PodGate::new(&sources);
@@ -300,7 +303,7 @@ pub(crate) fn run_up(mut options: UpOptions, mut start: Option<Start>) -> anyhow
                 (result, if is_removed { PodShutdown::Terminate } else { options.pods })
             }
             // Pods that survived a crash must not end because of an error in a manifest.
-            Err(error) = apply_and_follow(&cluster, &mut sources, watcher, &options, began, &gate) => {
+            Err(error) = apply_and_follow(&cluster, &mut sources, watcher, &options, began, &gate, need) => {
                 (Err(error), if has_leftovers { PodShutdown::Leave } else { options.pods })
             }
         };
@@ -339,6 +342,7 @@ async fn apply_and_follow(
     options: &UpOptions,
     started: Time,
     gate: &PodGate,
+    need: Need,
 ) -> anyhow::Result<()> {
     gate.start_timer();
     let flags = ClientFlags { kubeconfig: cluster.kubeconfig_path().map(Into::into), ..ClientFlags::default() };
@@ -350,6 +354,7 @@ async fn apply_and_follow(
     // A service is ready with its API. A terminal stays for the result of the apply, and with `--wait` for the workloads.
     let mut _watchdog = if options.wait || options.detach { None } else { Some(notify_ready()) };
     let mut only = None;
+    let mut is_incomplete = need == Need::Unmet;
     let images = options.node_store();
     if !sources.is_empty() {
         if let Some(compose) = &mut sources.compose {
@@ -372,6 +377,7 @@ async fn apply_and_follow(
             if options.strict {
                 return Err(error);
             }
+            is_incomplete = true;
             steersman_cli::errors::print_once(&error);
             out::eprintln(
                 "the cluster is running without the rejected objects: fix them, then run `steer apply -f FILE`",
@@ -390,6 +396,9 @@ async fn apply_and_follow(
             steersman_projects::wait(source.clone(), &api, sources, &api.namespace, OnStall::GiveUp).await,
         )?;
         ignore_closed_output(out::println("all ready"))?;
+    }
+    if options.detach && is_incomplete {
+        notify::incomplete();
     }
     if options.wait || options.detach {
         _watchdog = Some(notify_ready());

@@ -84,11 +84,26 @@ pub(crate) fn allow_stop(dir: &Path) {
 /// `subject` names what it runs.
 ///
 /// # Errors
-/// When another process uses the data directory, or the new one ends before it is ready.
+/// When another process uses the data directory, or the new one ends before it is ready. Also when the new process keeps
+/// running, but could not apply its manifests.
 pub(crate) fn detach(subject: &str, dir: &Path, input: Stdio) -> anyhow::Result<()> {
-    launch(subject, dir, input, out::print_escaped)?;
+    let readiness = launch(subject, dir, input, out::print_escaped)?;
     out::println(format!("log: {}", dir.join(LOG_FILES[0]).display()))?;
-    out::println(format!("stop it with: steer down{}", data_dir_flag(dir)))
+    out::println(format!("stop it with: steer down{}", data_dir_flag(dir)))?;
+    match readiness {
+        Readiness::Complete => Ok(()),
+        Readiness::Incomplete => bail!(
+            "the {subject} is running, but not everything was applied: fix the errors above, then run `steer apply -f FILE`"
+        ),
+    }
+}
+
+/// What a process in the background reported when it became ready.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Readiness {
+    Complete,
+    /// It runs without some of its manifests.
+    Incomplete,
 }
 
 /// Does the work of [`detach`], and gives the log to `show` instead of printing anything on standard output.
@@ -97,7 +112,7 @@ pub(crate) fn launch(
     dir: &Path,
     input: Stdio,
     show: fn(&str) -> anyhow::Result<()>,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Readiness> {
     stop::block_on(async move |mut stop| {
         match Leftovers::find(dir, None).await {
             Ok(_) | Err(LeftoversError::Absent { .. }) => {}
@@ -118,6 +133,7 @@ pub(crate) fn launch(
         fs::write(dir.join(PID_FILE), format!("{pid}\n")).context("cannot write the PID file")?;
         let mut log_reader = File::open(&path).with_context(|| format!("cannot read {}", path.display()))?;
         let mut message = [0; 4096];
+        let mut readiness = Readiness::Complete;
         loop {
             tokio::select! {
                 biased;
@@ -127,7 +143,11 @@ pub(crate) fn launch(
                     bail!("interrupted: the {subject} has stopped");
                 }
                 length = notified.recv(&mut message) => {
-                    if message[..length?].split(|byte| *byte == b'\n').any(|line| line == b"READY=1") {
+                    let text = String::from_utf8_lossy(&message[..length?]);
+                    if text.lines().any(|line| line.starts_with("ERRNO=")) {
+                        readiness = Readiness::Incomplete;
+                    }
+                    if text.lines().any(|line| line == "READY=1") {
                         break;
                     }
                 }
@@ -138,7 +158,7 @@ pub(crate) fn launch(
                 () = tokio::time::sleep(POLL_INTERVAL) => show(&read_new_output(&mut log_reader)?)?,
             }
         }
-        show(&read_new_output(&mut log_reader)?)
+        show(&read_new_output(&mut log_reader)?).map(|()| readiness)
     })
 }
 

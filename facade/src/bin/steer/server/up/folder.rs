@@ -2,7 +2,7 @@
 //!
 //! Releases up to 0.1.2 started an empty cluster in such a directory. Their clusters keep that behaviour, and so do
 //! services of systemd, whose directory no user has chosen. For the same reason, a start goes on without a Compose file
-//! that cannot run, unless its command line asks for that file.
+//! that cannot run, unless its command line asks for that file. With `--detach`, the command then still exits with an error.
 
 use super::{UpOptions, check};
 use crate::config::Start;
@@ -33,14 +33,17 @@ pub(super) enum Need {
     Required,
     /// The project only lies in the current directory, or beside the manifests of a named directory.
     Optional,
+    /// The project was optional, and the cluster starts without it because of an error.
+    Unmet,
 }
 
 impl Need {
     /// Returns the error of a required project, and prints that of an optional one.
-    fn excuse(self, error: anyhow::Error) -> anyhow::Result<()> {
-        if self == Need::Required {
+    fn excuse(&mut self, error: anyhow::Error) -> anyhow::Result<()> {
+        if *self == Need::Required {
             return Err(error);
         }
+        *self = Need::Unmet;
         errors::print_once(&error);
         out::eprintln(
             "Warning: the cluster starts without the Compose file: fix it, then run `steer apply -f FILE`. With \
@@ -85,7 +88,7 @@ pub(super) fn read(
     let (mut sources, project) = Sources::find(host::local(), &options.files, false)?;
     let is_named = folder != Folder::Applied && (!project.is_of_directory() || sources.adjacent.paths().count() == 0);
     let has_flags = options.strict || options.watch || options.compose != ComposeFlags::default();
-    let need = if is_named || has_flags { Need::Required } else { Need::Optional };
+    let mut need = if is_named || has_flags { Need::Required } else { Need::Optional };
     leave_out_adjacent(&mut sources, folder);
     match project.load(&options.compose.options(), None) {
         Ok(compose) => sources.compose = compose,
@@ -133,7 +136,7 @@ pub(super) async fn prepare(
     sources: &mut Sources,
     images: &dyn NodeImages,
     is_watching: bool,
-    need: Need,
+    need: &mut Need,
 ) -> anyhow::Result<Option<Watcher>> {
     match develop::prepare(sources, images, is_watching).await {
         Ok(watcher) => Ok(watcher),
