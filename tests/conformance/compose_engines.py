@@ -80,7 +80,7 @@ def start_steer(stack: ExitStack, directory: Path, steer: Path) -> Engine:
     host = Host(stack, directory, "steer")
     install_shims(host, steer)
     data = host.directory / "data"
-    host.environment["KUBECONFIG"] = str(data / "kubeconfig")
+    host.environment["KUBECONFIG"] = host.environment["STEER_DOCKER_KUBECONFIG"] = str(data / "kubeconfig")
     flags = ("--config=/dev/null", f"--data-dir={data}", "--dashboard=off", "--no-compose")
     restart = start_daemon(host, "ready: ", "steer", steer, "up", *flags)
     return Engine(host, [steer, "compose"], [steer, "image", "load", f"--data-dir={data}"], restart)

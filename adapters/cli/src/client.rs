@@ -8,6 +8,7 @@ mod flags;
 mod forward;
 mod impersonation;
 mod kubeconfig;
+pub(crate) mod kubeconfig_variable;
 mod plugin;
 mod retries;
 mod select;

@@ -21,6 +21,7 @@ pub mod commands;
 pub mod compose_flags;
 pub mod container_streams;
 pub mod develop;
+mod docker_endpoint;
 pub mod dump;
 mod environments;
 pub mod errors;

@@ -38,7 +38,7 @@ impl ClientFlags {
 
     /// Returns whether no kubeconfig is named, so that this process reads `~/.kube/config`.
     pub fn falls_back(&self) -> bool {
-        let is_named = self.kubeconfig.is_some() || std::env::var_os("KUBECONFIG").is_some_and(|list| !list.is_empty());
+        let is_named = self.kubeconfig.is_some() || super::kubeconfig_variable::value().is_some();
         !is_named && self.environment.is_none() && super::fallback::chosen().is_some()
     }
 }

@@ -8,6 +8,7 @@ mod environment;
 use super::fallback;
 use super::flags::ClientFlags;
 use super::impersonation::Impersonation;
+use super::kubeconfig_variable;
 use super::plugin::Plugin;
 use anyhow::{Context as _, bail};
 use base64::Engine as _;
@@ -210,7 +211,7 @@ fn merged(flags: &ClientFlags) -> anyhow::Result<(File, String)> {
     }
     let paths = match &flags.kubeconfig {
         Some(path) => vec![path.clone()],
-        None => match std::env::var_os("KUBECONFIG").filter(|list| !list.is_empty()) {
+        None => match kubeconfig_variable::value() {
             Some(list) => std::env::split_paths(&list).filter(|path| path.exists()).collect(),
             None => vec![default_path()?],
         },
@@ -221,9 +222,10 @@ fn merged(flags: &ClientFlags) -> anyhow::Result<(File, String)> {
     }
     let source = paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
     if source.is_empty() {
-        let named = std::env::var_os("KUBECONFIG").unwrap_or_default();
+        let named = kubeconfig_variable::value().unwrap_or_default();
         bail!(
-            "no file in KUBECONFIG exists ({}): start a cluster with `steer up`, or set --kubeconfig",
+            "no file in {} exists ({}): start a cluster with `steer up`, or set --kubeconfig",
+            kubeconfig_variable::name(),
             named.display()
         );
     }

@@ -1,6 +1,6 @@
 //! Finds the data directory of the cluster's node on this machine, whose image store receives builds and pulls.
 
-use crate::client::{Api, ClientFlags};
+use crate::client::{Api, ClientFlags, kubeconfig_variable};
 use crate::local;
 use anyhow::bail;
 use base64::Engine as _;
@@ -23,7 +23,7 @@ pub fn node_dir_of(flags: &ClientFlags) -> anyhow::Result<PathBuf> {
     let cluster = Api::cluster_entry(flags)?;
     let trusted = BASE64_STANDARD.decode(cluster["certificate-authority-data"].as_str().unwrap_or_default())?;
     let trusted = String::from_utf8_lossy(&trusted);
-    let listed = std::env::var_os("KUBECONFIG").unwrap_or_default();
+    let listed = kubeconfig_variable::value().unwrap_or_default();
     let kubeconfigs = flags.kubeconfig.iter().cloned().chain(std::env::split_paths(&listed));
     let mut candidates: Vec<PathBuf> = kubeconfigs.filter_map(|file| file.parent().map(Path::to_owned)).collect();
     candidates.extend([local::data_dir(None), local::node_dir(None), local::default_agent_dir()].into_iter().flatten());

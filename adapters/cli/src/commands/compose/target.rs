@@ -1,8 +1,8 @@
 //! The project that a verb is about, and the cluster in which it runs.
 
-use crate::client::{Api, ApiClient, ClientFlags};
+use crate::client::{Api, ApiClient, ClientFlags, kubeconfig_variable};
 use crate::compose_flags::ReleasedFlag;
-use crate::{host, local, out};
+use crate::{docker_endpoint, host, local, out};
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use std::collections::BTreeSet;
@@ -237,6 +237,10 @@ impl ProjectFlags {
 
     /// Returns the client of the cluster. A new cluster offers `devices`.
     pub(super) async fn connect(&self, if_stopped: IfStopped, devices: &[String]) -> anyhow::Result<Option<ApiClient>> {
+        // A flag that selects a cluster leaves no doubt about where the command should go.
+        if self.is_shim && !self.client.is_set() {
+            docker_endpoint::check_is_local()?;
+        }
         let mut has_devices = devices.is_empty();
         if let Some(data_dir) = self.stopped_cluster()? {
             match (if_stopped, data_dir.join("kubeconfig").exists()) {
@@ -258,7 +262,7 @@ impl ProjectFlags {
 
     /// Returns the data directory of this user's cluster, if the flags select that cluster and it does not run.
     fn stopped_cluster(&self) -> anyhow::Result<Option<PathBuf>> {
-        let is_named = self.client.is_set() || std::env::var_os("KUBECONFIG").is_some_and(|list| !list.is_empty());
+        let is_named = self.client.is_set() || kubeconfig_variable::value().is_some();
         if is_named {
             return Ok(None);
         }
@@ -279,6 +283,10 @@ fn env_file_names_files(directory: &Path) -> bool {
 /// Starts the cluster in the background, as it last ran. Returns whether it is new, and so offers the devices.
 async fn start_cluster(data_dir: &Path, devices: &[String]) -> anyhow::Result<bool> {
     out::eprintln("starting the cluster in the background: `steer down` stops it");
+    if kubeconfig_variable::is_usual_ignored() {
+        let own = kubeconfig_variable::OF_SHIMS;
+        out::eprintln(format!("note: like Docker, this command ignores KUBECONFIG: to select a cluster, set {own}"));
+    }
     let mut command =
         tokio::process::Command::new(std::env::current_exe().context("cannot find the path of this program")?);
     let is_new = !data_dir.join("last-start.json").exists();

@@ -22,7 +22,8 @@ volumes: {db_data: {}}
 #[track_caller]
 fn script(up: &SteerUp, project: &Project, text: &str) -> String {
     let mut shell = Command::new("/bin/sh");
-    shell.env_clear().env("PATH", project.path()).env("KUBECONFIG", up.kubeconfig()).current_dir(project.path());
+    shell.env_clear().env("PATH", project.path()).env("HOME", project.path()).current_dir(project.path());
+    shell.env("STEER_DOCKER_KUBECONFIG", up.kubeconfig());
     let output = shell.args(["-ec", text]).output().unwrap();
     assert!(output.status.success(), "{text}: {output:?}");
     String::from_utf8(output.stdout).unwrap().trim_end().to_owned()
@@ -58,6 +59,42 @@ fn scripts_reach_a_projects_containers_and_volumes_by_their_docker_names() {
         "shop_db_data"
     );
     has(&project.error("docker pull busybox"), "steer image pull");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn run_passes_values_exactly_as_written() {
+    let (up, _) = cluster();
+    let project = Project::new(&up, SHOP);
+    project.ok("shims install --dir .");
+    project.write(
+        "vars",
+        "\u{feff}# comment\nA=pa$word\r\n  B=x #y\nC=\"quoted\"\nD=a$$b\nE= $(A) \nF=file\nG\nH=unset\n",
+    );
+    let line = r#"G='${g}' docker run --rm --env-file vars -e F=first -e 'F=$$ #f' -e H -l 'a=$b' busybox:1 \
+        sh -c 'printf "[%s]" "$A" "$B" "$C" "$D" "$E" "$F" "$G" "${H-none}" "$0"' '$$ $(A) ${A}'"#;
+    let expected = r#"[pa$word][x #y]["quoted"][a$$b][ $(A) ][$$ #f][${g}][none][$$ $(A) ${A}]"#;
+    assert_eq!(script(&up, &project, line), expected);
+}
+
+#[test]
+#[ignore = "needs root"]
+fn the_shims_leave_other_clusters_engines_and_released_data_alone() {
+    let (up, _) = cluster();
+    let project = Project::new(&up, SHOP);
+    project.ok("shims install --dir .");
+    project.ok("deploy --observe 0");
+    let run = |text: &str| script(&up, &project, text);
+    // This user has no cluster, and so no containers.
+    assert_eq!(run("KUBECONFIG=$STEER_DOCKER_KUBECONFIG STEER_DOCKER_KUBECONFIG= docker ps -q"), "");
+    has(&run("! DOCKER_HOST=ssh://staging.invalid docker compose down -v 2>&1"), "DOCKER_HOST points Docker at");
+    has(&run("! DOCKER_CONTEXT=staging docker volume rm shop_db_data 2>&1"), "DOCKER_CONTEXT=staging");
+
+    for mount in ["-v shop_db_data:/data", "--mount src=shop_db_data,dst=/data", "--volumes-from shop-db-1"] {
+        has(&run(&format!("! docker run --rm {mount} busybox:1 touch /data/refused 2>&1")), "add --allow-released");
+    }
+    run("docker run --rm --allow-released -v shop_db_data:/data busybox:1 touch /data/allowed");
+    assert_eq!(run("docker run --rm -v shop_db_data:/data:ro busybox:1 ls /data"), "allowed");
 }
 
 #[test]

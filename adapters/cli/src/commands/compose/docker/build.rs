@@ -3,7 +3,7 @@
 use super::super::exit_code;
 use super::super::target::{IfStopped, ProjectFlags};
 use crate::host::builder::Builder;
-use crate::out;
+use crate::{docker_endpoint, out};
 use anyhow::Context as _;
 use clap::Args;
 use std::process::ExitCode;
@@ -19,6 +19,7 @@ pub(super) struct Build {
 
 impl Build {
     pub(super) async fn run(self, images: &dyn NodeImages) -> anyhow::Result<ExitCode> {
+        docker_endpoint::check_is_local()?;
         let builder = Builder::find()?.context("no builder is installed: install buildah or podman")?;
         let status = builder.build_with(&self.arguments)?;
         let tags = tags(&self.arguments);

@@ -22,8 +22,10 @@ pub(super) async fn find(name: &str) -> anyhow::Result<Container> {
     Container::find(&all_containers().await?, name)?.cloned().with_context(|| format!("No such container: {name}"))
 }
 
+/// Returns a container that a command is about to enter, and says which remote cluster it is in.
 pub(super) async fn find_running(name: &str) -> anyhow::Result<Container> {
     let container = find(name).await?;
     ensure!(is_running(&container.pod), "container {name} is not running");
+    container.project.api.announce(&container.project.namespace, &[]);
     Ok(container)
 }

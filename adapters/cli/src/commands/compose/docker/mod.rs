@@ -12,6 +12,7 @@ mod system;
 mod volumes;
 
 use super::exec::failed_start_code;
+use crate::client::kubeconfig_variable;
 use crate::shim_files::{SHIM_VARIABLE, find_other_program};
 use crate::{errors, out};
 use anyhow::bail;
@@ -89,19 +90,23 @@ impl Docker {
     /// Returns whether the command changes nothing in the cluster.
     pub fn only_reads(&self) -> bool {
         match &self.verb {
-            Some(Verb::Run(_)) => false,
+            Some(Verb::Run(_) | Verb::Exec(_) | Verb::Cp(_)) => false,
             Some(Verb::Volume(command)) => command.only_reads(),
             Some(_) | None => true,
         }
     }
 }
 
-/// Replaces Docker's longer spellings in a command line of `steer`, such as `docker container ls`.
+/// Replaces Docker's longer spellings in a command line of `steer`, such as `docker container ls`. If a shim has run
+/// that line, this also makes the process ignore `KUBECONFIG`.
 pub fn expand_aliases(mut line: Vec<OsString>) -> Vec<OsString> {
     if line.get(1).is_none_or(|command| command != "docker") {
         return line;
     }
-    warn_of_hidden_docker();
+    if let Ok(name) = std::env::var(SHIM_VARIABLE) {
+        kubeconfig_variable::use_that_of_shims();
+        warn_of_hidden_docker(&name);
+    }
     // The Docker CLI passes its own flags on to a plugin. These only affect its debug output.
     loop {
         match line.get(2).and_then(|word| word.to_str()) {
@@ -125,10 +130,9 @@ pub fn expand_aliases(mut line: Vec<OsString>) -> Vec<OsString> {
 }
 
 /// Docker may have been installed after the shims, in a later directory of `PATH`.
-fn warn_of_hidden_docker() {
-    let Ok(name) = std::env::var(SHIM_VARIABLE) else { return };
+fn warn_of_hidden_docker(name: &str) {
     if name.starts_with("docker")
-        && let Some(other) = find_other_program(&std::env::var_os("PATH").unwrap_or_default(), &name)
+        && let Some(other) = find_other_program(&std::env::var_os("PATH").unwrap_or_default(), name)
     {
         let other = other.display();
         out::eprintln(format!(

@@ -1,18 +1,18 @@
 //! `docker run`: a one-off container in the project that has its volumes and its network.
 
-use super::super::exec::assignment;
 use super::super::one_off::{OneOff, check_name_is_free, generated_name, volume_argument};
 use super::super::target::{IfStopped, ProjectFlags};
 use super::containers::TerminalFlags;
 use super::inspect::mounts;
 use super::volumes::default_project;
 use crate::client::ApiClient;
+use crate::compose_flags::ReleasedFlag;
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use serde::Serialize;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use steersman_compose::{object_name, one_off};
 use steersman_domain::compose::{AWAIT_ATTACH, NETWORK_LABEL_PREFIX};
@@ -40,7 +40,7 @@ pub(super) struct Run {
     /// Set an environment variable; can be repeated
     #[arg(short, long = "env", value_name = "NAME[=VALUE]")]
     environment: Vec<String>,
-    /// File to read environment variables from; can be repeated
+    /// File with a NAME=VALUE on each line, whose values are passed exactly as written; can be repeated
     #[arg(long, value_name = "FILE")]
     env_file: Vec<PathBuf>,
     /// Override the image's entrypoint
@@ -60,6 +60,8 @@ pub(super) struct Run {
     network: Option<String>,
     #[command(flatten)]
     settings: Settings,
+    #[command(flatten)]
+    released: ReleasedFlag,
     /// Image, followed by the command and its arguments. Default: the image's own command
     #[arg(value_names = ["IMAGE", "COMMAND"], num_args = 1.., required = true, trailing_var_arg = true)]
     words: Vec<String>,
@@ -129,10 +131,17 @@ struct Service<'a> {
     image: &'a str,
     entrypoint: Option<[&'a str; 1]>,
     command: &'a [String],
-    environment: Vec<String>,
-    env_file: &'a [PathBuf],
+    environment: Vec<&'a String>,
+    env_file: Vec<EnvFile<'a>>,
     volumes: Vec<String>,
     network_mode: Option<&'a str>,
+}
+
+/// An entry of `env_file`. Unlike Compose, `docker run` knows no quotes, comments or interpolation in a value.
+#[derive(Serialize)]
+struct EnvFile<'a> {
+    path: &'a Path,
+    format: &'static str,
 }
 
 /// Where the container runs, and what it uses there.
@@ -185,6 +194,17 @@ fn mounts_from(written: &str, containers: &[Container], volumes: &[Volume]) -> a
         arguments.push(format!("{}{}:{}:{mode}", mount.name, mount.source, mount.destination));
     }
     Ok(arguments)
+}
+
+/// Returns whether a value of `--volume` has a source, and lets the container write to it.
+fn is_writable(mount: &str) -> bool {
+    let mut parts = mount.split(':');
+    parts.nth(1).is_some() && parts.next().is_none_or(|options| options.split(',').all(|option| option != "ro"))
+}
+
+/// Returns whether a container has a writable mount of the volume or directory `source`.
+fn writes_to(container: &Container, source: &str, volumes: &[Volume]) -> bool {
+    mounts(container, volumes).iter().any(|mount| mount.is_writable && (mount.name == source || mount.source == source))
 }
 
 impl Run {
@@ -272,11 +292,39 @@ impl Run {
             );
         }
         api.announce(&project.namespace, &[]);
+        self.confirm_writes(api, containers, volumes).await?;
         check_name_is_free(&project, name).await?;
         for name in missing {
             claims.insert(name.to_owned(), Volume::create(&project, name).await?.metadata.name.to_string());
         }
         Ok(Placement { project, claims, network })
+    }
+
+    /// Asks for confirmation if the container could write to a released project's data.
+    async fn confirm_writes(
+        &self,
+        api: &ApiClient,
+        containers: &[Container],
+        volumes: &[Volume],
+    ) -> anyhow::Result<()> {
+        // The first writable mount for each project, by namespace and project name.
+        let mut written: BTreeMap<(String, String), (Project, &str)> = BTreeMap::new();
+        for mount in self.volumes.iter().filter(|mount| is_writable(mount)) {
+            let source = mount.split_once(':').map_or("", |(source, _)| source);
+            let mut owners = Vec::from_iter(Volume::find(volumes, source)?.map(|volume| volume.project(api)));
+            // Only its containers tell which project an external volume or a bind mount belongs to.
+            let users = containers.iter().filter(|container| writes_to(container, source, volumes));
+            owners.extend(users.map(|container| container.project.clone()));
+            for owner in owners {
+                written.entry((owner.namespace.clone(), owner.name.clone())).or_insert((owner, source));
+            }
+        }
+        for (project, source) in written.into_values() {
+            let effect =
+                format!("this container could change or delete the data in {source}, which is not mounted with `:ro`");
+            self.released.confirm(&project, &effect).await?;
+        }
+        Ok(())
     }
 
     fn compose_file(&self, name: &str, placement: &Placement) -> anyhow::Result<Vec<u8>> {
@@ -288,13 +336,15 @@ impl Run {
             });
         }
         let (image, command) = self.words.split_first().context("specify an image")?;
+        // The last value for a name counts. The loader looks up a name that has no value.
+        let variables: BTreeMap<_, _> = self.environment.iter().map(|it| (it.split('=').next(), it)).collect();
         let mut service = json!(Service {
             settings: &self.settings,
             image,
             entrypoint: self.entrypoint.as_deref().map(|program| [program]),
             command,
-            environment: self.environment.iter().filter_map(|written| assignment(written)).collect(),
-            env_file: &self.env_file,
+            environment: variables.into_values().collect(),
+            env_file: self.env_file.iter().map(|path| EnvFile { path, format: "raw" }).collect(),
             volumes,
             network_mode: self.network.as_deref().filter(|mode| matches!(*mode, "host" | "none")),
         });
