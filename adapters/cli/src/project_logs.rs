@@ -47,6 +47,8 @@ pub(crate) struct Logs<'a> {
     streams: JoinSet<EndedStream>,
     /// The number of those for each pod.
     open_streams: BTreeMap<Uid, usize>,
+    /// True if a log that was being followed could not be read to its end.
+    pub(crate) is_incomplete: bool,
 }
 
 struct EndedStream {
@@ -56,7 +58,14 @@ struct EndedStream {
 
 impl<'a> Logs<'a> {
     pub(crate) fn new(project: &'a Project, selection: Selection) -> Self {
-        Logs { project, selection, opened: BTreeMap::new(), streams: JoinSet::new(), open_streams: BTreeMap::new() }
+        Logs {
+            project,
+            selection,
+            opened: BTreeMap::new(),
+            streams: JoinSet::new(),
+            open_streams: BTreeMap::new(),
+            is_incomplete: false,
+        }
     }
 
     /// Prints what the containers have written so far, one container after the other.
@@ -122,6 +131,7 @@ impl<'a> Logs<'a> {
         if let Some(count @ 2..) = self.open_streams.remove(&pod) {
             self.open_streams.insert(pod, count - 1);
         }
+        self.is_incomplete |= result.is_err();
         report(result)
     }
 

@@ -95,7 +95,9 @@ impl LogFlags {
             let services = select(&found);
             logs.follow(&Vec::from_iter(&services))?;
             if services.iter().all(has_ended) {
-                return logs.finish().await;
+                logs.finish().await?;
+                anyhow::ensure!(!logs.is_incomplete, "not all logs could be shown");
+                return Ok(());
             }
             changes.wait(project_logs::POLL_INTERVAL).await;
             found.services = project.services().await?;
