@@ -40,7 +40,7 @@ impl Network {
         let specs = host_ports(&pod, address, true, self.cluster_cidr);
         let ports = Vec::from_iter(specs.map(|(spec, _)| self.proxy.ports(&spec.key)));
         let now = self.clock.now();
-        let Some(bound) = PortsBound::of_pod(&pod, &ports, now.truncated()) else { return Ok(()) };
+        let Some(bound) = PortsBound::of_pod(&ports, now.truncated()) else { return Ok(()) };
         let mut changed = Pod::clone(&pod);
         if !set_condition(&mut changed.status.conditions, bound.condition) {
             return Ok(());

@@ -1,7 +1,7 @@
 //! The condition `PortsBound` of a Service or a pod, from the states of its listeners on this host.
 //!
-//! Most objects get it only after a problem, which saves a write for each. The published ports of a Compose project
-//! always get it, since commands wait for it.
+//! Most Services get it only after a problem, which saves a write for each. Host ports and a Compose project's published
+//! ports always get it, since commands wait for it.
 
 use super::specs::width;
 use std::collections::BTreeSet;
@@ -12,7 +12,7 @@ use steersman_application::limits::TooLarge;
 use steersman_application::network::services::{balancer_addresses, endpoint_limit};
 use steersman_domain::compose::PROJECT_LABEL;
 use steersman_domain::meta::condition;
-use steersman_domain::{Condition, EndpointSlice, Pod, Service, Time};
+use steersman_domain::{Condition, EndpointSlice, Service, Time};
 use steersman_network::proxy::{PortProblem, PortReport, PortState};
 
 const PORTS_BOUND: &str = "PortsBound";
@@ -88,13 +88,11 @@ fn worst_problem<'a>(ports: impl Iterator<Item = &'a PortReport>) -> Option<(&'s
 impl PortsBound {
     /// Returns the report on the host ports of a pod, if one is needed. `ports` has the listeners of each host port, and
     /// none for a port that the proxy has yet to try.
-    pub(crate) fn of_pod(pod: &Pod, ports: &[Vec<PortReport>], now: Time) -> Option<Self> {
+    pub(crate) fn of_pod(ports: &[Vec<PortReport>], now: Time) -> Option<Self> {
         let Some((reason, problem)) = worst_problem(ports.iter().flatten()) else {
-            let is_needed = pod.metadata.labels.contains_key(PROJECT_LABEL)
-                || condition(&pod.status.conditions, PORTS_BOUND).is_some();
             let has_tried_all = !ports.is_empty() && ports.iter().all(|listeners| !listeners.is_empty());
             let condition = Condition::new(PORTS_BOUND, true, "Listening", ALL_BOUND, now);
-            return (is_needed && has_tried_all).then_some(PortsBound { condition, warning: None });
+            return has_tried_all.then_some(PortsBound { condition, warning: None });
         };
         let text = format!("{}: {}", problem.cause, problem.remedy);
         let warning = Some((reason, format!("host port {}: {text}", problem.port)));

@@ -20,6 +20,7 @@ use crate::images::{build, keep_builds};
 use crate::maintenance;
 use crate::ports::NodeImages;
 use crate::project::Project;
+use crate::project::published::{self, Publisher};
 use crate::releases::history::{History, Waivers, define_kinds, next_number};
 use crate::releases::progress::{follow, wait_for_earlier_releases};
 use crate::releases::scope::{named_namespace, project_of_folder};
@@ -159,6 +160,7 @@ pub async fn deploy(
         }
     };
     let history = candidate.history();
+    let began = api.host.now().truncated();
     history.send(&release, &plan.record).await?;
     api.host.show(&format!("release {}: {}", release.metadata.name, plan.changes));
     if plan.changes.has_downtime() && candidate.sources.compose.is_some() {
@@ -174,10 +176,14 @@ pub async fn deploy(
     result?;
     maintenance::note_if_on(history, &plan.record).await;
     let promise = if options.waivers.no_site_checks { Promise::None } else { Promise::Reachable };
+    let verifying = async {
+        verify_addresses(api, &plan.documents, &candidate.namespace, promise).await?;
+        Box::pin(published::verify(api, &Publisher::of_manifests(&plan.documents, &candidate.namespace), began)).await
+    };
     tokio::select! {
         biased;
         () = interrupt => Ok(()),
-        verified = verify_addresses(api, &plan.documents, &candidate.namespace, promise) => {
+        verified = verifying => {
             verified.map_err(|error| anyhow!("release {} is running, but {error}", release.metadata.name))
         }
     }

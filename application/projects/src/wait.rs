@@ -5,6 +5,7 @@ use crate::apply::project;
 use crate::follow::progress::{Workloads, key_of, workloads};
 use crate::follow::{FollowOptions, Source, follow};
 use crate::project::Project;
+use crate::project::published::{self, Publisher};
 use crate::project::waiting::{Until, Wait};
 use crate::sources::Sources;
 use crate::watchdog::{self, OnStall};
@@ -23,7 +24,9 @@ pub async fn wait(
 ) -> anyhow::Result<()> {
     let only = workloads(&sources.documents(), namespace);
     let keys: Vec<Key> = only.iter().filter_map(|(kind, namespace, name)| key_of(kind, namespace, name)).collect();
-    watchdog::guard(api, &keys, on_stall, Box::pin(until_ready(source, api, sources, only))).await
+    let began = api.host.now().truncated();
+    watchdog::guard(api, &keys, on_stall, Box::pin(until_ready(source, api, sources, only))).await?;
+    Box::pin(published::confirm(api, &Publisher::of_manifests(&sources.manifests, namespace), began)).await
 }
 
 async fn until_ready(source: Source, api: &ApiClient, sources: &Sources, only: Workloads) -> anyhow::Result<()> {

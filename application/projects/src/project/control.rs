@@ -85,11 +85,21 @@ impl Project {
     }
 
     /// Stops services, each before those that it depends on. `grace_seconds` replaces their grace periods. `stopped` gets
-    /// each service whose containers have ended.
+    /// each service whose containers have ended. Their schedules are suspended first.
     ///
     /// # Errors
     /// [`NotStopped`], after all services have been asked.
     pub async fn stop(
+        &self,
+        services: &[&Service],
+        grace_seconds: Option<u32>,
+        stopped: impl Fn(&Service),
+    ) -> anyhow::Result<()> {
+        self.suspend_schedules(services).await?;
+        self.stop_in_turns(services, grace_seconds, stopped).await
+    }
+
+    async fn stop_in_turns(
         &self,
         services: &[&Service],
         grace_seconds: Option<u32>,
@@ -112,7 +122,7 @@ impl Project {
         if turns(services).len() < 2 {
             return Ok(());
         }
-        match self.stop(services, None, |_| {}).await {
+        match self.stop_in_turns(services, None, |_| {}).await {
             // The deletion ends the containers of such a node too.
             Err(error) if error.is::<NotStopped>() => Ok(()),
             stopped => stopped,

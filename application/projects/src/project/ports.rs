@@ -103,10 +103,10 @@ pub(crate) fn is_service_unreported(service: &Service) -> bool {
     served.any(|port| !reported.contains(format!("{}/{}", port.port, port.protocol).as_str()))
 }
 
-/// Says that a wait has ended without a report on the ports of a service.
-pub(crate) fn note_unreported(host: &Host, service: &str) {
+/// Says that a wait has ended without a report on the ports of a subject, such as `service web`.
+pub(crate) fn note_unreported(host: &Host, subject: &str) {
     host.note(format!(
-        "note: service {service}: no host has confirmed its published ports; hosts that run an earlier release of steer do not report ports"
+        "note: {subject}: no host has confirmed its published ports; hosts that run an earlier release of steer do not report ports"
     ));
 }
 

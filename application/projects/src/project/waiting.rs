@@ -1,5 +1,6 @@
 //! Follows services until they have started or are ready, and starts their resting containers in order meanwhile.
 
+use super::published::{self, Publisher};
 use super::services::{Service, is_running, status_of};
 use super::stage::{Stage, start_error};
 use super::{Project, ports};
@@ -75,7 +76,27 @@ impl Wait {
     /// When a service cannot get that far.
     pub async fn run(self, project: &Project) -> anyhow::Result<Vec<Service>> {
         let workloads: Vec<Key> = self.services.iter().flat_map(|name| workload_keys(project, name)).collect();
-        watchdog::guard(&project.api, &workloads, self.on_stall, Box::pin(self.follow(project))).await
+        let awaits_start = self.awaits_start();
+        let names = self.services.clone();
+        let began = project.api.host.now().truncated();
+        let result = watchdog::guard(&project.api, &workloads, self.on_stall, Box::pin(self.follow(project))).await;
+        if !awaits_start {
+            return result;
+        }
+        // A run that was missed starts as soon as its schedule resumes, and may need the services.
+        let Ok(services) = &result else {
+            if let Err(error) = Box::pin(project.resume_schedules_of_running(&names)).await {
+                project.api.host.note(format!("Warning: the services' schedules may still be suspended: {error:#}"));
+            }
+            return result;
+        };
+        Box::pin(project.resume_schedules(&names)).await?;
+        // The wait has checked the pods' own ports. A service with several containers publishes through a Service.
+        let own = services.iter().filter(|service| names.contains(service.name()) && service.replicas > 0);
+        let publishers: Vec<Publisher> =
+            own.map(|service| Publisher::of_service(project, Kind::Service, service.name(), &service.key)).collect();
+        Box::pin(published::confirm(&project.api, &publishers, began)).await?;
+        result
     }
 
     /// Like [`Wait::run`], for a caller that has its own watchdog.
@@ -192,7 +213,7 @@ impl Wait {
 
     fn note_ports(&self, host: &Host, service: &Service) {
         if service.pods.iter().any(|pod| self.awaits_report(pod)) {
-            ports::note_unreported(host, &service.key);
+            ports::note_unreported(host, &format!("service {}", service.key));
         } else if let Some(pod) = service.pods.first()
             && self.awaits_start()
         {

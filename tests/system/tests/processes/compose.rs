@@ -34,6 +34,8 @@ volumes: {data: {}}
 secrets: {db_password: {file: password.txt}}
 ";
 
+const SIMULATED: &str = "--listen 127.0.0.1:0 --nodes 0 --simulated-nodes 1 --default-runtime simulated";
+
 /// A user in a folder with a Compose file. Whatever still runs in that user's home at the end is killed.
 struct User(tempfile::TempDir);
 
@@ -83,7 +85,16 @@ impl User {
 
     #[track_caller]
     fn up(&self, flags: &str) -> String {
-        self.ok(&format!("up {flags} --listen 127.0.0.1:0 --nodes 0 --simulated-nodes 1 --default-runtime simulated"))
+        self.ok(&format!("up {flags} {SIMULATED}"))
+    }
+
+    /// Returns the output of a start that leaves the cluster running, but fails to apply something.
+    #[track_caller]
+    fn incomplete_up(&self, flags: &str) -> String {
+        let output = self.run(&format!("up {flags} {SIMULATED}"));
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert!(output.status.code() == Some(1) && text.contains("not everything was applied"), "{text}");
+        text
     }
 }
 
@@ -227,15 +238,15 @@ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}\n";
 }
 
 #[test]
-fn a_compose_file_that_no_argument_names_stops_no_start() {
+fn an_invalid_compose_file_that_no_argument_names_fails_the_command_but_not_the_cluster() {
     let user = User::new("services:\n  app: {image: 'app:${TAG:?}'}\n");
     user.write("settings.yaml", SETTINGS);
-    let output = user.up("--detach");
+    let output = user.incomplete_up("--detach");
     assert!(output.contains("TAG") && output.contains("the cluster starts without the Compose file"), "{output}");
     assert!(output.contains("skipping ./settings.yaml"), "{output}");
     user.ok("down");
 
-    let output = user.up("--detach -f .");
+    let output = user.incomplete_up("--detach -f .");
     assert!(output.contains("the cluster starts without the Compose file"), "{output}");
     user.ok("get configmap settings");
     user.ok("down");
@@ -245,13 +256,37 @@ fn a_compose_file_that_no_argument_names_stops_no_start() {
 fn a_start_in_the_background_shows_what_the_cluster_refuses() {
     let user = User::new("name: shop\nservices:\n  web: {image: 'web:1'}\n");
     user.write("refused.yaml", &SETTINGS.replace("settings", "No_Name"));
-    let output = user.up("--detach -f .");
+    let output = user.incomplete_up("--detach -f .");
     assert!(output.contains("deployment.apps/web created") && output.contains("No_Name"), "{output}");
     user.ok("down");
 
     let strict = user.run("up --detach --strict -f .");
     let output = String::from_utf8_lossy(&[strict.stdout, strict.stderr].concat()).into_owned();
     assert!(strict.status.code() == Some(1) && output.contains("No_Name"), "{output}");
+}
+
+#[test]
+fn schedules_are_suspended_while_their_service_is_stopped() {
+    let service =
+        "{image: 'web:1', stop_grace_period: 0s, x-steersman: {schedules: {tidy: {cron: '0 3 1 1 *', command: tidy}}}}";
+    let user = User::new(&format!("name: shop\nservices: {{db: {service}, web: {service}}}\n"));
+    user.up("--detach --no-compose");
+    let suspended_after = |line: &str| {
+        user.ok(line);
+        let table = user.ok("get cronjobs -n shop");
+        let rows = table.lines().filter(|row| row.contains(" True "));
+        Vec::from_iter(rows.filter_map(|row| row.split('-').next())).join(" ")
+    };
+    assert_eq!(suspended_after("compose create"), "db web");
+    assert_eq!(suspended_after("compose start"), "");
+    for start in ["compose start web", "compose restart web", "compose up -d web", "apply -f ."] {
+        assert_eq!(suspended_after("compose stop web"), "web");
+        assert_eq!(suspended_after(start), "", "{start}");
+    }
+    assert_eq!(suspended_after("compose kill"), "db web");
+    assert_eq!(suspended_after("compose up -d db"), "web");
+    assert_eq!(suspended_after("deploy --observe 0"), "");
+    user.ok("down");
 }
 
 #[test]

@@ -137,6 +137,30 @@ fn the_runs_of_a_schedule_do_not_change_the_next_release() {
 }
 
 #[test]
+fn a_schedule_that_someone_else_suspended_does_not_resume_with_its_service() {
+    let scenario = async |env: &mut TestEnv| {
+        let schedules = "{a: {cron: '0 3 1 1 *', command: tick}, b: {cron: '0 3 1 1 *', command: tick}}";
+        let compose = format!("services: {{web: {{image: 'web:1', x-steersman: {{schedules: {schedules}}}}}}}");
+        let api = client(env, &compose, &Arc::default());
+        let [a, b] = ["a", "b"].map(|name| format!("/apis/batch/v1/namespaces/shop/cronjobs/web-{name}"));
+        release(&api).await.expect("released");
+        let patch = serde_json::json!({"spec": {"suspend": true}});
+        api.json(ApiRequest::patch(a.clone(), steersman_projects::api::MERGE_PATCH, &patch)).await.expect("suspended");
+
+        let project =
+            steersman_projects::project::Project { api: api.clone(), name: "shop".into(), namespace: "shop".into() };
+        let services = project.services().await.expect("listed");
+        project.stop(&Vec::from_iter(&services), None, |_| {}).await.expect("stopped");
+        assert_eq!(get(&api, &b, "/spec/suspend").await, true);
+        release(&api).await.expect("released");
+        assert_eq!([get(&api, &a, "/spec/suspend").await, get(&api, &b, "/spec/suspend").await], [true, false]);
+        // The cluster never becomes idle while a schedule is active.
+        api.json(ApiRequest::delete(b, &serde_json::json!({}))).await.expect("deleted");
+    };
+    check(Setup { life, ..Setup::default() }, scenario, |_| {});
+}
+
+#[test]
 fn neither_a_release_nor_a_rollback_changes_maintenance_mode() {
     let scenario = async |env: &mut TestEnv| {
         let output = Arc::<MemoryOutput>::default();

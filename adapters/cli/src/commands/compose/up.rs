@@ -231,7 +231,7 @@ impl Up {
         let began = jiff::Timestamp::now();
         let applied = project::apply(&project, &mut compose, images, ApplyOptions::QUIET, &intent).await?;
         if self.no_start {
-            return report_created(&project, &services).await.map(|()| ExitCode::SUCCESS);
+            return finish_creation(&project, &services).await.map(|()| ExitCode::SUCCESS);
         }
         if self.detach || self.wait || watcher.is_some() {
             if self.timeout.is_some() {
@@ -364,8 +364,12 @@ impl Up {
     }
 }
 
-async fn report_created(project: &Project, keys: &BTreeSet<String>) -> anyhow::Result<()> {
-    for service in project.services().await?.iter().filter(|it| it.is_only_created() && keys.contains(&it.key)) {
+/// Suspends the schedules of the services that were created without being started, and reports those services.
+async fn finish_creation(project: &Project, keys: &BTreeSet<String>) -> anyhow::Result<()> {
+    let all = project.services().await?;
+    let created: Vec<&Service> = all.iter().filter(|it| it.is_only_created() && keys.contains(&it.key)).collect();
+    project.suspend_schedules(&created).await?;
+    for service in created {
         out::eprintln(format!(" Container {}  Created", project.container_name(service, 1)));
     }
     Ok(())

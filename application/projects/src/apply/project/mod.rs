@@ -117,6 +117,7 @@ pub(super) async fn apply_and_resume(
     if !applied.resting.is_empty() {
         applied.wait(Until::Resumed).run(project).await?;
     }
+    project.resume_schedules(&applied.services).await?;
     project.clear_node_stops(&applied.before).await
 }
 
@@ -266,6 +267,8 @@ pub async fn plan(
     let with_action = |wanted: &[PlannedAction]| actions::select(&existing, &actions, wanted);
     notes::of_leftovers(compose, &with_action(&[PlannedAction::Unused]), &with_action(&[PlannedAction::Orphan]));
     resume(project, compose, &before, &with_new_files).await;
+    let wanted = compose.translation.objects.iter().filter_map(Object::service);
+    project.resume_schedules(&wanted.map(str::to_owned).collect()).await?;
     project.clear_node_stops(&before).await?;
     let removed = with_action(&[PlannedAction::DeleteFirst, PlannedAction::DeleteLast]).into_iter();
     Ok(removed.map(|object| Reference { kind: object.kind().to_owned(), name: object.name().to_owned() }).collect())

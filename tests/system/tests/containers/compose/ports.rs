@@ -35,3 +35,30 @@ fn a_free_port_is_confirmed_and_a_taken_one_fails_the_wait() {
     project.write("compose.yaml", &compose_file(taken, two));
     has(&project.error("compose up --detach"), "service one cannot start");
 }
+
+#[test]
+#[ignore = "needs root"]
+fn a_taken_port_fails_a_scaled_service_and_a_plain_pod() {
+    let (up, _) = cluster();
+    let [one, two, free] = [(); 3].map(|()| free_port());
+    let _squatters = [one, two].map(|port| TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).unwrap());
+    let project = Project::new(&up, &compose_file(one, two));
+    let error = project.error("compose up --detach --wait two");
+    has(&error, "service two: a port is not published");
+    has(&error, &two.to_string());
+
+    let write_pod = |port: u16| {
+        let container = format!(
+            "{{name: a, image: 'busybox:1', command: [httpd, -f], ports: [{{containerPort: 80, hostPort: {port}}}]}}"
+        );
+        let spec = format!("{{terminationGracePeriodSeconds: 0, containers: [{container}]}}");
+        project
+            .write("pod.yaml", &format!("{{apiVersion: v1, kind: Pod, metadata: {{name: at-{port}}}, spec: {spec}}}"));
+    };
+    write_pod(one);
+    let error = project.error("apply -f pod.yaml --wait");
+    has(&error, &format!("pod/at-{one}: a port is not published"));
+    write_pod(free);
+    let applied = project.run("apply -f pod.yaml --wait", &[], "");
+    assert!(applied.status.success() && !String::from_utf8_lossy(&applied.stderr).contains("no host"), "{applied:?}");
+}
