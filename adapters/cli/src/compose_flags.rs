@@ -1,6 +1,7 @@
 //! The Compose flags that `apply`, `deploy`, `delete`, `convert` and `up` share.
 
 use crate::client::ClientFlags;
+use crate::environments;
 use clap::Args;
 use std::path::PathBuf;
 use steersman_projects::project::Project;
@@ -25,12 +26,16 @@ impl ComposeFlags {
     /// Returns the options for loading the project.
     pub fn options(&self) -> ComposeOptions {
         let ComposeFlags { profiles, env_files, with_registry_auth } = self.clone();
-        ComposeOptions { profiles, env_files, with_registry_auth, environment: None }
+        ComposeOptions { profiles, env_files, with_registry_auth, ..ComposeOptions::default() }
     }
 
     /// Like [`Self::options`], with the files and variables of the environment that `client` selects.
     pub(crate) fn options_for(&self, client: &ClientFlags) -> ComposeOptions {
-        ComposeOptions { environment: client.environment.clone(), ..self.options() }
+        ComposeOptions {
+            environment: client.environment.clone(),
+            known_environments: environments::known_names(),
+            ..self.options()
+        }
     }
 }
 

@@ -7,7 +7,6 @@
 mod changes;
 mod containers;
 mod node_dir;
-mod patterns;
 mod plan;
 mod remote_images;
 mod rules;

@@ -2,7 +2,7 @@
 
 use crate::host;
 use anyhow::{Context as _, bail, ensure};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use steersman_application::controllers::fnv64;
 use steersman_domain::names;
@@ -28,6 +28,12 @@ pub(crate) fn read_text(path: &Path) -> anyhow::Result<String> {
 /// Returns the environments in a file, sorted by name.
 pub(crate) fn read(path: &Path) -> anyhow::Result<Vec<Environment>> {
     parse(&read_text(path)?).with_context(|| format!("in {}", path.display()))
+}
+
+/// Returns the names of the project's environments. Only a command that selects one reports mistakes in the file.
+pub(crate) fn known_names() -> BTreeSet<String> {
+    let all = nearest_file().ok().flatten().and_then(|path| read(&path).ok());
+    all.into_iter().flatten().map(|environment| environment.name).collect()
 }
 
 /// Parses the value of `--environment`.

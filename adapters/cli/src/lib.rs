@@ -33,6 +33,7 @@ pub mod mcp;
 pub mod mirror;
 pub mod out;
 mod page;
+mod patterns;
 mod pods;
 mod point_in_time;
 mod project_logs;

@@ -11,6 +11,7 @@ use http::header::{
     ACCEPT, CONNECTION, COOKIE, HOST, LOCATION, ORIGIN, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION, SET_COOKIE, UPGRADE,
     USER_AGENT,
 };
+use http::uri::Authority;
 use http::{Request, StatusCode, Uri};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -28,20 +29,32 @@ const CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
 /// Requests a site as a browser would.
 pub async fn visit(proxy: Arc<Proxy>, visit: Visit) -> VisitResult {
-    let Visit { host, path, is_secure, entries, service, pod, address } = visit;
-    let gateway = Arc::new(Gateway::for_visit(proxy, PinnedPod { service, pod, address }));
-    let entries = entries.iter().filter_map(|json| serde_json::from_str::<Entry>(json).ok());
+    let pinned = PinnedPod { service: visit.service.clone(), pod: visit.pod.clone(), address: visit.address };
+    let gateway = Arc::new(Gateway::for_visit(proxy, pinned));
+    let entries = visit.entries.iter().filter_map(|json| serde_json::from_str::<Entry>(json).ok());
     let published =
         entries.map(|entry| (entry.source.name.clone(), Some(Published { entry, options: Options::default() })));
     gateway.apply(published.collect());
 
-    let start = Url { is_secure, host: host.to_string(), target: path.to_string() };
-    let mut browser = Browser { gateway, cookies: BTreeMap::new() };
+    let start = Url { is_secure: visit.is_secure, host: visit.host.to_string(), target: visit.path.to_string() };
+    let mut browser = Browser { gateway, cookies: BTreeMap::new(), left_for: None };
     let response = timeout(RESPONSE_TIMEOUT, browser.browse(start.clone())).await.unwrap_or(Response::TimedOut);
     let may_be_websocket = !response.is_success() && !matches!(response, Response::Refused { .. });
     let accepts_websocket =
         may_be_websocket && timeout(HANDSHAKE_TIMEOUT, browser.shake_hands(&start)).await == Ok(true);
-    VisitResult { response, accepts_websocket }
+    let internal_redirect = browser.left_for.and_then(|location| internal_origin(&visit, &location));
+    VisitResult { response, accepts_websocket, internal_redirect }
+}
+
+/// Returns the origin of a `Location` header if visitors cannot reach it. The rest of the URL may hold a token.
+fn internal_origin(visit: &Visit, location: &str) -> Option<String> {
+    let (scheme, rest) = location.split_once("//")?;
+    let scheme = scheme.to_ascii_lowercase();
+    let authority: Authority = rest.split(['/', '?', '#']).next()?.parse().ok()?;
+    let host = authority.host().to_ascii_lowercase();
+    let port = authority.port_u16().map(|port| format!(":{port}")).unwrap_or_default();
+    let is_web = matches!(scheme.as_str(), "" | "http:" | "https:");
+    (is_web && visit.is_internal(&host)).then(|| format!("{scheme}//{host}{port}"))
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,6 +107,8 @@ struct Browser {
     gateway: Arc<Gateway>,
     /// The pairs `NAME=VALUE` by their names.
     cookies: BTreeMap<String, String>,
+    /// The `Location` of the redirect that left the project.
+    left_for: Option<String>,
 }
 
 impl Browser {
@@ -105,10 +120,14 @@ impl Browser {
             }
             self.keep_cookies(&response);
             let location = if response.status().is_redirection() { response.headers().get(LOCATION) } else { None };
-            match location.and_then(|location| url.join(location.to_str().ok()?)) {
+            let location = location.and_then(|location| location.to_str().ok());
+            match location.and_then(|location| url.join(location)) {
                 Some(next) if next.host == url.host || self.has_rule_for(&next.host) => url = next,
                 // Another site, such as a login provider, is not this project's to check.
-                Some(_) | None => return Response::Status(response.status().as_u16()),
+                Some(_) | None => {
+                    self.left_for = location.map(str::to_owned);
+                    return Response::Status(response.status().as_u16());
+                }
             }
         }
         Response::RedirectLoop
@@ -180,6 +199,32 @@ impl Browser {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_origin_of_an_internal_redirect_is_reported() {
+        let visit = Visit {
+            host: "shop.example".into(),
+            path: "/".into(),
+            is_secure: true,
+            entries: Vec::new(),
+            service: ServiceRef { namespace: "shop".into(), name: "web".into(), port: 80 },
+            pod: "pod".into(),
+            address: "192.0.2.7:8000".parse().unwrap(),
+        };
+        for (location, expected) in [
+            ("http://localhost:8000/login?token=1", Some("http://localhost:8000")),
+            ("HTTPS://user:password@Web?next", Some("https://web")),
+            ("//[::1]:8000", Some("//[::1]:8000")),
+            ("http://web.shop/", Some("http://web.shop")),
+            ("http://192.0.2.7:8000/", Some("http://192.0.2.7:8000")),
+            ("https://shop.example:8443/", None),
+            ("https://login.example/?next=http://localhost", None),
+            ("/login?next=http://localhost", None),
+            ("app://open", None),
+        ] {
+            assert_eq!(internal_origin(&visit, location).as_deref(), expected, "{location}");
+        }
+    }
 
     #[test]
     fn a_location_is_resolved_as_a_browser_does() {

@@ -27,6 +27,23 @@ pub struct Input {
     /// Selects the files for one deployment target. For example, with `production` the loader reads `.env.production`
     /// and `compose.production.yaml` instead of `.env` and `compose.override.yaml`. Both are optional.
     pub variant: Option<String>,
+    /// The variables that the definition of the `variant` sets. They take precedence over `environment`.
+    pub variant_variables: BTreeMap<String, String>,
+    /// The names of all of the project's deployment targets, whose variables files must stay apart.
+    pub known_variants: BTreeSet<String>,
+    pub purpose: Purpose,
+}
+
+/// What a project is loaded for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Purpose {
+    /// Everything is as in Docker.
+    #[default]
+    Development,
+    /// An unset variable is an error, and an override file is read only if it is named.
+    Release,
+    /// A release that reads `.env.preview` instead of the variables of the project that it previews.
+    Preview,
 }
 
 impl Input {

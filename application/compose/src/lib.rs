@@ -26,8 +26,8 @@ mod load;
 pub mod model;
 mod translate;
 
-pub use input::{Entry, EntryKind, Files, Input};
-pub use load::{LoadError, configuration, default_files, is_compose, load};
+pub use input::{Entry, EntryKind, Files, Input, Purpose};
+pub use load::{LoadError, configuration, default_files, files_of_directory, is_compose, load};
 pub use translate::{
     CARRIED_FROM, CHECKSUM, CONTAINER_NAME, Carry, EDITION, Edition, HEALTHY_WITHIN, ImageCheck, InvalidCommand,
     NamedVolume, ONE_OFF, Object, OneOffCommand, Options, PROJECT_LABEL, PULL_SECRET_KEY, Problem, PublishedPort,

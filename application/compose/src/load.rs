@@ -6,6 +6,7 @@
 //! 4. `combine` follows `include` and `extends`, and lays the documents over each other by `merge`.
 //! 5. `decode` turns the tree into structs, and refuses unknown keys.
 //! 6. `resolve` selects the services by profile and adds what they imply, and `check` tests their references.
+//! 7. `release` applies the stricter rules for releases and environments.
 //!
 //! All steps draw on one `budget`.
 
@@ -22,7 +23,9 @@ mod fields;
 mod interpolate;
 mod merge;
 mod node;
+mod preview;
 mod reader;
+mod release;
 mod resolve;
 pub(crate) mod scalars;
 mod short_forms;
@@ -31,9 +34,9 @@ mod tests;
 pub(crate) mod words;
 mod yaml;
 
-use crate::input::{Files, Input};
+use crate::input::{Files, Input, Purpose};
 use crate::model::{Project, Warning};
-pub use discover::{default_files, is_compose};
+pub use discover::{default_files, files_of_directory, is_compose};
 pub use error::LoadError;
 use node::Node;
 use reader::Reader;
@@ -64,7 +67,10 @@ fn load_with_tree(input: &Input, files: &dyn Files) -> Result<(Project, Node), L
             let warnings = without_repeats(reader.budget.warnings);
             Ok((Project { files: reader.paths, warnings, interpolated: reader.budget.interpolated, ..project }, tree))
         }
-        Err(error) => Err(blame_unset_variable(error, reader.budget.warnings)),
+        Err(error) => {
+            let warnings = std::mem::take(&mut reader.budget.warnings);
+            Err(release::name_own_file(blame_unset_variable(error, warnings), &reader))
+        }
     }
 }
 
@@ -82,6 +88,12 @@ fn read(input: &Input, reader: &mut Reader<'_>) -> Result<(Project, Node), LoadE
     project.compose_files = found.paths;
     check::services(&project)?;
     resolve::shared_entries(&mut project)?;
+    if input.purpose != Purpose::Development {
+        release::refuse_unset_variables(&tree, &project, reader)?;
+    }
+    release::replace_mounted_files(&mut project, reader);
+    project.variable_files = reader.variable_files.clone();
+    project.variable_sources = std::mem::take(&mut reader.budget.sources);
     Ok((project, tree))
 }
 

@@ -17,6 +17,7 @@ mod mounts;
 mod order;
 mod project;
 mod service;
+mod variable_files;
 
 pub use build::{Build, Develop, Watch, WatchAction};
 pub use deploy::{
@@ -29,3 +30,4 @@ pub use project::{FileObject, Network, Project, Volume, Warning};
 pub use service::{
     Attachment, Condition, Dependency, Healthcheck, Port, PortRange, Protocol, Restart, Service, Ulimit,
 };
+pub use variable_files::{VariableFiles, VariableSources};

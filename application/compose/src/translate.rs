@@ -100,6 +100,9 @@ pub fn translate(project: &Project, options: &Options, files: &dyn Files) -> Res
         Translation { namespace, named_volumes: shared::named_volumes(project), ..Translation::default() };
     let mut report = Report::default();
     other_keys::report(project, &mut report);
+    for (place, message) in &project.variable_sources.refusals {
+        report.refuse(place, message);
+    }
 
     let mut objects = shared::claims(project, options.edition, &mut report);
     let file_objects = shared::file_objects(project, files, &mut report);

@@ -82,7 +82,7 @@ pub async fn apply(
     options: ApplyOptions,
 ) -> anyhow::Result<()> {
     if !sources.adjacent.is_empty() {
-        sources.take_adjacent(&api.host, &Discovery::load(api).await?, namespace.unwrap_or(&api.namespace));
+        sources.take_adjacent(&api.host, &Discovery::load(api).await?, namespace.unwrap_or(&api.namespace))?;
     }
     let mut failures = Vec::new();
     if let Some(compose) = &mut sources.compose {

@@ -7,6 +7,7 @@ mod changes;
 mod checkout;
 mod images;
 mod migrations;
+mod omissions;
 mod plan;
 mod preview;
 mod stages;
@@ -35,8 +36,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
-use steersman_application::releases::{CHECKS_COMMITS, Image, Release, Spec, preview_namespace};
-use steersman_compose::namespace_of;
+use steersman_application::releases::{Image, Release, SOURCE_FILES, Spec, preview_namespace};
+use steersman_compose::{Purpose, namespace_of};
 use steersman_domain::{Kind, Namespace};
 
 const START_FIRST_HINT: &str = "if two copies of a service can share its volumes, which a database cannot, set \
@@ -66,6 +67,10 @@ pub struct DeployOptions {
     pub waivers: Waivers,
     /// True to release a checkout that lacks the current release's commit.
     pub allow_stale_checkout: bool,
+    /// The files of the current release that this release may do without.
+    pub dropped_files: Vec<PathBuf>,
+    /// The variables that may lose the value that they have in the current release.
+    pub dropped_variables: Vec<String>,
 }
 
 impl Default for DeployOptions {
@@ -82,6 +87,8 @@ impl Default for DeployOptions {
             expires: None,
             waivers: Waivers::default(),
             allow_stale_checkout: false,
+            dropped_files: Vec::new(),
+            dropped_variables: Vec::new(),
         }
     }
 }
@@ -153,8 +160,9 @@ pub async fn deploy(
             observe_seconds: if plan.changes.is_empty() { 0 } else { options.observe.as_secs() },
             ..Spec::default()
         };
-        let flags: &[&str] = if checkout::is_enforced(&earlier) { &[CHECKS_COMMITS] } else { &[] };
-        if let Some(release) = candidate.history().create_with_flags(&spec, &options.waivers, flags).await? {
+        let files = json!(omissions::source_files(&api.host, options, &candidate.sources)).to_string();
+        let annotations = [(SOURCE_FILES, files)].into();
+        if let Some(release) = candidate.history().create_annotated(&spec, &options.waivers, annotations).await? {
             break (release, plan);
         }
     };
@@ -228,19 +236,20 @@ impl<'a> Candidate<'a> {
         let host = &api.host;
         let environment = options.compose.environment.as_ref();
         let requested = named_namespace(api, options.namespace.as_deref());
-        let mut sources =
-            Sources::read(host, &options.files, options.recursive, &options.compose, requested.as_deref())?;
+        let purpose = if options.preview.is_some() { Purpose::Preview } else { Purpose::Release };
+        let compose = ComposeOptions { purpose, ..options.compose.clone() };
+        let mut sources = Sources::read(host, &options.files, options.recursive, &compose, requested.as_deref())?;
         let project = options.project_name(host, &sources)?;
         let mut namespace = options.namespace(&sources, api)?;
         let shown = options.preview.as_ref().map_or(namespace.clone(), |name| preview_namespace(&namespace, name));
         api.announce(&shown, &sources.file_names(host, &options.files));
-        checkout::warn_of_override_file(host, options, &sources);
+        omissions::note_override_file(host, options, &sources);
+        let discovery = Discovery::load(api).await?;
+        sources.take_adjacent(host, &discovery, &namespace)?;
         if environment.is_some_and(|environment| environment.namespace == namespace) {
             create_namespace(api, &namespace).await?;
         }
         define_kinds(api, &namespace).await?;
-        let discovery = Discovery::load(api).await?;
-        sources.take_adjacent(host, &discovery, &namespace);
         let preview = options.preview.as_deref().map(|name| Preview::new(name, &namespace)).transpose()?;
         if let Some(preview) = &preview {
             preview.separate(host, &mut sources)?;
@@ -249,6 +258,7 @@ impl<'a> Candidate<'a> {
         if let Some(compose) = &mut sources.compose {
             compose.note_devices();
             compose.is_followed = true;
+            compose.dropped_files = options.dropped_files.clone();
         }
         build(&mut sources, store).await?;
         let pinned = images::pin_builds(host, &mut sources.manifests, &namespace, store).await?;
@@ -272,6 +282,7 @@ impl<'a> Candidate<'a> {
         loop {
             let earlier = wait_for_earlier_releases(history).await?;
             checkout::check_commit(&api.host, options, &earlier).await?;
+            Box::pin(omissions::check(history, options, &self.sources, &earlier)).await?;
             Box::pin(keep_builds(&api.host, &mut self.sources, self.store)).await?;
             if let Some(plan) = Box::pin(planner.plan(&mut self.sources, &earlier)).await? {
                 return Ok((plan, earlier));

@@ -19,6 +19,6 @@ impl Environment {
     /// Makes the Compose loader use this environment's files and variables instead of those for development.
     pub fn apply_to(&self, input: &mut Input) {
         input.variant = Some(self.name.clone());
-        input.environment.extend(self.variables.clone());
+        input.variant_variables = self.variables.clone();
     }
 }

@@ -21,6 +21,14 @@ pub struct Document {
     pub object: Value,
 }
 
+impl Document {
+    /// Returns the file that a manifest was read from.
+    pub(crate) fn file(&self) -> &Path {
+        let end = [", document ", ", item "].iter().filter_map(|part| self.origin.find(part)).min();
+        Path::new(&self.origin[..end.unwrap_or(self.origin.len())])
+    }
+}
+
 /// Returns the `apiVersion` and `kind` of the object that a document describes.
 pub fn object_kind(object: &Value) -> (&str, &str) {
     let text = |field: &str| object[field].as_str().unwrap_or_default();

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use steersman_compose::model::Project;
-use steersman_compose::{Entry, Files, Input, Object, Options, ServiceImage, Translation};
+use steersman_compose::{Entry, Files, Input, Object, Options, Purpose, ServiceImage, Translation};
 use steersman_domain::ImageReference;
 use steersman_domain::compose::pinned_name;
 use steersman_domain::ports::Image;
@@ -30,6 +30,10 @@ pub struct ComposeOptions {
     pub with_registry_auth: bool,
     /// The environment whose files and variables to use.
     pub environment: Option<Environment>,
+    /// The names of all of the project's environments. None of them gets another one's variables file.
+    pub known_environments: BTreeSet<String>,
+    /// [`deploy()`](crate::deploy()) sets this itself.
+    pub purpose: Purpose,
 }
 
 impl ComposeOptions {
@@ -70,6 +74,8 @@ pub struct Compose {
     /// True if the command waits until the services are ready, and names their published ports only then.
     pub is_awaited: bool,
     pub pulls_quietly: bool,
+    /// The Compose files of earlier applies that the user has dropped, so that their services are removed.
+    pub dropped_files: Vec<PathBuf>,
     disk: ProjectFiles,
 }
 
@@ -158,7 +164,12 @@ impl Sources {
     /// When a source cannot be read, a manifest is malformed, or the sources have no objects.
     pub fn find(host: &Host, paths: &[PathBuf], recursive: bool) -> anyhow::Result<(Self, ProjectSources)> {
         let mut sources = Self::default();
-        let mut project = ProjectSources { files: Vec::new(), only_directory: None, disk: ProjectFiles::new(host) };
+        let mut project = ProjectSources {
+            files: Vec::new(),
+            of_directories: BTreeSet::new(),
+            only_directory: None,
+            disk: ProjectFiles::new(host),
+        };
         for path in paths {
             if project.add_directory(path) {
                 sources.adjacent.add(host, path, recursive, paths);
@@ -184,9 +195,14 @@ impl Sources {
     }
 
     /// Moves the adjacent manifests that are objects of this cluster to the start of the manifests.
-    pub(crate) fn take_adjacent(&mut self, host: &Host, discovery: &Discovery, namespace: &str) {
-        let served = std::mem::take(&mut self.adjacent).into_served(host, discovery, &self.documents(), namespace);
+    ///
+    /// # Errors
+    /// When an adjacent manifest cannot be used, or the cluster does not serve the kind of any manifest.
+    pub(crate) fn take_adjacent(&mut self, host: &Host, discovery: &Discovery, namespace: &str) -> anyhow::Result<()> {
+        let documents = self.documents();
+        let served = self.adjacent.take_served(host, discovery, &documents, namespace)?;
         self.manifests.splice(0..0, served);
+        host.combine_errors(adjacent::unknown_kinds(discovery, &self.manifests, &[]).map(|(_, error)| error).collect())
     }
 
     /// Returns the namespaces that the objects go to, for the user. `default` is for manifests that name none.
@@ -242,6 +258,7 @@ impl Compose {
             is_followed: false,
             is_awaited: false,
             pulls_quietly: false,
+            dropped_files: Vec::new(),
             disk,
         })
     }
@@ -335,6 +352,8 @@ fn translate(project: &Project, options: &Options, disk: &ProjectFiles) -> anyho
 #[derive(Debug)]
 pub struct ProjectSources {
     files: Vec<PathBuf>,
+    /// The `files` that stand for their directory, and so also for its override file.
+    of_directories: BTreeSet<PathBuf>,
     /// The directory that is the only source so far.
     only_directory: Option<PathBuf>,
     disk: ProjectFiles,
@@ -347,7 +366,8 @@ impl ProjectSources {
         let found = if host.is_dir(directory) { compose_files(host, directory) } else { Vec::new() };
         let Some(first) = found.first() else { return false };
         self.only_directory = if self.files.is_empty() { first.parent().map(Path::to_owned) } else { None };
-        self.files.extend(found);
+        self.files.push(first.clone());
+        self.of_directories.insert(first.clone());
         true
     }
 
@@ -393,10 +413,22 @@ impl ProjectSources {
         if let Some(environment) = &options.environment {
             environment.apply_to(&mut input);
         }
+        input.known_variants = options.known_environments.clone();
+        input.purpose = options.purpose;
         match self.only_directory {
             // The loader then chooses the files as `docker compose` does there, also by `COMPOSE_FILE`.
             Some(directory) => input.directory = directory,
-            None => input.files = self.files,
+            None => {
+                for file in self.files {
+                    let found = match file.parent() {
+                        Some(directory) if self.of_directories.contains(&file) => {
+                            steersman_compose::files_of_directory(directory, &input, &self.disk)
+                        }
+                        Some(_) | None => vec![file],
+                    };
+                    input.files.extend(found);
+                }
+            }
         }
         let mut compose = Compose::load(&input, self.disk, namespace)?;
         if options.with_registry_auth {

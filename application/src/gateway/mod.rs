@@ -14,6 +14,7 @@
 //! cannot decode, so an agent of an earlier release never serves half of a rule. It ignores options that it does not know.
 
 mod allowance;
+mod audience;
 mod entry;
 pub mod hosts;
 pub(crate) mod limits;

@@ -3,6 +3,7 @@
 //! A visit brings its own routing entries and names its pod. So a release can try a route that is not published yet, on
 //! a pod that receives no traffic yet.
 
+use super::audience::is_out_of_reach;
 use super::entry::{Entry, ServiceRef};
 use super::rule::Filter;
 use serde::{Deserialize, Serialize};
@@ -38,6 +39,14 @@ pub struct Visit {
     pub address: SocketAddrV4,
 }
 
+impl Visit {
+    /// Returns whether a redirect to a hostname, in lower case, would send the site's visitors where they cannot go.
+    pub fn is_internal(&self, host: &str) -> bool {
+        let own_names = [self.address.ip().to_string(), format!("{}.{}", self.service.name, self.service.namespace)];
+        self.host != host && (own_names.iter().any(|own| own == host) || is_out_of_reach(host, &self.host))
+    }
+}
+
 /// What a visitor gets, after following the redirects within the project.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -70,6 +79,9 @@ pub struct VisitResult {
     /// True if the plain request did not succeed, but the same URL accepts a WebSocket handshake.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accepts_websocket: bool,
+    /// The origin that the response redirects to, such as `http://localhost:8000`, if visitors cannot reach it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub internal_redirect: Option<String>,
 }
 
 impl Response {
@@ -81,13 +93,16 @@ impl Response {
 
 impl From<Response> for VisitResult {
     fn from(response: Response) -> Self {
-        VisitResult { response, accepts_websocket: false }
+        VisitResult { response, accepts_websocket: false, internal_redirect: None }
     }
 }
 
 /// Completes a sentence that begins with the request, such as "GET https://shop.example/".
 impl fmt::Display for VisitResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(origin) = &self.internal_redirect {
+            return write!(f, "redirected to {origin}, which visitors cannot reach");
+        }
         match &self.response {
             _ if self.accepts_websocket => write!(f, "accepted a WebSocket"),
             Response::Status(status) => write!(f, "returned {status}"),

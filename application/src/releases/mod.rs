@@ -47,9 +47,9 @@ pub const NO_SITE_CHECKS: &str = "steersman.io/no-site-checks";
 /// On a rollback's Release: the client sends the objects, because they keep some current values. Set by
 /// `steer rollback --keep-secrets` and `--keep-variable`.
 pub const KEEPS_VALUES: &str = "steersman.io/keeps-values";
-/// On a Release: later deploys of the project must contain the current release's git commit. `steer deploy` sets it on
-/// the releases of new projects.
-pub const CHECKS_COMMITS: &str = "steersman.io/checks-commits";
+/// On a Release: a JSON list of the manifests and env files that it was made from. `steer deploy` stops if it cannot
+/// read one of them the next time, instead of removing what the file defined.
+pub const SOURCE_FILES: &str = "steersman.io/source-files";
 /// On a Job's pod template: the UID of the completed Job that it replaces because a dependency got a new volume.
 pub const REPLACES_JOB: &str = "steersman.io/replaces-job";
 

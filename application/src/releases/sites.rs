@@ -53,10 +53,14 @@ pub(crate) fn is_working(result: &VisitResult) -> bool {
 
 impl Expectation<'_> {
     pub(crate) fn is_met_by(&self, after: &VisitResult) -> bool {
+        let before = self.before;
+        if after.internal_redirect.is_some() {
+            // A site that already redirects there must not block the release of something else.
+            return before.is_some_and(|before| before.internal_redirect == after.internal_redirect);
+        }
         if after.response.is_success() {
             return true;
         }
-        let before = self.before;
         if before.is_some_and(|before| before.response.is_success()) {
             return false;
         }
@@ -105,9 +109,12 @@ mod tests {
             "broken" => Response::Broken,
             "timeout" => Response::TimedOut,
             "loop" => Response::RedirectLoop,
+            "localhost" | "web" => {
+                return VisitResult { internal_redirect: Some(text.to_owned()), ..Response::Status(302).into() };
+            }
             status => Response::Status(status.parse().unwrap()),
         };
-        VisitResult { response, accepts_websocket }
+        VisitResult { accepts_websocket, ..response.into() }
     }
 
     #[test]
@@ -122,6 +129,9 @@ mod tests {
             ("timeout", "200 timeout", "500 refused"),
             ("refused", "200 404", "refused 500"),
             ("loop", "200", "loop"),
+            ("", "302", "localhost"),
+            ("302", "302", "localhost web"),
+            ("localhost", "200 302 localhost", "web 500"),
         ] {
             let earlier = (!before.is_empty()).then(|| result(before));
             let expectation = Expectation { before: earlier.as_ref(), ..Expectation::default() };

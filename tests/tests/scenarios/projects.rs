@@ -3,6 +3,7 @@
 
 mod closing_ports;
 mod explanations;
+mod omissions;
 mod production;
 
 use crate::fixture::{Setup, TestEnv, check, slow_to_open};

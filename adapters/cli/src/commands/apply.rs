@@ -9,6 +9,7 @@ use anyhow::bail;
 use clap::{Args, ValueEnum};
 use std::path::PathBuf;
 use std::time::Duration;
+use steersman_compose::Purpose;
 use steersman_projects::addresses::{Promise, show_addresses, verify_addresses};
 use steersman_projects::apply::{ApplyOptions, FieldValidation};
 use steersman_projects::follow::Source;
@@ -99,7 +100,10 @@ enum Validate {
 /// The error itself when there is one, else the number of errors, each already printed.
 pub async fn run(apply: Apply, images: &dyn NodeImages) -> anyhow::Result<()> {
     let requested = apply.target.namespace.as_deref();
-    let options = apply.compose.options_for(apply.client());
+    let mut options = apply.compose.options_for(apply.client());
+    if options.environment.is_some() {
+        options.purpose = Purpose::Release;
+    }
     let mut sources = Sources::read(host::local(), &apply.files.files, apply.files.recursive, &options, requested)?;
     if let Some(compose) = &sources.compose {
         compose.note_devices();

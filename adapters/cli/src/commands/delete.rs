@@ -281,12 +281,15 @@ async fn prepare_project(how: &DeleteFlags, api: &Arc<Api>, compose: &mut Compos
 
 async fn select_by_files(delete: &Delete, api: &Arc<Api>, discovery: &Discovery) -> anyhow::Result<Vec<ObjectAddress>> {
     let mut sources = sources(delete, api).await?;
+    let namespace = delete.scope.target.namespace(&api.namespace);
+    let named = sources.documents();
+    // The services stop next, so a mistake in a manifest has to show first.
+    let adjacent = sources.adjacent.take_served(&api.host, discovery, &named, &namespace)?;
     if let Some(compose) = &mut sources.compose {
         Box::pin(prepare_project(&delete.how, api, compose)).await?;
     }
     let mut documents = sources.documents();
-    let namespace = delete.scope.target.namespace(&api.namespace);
-    for document in std::mem::take(&mut sources.adjacent).into_served(&api.host, discovery, &documents, &namespace) {
+    for document in adjacent {
         let (api_version, kind) = files::object_kind(&document.object);
         // The project may have been applied without its neighbours.
         if discovery.of_kind(api_version, kind).is_err()

@@ -34,13 +34,21 @@ pub struct Deploy {
     /// repeated
     #[arg(long, value_name = "HOST")]
     drop_host: Vec<String>,
+    /// Allow the release to do without a file that the current release was made from, such as compose.override.yaml;
+    /// can be repeated
+    #[arg(long, value_name = "FILE")]
+    drop_file: Vec<PathBuf>,
+    /// Allow these variables to lose the values that they have in the current release; can be repeated
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    drop_variable: Vec<String>,
     /// Judge the release by its pods alone: send no test requests, and ignore routing errors and failed requests
     #[arg(long)]
     no_site_checks: bool,
     /// Deploy even if the git checkout does not contain the current release's commit
     #[arg(long)]
     allow_stale_checkout: bool,
-    /// Deploy a preview with this name. A preview gets its own namespace, hostnames and empty volumes
+    /// Deploy a preview with this name. A preview gets its own namespace, hostnames and empty volumes, and reads
+    /// its variables from `.env.preview`
     #[arg(long, value_name = "NAME", help_heading = "Previews")]
     preview: Option<String>,
     /// How long until the preview and its volumes are deleted. Each deploy resets the timer. Default: 7d
@@ -76,6 +84,8 @@ pub async fn run(deploy: Deploy, images: &dyn NodeImages) -> anyhow::Result<()> 
         preview: deploy.preview,
         expires: deploy.expires,
         allow_stale_checkout: deploy.allow_stale_checkout,
+        dropped_files: deploy.drop_file,
+        dropped_variables: deploy.drop_variable,
         waivers: Waivers { dropped_hosts: deploy.drop_host, no_site_checks: deploy.no_site_checks },
     };
     steersman_projects::deploy(&api, images, &options, host::ctrl_c()).await

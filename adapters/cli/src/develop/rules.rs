@@ -1,7 +1,7 @@
 //! The entries of `develop.watch`: the files that each selects, and their place in the container.
 
-use super::patterns::Patterns;
 use crate::out;
+use crate::patterns::Patterns;
 use anyhow::{Context as _, bail, ensure};
 use std::path::{Path, PathBuf};
 use steersman_compose::model::{Build, Hook, Project, Watch, WatchAction};

@@ -1,5 +1,6 @@
 //! The programs that build images, and their command lines.
 
+mod context;
 mod origin;
 
 use crate::out;
@@ -139,7 +140,11 @@ impl ImageBuilder for Builder {
     async fn build(&self, project: &Project, service: &str, build: &Build) -> anyhow::Result<String> {
         let scratch = tempfile::tempdir().context("cannot create a temporary directory")?;
         let id_file = scratch.path().join("id");
-        let mut command = self.build_command(project, service, build)?;
+        let mut build = build.clone();
+        // The Dockerfile stays where it is, even if the context is copied.
+        build.dockerfile = dockerfile(&build).map(|file| file.to_string_lossy().into_owned());
+        context::withhold_variable_files(&mut build, &project.variable_files, self.name, scratch.path())?;
+        let mut command = self.build_command(project, service, &build)?;
         if let Some(text) = &build.dockerfile_inline {
             let file = scratch.path().join("Dockerfile");
             std::fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))?;

@@ -11,6 +11,7 @@ use crate::wire::body::Body;
 use futures_util::future::join_all;
 use http::{Response, StatusCode, Uri};
 use serde_json::{Value, json};
+use std::time::Duration;
 use steersman_apiserver::access::attributes::{Attributes, Decision};
 use steersman_apiserver::address::Address;
 use steersman_apiserver::resource::BUILTIN;
@@ -20,13 +21,16 @@ use steersman_application::cluster_settings::{Record, Setting, record_key};
 use steersman_application::gateway::{Entry, Order, Source, all_entries};
 use steersman_application::network::connection::{Finding, Passage, Reachability};
 use steersman_application::network::trace::Subject;
-use steersman_application::network::trial::{MAX_TRIALS, Trial, TrialRequest};
+use steersman_application::network::trial::{MAX_TRIALS, Outcome, Trial, TrialRequest};
 use steersman_application::snapshot::Snapshot;
 use steersman_diagnosis::Collection;
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::ports::Scope;
 use steersman_domain::{ConfigMap, Key, Kind, Secret};
 use steersman_driver::api::streams::node_of;
+
+/// The wait for a page. Only its redirect counts, and a slow page must not hold up the other results.
+const VISIT_TIMEOUT: Duration = Duration::from_secs(3);
 
 fn parse_url(text: &str) -> Option<Subject> {
     let url: Uri = text.split('#').next()?.parse().ok()?;
@@ -137,6 +141,18 @@ impl Call<'_> {
         }
         for (outcomes, node) in join_all(asked).await {
             reachability.record(&node, outcomes);
+        }
+        let is_open = reachability.derived.iter().chain(&reachability.tried).all(|finding| finding.works);
+        if is_open
+            && refusal.is_none()
+            && let Some((node, visit)) = passage.visit(&snapshot)
+        {
+            let visiting = ask(self.service, &node, TrialRequest::new(None, vec![Trial::Visit(Box::new(visit))]));
+            if let Ok(Ok(outcomes)) = tokio::time::timeout(VISIT_TIMEOUT, visiting).await
+                && let Some(Outcome::Visited(result)) = outcomes.first()
+            {
+                reachability.tried.extend(Passage::judge(result));
+            }
         }
         Ok(reachability)
     }

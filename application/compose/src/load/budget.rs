@@ -5,7 +5,7 @@
 
 use super::error::{LoadError, MAX_MIB};
 use super::node::{Node, Value};
-use crate::model::{Place, Warning};
+use crate::model::{Place, VariableSources, Warning};
 use std::collections::BTreeSet;
 
 /// The first allocation of a mapping, which has room for several entries.
@@ -15,6 +15,7 @@ const MAPPING_BYTES: usize = 1024;
 #[derive(Debug)]
 pub(crate) struct Budget {
     remaining_bytes: usize,
+    pub(crate) sources: VariableSources,
     pub(crate) warnings: Vec<Warning>,
     /// The name and the value of each variable that was filled in.
     pub(crate) interpolated: BTreeSet<(String, String)>,
@@ -22,7 +23,12 @@ pub(crate) struct Budget {
 
 impl Default for Budget {
     fn default() -> Self {
-        Budget { remaining_bytes: MAX_MIB << 20, warnings: Vec::new(), interpolated: BTreeSet::new() }
+        Budget {
+            remaining_bytes: MAX_MIB << 20,
+            sources: VariableSources::default(),
+            warnings: Vec::new(),
+            interpolated: BTreeSet::new(),
+        }
     }
 }
 

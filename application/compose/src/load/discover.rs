@@ -5,10 +5,11 @@ use super::error::LoadError;
 use super::expand::Scope;
 use super::interpolate::{self, Variables};
 use super::node::Node;
+use super::preview::LiveVariables;
 use super::reader::{Reader, Source, directory_of, join};
 use super::yaml;
-use crate::input::{Files, Input};
-use crate::model::{Place, Warning};
+use crate::input::{Files, Input, Purpose};
+use crate::model::{Place, VariableFiles, Warning};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -34,7 +35,13 @@ pub(crate) struct Found {
 /// look in the parents of the directory.
 #[must_use]
 pub fn default_files(directory: &Path, files: &dyn Files) -> Vec<PathBuf> {
-    candidates(directory, None, files).into_iter().filter_map(|group| group.into_iter().next()).collect()
+    files_of_directory(directory, &Input::default(), files)
+}
+
+/// Like [`default_files`], with the override file that the variant and the purpose of `input` call for.
+#[must_use]
+pub fn files_of_directory(directory: &Path, input: &Input, files: &dyn Files) -> Vec<PathBuf> {
+    candidates(directory, input, files).into_iter().filter_map(|group| group.into_iter().next()).collect()
 }
 
 /// Returns whether the content of a file is a Compose file, possibly a faulty one, and not a manifest.
@@ -58,9 +65,14 @@ pub(crate) fn discover(input: &Input, reader: &mut Reader<'_>) -> Result<Found, 
     let chosen = input.project_directory.as_ref().map(|directory| join(&input.directory, directory));
     let directory = chosen.clone().or_else(|| paths.first().map(|first| directory_of(first)));
     let directory = directory.unwrap_or_else(|| input.directory.clone());
-    let mut variables = variables_in(&directory, input, &input.environment, reader)?;
+    let live = (input.purpose == Purpose::Preview).then(|| LiveVariables::read(&directory, input, reader.files));
+    let outer = match &live {
+        Some(live) => live.outer(input),
+        None => input.environment.clone().into_iter().chain(input.variant_variables.clone()).collect(),
+    };
+    let mut variables = variables_in(&directory, input, &outer, reader)?;
     if paths.is_empty() {
-        paths = unnamed_files(&directory, input.variant.as_deref(), &variables, reader);
+        paths = unnamed_files(&directory, input, &variables, reader);
     }
     let Some(first) = paths.first().cloned() else {
         return Err(LoadError::NoFile { directory: directory.display().to_string() });
@@ -71,8 +83,13 @@ pub(crate) fn discover(input: &Input, reader: &mut Reader<'_>) -> Result<Found, 
         variables = variables_in(&project_directory, input, &variables, reader)?;
     }
 
+    reader.variable_files = VariableFiles::new(input, &project_directory, named_files(input));
+
     let sources: Vec<Source> = paths.iter().cloned().map(Source::required).collect();
-    let documents = reader.documents(&sources)?;
+    let mut documents = reader.documents(&sources)?;
+    if let Some(live) = &live {
+        live.add_hostnames(&mut documents, &mut variables);
+    }
     if documents.is_empty() {
         return Err(LoadError::NoServices { place: Place { file: reader.show(&first), line: 1 } });
     }
@@ -92,38 +109,43 @@ fn variables_in(
     outer: &Variables,
     reader: &mut Reader<'_>,
 ) -> Result<Variables, LoadError> {
-    let mut sources: Vec<Source> =
-        input.env_files.iter().map(|file| Source::required(join(&input.directory, file))).collect();
-    // A named environment must not pick up the files that a developer's shell selects.
-    if sources.is_empty() && input.variant.is_none() {
-        let listed = non_empty(&input.environment, "COMPOSE_ENV_FILES").into_iter().flat_map(|list| list.split(','));
-        sources.extend(listed.map(|file| Source::required(join(&input.directory, file.trim()))));
-    }
-    if sources.is_empty() {
-        let mut default = Source::dot_env(directory);
-        if let Some(variant) = &input.variant {
-            default.path = directory.join(format!(".env.{variant}"));
-        }
-        sources.push(default);
-    }
+    let named = named_files(input);
+    let required = !named.is_empty();
+    let paths = VariableFiles::new(input, directory, named).own();
+    let sources: Vec<Source> = paths.into_iter().map(|path| Source { required, ..Source::required(path) }).collect();
     let mut variables = reader.variables(&sources, &[outer])?;
-    variables.extend(outer.clone());
-    Ok(variables)
+    if input.purpose != Purpose::Preview {
+        variables.extend(outer.clone());
+        return Ok(variables);
+    }
+    // A pipeline's shell often holds the live project's values, so a preview's files win, even in their own references.
+    let mut others = outer.clone();
+    others.retain(|name, value| variables.get(name).is_none_or(|own| own == value));
+    if others.len() < outer.len() {
+        variables.extend(reader.variables(&sources, &[&others])?);
+    }
+    others.extend(variables);
+    Ok(others)
+}
+
+/// Returns the variables files that the command or its shell names.
+fn named_files(input: &Input) -> Vec<PathBuf> {
+    // An environment or a preview must not pick up the files that a developer's shell selects.
+    if !input.env_files.is_empty() || input.variant.is_some() || input.purpose == Purpose::Preview {
+        return input.env_files.iter().map(|file| join(&input.directory, file)).collect();
+    }
+    let listed = non_empty(&input.environment, "COMPOSE_ENV_FILES").into_iter().flat_map(|list| list.split(','));
+    listed.map(|file| join(&input.directory, file.trim())).collect()
 }
 
 /// Returns the Compose files of a command that names none.
-fn unnamed_files(
-    directory: &Path,
-    variant: Option<&str>,
-    variables: &Variables,
-    reader: &mut Reader<'_>,
-) -> Vec<PathBuf> {
+fn unnamed_files(directory: &Path, input: &Input, variables: &Variables, reader: &mut Reader<'_>) -> Vec<PathBuf> {
     if let Some(list) = non_empty(variables, "COMPOSE_FILE") {
         let separator = non_empty(variables, "COMPOSE_PATH_SEPARATOR").unwrap_or(":");
         return list.split(separator).map(|file| join(directory, file)).collect();
     }
     let mut paths = Vec::new();
-    for group in candidates(directory, variant, reader.files) {
+    for group in candidates(directory, input, reader.files) {
         let Some((used, others)) = group.split_first() else { continue };
         for ignored in others {
             let used = reader.show(used).to_string();
@@ -136,14 +158,18 @@ fn unnamed_files(
 }
 
 /// Returns the files with the names of a Compose file, and if there is one, the files with the names of an override.
-fn candidates(directory: &Path, variant: Option<&str>, files: &dyn Files) -> Vec<Vec<PathBuf>> {
+fn candidates(directory: &Path, input: &Input, files: &dyn Files) -> Vec<Vec<PathBuf>> {
     // Only a readable file counts, since every name gives an error in a directory that the user may not enter.
     let mut main = FILE_NAMES.map(|name| directory.join(name)).to_vec();
     main.retain(|path| files.read(path).is_ok());
     if main.is_empty() {
         return Vec::new();
     }
-    let variant = variant.unwrap_or("override");
+    let variant = match &input.variant {
+        Some(variant) => variant,
+        None if input.purpose == Purpose::Development => "override",
+        None => return vec![main],
+    };
     let mut overrides = OVERRIDE_NAMES.map(|name| directory.join(name.replace("override", variant))).to_vec();
     overrides.retain(|path| !files.read(path).is_err_and(|error| error.kind() == ErrorKind::NotFound));
     vec![main, overrides]

@@ -49,6 +49,11 @@ impl EnvText {
             let (statement, after) = statement(rest, self.format, &place)?;
             let sources = [outer, &[&*found]].concat();
             let mut interpolation = Interpolation { sources: &sources, place: &place, budget: &mut *budget };
+            if let Statement::Inherited(name) = statement
+                && !sources.iter().any(|variables| variables.contains_key(name))
+            {
+                interpolation.budget.sources.unset_names.insert(name.to_owned());
+            }
             let assignment = match statement {
                 Statement::Blank => None,
                 Statement::Inherited(name) => interpolation.value(name)?.map(|value| (name, value)),

@@ -49,6 +49,10 @@ pub enum LoadError {
     Interpolation { place: Place },
     #[error("{place}: the variable {name:?} has no value{}: set it in .env or in the shell", in_brackets(.reason))]
     RequiredVariable { place: Place, name: String, reason: Option<String> },
+    #[error("{place}: the variable {name:?} has no value{}: set it in {file} or in the shell", in_brackets(.reason))]
+    RequiredInFile { place: Place, name: String, reason: Option<String>, file: Arc<str> },
+    #[error("{}", unset_in_release(.variables, .file))]
+    UnsetInRelease { variables: Vec<(Place, String)>, file: Arc<str> },
     #[error("{place}: the line is not an assignment: write NAME=VALUE, or begin a comment with #")]
     Assignment { place: Place },
     #[error("{place}: a quote is not closed: close it, or write a backslash before it")]
@@ -83,6 +87,17 @@ pub enum LoadError {
 
 fn in_brackets(reason: &Option<String>) -> String {
     reason.as_ref().map(|reason| format!(" ({reason:?})")).unwrap_or_default()
+}
+
+fn unset_in_release(variables: &[(Place, String)], file: &str) -> String {
+    let list: Vec<String> = variables.iter().map(|(place, name)| format!("{name} ({place})")).collect();
+    let example = variables.first().map_or("NAME", |(_, name)| name.as_str());
+    let (subject, pronoun) = if list.len() == 1 { ("variable is", "it") } else { ("variables are", "them") };
+    format!(
+        "the following {subject} not set, and would be deployed as empty text: {}. Set {pronoun} in {file} or in the \
+         shell. If a variable is optional, write ${{{example}:-}}. For a dollar sign, write $$",
+        list.join(", ")
+    )
 }
 
 fn remedy_for_key(similar: &Option<&'static str>) -> String {

@@ -73,6 +73,7 @@ impl Interpolation<'_> {
         match (operation.split_at_checked(1), value) {
             (Some(("-" | "?", _)), Some(value)) => Ok(value),
             (Some(("-", text)), None) => {
+                self.budget.sources.defaulted.insert(self.place.clone());
                 let default = self.text(text)?;
                 self.budget.interpolated.insert((name.to_owned(), default.clone()));
                 Ok(default)
@@ -98,6 +99,8 @@ impl Interpolation<'_> {
         let value = self.value(name)?;
         if value.is_none() {
             self.budget.warnings.push(Warning::UnsetVariable { place: self.place.clone(), name: name.to_owned() });
+        } else if value.as_deref() == Some("") {
+            self.budget.sources.empty.insert(self.place.clone());
         }
         Ok(value.unwrap_or_default())
     }

@@ -6,8 +6,8 @@ use super::error::{LoadError, printable};
 use super::interpolate::Variables;
 use super::node::Node;
 use super::yaml;
-use crate::input::Files;
-use crate::model::Place;
+use crate::input::{EntryKind, Files};
+use crate::model::{Place, VariableFiles};
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::{Component, Path, PathBuf};
@@ -42,11 +42,20 @@ pub(crate) struct Reader<'a> {
     pub(crate) paths: Vec<PathBuf>,
     known_paths: BTreeSet<PathBuf>,
     pub(crate) budget: Budget,
+    /// Allows every file until the project's directory is known.
+    pub(crate) variable_files: VariableFiles,
 }
 
 impl<'a> Reader<'a> {
     pub(crate) fn new(files: &'a dyn Files, working_directory: &'a Path) -> Self {
-        Self { files, working_directory, paths: Vec::new(), known_paths: BTreeSet::new(), budget: Budget::default() }
+        Self {
+            files,
+            working_directory,
+            paths: Vec::new(),
+            known_paths: BTreeSet::new(),
+            budget: Budget::default(),
+            variable_files: VariableFiles::default(),
+        }
     }
 
     /// Returns a path as messages show it.
@@ -71,11 +80,46 @@ impl<'a> Reader<'a> {
     /// Returns the variables of files, of which later ones win. References within the files look in `outer` first.
     pub(crate) fn variables(&mut self, sources: &[Source], outer: &[&Variables]) -> Result<Variables, LoadError> {
         let mut found = Variables::new();
-        for source in sources {
+        let sources: Vec<Source> = sources.iter().flat_map(|source| self.of_target(source)).collect();
+        for source in &sources {
             let file = EnvText { text: self.text(source)?, file: self.show(&source.path), format: source.format };
             file.add_to(&mut found, outer, &mut self.budget)?;
         }
         Ok(found)
+    }
+
+    /// Returns the files to read for a variables file: itself, or the target's own if it is another environment's.
+    fn of_target(&mut self, source: &Source) -> Vec<Source> {
+        let mut paths = vec![source.path.clone()];
+        if self.variable_files.is_foreign(&source.path) {
+            paths = self.variable_files.replacements(&source.path);
+            paths.retain(|path| self.exists(path));
+            if self.exists(&source.path) {
+                self.budget.sources.foreign_files.insert(source.path.clone());
+            }
+            if paths.is_empty() && source.required {
+                let place = source.named_at.clone().unwrap_or_default();
+                self.budget.sources.refusals.push((place, self.variable_files.refusal(&source.path)));
+            }
+            if paths.is_empty() {
+                self.budget.sources.missing_files.extend(self.variable_files.replacements(&source.path));
+            }
+        }
+        for path in &paths {
+            let exists = self.exists(path);
+            let sources = &mut self.budget.sources;
+            let list = if exists { &mut sources.read_files } else { &mut sources.missing_files };
+            list.insert(path.clone());
+        }
+        paths.into_iter().map(|path| Source { path, ..source.clone() }).collect()
+    }
+
+    /// Returns whether anything but a directory is at a path. It does not read the file, which may be a pipe.
+    pub(crate) fn exists(&self, path: &Path) -> bool {
+        match self.files.entry(path) {
+            Ok(entry) => !matches!(entry.kind, EntryKind::Directory(_)),
+            Err(error) => error.kind() != ErrorKind::NotFound,
+        }
     }
 
     /// Returns a file without a byte order mark and with plain line feeds. A missing optional file is empty.

@@ -3,6 +3,7 @@
 mod docker;
 mod errors;
 mod limits;
+mod releases;
 
 use super::{LoadError, default_files, is_compose, load};
 use crate::input::Input;

@@ -2,6 +2,7 @@
 
 use super::keys::{Extension, Key, Keys, Place};
 use super::service::Service;
+use super::variable_files::{VariableFiles, VariableSources};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -23,6 +24,10 @@ pub struct Project {
     /// Every file that was read: Compose files, and files of variables and labels.
     #[serde(skip)]
     pub files: Vec<PathBuf>,
+    #[serde(skip)]
+    pub variable_files: VariableFiles,
+    #[serde(skip)]
+    pub variable_sources: VariableSources,
     pub services: BTreeMap<String, Service>,
     /// The names of the services whose profiles are not active.
     #[serde(skip)]

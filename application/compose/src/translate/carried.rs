@@ -6,7 +6,7 @@
 use super::object::named;
 use super::shared::MAX_FILE_BYTES;
 use super::{Object, names};
-use crate::model::Place;
+use crate::model::{Place, Project, VariableFiles};
 use crate::{EntryKind, Files};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -78,19 +78,31 @@ pub(super) struct Carried {
     data: Map<Str>,
     bytes: usize,
     entries: usize,
+    /// The variables files of other environments, which are left out.
+    pub(super) withheld: Vec<PathBuf>,
 }
 
 impl Carried {
     /// Reads the file or the folder at `source`. No link may lead out of `project`, since a Compose file from a stranger
     /// could otherwise send any file of this machine.
-    pub(super) fn read(source: &Path, project: &Path, files: &dyn Files) -> Result<Self, Obstacle> {
-        let project = files.entry(project).map_err(unreadable(project))?.real_path;
+    pub(super) fn read(source: &Path, project: &Project, files: &dyn Files) -> Result<Self, Obstacle> {
+        let directory = files.entry(&project.directory).map_err(unreadable(&project.directory))?.real_path;
         let mut carried = Carried::default();
-        carried.add(source, CONTENT, &project, files)?;
+        carried.add(source, CONTENT, &directory, &project.variable_files, files)?;
+        if carried.items.is_empty() {
+            carried.add_file(&format!("{CONTENT}/{PLACEHOLDER}"), 0o644, &[])?;
+        }
         Ok(carried)
     }
 
-    fn add(&mut self, source: &Path, target: &str, project: &Path, files: &dyn Files) -> Result<(), Obstacle> {
+    fn add(
+        &mut self,
+        source: &Path,
+        target: &str,
+        project: &Path,
+        variable_files: &VariableFiles,
+        files: &dyn Files,
+    ) -> Result<(), Obstacle> {
         self.entries += 1;
         if self.entries > MAX_ENTRIES {
             return Err(Obstacle::TooLarge);
@@ -101,6 +113,11 @@ impl Carried {
         }
         match entry.kind {
             EntryKind::Special => Err(Obstacle::Special(source.to_owned())),
+            // A mount of such a file itself is refused when the project loads.
+            EntryKind::File { .. } if target != CONTENT && variable_files.is_foreign(source) => {
+                self.withheld.push(source.to_owned());
+                Ok(())
+            }
             EntryKind::File { bytes, .. } if bytes > MAX_FILE_BYTES as u64 => Err(Obstacle::TooLarge),
             EntryKind::File { mode, .. } => {
                 self.add_file(target, mode, &files.read(&entry.real_path).map_err(unreadable(source))?)
@@ -111,7 +128,7 @@ impl Carried {
             EntryKind::Directory(names) => names.iter().try_for_each(|name| {
                 let inner = source.join(name);
                 let name = name.to_str().ok_or_else(|| Obstacle::Special(inner.clone()))?;
-                self.add(&inner, &format!("{target}/{name}"), project, files)
+                self.add(&inner, &format!("{target}/{name}"), project, variable_files, files)
             }),
         }
     }

@@ -116,8 +116,17 @@ impl History<'_> {
         waivers: &Waivers,
         flags: &[&'static str],
     ) -> anyhow::Result<Option<Release>> {
-        let mut annotations = waivers.annotations();
-        annotations.extend(flags.iter().map(|flag| (*flag, "true".to_owned())));
+        self.create_annotated(spec, waivers, flags.iter().map(|flag| (*flag, "true".to_owned())).collect()).await
+    }
+
+    /// Like [`Self::create`], with further annotations.
+    pub(crate) async fn create_annotated(
+        &self,
+        spec: &Spec,
+        waivers: &Waivers,
+        mut annotations: BTreeMap<&'static str, String>,
+    ) -> anyhow::Result<Option<Release>> {
+        annotations.extend(waivers.annotations());
         let metadata = json!({"name": name_of(self.project, spec.number), "annotations": annotations});
         let body =
             json!({"apiVersion": API_VERSION, "kind": RELEASE.kind.as_str(), "metadata": metadata, "spec": spec});

@@ -1,15 +1,23 @@
 //! The manifests in a directory that has a Compose file.
 //!
 //! Such a directory belongs to a whole application, and also has the files of other tools. Many of those have an
-//! `apiVersion` and a `kind`. So a file that is no object of the cluster is left out with a warning, and fails no command.
+//! `apiVersion` and a `kind`, and are left out with a warning. A file that is meant for the cluster and cannot be used
+//! fails the command, because the application would otherwise run without it.
 
 use crate::api::Discovery;
 use crate::errors::format_causes;
 use crate::files::{self, Document};
 use crate::host::Host;
-use std::collections::BTreeMap;
+use anyhow::anyhow;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use steersman_compose::PROJECT_LABEL;
+
+/// The API groups of tools whose files look exactly like Kubernetes objects, including the metadata.
+const GROUPS_OF_TOOLS: [&str; 7] =
+    ["backstage.io", "devfile.io", "eksctl.io", "k3d.io", "kind.x-k8s.io", "score.dev", "skaffold"];
+const REMEDY: &str = "If the file is not meant for the cluster, move it, or name the other files with -f";
 
 /// The files beside Compose files that look like manifests.
 #[derive(Debug, Default)]
@@ -17,6 +25,10 @@ pub struct AdjacentManifests {
     files: Vec<AdjacentFile>,
     /// The directories of kustomizations and charts, each with the message that names its tool.
     of_other_tools: Vec<(PathBuf, String)>,
+    /// The files and directories that could not be read, each with the reason.
+    unreadable: Vec<(PathBuf, String)>,
+    /// The files that are left out, in whole or in part, although they might have been manifests once.
+    skipped: BTreeSet<PathBuf>,
 }
 
 #[derive(Debug)]
@@ -29,12 +41,12 @@ impl AdjacentManifests {
     /// Adds the manifests of a directory, except for those that another source of the command line names.
     pub(super) fn add(&mut self, host: &Host, directory: &Path, recursive: bool, named: &[PathBuf]) {
         let paths = files::expand(host, directory, recursive, files::ENDINGS).unwrap_or_else(|error| {
-            host.note(format!("Warning: skipping the manifests next to the Compose file: {error:#}"));
+            self.unreadable.push((directory.to_owned(), format_causes(&error)));
             Vec::new()
         });
         let named = named_apart_from(host, directory, named);
         for path in paths {
-            // A link without a target goes on, and gets the warning.
+            // A link without a target is reported as unreadable.
             if let Ok(real_path) = host.workspace.canonicalize(&path)
                 && (!host.is_file(&real_path) || named.iter().any(|source| real_path.starts_with(source)))
             {
@@ -42,7 +54,7 @@ impl AdjacentManifests {
             }
             match files::read_file(host, &path) {
                 Ok(text) => self.add_file(path, text),
-                Err(error) => host.note(format!("Warning: skipping a file: {}", format_causes(&error))),
+                Err(error) => self.unreadable.push((path, format_causes(&error))),
             }
         }
     }
@@ -52,11 +64,13 @@ impl AdjacentManifests {
             self.of_other_tools.push((path.parent().map(Path::to_owned).unwrap_or_default(), refusal.to_string()));
         } else if looks_like_manifest(&text) {
             self.files.push(AdjacentFile { path, text });
+        } else if text.trim().is_empty() || !is_json(&path) && steersman_kubernetes::yaml_documents(&text).is_err() {
+            self.skipped.insert(path);
         }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.files.is_empty() && self.of_other_tools.is_empty()
+        self.files.is_empty() && self.of_other_tools.is_empty() && self.unreadable.is_empty()
     }
 
     /// Returns the paths of the files.
@@ -64,48 +78,100 @@ impl AdjacentManifests {
         self.files.iter().map(|file| file.path.as_path())
     }
 
-    /// Returns the objects of the kinds that the cluster serves, or that a definition among them or the `others` adds.
-    /// Prints the reason for all that is left out. `namespace` is that of the objects that name none.
-    pub fn into_served(
-        self,
+    /// Returns the files that [`Self::take_served`] left out, although they might have been manifests once.
+    pub(crate) fn skipped(&self) -> &BTreeSet<PathBuf> {
+        &self.skipped
+    }
+
+    /// Removes and returns the objects of the kinds that the cluster serves, or that a definition among them or the
+    /// `others` adds. Prints the reason for all that is left out. `namespace` is that of the objects that name none.
+    ///
+    /// # Errors
+    /// When a manifest cannot be read, is malformed, has an unknown kind, or belongs to a kustomization or a chart.
+    pub fn take_served(
+        &mut self,
         host: &Host,
         discovery: &Discovery,
         others: &[Document],
         namespace: &str,
-    ) -> Vec<Document> {
-        let documents = without_clashes(host, self.documents(host), others, namespace);
-        let definitions: Vec<&Document> =
-            documents.iter().chain(others).filter(|it| files::is_definition(it)).collect();
-        let mut served = Vec::new();
-        for document in &documents {
-            let (api_version, kind) = files::object_kind(&document.object);
-            match discovery.of_kind(api_version, kind) {
-                Err(error) if !definitions.iter().any(|definition| defines(definition, api_version, kind)) => {
-                    host.note(format!("Warning: skipping {}: {error}", document.origin));
-                }
-                _ => served.push(document.clone()),
+    ) -> anyhow::Result<Vec<Document>> {
+        let mut problems = Vec::new();
+        let documents = without_clashes(host, self.take_documents(host, &mut problems), others, namespace);
+        let mut served = documents.clone();
+        for (document, error) in unknown_kinds(discovery, &documents, others) {
+            if is_object(&document.object) {
+                problems.push(format_causes(&error));
+            } else {
+                host.note(format!("Warning: skipping {}", format_causes(&error)));
+                self.skipped.insert(document.file().to_owned());
+                served.retain(|other| other != document);
             }
         }
-        served
+        host.combine_errors(problems.iter().map(|problem| anyhow!("{problem}. {REMEDY}")).collect())?;
+        Ok(served)
     }
 
-    fn documents(&self, host: &Host) -> Vec<Document> {
-        for (directory, refusal) in &self.of_other_tools {
-            host.note(format!("Warning: skipping the manifests in {}: {refusal}", directory.display()));
+    fn take_documents(&mut self, host: &Host, problems: &mut Vec<String>) -> Vec<Document> {
+        for (path, reason) in std::mem::take(&mut self.unreadable) {
+            // Programs keep private state in JSON files, such as Traefik's acme.json.
+            let content = host.workspace.read(&path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+            if content.map_or(!is_json(&path), |text| looks_like_manifest(&text)) {
+                problems.push(reason);
+            } else {
+                host.note(format!("Warning: skipping a file: {reason}"));
+                self.skipped.insert(path);
+            }
+        }
+        let mut files = std::mem::take(&mut self.files);
+        for (directory, refusal) in std::mem::take(&mut self.of_other_tools) {
+            if files.extract_if(.., |file| file.path.starts_with(&directory)).count() > 0 {
+                problems.push(refusal);
+            } else {
+                host.note(format!("Warning: skipping the manifests in {}: {refusal}", directory.display()));
+                self.skipped.insert(directory);
+            }
         }
         let mut documents = Vec::new();
-        for AdjacentFile { path, text } in &self.files {
-            if self.of_other_tools.iter().any(|(directory, _)| path.starts_with(directory)) {
-                continue;
-            }
+        for AdjacentFile { path, text } in files {
             let origin = path.display().to_string();
-            match files::parse(host, &origin, text) {
+            match files::parse(host, &origin, &text) {
                 Ok(parsed) => documents.extend(without_converted(host, parsed, &origin)),
-                Err(error) => host.note(format!("Warning: skipping {origin}: {}", format_causes(&error))),
+                Err(error)
+                    if steersman_kubernetes::yaml_documents(&text).is_ok_and(|all| !all.iter().any(is_object)) =>
+                {
+                    host.note(format!("Warning: skipping {origin}: {}", format_causes(&error)));
+                    self.skipped.insert(path);
+                }
+                Err(error) => problems.push(format_causes(&error)),
             }
         }
         documents
     }
+}
+
+/// Returns the documents whose kinds the cluster does not serve, and no definition among them or the `others` adds.
+pub(super) fn unknown_kinds<'a>(
+    discovery: &'a Discovery,
+    documents: &'a [Document],
+    others: &'a [Document],
+) -> impl Iterator<Item = (&'a Document, anyhow::Error)> {
+    let definitions: Vec<&Document> = documents.iter().chain(others).filter(|it| files::is_definition(it)).collect();
+    documents.iter().filter_map(move |document| {
+        let (api_version, kind) = files::object_kind(&document.object);
+        let error = discovery.of_kind(api_version, kind).err()?;
+        let is_defined = definitions.iter().any(|definition| defines(definition, api_version, kind));
+        (!is_defined).then(|| (document, error.context(document.origin.clone())))
+    })
+}
+
+/// Returns whether a document is meant for a cluster. The files of most other tools have no metadata.
+fn is_object(document: &Value) -> bool {
+    let group = files::object_kind(document).0.split('/').next().unwrap_or_default();
+    (document["metadata"].is_object() || document["items"].is_array()) && !GROUPS_OF_TOOLS.contains(&group)
+}
+
+fn is_json(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "json")
 }
 
 /// Returns the real paths of the named files and directories, without the directory of the project and those above it.
@@ -121,7 +187,8 @@ fn named_apart_from(host: &Host, project: &Path, named: &[PathBuf]) -> Vec<PathB
 /// Returns whether a text has Kubernetes objects, or would have them without a mistake.
 fn looks_like_manifest(text: &str) -> bool {
     let Ok(values) = steersman_kubernetes::yaml_documents(text) else {
-        return text.contains("\"apiVersion\":") || text.lines().any(|line| line.starts_with("apiVersion:"));
+        let has_key = |key: &str| text.lines().any(|line| line.trim_start().starts_with(key));
+        return text.contains("\"apiVersion\":") || has_key("apiVersion:") || has_key("kind:") && has_key("metadata:");
     };
     values.iter().any(|value| {
         let (api_version, kind) = files::object_kind(value);
@@ -180,13 +247,21 @@ mod tests {
 
     /// Returns the files of a directory whose objects count, when it is named beside some of its entries.
     fn taken(files: &[(&str, &str)], recursive: bool, named: &[&str]) -> Vec<String> {
+        try_taken(files, recursive, named).expect("usable")
+    }
+
+    fn try_taken(files: &[(&str, &str)], recursive: bool, named: &[&str]) -> anyhow::Result<Vec<String>> {
         let host = host_with(files);
         let dir = Path::new(DIRECTORY);
         let named: Vec<PathBuf> = ["."].iter().chain(named).map(|name| dir.join(name)).collect();
         let mut neighbours = AdjacentManifests::default();
         neighbours.add(&host, dir, recursive, &named);
         let prefix = format!("{}/", dir.display());
-        neighbours.documents(&host).iter().map(|document| document.origin.replace(&prefix, "")).collect()
+        let mut discovery = Discovery::default();
+        let resources = serde_json::json!([{"name": "configmaps", "kind": "ConfigMap", "verbs": ["get"]}]);
+        discovery.add("", "v1", &serde_json::json!({"resources": resources}));
+        let served = neighbours.take_served(&host, &discovery, &[], "shop")?;
+        Ok(served.iter().map(|document| document.origin.replace(&prefix, "")).collect())
     }
 
     #[test]
@@ -198,7 +273,10 @@ mod tests {
             ("package.json", "{\"name\": \"shop\"}"),
             ("shop.yaml", converted),
             ("shop-and-more.yaml", &format!("{converted}---\n{MANIFEST}")),
-            ("template.yaml", "apiVersion: v1\nkind: [\n"),
+            ("kind.yaml", "apiVersion: kind.x-k8s.io/v1alpha4\nkind: Cluster\n"),
+            ("kubeconfig.yaml", "apiVersion: v1\nkind: Config\nclusters: []\n"),
+            ("skaffold.yaml", "apiVersion: skaffold/v4beta6\nkind: Config\nmetadata: {name: shop}\n"),
+            ("tsconfig.json", "{ // a comment\n"),
         ];
         assert_eq!(taken(&files, false, &[]), ["app.yaml", "shop-and-more.yaml, document 2"]);
     }
@@ -235,9 +313,26 @@ mod tests {
     }
 
     #[test]
-    fn the_files_of_a_kustomization_are_left_out() {
-        let files =
-            [("app.yaml", MANIFEST), ("prod/a-patch.yaml", MANIFEST), ("prod/kustomization.yaml", "resources: [..]")];
+    fn a_manifest_that_cannot_be_used_is_an_error() {
+        for (name, text, expected) in [
+            ("b.yaml", "apiVersion: v1\nkind: [\n", "b.yaml is malformed"),
+            ("b.yaml", " apiVersion: v1\nkind: ConfigMap\nmetadata: {name: b}\n", "b.yaml"),
+            ("b.yaml", &format!("<<<<<<< HEAD\n{MANIFEST}"), "b.yaml is malformed"),
+            ("b.yaml", &MANIFEST.replace("ConfigMap", "ConfigMapp"), "b.yaml: no matches for kind"),
+            ("b.yaml", &MANIFEST.replace("v1", "example.com/v1"), "b.yaml: no matches for kind"),
+            ("b.yaml", &MANIFEST.replace("kind", "knid"), "b.yaml has no kind"),
+            ("b.yaml", &MANIFEST.replace("apiVersion", "apiversion"), "has no apiVersion"),
+            ("kustomization.yaml", "resources: [a.yaml]", "is a kustomization"),
+            ("Chart.yaml", "apiVersion: v2\nname: shop", "belongs to a Helm chart"),
+        ] {
+            let error = try_taken(&[("a.yaml", MANIFEST), (name, text)], false, &[]).expect_err(text).to_string();
+            assert!(error.contains(expected) && error.ends_with(REMEDY), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_kustomization_without_manifests_beside_it_is_left_out() {
+        let files = [("app.yaml", MANIFEST), ("prod/kustomization.yaml", "resources: [..]")];
         assert_eq!(taken(&files, true, &[]), ["app.yaml"]);
     }
 }

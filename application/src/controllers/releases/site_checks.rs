@@ -203,7 +203,9 @@ impl SiteChecks {
             let url = check.site.url();
             match (check.skipped(), status.sites.get(check.index).and_then(|recorded| recorded.after.as_ref())) {
                 (Some(reason), _) => notable.push(format!("{url} was not checked, because {reason}")),
-                (None, Some(result)) if result.response.is_success() => plain.push(format!("{url} {result}")),
+                (None, Some(result)) if result.response.is_success() && result.internal_redirect.is_none() => {
+                    plain.push(format!("{url} {result}"))
+                }
                 (None, Some(result)) => notable.push(format!("{url} {result}")),
                 (None, None) => {}
             }
@@ -309,6 +311,11 @@ impl Check {
         let pod = &failure.pod;
         let may_be_intended = matches!(failure.result.response, Response::Status(401 | 403 | 404));
         let comparison = match &recorded.before {
+            _ if failure.result.internal_redirect.is_some() => {
+                "; check the setting that tells the application its public URL. If the redirect is intended, choose \
+                 another path with `check_path`"
+                    .to_owned()
+            }
             Some(before) if *before != failure.result && !self.site.is_chosen && may_be_intended => {
                 format!("; before the release, it {before}. If that is intended, choose another path with `check_path`")
             }

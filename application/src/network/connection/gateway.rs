@@ -3,6 +3,7 @@
 use super::path::{Paths, Peer};
 use super::reachability::{Attempt, MAX_ENDPOINTS, Reachability};
 use super::{Finding, peer_of, usable};
+use crate::gateway::visit::{Visit, VisitResult};
 use crate::gateway::{NO_GATEWAY, SERVICE_LABEL, ServiceRef};
 use crate::network::attachment::{Attachment, is_simulated};
 use crate::network::node_addresses::{external_address, internal_address};
@@ -28,6 +29,17 @@ pub struct Passage {
     pub(crate) backends: BTreeSet<ServiceRef>,
     /// True if the request fails before it takes any path, so that trials would tell nothing.
     pub(crate) has_failed: bool,
+    /// The request to send to a pod, if that is allowed.
+    pub(crate) page: Option<Page>,
+}
+
+/// A page of an Ingress. The fields are those of a [`Visit`].
+#[derive(Debug)]
+pub(crate) struct Page {
+    pub(crate) host: Str,
+    pub(crate) path: Str,
+    pub(crate) is_secure: bool,
+    pub(crate) entry: String,
 }
 
 /// An endpoint of a backend.
@@ -122,6 +134,40 @@ impl Passage {
             }
         }
         reachability
+    }
+
+    /// Returns a request for the page to one of its pods, and the node that has to send it. The snapshot needs what
+    /// [`Self::reachability`] needs.
+    pub fn visit(&self, snapshot: &Snapshot) -> Option<(Str, Visit)> {
+        let page = if self.has_failed { None } else { self.page.as_ref() }?;
+        targets(snapshot, &self.backends).into_iter().take(MAX_ENDPOINTS).find_map(|target| {
+            let peer = peer_of(snapshot, target.endpoint).ok()?;
+            let pod = peer.pod?;
+            // The author of an EndpointSlice must not be able to aim the request at someone else's pod.
+            if peer.attachment == Attachment::Simulated || pod.metadata.namespace != target.service.namespace {
+                return None;
+            }
+            let visit = Visit {
+                host: page.host.clone(),
+                path: page.path.clone(),
+                is_secure: page.is_secure,
+                entries: vec![page.entry.clone()],
+                service: target.service.clone(),
+                pod: pod.metadata.uid.clone(),
+                address: SocketAddrV4::new(pod.status.pod_ip.parse().ok()?, target.port),
+            };
+            Some((pod.spec.node_name.clone(), visit))
+        })
+    }
+
+    /// Returns the failed step, if the result of [`Self::visit`] is a redirect that visitors cannot follow.
+    pub fn judge(result: &VisitResult) -> Option<Finding> {
+        let origin = result.internal_redirect.as_ref()?;
+        let message = format!(
+            "the application redirects to {origin}, which visitors cannot reach: check the setting that tells it its \
+             public URL"
+        );
+        Some(Finding::stop("InternalRedirect", message))
     }
 
     /// Returns the address on which a node listens, if it serves the listener.

@@ -11,6 +11,7 @@ mod trials;
 use super::policy::Policies;
 use crate::gateway::{SERVICE_LABEL, ServiceRef};
 use crate::snapshot::Snapshot;
+pub(crate) use gateway::Page;
 pub use gateway::{Passage, denied_to_gateway};
 use path::{Paths, Peer};
 pub use reachability::Reachability;

@@ -177,7 +177,7 @@ impl Fixture {
             port: 80,
             listeners: vec!["0.0.0.0:80".parse().unwrap(), "0.0.0.0:10080".parse().unwrap()],
             backends: [ServiceRef { namespace: "d".into(), name: "s".into(), port: 80 }].into(),
-            has_failed: false,
+            ..Passage::default()
         };
         passage.reachability(&self.0)
     }

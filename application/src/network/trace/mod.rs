@@ -10,9 +10,9 @@ mod rule;
 
 use crate::gateway::{
     Choice, ENTRY_NAMESPACE, Entry, Filter, Found, Listener, Protocol, Query, ServiceRef, Source, Table, TooCostly,
-    path, source_of,
+    path, source_of, visit,
 };
-use crate::network::connection::Passage;
+use crate::network::connection::{Page, Passage};
 use crate::snapshot::Snapshot;
 pub use certificates::CERTIFICATE_OPTIONAL;
 use serde::{Deserialize, Serialize};
@@ -215,6 +215,13 @@ impl<'a> Tracer<'a> {
         self.explain_rule(entry, found.rule());
         if let Some(canary) = canary {
             self.explain_canary(canary.rule());
+        }
+        // A visit bypasses access rules, so on a protected site it may request only the home page, as a release does.
+        let is_protected = self.trace.steps.iter().any(|step| step.reason == "Access");
+        if listener.id == Listener::INGRESS && (raw_path == "/" || !is_protected) {
+            let entry = visit::encode_entry(entry);
+            let is_secure = is_secure || is_redirected;
+            self.passage.page = Some(Page { host: host.into(), path: raw_path.into(), is_secure, entry });
         }
     }
 

@@ -200,15 +200,17 @@ fn a_directory_is_its_project_and_its_manifests() {
     user.write("settings.yaml", SETTINGS);
     user.write("widget.yaml", WIDGET);
     user.write("kind.yaml", "apiVersion: kind.x-k8s.io/v1alpha4\nkind: Cluster\n");
-    user.write("typo.yaml", "apiVersion: v1\nkind: [\n");
     let output = user.up("--detach --wait -f .");
     for line in ["deployment.apps/web created", "configmap/settings created", "widget.example.com/first created"] {
         assert!(output.contains(line), "{line}: {output}");
     }
-    for file in ["kind.yaml", "typo.yaml"] {
-        assert!(output.contains(&format!("Warning: skipping ./{file}: ")), "{file}: {output}");
-    }
+    assert!(output.contains("Warning: skipping ./kind.yaml: "), "{output}");
 
+    user.write("refused.yaml", "apiVersion: v1\nkind: [\n");
+    for line in ["apply -f .", "delete -f ."] {
+        assert_eq!(user.run(line).status.code(), Some(1), "{line} with a malformed manifest");
+    }
+    user.ok("get deployment web -n shop");
     user.write("refused.yaml", &SETTINGS.replace("settings", "No_Name"));
     assert_eq!(user.run("apply -f .").status.code(), Some(1), "the cluster refuses an object");
     user.write("refused.yaml", &SETTINGS.replace("settings", "never-applied"));

@@ -102,10 +102,14 @@ impl ProjectFlags {
         let mut input = input_in(host, &current, &self.profiles, &self.env_files);
         if let Some(environment) = &self.client.environment {
             environment.apply_to(&mut input);
+            input.known_variants = crate::environments::known_names();
         }
         input.services = services.to_vec();
         input.project_directory = self.project_directory.as_ref().map(|directory| current.join(directory));
-        input.environment.extend(self.project_name.clone().map(|name| (PROJECT_NAME.to_owned(), name)));
+        if let Some(name) = &self.project_name {
+            input.variant_variables.remove(PROJECT_NAME);
+            input.environment.insert(PROJECT_NAME.to_owned(), name.clone());
+        }
         for file in &self.files {
             if file == Path::new("-") {
                 let path = current.join(if self.is_generated { "command line" } else { "standard input" });
@@ -117,7 +121,7 @@ impl ProjectFlags {
         }
         let is_chosen = !self.files.is_empty()
             || self.project_directory.is_some()
-            || input.environment.contains_key("COMPOSE_FILE");
+            || [&input.environment, &input.variant_variables].iter().any(|all| all.contains_key("COMPOSE_FILE"));
         if !is_chosen && compose_files(host, &current).is_empty() && !env_file_names_files(&current) {
             let parent = current.ancestors().find(|directory| !compose_files(host, directory).is_empty());
             input.directory = parent.map_or(current.clone(), Path::to_owned);

@@ -2,11 +2,12 @@
 
 use super::mounts::{last_part, mount};
 use super::{Pod, volumes};
+use crate::EntryKind;
 use crate::model::Mount;
 use crate::translate::carried::{CONTENT, Carried, Obstacle};
 use crate::translate::object::set_field;
 use crate::translate::{Carry, traefik};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use steersman_domain::VolumeMount;
 
 /// The sockets through which programs control a container engine.
@@ -47,7 +48,7 @@ impl Pod<'_> {
         } else if self.options.carry == Carry::WithoutNode && self.options.host_paths.contains(path) {
             Err(Obstacle::Earlier)
         } else {
-            Carried::read(source, &self.project.directory, self.context.disk)
+            Carried::read(source, self.project, self.context.disk)
         }
     }
 
@@ -70,6 +71,10 @@ impl Pod<'_> {
 
     fn mount_carried(&mut self, written: &Mount, path: &str, carried: Carried) {
         let place = &written.keys.place;
+        for file in &carried.withheld {
+            let effect = "holds the variables of another environment, so it is left out of this mount";
+            self.report.warn(place, format!("{} {effect}", file.display()));
+        }
         let user = self.service.user.as_deref().and_then(|user| user.split(':').next());
         if carried.has_private_file() && user.is_some_and(|user| !matches!(user, "" | "0" | "root")) {
             let effect = "belong to root in the container, and the service's user cannot read them all";
@@ -87,7 +92,25 @@ impl Pod<'_> {
         self.add_mount(VolumeMount { sub_path: CONTENT.into(), ..mount(&name, &written.target, true) });
     }
 
+    /// Returns another environment's variables file directly in a folder of the project, if the pod runs on this machine.
+    fn foreign_file_in(&self, folder: &Path) -> Option<PathBuf> {
+        let files = &self.project.variable_files;
+        if self.options.node.is_none() || !files.is_restricted() || !folder.starts_with(&self.project.directory) {
+            return None;
+        }
+        let disk = self.context.disk;
+        let EntryKind::Directory(names) = disk.entry(folder).ok()?.kind else { return None };
+        let mut foreign = names.iter().map(|name| folder.join(name)).filter(|path| files.is_foreign(path));
+        foreign.find(|path| disk.entry(path).is_ok_and(|entry| matches!(entry.kind, EntryKind::File { .. })))
+    }
+
     fn mount_host_path(&mut self, written: &Mount, path: &str, read_only: bool) {
+        if let Some(file) = self.foreign_file_in(Path::new(path)) {
+            let problem =
+                format!("this mount would expose {}, which holds the variables of another environment", file.display());
+            let remedy = "mount only the folders that the service needs, or move that file out of the folder";
+            self.report.refuse(&written.keys.place, format!("{problem}: {remedy}"));
+        }
         self.has_storage |= !read_only;
         let name = self.volumes.add(last_part(path), volumes::host_path(path), false);
         let mut mount = mount(&name, &written.target, read_only);

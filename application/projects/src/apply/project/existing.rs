@@ -120,5 +120,5 @@ pub(super) fn is_from_other_file(workload: &ObjectMeta, compose: &Compose) -> bo
 
 /// Returns whether one of the project's Compose files has the same file name as `path`.
 fn is_read(path: &std::path::Path, compose: &Compose) -> bool {
-    compose.project.compose_files.iter().any(|file| file.file_name() == path.file_name())
+    compose.project.compose_files.iter().chain(&compose.dropped_files).any(|file| file.file_name() == path.file_name())
 }

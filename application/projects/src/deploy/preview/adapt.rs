@@ -53,6 +53,9 @@ pub(super) fn all(host: &Host, preview: &Preview, documents: &mut Vec<Document>)
     let mut notes = BTreeSet::new();
     let mut failures = Vec::new();
     for Document { origin, object } in documents {
+        if suspend_schedule(object) {
+            notes.insert(format!("{origin}: a preview's schedules are suspended"));
+        }
         match adapt(preview, object) {
             Ok(true) => {
                 _ = notes
@@ -63,6 +66,16 @@ pub(super) fn all(host: &Host, preview: &Preview, documents: &mut Vec<Document>)
         }
     }
     host.combine_errors(failures).map(|()| notes)
+}
+
+/// Suspends a CronJob, whose runs could send mail or bill customers a second time. Returns whether the object is one.
+fn suspend_schedule(object: &mut Value) -> bool {
+    if object_kind(object).1 != "CronJob" {
+        return false;
+    }
+    let Some(Value::Object(spec)) = object.get_mut("spec") else { return false };
+    spec.insert("suspend".to_owned(), true.into());
+    true
 }
 
 /// Adapts one object. Returns whether it has lost a published port.

@@ -6,7 +6,7 @@ use std::path::Path;
 
 /// A list of patterns, of which the last that matches a path or one of its parents decides.
 #[derive(Debug, Default)]
-pub(super) struct Patterns(Vec<Pattern>);
+pub(crate) struct Patterns(Vec<Pattern>);
 
 #[derive(Debug)]
 struct Pattern {
@@ -14,12 +14,13 @@ struct Pattern {
     is_exception: bool,
     /// The text before the first wildcard.
     prefix: String,
+    is_literal: bool,
     regex: Regex,
 }
 
 impl Patterns {
     /// Reads patterns, and skips empty lines and comments.
-    pub(super) fn new<'a>(lines: impl IntoIterator<Item = &'a str>) -> anyhow::Result<Self> {
+    pub(crate) fn new<'a>(lines: impl IntoIterator<Item = &'a str>) -> anyhow::Result<Self> {
         let mut patterns = Vec::new();
         for line in lines {
             let line = line.trim_start_matches('\u{feff}');
@@ -29,9 +30,11 @@ impl Patterns {
             let exception = line.trim().strip_prefix('!');
             let glob = clean(exception.unwrap_or(line).trim());
             let regex = Regex::new(&format!("(?s)^{}(?:/.*)?$", to_regex(&glob)));
+            let prefix = glob.split(['*', '?', '[', '\\']).next().unwrap_or_default().to_owned();
             patterns.push(Pattern {
                 is_exception: exception.is_some(),
-                prefix: glob.split(['*', '?', '[', '\\']).next().unwrap_or_default().to_owned(),
+                is_literal: prefix == glob,
+                prefix,
                 regex: regex
                     .map_err(|_| anyhow!("the pattern {line:?} is malformed: escape a literal bracket as \\["))?,
             });
@@ -39,18 +42,25 @@ impl Patterns {
         Ok(Patterns(patterns))
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Returns whether the list selects a relative path.
-    pub(super) fn matches(&self, path: &Path) -> bool {
+    pub(crate) fn matches(&self, path: &Path) -> bool {
         let path = path.to_string_lossy();
         self.0.iter().rfind(|pattern| pattern.regex.is_match(&path)).is_some_and(|pattern| !pattern.is_exception)
     }
 
+    /// Returns whether an exception without wildcards, such as `!.env`, asks for exactly this relative path.
+    pub(crate) fn excepts_by_name(&self, path: &Path) -> bool {
+        let is_named =
+            |pattern: &Pattern| pattern.is_exception && pattern.is_literal && Path::new(&pattern.prefix) == path;
+        self.0.iter().any(is_named)
+    }
+
     /// Returns whether the list selects a directory with everything in it, so that the directory need not be read.
-    pub(super) fn matches_whole(&self, directory: &Path) -> bool {
+    pub(crate) fn matches_whole(&self, directory: &Path) -> bool {
         let inside = format!("{}/", directory.display());
         for pattern in self.0.iter().rev() {
             if pattern.is_exception {

@@ -1,0 +1,93 @@
+//! Finds the variables that have a value in the current release, and would lose it although no Compose file says so.
+//!
+//! For example, `environment: [API_TOKEN]` passes the variable on if the shell has it, and is silent if not.
+
+use super::Comparison;
+use crate::manifest::template;
+use crate::typed;
+use anyhow::bail;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use steersman_application::releases::Record;
+use steersman_compose::model::{Service, VariableSources};
+use steersman_compose::object_name;
+use steersman_domain::Secret;
+
+type Variables = BTreeMap<String, String>;
+
+pub(super) fn check(comparison: &Comparison<'_>) -> anyhow::Result<()> {
+    let Some(compose) = &comparison.sources.compose else { return Ok(()) };
+    let sources = &compose.project.variable_sources;
+    let absent = absent_files(comparison, sources);
+    let mut lost = BTreeSet::new();
+    for (key, service) in &compose.project.services {
+        let mut running = running_variables(&comparison.record, &object_name(key));
+        running.retain(|name, value| is_lost(name, value, service, sources, !absent.is_empty()));
+        lost.extend(running.into_keys().filter(|name| !comparison.options.dropped_variables.contains(name)));
+    }
+    if lost.is_empty() {
+        return Ok(());
+    }
+    let show = |files: &[PathBuf]| Vec::from_iter(files.iter().map(|file| comparison.host.relative(file))).join(", ");
+    let cause = match absent.as_slice() {
+        [] => "they are unset or empty here".to_owned(),
+        files => format!("{} is missing or belongs to another environment", show(files)),
+    };
+    let lost = Vec::from_iter(lost);
+    bail!(
+        "variables would lose the values that they have in release {}, because {cause}: {}. Set them in {} or in the \
+         shell. To deploy without them, add `--drop-variable {}`",
+        comparison.release,
+        lost.join(", "),
+        show(&compose.project.variable_files.own()),
+        lost.join(",")
+    )
+}
+
+/// Returns the variables files that the current release has read, and this one does not.
+fn absent_files(comparison: &Comparison<'_>, sources: &VariableSources) -> Vec<PathBuf> {
+    let missing = sources.missing_files.iter().filter(|file| comparison.was_read(file));
+    // A release that did not record its files has read every file that its services name.
+    let foreign = sources.foreign_files.iter().filter(|file| comparison.files.is_none() || comparison.was_read(file));
+    missing.chain(foreign).filter(|file| !comparison.is_dropped(file)).cloned().collect()
+}
+
+/// Returns whether a service would lose a variable's running value, other than by an edit.
+fn is_lost(name: &str, running: &str, service: &Service, sources: &VariableSources, lacks_file: bool) -> bool {
+    let place = service.variable_places.get(name);
+    match service.environment.get(name) {
+        _ if running.is_empty() => false,
+        None => lacks_file || place.is_some() || sources.unset_names.contains(name),
+        // A pipeline sets a secret that it does not know to empty text.
+        Some(value) if value.is_empty() && place.is_some_and(|place| sources.empty.contains(place)) => true,
+        Some(value) => lacks_file && value != running && place.is_some_and(|place| sources.defaulted.contains(place)),
+    }
+}
+
+/// Returns the variables of a service in a release, including those that it takes from the release's Secrets.
+fn running_variables(record: &Record, service: &str) -> Variables {
+    let named = record.objects.iter().filter(|entry| entry.reference.name == service);
+    let container = named.flat_map(|entry| template(&entry.manifest).spec.containers.first().cloned()).next();
+    let Some(container) = container else { return Variables::new() };
+    let mut variables = Variables::new();
+    for source in container.env_from.iter().filter_map(|source| source.secret_ref.as_ref()) {
+        variables.extend(secret_values(record, &source.name));
+    }
+    for variable in &container.env {
+        let value = match variable.value_from.as_ref().and_then(|source| source.secret_key_ref.as_ref()) {
+            Some(source) => secret_values(record, &source.name).remove(source.key.as_str()).unwrap_or_default(),
+            None => variable.value.replace("$$", "$"),
+        };
+        variables.insert(variable.name.to_string(), value);
+    }
+    variables
+}
+
+fn secret_values(record: &Record, name: &str) -> Variables {
+    let entry = record.objects.iter().find(|entry| entry.reference.kind == "Secret" && entry.reference.name == name);
+    let Some(secret) = entry.map(|entry| typed::resource::<Secret>(&entry.manifest)) else { return Variables::new() };
+    let decoded = |value: &str| String::from_utf8_lossy(&STANDARD.decode(value).unwrap_or_default()).into_owned();
+    secret.data.iter().map(|(key, value)| (key.to_string(), decoded(value))).collect()
+}

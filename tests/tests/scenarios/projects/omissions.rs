@@ -1,0 +1,190 @@
+//! A release loses nothing because a file was unreadable or left out, or because a variable was not set.
+
+use super::{client, life};
+use crate::fixture::{Setup, TestEnv, check};
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_projects::api::ApiRequest;
+use steersman_projects::errors::format_error;
+use steersman_projects::memory::{MemoryOutput, MemoryWorkspace};
+use steersman_projects::ports::NoImageStore;
+use steersman_projects::sources::ComposeOptions;
+use steersman_projects::{ApiClient, ApplyOptions, DeployOptions, Environment, Sources, apply, deploy};
+
+type Files<'a> = &'a [(&'a str, &'a str)];
+
+const WEB: (&str, &str) = ("compose.yaml", "services: {web: {image: 'web:1'}}");
+const POLICY: &str = "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {name: closed}\n\
+                      spec: {podSelector: {}, policyTypes: [Ingress]}\n";
+const POLICY_PATH: &str = "/apis/networking.k8s.io/v1/namespaces/shop/networkpolicies/closed";
+
+/// Returns a client in a folder with these files.
+fn checkout(env: &TestEnv, files: Files<'_>, output: &Arc<MemoryOutput>) -> ApiClient {
+    let workspace = files.iter().fold(MemoryWorkspace::new("/shop"), |all, (name, text)| all.with_file(name, *text));
+    let mut api = client(env, "", output);
+    api.host.workspace = Arc::new(workspace);
+    api
+}
+
+fn options() -> DeployOptions {
+    DeployOptions { observe: Duration::ZERO, ..DeployOptions::default() }
+}
+
+fn in_production() -> DeployOptions {
+    let environment = Environment { name: "production".into(), namespace: "shop".into(), ..Environment::default() };
+    DeployOptions { compose: ComposeOptions { environment: Some(environment), ..Default::default() }, ..options() }
+}
+
+async fn try_release(env: &TestEnv, files: Files<'_>, options: &DeployOptions) -> Result<(), String> {
+    let output = Arc::default();
+    let api = checkout(env, files, &output);
+    let result = Box::pin(deploy(&api, &NoImageStore, options, pending())).await;
+    result.map_err(|error| output.take() + &format_error(&error))
+}
+
+async fn release(env: &TestEnv, files: Files<'_>, options: &DeployOptions) {
+    assert_eq!(try_release(env, files, options).await, Ok(()));
+}
+
+/// Asserts that a release fails with a text, before it is even recorded.
+async fn assert_refused(env: &TestEnv, files: Files<'_>, options: &DeployOptions, expected: &str) {
+    let api = checkout(env, &[], &Arc::default());
+    let releases = ApiRequest::get("/apis/steersman.io/v1/namespaces/shop/releases");
+    let before = api.list(&releases).await.expect("listed").len();
+    let error = try_release(env, files, options).await.expect_err(expected);
+    assert!(error.contains(expected), "expected {expected:?} for {files:?}: {error}");
+    assert_eq!(api.list(&releases).await.expect("listed").len(), before);
+}
+
+async fn find(env: &TestEnv, path: &str) -> Option<serde_json::Value> {
+    checkout(env, &[], &Arc::default()).find(ApiRequest::get(path)).await.expect("answered")
+}
+
+#[test]
+fn a_manifest_that_cannot_be_read_does_not_count_as_removed() {
+    let scenario = async |env: &mut TestEnv| {
+        let kind = ("kind.yaml", "apiVersion: kind.x-k8s.io/v1alpha4\nkind: Cluster\n");
+        release(env, &[WEB, kind, ("policy.yaml", POLICY)], &options()).await;
+        let unclosed = POLICY.replace(']', "");
+        for (text, expected) in [
+            (unclosed.as_str(), "policy.yaml is malformed"),
+            (&POLICY.replace("NetworkPolicy", "NetworkPolcy"), "no matches for kind"),
+            (&POLICY.replace("k8s.io", "k8s.oi"), "no matches for kind"),
+            (&POLICY.replace("NetworkPolicy\nmetadata", "Policy\nmetdata"), "would delete networkpolicy/closed"),
+            ("", "would delete networkpolicy/closed"),
+            ("spec: {podSelector: {}}", "would delete networkpolicy/closed"),
+        ] {
+            assert_refused(env, &[WEB, ("policy.yaml", text)], &options(), expected).await;
+        }
+        let kustomized = [WEB, ("policy.yaml", POLICY), ("kustomization.yaml", "resources: [policy.yaml]")];
+        assert_refused(env, &kustomized, &options(), "is a kustomization").await;
+        let only_compose = DeployOptions { files: vec!["compose.yaml".into()], ..options() };
+        assert_refused(env, &[WEB, ("policy.yaml", POLICY)], &only_compose, "`--drop-file policy.yaml`").await;
+
+        let files = [("compose.yaml", "services: {added: {image: 'web:1'}}"), ("policy.yaml", &unclosed)];
+        let api = checkout(env, &files, &Arc::default());
+        let mut sources = Sources::read(&api.host, &[".".into()], false, &Default::default(), None).expect("found");
+        apply(&api, &mut sources, None, &NoImageStore, ApplyOptions::PLAIN).await.expect_err("a malformed manifest");
+        assert!(find(env, "/apis/apps/v1/namespaces/shop/deployments/added").await.is_none());
+
+        assert!(find(env, POLICY_PATH).await.is_some());
+        release(env, &[WEB, kind], &options()).await;
+        assert!(find(env, POLICY_PATH).await.is_none());
+    };
+    check(Setup { life, ..Setup::default() }, scenario, |_| {});
+}
+
+#[test]
+fn an_override_file_joins_and_leaves_a_release_only_by_name() {
+    let scenario = async |env: &mut TestEnv| {
+        let files = [WEB, ("compose.override.yaml", "services: {debugger: {image: 'web:1'}}")];
+        let has_debugger = async || find(env, "/apis/apps/v1/namespaces/shop/deployments/debugger").await.is_some();
+        release(env, &files, &options()).await;
+        assert!(!has_debugger().await);
+
+        let named = DeployOptions { files: vec![".".into(), "compose.override.yaml".into()], ..options() };
+        release(env, &files, &named).await;
+        assert!(has_debugger().await);
+        assert_refused(env, &files, &options(), "`-f . -f compose.override.yaml`").await;
+        assert_refused(env, &[WEB], &in_production(), "`--drop-file compose.override.yaml`").await;
+
+        release(env, &files, &DeployOptions { dropped_files: vec!["compose.override.yaml".into()], ..options() }).await;
+        assert!(!has_debugger().await);
+        release(env, &files, &options()).await;
+    };
+    check(Setup { life, ..Setup::default() }, scenario, |_| {});
+}
+
+#[test]
+fn a_variable_keeps_its_value_unless_it_is_dropped_by_name() {
+    let compose = "
+services:
+  web:
+    image: web:1
+    env_file: [names.env, {path: optional.env, required: false}]
+    environment:
+      - PLAIN=${PLAIN}
+      - PASSED
+      - NEVER_SET
+      - DEFAULTED=${DEFAULTED:-development}
+";
+    let scenario = async |env: &mut TestEnv| {
+        let fixed = [("compose.yaml", compose), ("names.env", "LISTED"), ("optional.env", "EXTRA=1")];
+        let all = "PLAIN=1\nPASSED=1\nLISTED=1\nDEFAULTED=1";
+        release(env, &[&fixed[..], &[(".env", all)]].concat(), &options()).await;
+        for (variables, expected) in [
+            ("PASSED=1\nLISTED=1", "not set, and would be deployed as empty text: PLAIN (compose.yaml:7)"),
+            ("PLAIN=\nPASSED=1\nLISTED=1", "`--drop-variable PLAIN`"),
+            ("PLAIN=1", "`--drop-variable LISTED,PASSED`"),
+        ] {
+            assert_refused(env, &[&fixed[..], &[(".env", variables)]].concat(), &options(), expected).await;
+        }
+        assert_refused(env, &[fixed[0], fixed[1], (".env", all)], &options(), "`--drop-variable EXTRA`").await;
+
+        let fewer = [&fixed[..], &[(".env", "PLAIN=1\nLISTED=1")]].concat();
+        release(env, &fewer, &DeployOptions { dropped_variables: vec!["PASSED".into()], ..options() }).await;
+        release(env, &fewer, &options()).await;
+    };
+    check(Setup { life, ..Setup::default() }, scenario, |_| {});
+}
+
+#[test]
+fn an_environments_file_does_not_silently_give_way_to_defaults_or_replace_the_development_file() {
+    let compose = "services:\n  web:\n    image: web:1\n    env_file: [{path: .env, required: false}]\n    \
+                   environment: {MODE: '${MODE:-development}'}";
+    let scenario = async |env: &mut TestEnv| {
+        let development = [("compose.yaml", compose), (".env", "SMTP=mail")];
+        release(env, &development, &options()).await;
+        let without = [development[0], development[1], (".env.production", "MODE=live")];
+        assert_refused(env, &without, &in_production(), "`--drop-variable SMTP`").await;
+
+        release(env, &[without[0], without[1], (".env.production", "MODE=live\nSMTP=mail")], &in_production()).await;
+        assert_refused(env, &development, &in_production(), "`--drop-variable MODE,SMTP`").await;
+        // Removing a line from the environment's own file is an edit like any other.
+        release(env, &without, &in_production()).await;
+    };
+    check(Setup { life, ..Setup::default() }, scenario, |_| {});
+}
+
+#[test]
+fn a_preview_has_its_own_variables_and_runs_no_schedules() {
+    let compose = "services: {web: {image: 'web:${VERSION}', x-steersman: {schedules: {bill: {cron: '* * * * *', \
+                   command: tick}}}}}";
+    let scenario = async |env: &mut TestEnv| {
+        let live = [("compose.yaml", compose), (".env.production", "VERSION=live")];
+        release(env, &live, &in_production()).await;
+        let preview = DeployOptions { preview: Some("a".into()), ..in_production() };
+        assert_refused(env, &live, &preview, "Set it in .env.preview").await;
+        assert!(find(env, "/api/v1/namespaces/shop-preview-a").await.is_none());
+
+        release(env, &[live[0], live[1], (".env.preview", "VERSION=own")], &preview).await;
+        for (namespace, image, is_suspended) in [("shop", "web:live", false), ("shop-preview-a", "web:own", true)] {
+            let path = format!("/apis/batch/v1/namespaces/{namespace}/cronjobs/web-bill");
+            let spec = find(env, &path).await.expect("a CronJob")["spec"].take();
+            assert_eq!(spec["jobTemplate"]["spec"]["template"]["spec"]["containers"][0]["image"], image);
+            assert_eq!(spec["suspend"] == true, is_suspended);
+        }
+    };
+    check(Setup { life, ..Setup::default() }, scenario, |_| {});
+}
