@@ -144,7 +144,9 @@ impl Comparison<'_> {
             !kept.contains(&entry.reference) && !typed::metadata(&entry.manifest).labels.contains_key(PROJECT_LABEL)
         });
         let lost: Vec<String> = lost.map(|entry| entry.reference.to_string()).collect();
-        if lost.is_empty() {
+        // A list of nothing but manifests says exactly what the release consists of.
+        let is_listed = self.sources.compose.is_none() && !self.options.files.iter().any(|path| self.host.is_dir(path));
+        if lost.is_empty() || is_listed {
             return Ok(());
         }
         let read = source_files(self.host, self.options, self.sources);

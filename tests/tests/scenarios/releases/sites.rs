@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{Client as _, DeleteOptions, WriteOptions};
 use steersman_application::controllers::cluster::api_access::ApiBoard;
-use steersman_application::gateway::visit::{Response, Visit};
+use steersman_application::gateway::visit::{Response, Visit, VisitResult};
 use steersman_application::releases::{
     Flow, GatewayCounts, Inquiry, NotVisited, Phase, RELEASE, Record, Reference, RequestSample, Spec, Status, content,
 };
@@ -73,6 +73,10 @@ fn answer_inquiries(env: &TestEnv, board: Arc<ApiBoard>) -> impl Future<Output =
     async move {
         loop {
             match board.inquiries().next().await {
+                Inquiry::Visit { pod, reply, .. } if image(&pod) == "misdirecting" => {
+                    let internal_redirect = Some("http://localhost:8000".to_owned());
+                    reply.send(Ok(VisitResult { internal_redirect, ..Response::Status(302).into() }));
+                }
                 Inquiry::Visit { pod, visit, reply } => reply.send(response(&pod, &visit, clock.now()).map(Into::into)),
                 Inquiry::Diagnosis { objects, reply, .. } => {
                     reply.send(vec![format!("about {}", objects[0].meta().name)])
@@ -151,7 +155,12 @@ fn assert_never_ready(history: &History, images: &[&str]) {
 
 #[test]
 fn a_version_that_fails_its_check_never_gets_traffic() {
-    let cases = [("rejecting", "returned 400"), ("looping", "ended in a redirect loop"), ("silent", "got no response")];
+    let cases = [
+        ("rejecting", "returned 400"),
+        ("looping", "ended in a redirect loop"),
+        ("silent", "got no response"),
+        ("misdirecting", "redirected to http://localhost:8000, which visitors cannot reach"),
+    ];
     let scenario = async |env: &mut TestEnv| {
         for (number, (image, cause)) in (2..).zip(cases) {
             let status = deploy(env, number, &site(image)).await;

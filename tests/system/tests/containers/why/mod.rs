@@ -2,6 +2,7 @@
 
 mod generated;
 mod inside;
+mod redirects;
 
 use crate::network::{server, service};
 use crate::routed::load;
