@@ -4,7 +4,7 @@ use crate::out;
 use crate::patterns::Patterns;
 use anyhow::{Context as _, bail, ensure};
 use std::path::{Path, PathBuf};
-use steersman_compose::model::{Build, Hook, Project, Watch, WatchAction};
+use steersman_compose::model::{Build, Hook, Project, VariableFiles, Watch, WatchAction};
 use steersman_projects::files;
 use steersman_projects::images::build_of;
 
@@ -23,6 +23,7 @@ pub(super) struct Rule {
     /// The context of the build, to which `docker_ignore` is relative.
     context: PathBuf,
     docker_ignore: Patterns,
+    variable_files: VariableFiles,
 }
 
 impl Rule {
@@ -55,6 +56,7 @@ impl Rule {
             ignore: Patterns::new(watch.ignore.iter().map(String::as_str))?,
             context: PathBuf::new(),
             docker_ignore: Patterns::default(),
+            variable_files: project.variable_files.clone(),
         };
         if let Some(build) = &project.services[service].build {
             rule.context = PathBuf::from(&build.context);
@@ -72,6 +74,7 @@ impl Rule {
     pub(super) fn selects(&self, path: &Path) -> bool {
         let Ok(relative) = path.strip_prefix(&self.watch.path) else { return false };
         let is_ignored = is_of_editor(path)
+            || self.variable_files.is_foreign(path)
             || self.ignore.matches(relative)
             || path.strip_prefix(&self.context).is_ok_and(|path| self.docker_ignore.matches(path));
         !is_ignored && (self.include.is_empty() || self.include.matches(relative))

@@ -30,7 +30,7 @@ pub struct Service {
     pub environment: BTreeMap<String, String>,
     /// The places of the variables that `environment` names.
     #[serde(skip)]
-    pub(crate) variable_places: BTreeMap<String, Place>,
+    pub variable_places: BTreeMap<String, Place>,
     pub working_dir: Option<String>,
     pub user: Option<String>,
     pub group_add: Vec<String>,

@@ -10,10 +10,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use steersman_application::pod::config::expand;
 use steersman_application::releases::Record;
 use steersman_compose::model::{Service, VariableSources};
 use steersman_compose::object_name;
 use steersman_domain::Secret;
+
+/// The prefix of the variables that the translation adds to a container, and that no file names.
+const HELPER_PREFIX: &str = "STEER_VAR_";
 
 type Variables = BTreeMap<String, String>;
 
@@ -78,10 +82,11 @@ fn running_variables(record: &Record, service: &str) -> Variables {
     for variable in &container.env {
         let value = match variable.value_from.as_ref().and_then(|source| source.secret_key_ref.as_ref()) {
             Some(source) => secret_values(record, &source.name).remove(source.key.as_str()).unwrap_or_default(),
-            None => variable.value.replace("$$", "$"),
+            None => expand(&variable.value, |name| variables.get(name).map(String::as_str)),
         };
         variables.insert(variable.name.to_string(), value);
     }
+    variables.retain(|name, _| !name.starts_with(HELPER_PREFIX));
     variables
 }
 
