@@ -10,7 +10,6 @@
 //! - [`load`]: sends requests and counts lost ones
 //! - [`shape`]: the workloads of Kubernetes' load test
 //! - [`process`]: finds and signals processes
-//! - [`scripts`]: replays the scripts of releases
 //! - [`search`]: finds texts on disk
 //! - [`prometheus`]: reads the metrics of a cluster
 //! - [`postgres`]: provides databases
@@ -39,7 +38,6 @@ pub mod postgres;
 pub mod process;
 pub mod prometheus;
 pub mod s3;
-pub mod scripts;
 pub mod search;
 pub mod shape;
 pub mod steer;

@@ -6,9 +6,9 @@ use syn::{
     Expr, FnArg, ImplItemFn, ItemFn, ItemMod, ItemUse, Local, LocalInit, Pat, Signature, Type, UseTree, Visibility,
 };
 
-/// Returns the Rust files that the rules apply to. Those of a release never change.
+/// Returns the Rust files.
 fn sources(files: &[File]) -> impl Iterator<Item = &File> {
-    files.iter().filter(|file| file.path.ends_with(".rs") && !file.path.starts_with("tests/released/"))
+    files.iter().filter(|file| file.path.ends_with(".rs"))
 }
 
 /// Returns a sentence for each blank line between imports. rustfmt sorts each block separately, so

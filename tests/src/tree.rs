@@ -123,7 +123,7 @@ pub fn stray_unsafe(files: &[File]) -> Vec<String> {
 #[must_use]
 pub fn poisoned_locks(files: &[File]) -> Vec<String> {
     rust(files)
-        .filter(|file| !file.path.starts_with("domain/") && !file.path.starts_with("tests/released/"))
+        .filter(|file| !file.path.starts_with("domain/"))
         .flat_map(|file| matching_lines(file, |word| word == "PoisonError"))
         .map(|line| format!("{line}: use a lock from `parking_lot`"))
         .collect()

@@ -30,14 +30,6 @@ impl Release {
             Release::New => binary().to_path_buf(),
         }
     }
-
-    /// Returns whether this release precedes a version, such as `[0, 1, 3]`.
-    pub(crate) fn is_before(self, version: [u32; 3]) -> bool {
-        let output = Command::new(self.binary()).arg("--version").output().expect("steer starts");
-        let line = String::from_utf8_lossy(&output.stdout);
-        let own = line.split_whitespace().nth(1).unwrap_or_else(|| panic!("no version in {line:?}"));
-        own.split('.').map(|number| number.parse::<u32>().expect("a number")).lt(version)
-    }
 }
 
 /// Three servers of one group, named `server-0` to `server-2`, and nodes that joined.

@@ -1,4 +1,4 @@
-//! Loaded images between a node of an earlier release and a new one. The host has to support containers.
+//! Loaded images between a node of the current release and a new one. The host has to support containers.
 
 use crate::cluster::{Cluster, Release, TIMEOUT};
 use serde_json::json;
@@ -6,12 +6,8 @@ use std::path::Path;
 use std::process::Command;
 use steersman_tests::kubectl::Kubectl;
 
-/// Checks that images pass between the releases. For one before 0.1.3, the pods wait, and get their images after its update.
-pub(crate) fn loaded_images_are_copied_once_both_nodes_are_updated() {
-    let help = Command::new(Release::Old.binary()).args(["image", "--help"]).output().expect("steer starts");
-    if !help.status.success() {
-        return println!("   this release has no images");
-    }
+/// Checks that images pass between the releases.
+pub(crate) fn loaded_images_are_copied_in_both_directions() {
     let mut cluster = Cluster::start([Release::New; 3]);
     let kubectl = cluster.server(0).kubectl();
     for (node, release) in [("old", Release::Old), ("new", Release::New)] {
@@ -22,12 +18,6 @@ pub(crate) fn loaded_images_are_copied_once_both_nodes_are_updated() {
     }
 
     let strangers = [("old", "new"), ("new", "old")].map(|(image, node)| (create_pod(&kubectl, image, node), image));
-    if Release::Old.is_before([0, 1, 3]) {
-        for (pod, _) in &strangers {
-            kubectl.wait_for(TIMEOUT, pod, "{.status.containerStatuses[0].state.waiting.reason}", "ErrImageNeverPull");
-        }
-        cluster.replace_agent("old", Release::New);
-    }
     for (pod, image) in &strangers {
         wait_for_image(&kubectl, pod, image);
     }

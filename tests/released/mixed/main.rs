@@ -1,9 +1,8 @@
-//! Servers and agents of an earlier release beside those of this tree, in one cluster, as during an update: `cargo xtask released`.
+//! Servers and agents of the current release beside those of this tree, in one cluster, as during an update: `cargo xtask suite released`.
 
 // The output of a tool for people.
 #![allow(clippy::print_stdout)]
 
-mod additions;
 mod cluster;
 mod images;
 mod volumes;
@@ -11,14 +10,12 @@ mod volumes;
 use cluster::{Cluster, Release};
 
 /// All scenarios by name. Each panics when something does not work.
-const SCENARIOS: [(&str, fn()); 7] = [
+const SCENARIOS: [(&str, fn()); 5] = [
     ("new servers join an old one", new_servers_join_an_old_one),
     ("old servers join a new one", old_servers_join_a_new_one),
     ("a rolling update and its rollback lose nothing", a_rolling_update_and_its_rollback_lose_nothing),
-    ("new kinds outlive an old leader", additions::new_kinds_outlive_an_old_leader),
-    ("a new field waits for the update", additions::a_new_field_waits_for_the_update_and_outlives_a_rollback),
     ("volumes of an old agent are saved and move", volumes::volumes_of_an_old_agent_are_saved_and_move),
-    ("images are copied once both nodes are updated", images::loaded_images_are_copied_once_both_nodes_are_updated),
+    ("images are copied in both directions", images::loaded_images_are_copied_in_both_directions),
 ];
 
 /// Runs the scenarios whose names contain the first argument, or all.

@@ -1,4 +1,4 @@
-//! Volumes that an agent of an earlier release has provisioned.
+//! Volumes that an agent of the current release has provisioned.
 
 use crate::cluster::{Cluster, Release, TIMEOUT, steer};
 use serde_json::json;
@@ -16,11 +16,8 @@ pub(crate) fn volumes_of_an_old_agent_are_saved_and_move() {
     kubectl.wait_for_output(TIMEOUT, &["logs", "db-0"], &["starts: 1 1"]);
 
     let backups = scratch.path().join("backups");
-    let save = ["backup", "save", "--volumes", "--backup-dir", backups.to_str().expect("UTF-8")];
-    let saved = steer(Release::New, cluster.server(0), &save);
-    // The agents of the first two releases send no volumes.
-    let help = steer(Release::Old, cluster.server(0), &["backup", "save", "--help"]).unwrap_or_default();
-    assert_eq!(saved.is_ok(), help.contains("--volumes"), "{saved:?}");
+    let save = ["backup", "save", "--backup-dir", backups.to_str().expect("UTF-8")];
+    steer(Release::New, cluster.server(0), &save).expect("the old agent sends its volumes");
 
     cluster.replace_agent("node-1", Release::New);
     cluster.add_node("node-2", Release::New);

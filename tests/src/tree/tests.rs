@@ -131,5 +131,4 @@ fn poison_handling_is_found_outside_the_domain() {
     assert_eq!(found("adapters/http/src/a.rs", import), 1);
     assert_eq!(found("adapters/http/src/a.rs", "// PoisonError"), 0);
     assert_eq!(found("domain/src/a.rs", import), 0);
-    assert_eq!(found("tests/released/a.rs", import), 0);
 }

@@ -53,7 +53,6 @@ mod releases;
 mod run;
 mod s3;
 mod schema;
-mod semver;
 mod simulate;
 mod site;
 mod soak;

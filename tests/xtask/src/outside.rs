@@ -121,10 +121,8 @@ all = ["steersman/postgres", "steersman/raft", "dep:openraft", "dep:toml"]
     std::fs::create_dir_all(dir.join("src/bin"))?;
     write(&dir.join("Cargo.toml"), manifest)?;
     let guide = std::fs::read_to_string(root()?.join("docs/guides/small-library.md"))?;
-    let released_names = std::fs::read_to_string(root()?.join("tests/released/4351f4f0/small_library.rs"))?;
     let mut sources = guides::sources(&guide);
     sources.extend([include_str!("../host/beside_openraft.rs"), include_str!("../host/without_server.rs")]);
-    sources.push(&released_names);
     let names: Vec<String> = (1..=sources.len()).map(|step| format!("step-{step}")).collect();
     for (name, source) in names.iter().zip(sources) {
         write(&dir.join(format!("src/bin/{name}.rs")), source)?;

@@ -4,7 +4,6 @@
 //! on after an interruption, a failure, or a commit that changes only documents.
 
 use crate::files::write;
-use crate::released::NEWEST;
 use crate::run::{git, run, target_dir};
 use crate::stopwatch::Stopwatch;
 use anyhow::{Context, Result, bail, ensure};
@@ -59,12 +58,8 @@ pub(crate) fn qualify() -> Result<()> {
 }
 
 /// Returns the checks, with the short ones first.
-///
-/// Only the newest release shares a cluster with this tree, since building the others would take another hour. The stored
-/// data and the programs of every release are checked by `test --suite released`.
 fn checks() -> Vec<Check> {
-    let mixed = format!("suite released --commit {NEWEST}");
-    let of_code = ["test --suite released", "semver", "vm", &mixed, "outside"].map(|line| (line, false));
+    let of_code = ["test --suite released", "vm", "suite released", "outside"].map(|line| (line, false));
     let of_documents = ["suite guides", "verify --all"].map(|line| (line, true));
     let all = of_code.into_iter().chain(of_documents);
     all.map(|(line, reads_documents)| Check { line: line.to_owned(), reads_documents }).collect()

@@ -1,48 +1,32 @@
-//! `released`: the servers and agents of this tree beside those of each release. See `docs/compatibility.md`.
+//! `released`: the servers and agents of this tree beside those of the current release. See `docs/compatibility.md`.
 
 use crate::binaries::{TASK_PROGRAMS, build_steer};
 use crate::files::{recreate_dir, user_cache_dir};
 use crate::kubectl::kubectls;
-use crate::run::{Steps, cargo, root, run, target_dir};
-use anyhow::{Context, Result, bail, ensure};
+use crate::run::{cargo, root, run, target_dir};
+use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The commit of the newest release.
-pub(crate) const NEWEST: &str = "4351f4f0";
+/// The commit of the current release.
+const CURRENT: &str = "83577051";
 
-/// The commits that count as released, oldest first.
-pub(crate) const COMMITS: [&str; 5] = ["790b5b7", "accfa4c6", "460ebdc3", "8f744b65", NEWEST];
-
-/// Runs the servers and agents of each released commit beside those of this tree, in one cluster.
+/// Runs the servers and agents of the current release beside those of this tree, in one cluster.
 ///
 /// # Errors
-/// When a build or a scenario fails; all commits are tried.
+/// When a build or a scenario fails.
 pub(crate) fn mixed(options: &[&str]) -> Result<()> {
-    let mut filter = None;
-    let mut commits = COMMITS.to_vec();
-    for option in options.chunks(2) {
-        match *option {
-            ["--filter", name] => filter = Some(name),
-            ["--commit", commit] => {
-                ensure!(COMMITS.contains(&commit), "{commit} is no release: choose from {}", COMMITS.join(", "));
-                commits = vec![commit];
-            }
-            _ => bail!("cannot read {:?}: the options are --commit COMMIT and --filter NAME", option.join(" ")),
-        }
-    }
+    let filter = match options {
+        [] => None,
+        ["--filter", name] => Some(name),
+        _ => bail!("cannot read {:?}: the only option is --filter NAME", options.join(" ")),
+    };
     println!("-- building steer and the scenarios");
     let steer = build_steer(&["--bin", "mixed", TASK_PROGRAMS])?;
     let kubectls = std::env::join_paths(kubectls()?).context("a path to kubectl holds a colon")?;
-    let mut steps = Steps::default();
-    for commit in commits {
-        steps.step(commit, || {
-            let mut scenarios = Command::new(steer.with_file_name("mixed"));
-            scenarios.args(filter).env("STEERSMAN_KUBECTLS", &kubectls).env("STEERSMAN_BIN", &steer);
-            run(scenarios.env("STEERSMAN_RELEASED", released_binary(commit)?))
-        });
-    }
-    steps.finish()
+    let mut scenarios = Command::new(steer.with_file_name("mixed"));
+    scenarios.args(filter).env("STEERSMAN_KUBECTLS", &kubectls).env("STEERSMAN_BIN", &steer);
+    run(scenarios.env("STEERSMAN_RELEASED", released_binary(CURRENT)?))
 }
 
 /// Returns `steer` of a commit. It is built once on a machine, since a release does not change.
@@ -65,10 +49,7 @@ fn released_binary(commit: &str) -> Result<PathBuf> {
 
 /// Returns the source of a commit, after removing the crates of its workspace from a target directory. Commits share that
 /// directory for its third-party crates, and cargo would take the crates of another commit for the same.
-///
-/// # Errors
-/// When the repository lacks the commit.
-pub(crate) fn clean_source(commit: &str, target: &Path) -> Result<PathBuf> {
+fn clean_source(commit: &str, target: &Path) -> Result<PathBuf> {
     let source = source(commit)?;
     run(cargo(&["clean", "--quiet", "--workspace"])?.current_dir(&source).env("CARGO_TARGET_DIR", target))?;
     Ok(source)

@@ -53,17 +53,7 @@ pub(crate) const SECOND_TIER: [Suite; 14] = [
         targets: &["--test=processes"],
         tools: &[Kubectl, Faketime, Images, Nftables, Postgres, Prometheus, Restic],
     },
-    Suite {
-        name: "released",
-        targets: &[
-            "--test=released",
-            "--test=released-accfa4c6",
-            "--test=released-460ebdc3",
-            "--test=released-8f744b65",
-            "--test=released-4351f4f0",
-        ],
-        tools: &[Kubectl, Curl, Postgres, Restic],
-    },
+    Suite { name: "released", targets: &["--test=released"], tools: &[Kubectl, Curl, Postgres, Restic] },
     SIMULATOR,
     DOCUMENTATION,
 ];

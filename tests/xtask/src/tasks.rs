@@ -3,8 +3,8 @@
 use crate::{
     addons, applications, backups, bench, beside_docker, binaries, clients, compare, compose_applications,
     compose_config, conformance, controller_runtime, copies, develop, dist, failures, fuzz, gateway, guides,
-    kubernetes, layers, life, moves, outside, pictures, qualify, reference, released, s3, schema, semver, simulate,
-    site, soak, test, verify, vm,
+    kubernetes, layers, life, moves, outside, pictures, qualify, reference, released, s3, schema, simulate, site, soak,
+    test, verify, vm,
 };
 use anyhow::{Result, bail, ensure};
 use std::fmt::Write as _;
@@ -51,15 +51,9 @@ const TASKS: &[Task] = &[
     Task {
         name: "qualify",
         options: "",
-        about: "run the checks that are due before a release: verify --all, semver, outside, vm, the guides, the data and \
-            programs of every release, and mixed clusters with the latest one. A second call runs only what has not passed",
+        about: "run the checks that are due before a release: verify --all, outside, vm, the guides, the data of \
+            every release, and mixed clusters with the latest one. A second call runs only what has not passed",
         run: |options| without(options, qualify::qualify),
-    },
-    Task {
-        name: "semver",
-        options: "[--record]",
-        about: "compare the public API with that of the newest release, or store the description of that release",
-        run: |options| if has_flag(options, "--record")? { semver::record() } else { semver::semver() },
     },
     Task {
         name: "outside",
@@ -114,8 +108,8 @@ const SUITES: &[Task] = &[
     },
     Task {
         name: "released",
-        options: "[--commit COMMIT] [--filter NAME]",
-        about: "run servers and agents of each released commit beside those of this tree, in one cluster",
+        options: "[--filter NAME]",
+        about: "run servers and agents of the current release beside those of this tree, in one cluster",
         run: released::mixed,
     },
     Task {

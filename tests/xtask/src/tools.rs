@@ -14,8 +14,6 @@ const CARGO_DENY_FALLBACK: &str = "0.20.2";
 const MACHETE: &str = "0.9.1";
 /// The version of mdBook.
 const MDBOOK: &str = "0.5.2";
-/// The version of cargo-semver-checks. Each reads the documentation of some toolchains only.
-const SEMVER_CHECKS: &str = "0.51.0";
 
 /// Returns the directory for tools, creating it if needed.
 ///
@@ -80,23 +78,6 @@ fn download_or_build(name: &str, version: &str) -> Result<PathBuf> {
             println!("   conda-forge's {name} is not available: {error:#}");
             build_tool(name, version)
         }
-    }
-}
-
-/// Returns a cargo-semver-checks that reads the documentation of this toolchain: the one on `PATH`,
-/// else one that is built once in `target/tools`.
-///
-/// # Errors
-/// When a required build fails.
-pub(crate) fn cargo_semver_checks() -> Result<PathBuf> {
-    let is_supported = |program: &PathBuf| {
-        let version = capture(Command::new(program).args(["semver-checks", "--version"])).unwrap_or_default();
-        version.trim_end().ends_with(SEMVER_CHECKS)
-    };
-    let cached = tools_dir()?.join("bin/cargo-semver-checks");
-    match [PathBuf::from("cargo-semver-checks"), cached].into_iter().find(is_supported) {
-        Some(found) => Ok(found),
-        None => build_tool("cargo-semver-checks", SEMVER_CHECKS),
     }
 }
 

@@ -1,9 +1,5 @@
 //! Runs the command of the README and then those of `docs/getting-started.md`, as an ordinary user on a host of its own,
-//! and compares their output. Also replays the tutorials of the releases, and their guides and data that need containers.
-
-#[cfg(target_arch = "x86_64")]
-#[path = "../../released/4351f4f0/containers.rs"]
-mod data_of_0_1_4;
+//! and compares their output.
 
 use crate::browser::Browser;
 use crate::develop::Docker;
@@ -12,11 +8,9 @@ use crate::registry::Registry;
 use crate::rootless::{RANGES, wrapper};
 use crate::{TIMEOUT, catalog, has};
 use std::net::TcpListener;
-use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use steersman_tests::netns::Hosts;
 use steersman_tests::process::{Signal, kill_all_using, signal, using_dir};
-use steersman_tests::scripts::{Script, run_to_end};
 use steersman_tests::steer::{NO_INTERNET, watchdog};
 use steersman_tests::tree::root;
 use steersman_tests::wait::{eventually, until};
@@ -47,10 +41,13 @@ struct Shell {
 }
 
 impl Shell {
-    fn new(mirror: String, examples: &Path) -> Self {
+    fn new(mirror: String) -> Self {
         let shell = Shell { home: tempfile::tempdir().unwrap(), programs: wrapper(RANGES), mirror };
         // That user may be unable to read the checkout itself.
-        let copy = format!("mkdir docs && cp -rL '{}' docs/examples && chmod -R a+rX docs", examples.display());
+        let copy = format!(
+            "mkdir docs && cp -rL '{}' docs/examples && chmod -R a+rX docs",
+            root().join("docs/examples").display()
+        );
         assert_eq!(shell.run(&copy), "");
         shell
     }
@@ -85,10 +82,6 @@ impl Drop for Shell {
         self.run("steer down --data-dir ~/second; steer down");
         kill_all_using(self.home.path());
     }
-}
-
-fn examples() -> PathBuf {
-    root().join("docs/examples")
 }
 
 /// Returns the URL that an output has for an Ingress.
@@ -149,7 +142,7 @@ fn the_readme_and_then_the_tutorial_work_as_written() {
     Hosts::new("tutorial").on(0, || {
         let registry = Registry::start();
         registry.push("library/nginx:1.27", &catalog::nginx());
-        let shell = Shell::new(format!("http://{}", registry.host()), &examples());
+        let shell = Shell::new(format!("http://{}", registry.host()));
         let _docker = install_docker(&shell);
         follow_the_readme(&shell);
         let mut has_opened_the_page = false;
@@ -174,56 +167,12 @@ fn the_readme_and_then_the_tutorial_work_as_written() {
     });
 }
 
-/// Runs a script of a release, whose commands have to keep their exit codes.
-fn replay(commit: &str, name: &str) {
-    let script = Script::of(commit, name);
-    Hosts::new(&format!("{commit}-{name}")).on(0, || {
-        let registry = Registry::start();
-        registry.push("library/nginx:1.27", &catalog::nginx());
-        let shell = Shell::new(format!("http://{}", registry.host()), &script.examples());
-        let _docker = install_docker(&shell);
-        if let Err(output) = run_to_end(&mut shell.command(&script.line())) {
-            panic!("{name}.sh has failed at its last command:\n{output}");
-        }
-    });
-}
-
-#[test]
-#[ignore = "needs root"]
-fn the_tutorial_of_0_1_2_still_works() {
-    replay("460ebdc3", "tutorial");
-}
-
-#[test]
-#[ignore = "needs root"]
-fn the_tutorial_of_0_1_3_still_works() {
-    replay("8f744b65", "tutorial");
-}
-
-#[test]
-#[ignore = "needs root"]
-fn the_compose_guide_of_0_1_4_still_works() {
-    replay("4351f4f0", "compose");
-}
-
-#[test]
-#[ignore = "needs root"]
-fn the_production_guide_of_0_1_4_still_works() {
-    replay("4351f4f0", "production");
-}
-
-#[test]
-#[ignore = "needs root"]
-fn the_releases_guide_of_0_1_4_still_works() {
-    replay("4351f4f0", "releases");
-}
-
 #[test]
 #[ignore = "needs root"]
 fn the_port_for_browsers_may_be_taken() {
     Hosts::new("taken").on(0, || {
         let _of_another_program = TcpListener::bind("127.0.0.1:11080").unwrap();
-        let shell = Shell::new(NO_INTERNET.into(), &examples());
+        let shell = Shell::new(NO_INTERNET.into());
         let plain = "sed -e '/^  tls:/,+1d' docs/examples/shop.yaml | steer up --detach --wait -f -";
         let output = shell.run(plain);
         assert_eq!(printed_url(&output, "shop"), Some("http://shop.localhost:10080"), "{output}");

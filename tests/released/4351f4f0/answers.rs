@@ -1,1 +1,0 @@
-../790b5b7/answers.rs

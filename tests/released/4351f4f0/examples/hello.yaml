@@ -1,1 +1,0 @@
-../../460ebdc3/examples/hello.yaml
