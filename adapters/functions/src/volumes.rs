@@ -88,11 +88,19 @@ fn ensure_dir(path: PathBuf, create: bool) -> Result<PathBuf, RuntimeError> {
     Ok(path)
 }
 
-/// Removes the empty directories of a pod, or of all pods with `None`. The functions that used them
-/// have ended with their host program.
-pub(crate) fn clear(scratch: Option<&Path>, pod: Option<&Uid>) {
+/// Returns the pods that have `emptyDir` volumes, including those from before a restart of the host program.
+pub(crate) fn owners(scratch: Option<&Path>) -> Vec<Uid> {
+    let entries = scratch.and_then(|scratch| fs::read_dir(scratch).ok()).into_iter().flatten().flatten();
+    entries.filter_map(|entry| entry.file_name().to_str().map(Uid::from)).collect()
+}
+
+/// Removes a pod's `emptyDir` volumes.
+pub(crate) fn clear(scratch: Option<&Path>, pod: &Uid) {
     let Some(scratch) = scratch else { return };
-    let path = pod.map_or_else(|| scratch.to_owned(), |pod| scratch.join(pod.0.as_str()));
+    if !is_directory_name(pod.as_str()) {
+        return;
+    }
+    let path = scratch.join(pod.as_str());
     if let Err(error) = fs::remove_dir_all(&path)
         && error.kind() != std::io::ErrorKind::NotFound
     {

@@ -4,6 +4,7 @@
 //! DATA/next-address                      last assigned octet
 //! DATA/disk-check                        rewritten to see whether the disk works
 //! DATA/kept/UID/NAME/IMAGE               changes of a container to its image, if they outlast the container
+//! DATA/kept/UID/.volumes, .work          `emptyDir` volumes and working directories, while the node is stopped
 //! DATA/log                               the logs once more, for collectors: see `node_logs`
 //! DATA/pods/UID/sandbox.json             spec and address of the pod
 //! DATA/pods/UID/devices.json             the devices of its containers

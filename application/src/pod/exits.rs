@@ -1,6 +1,6 @@
 //! The terminated state of a container, as the pod status reports it.
 
-use steersman_domain::ports::{ContainerRecord, ExitRecord};
+use steersman_domain::ports::{ContainerRecord, ExitCause, ExitRecord};
 use steersman_domain::{AlwaysI32, ContainerStateTerminated, Str, Time};
 
 /// Termination reason of containers that a graceful agent shutdown has stopped. Whatever their exit
@@ -31,6 +31,7 @@ pub(super) fn has_finished_work(handler: &str, exit: &ExitRecord) -> bool {
 /// Builds the terminated state of a container.
 pub(super) fn terminated(handler: &str, record: &ContainerRecord, exit: &ExitRecord) -> ContainerStateTerminated {
     let reason = match (exit.oom_killed, exit.exit_code) {
+        _ if exit.cause == ExitCause::Lost => STATUS_UNKNOWN,
         (true, _) => "OOMKilled",
         (false, 0) => "Completed",
         (false, _) => "Error",

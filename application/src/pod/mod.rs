@@ -66,7 +66,7 @@
 //! Begin ─► Drain ─► Stop: containers together, then sidecars, the last one first ─┐
 //! ┌───────────────────────────────────────────────────────────────────────────────┘
 //! ├─ Deleted ───────────► RemoveSandbox ─► Report, which deletes the object ─► Done
-//! ├─ AgentStop ─────────► RemoveSandbox ─► Report ─► Done (a pod that ends keeps its logs)
+//! ├─ AgentStop ─────────► RemoveSandbox ─► Report ─► Done (volumes, and an ended pod's logs, stay)
 //! ├─ Gone (no Drain) ───► RemoveSandbox ─► Done
 //! └─ DeadlineExceeded ──► Release ─► Wait, until the pod is deleted
 //! ```

@@ -41,6 +41,21 @@ pub struct ExitRecord {
     pub finished_at_micros: i64,
     /// The container's termination message, or an error from the runtime itself, such as a lost exit record.
     pub message: Str,
+    /// Why the container ended.
+    #[serde(default)]
+    pub cause: ExitCause,
+}
+
+/// Why a container ended. An agent that did not witness the exit needs this to tell a crash from an interruption.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum ExitCause {
+    /// The program exited or crashed.
+    #[default]
+    Program,
+    /// The runtime was asked to stop the container.
+    Stopped,
+    /// The container disappeared, for example in a power cut, so its real exit code is unknown.
+    Lost,
 }
 
 /// State of a container in the runtime.
@@ -428,8 +443,14 @@ pub trait Runtime: HealthMonitor + MetricsSource {
         self.remove_sandbox(pod).await
     }
 
-    /// Returns the pods that have files retained by [`StartOptions::keeps_files`], whether or not they have a sandbox.
-    /// Empty by default.
+    /// Removes the sandbox of a pod that will run again after the agent restarts. Its disk-backed `emptyDir` volumes are
+    /// retained for the next `run_sandbox`. Succeeds for unknown pods. The default implementation retains nothing.
+    async fn suspend_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError> {
+        self.remove_sandbox(pod).await
+    }
+
+    /// Returns the pods that have files retained by [`StartOptions::keeps_files`] or [`Self::suspend_sandbox`], whether or
+    /// not they have a sandbox. Empty by default.
     async fn pods_with_kept_files(&self) -> Vec<Uid> {
         Vec::new()
     }

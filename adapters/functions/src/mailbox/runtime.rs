@@ -427,6 +427,19 @@ impl Runtime for MailboxRuntime {
         self.0.inner.reset_sandbox(pod).await
     }
 
+    async fn suspend_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError> {
+        self.remove_mailbox(pod);
+        self.0.inner.suspend_sandbox(pod).await
+    }
+
+    async fn pods_with_kept_files(&self) -> Vec<Uid> {
+        self.0.inner.pods_with_kept_files().await
+    }
+
+    async fn discard_kept_files(&self, pod: &Uid) -> Result<(), RuntimeError> {
+        self.0.inner.discard_kept_files(pod).await
+    }
+
     async fn events(&self) -> Box<dyn RuntimeEvents> {
         Box::new(Events { runtime: self.clone(), inner: self.0.inner.events().await })
     }

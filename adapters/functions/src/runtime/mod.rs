@@ -18,7 +18,6 @@ use super::registry::Registry;
 use super::run::{self, RunResult};
 use super::state::State;
 use super::switchboard::Switchboard;
-use super::volumes;
 use parking_lot::Mutex;
 pub use port::MAILBOX_PROBE;
 use std::any::Any;
@@ -27,7 +26,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use steersman_domain::AddressRange;
 use steersman_domain::ports::{
-    Clock, Entropy, ExitRecord, HealthCheck, RuntimeError, RuntimeEvent, Spawner, Unhealthy,
+    Clock, Entropy, ExitCause, ExitRecord, HealthCheck, RuntimeError, RuntimeEvent, Spawner, Unhealthy,
 };
 use steersman_domain::{Str, Uid};
 
@@ -87,7 +86,6 @@ fn unknown_container(pod: &Uid, name: &str) -> RuntimeError {
 impl TaskRuntime {
     /// Creates a runtime without pods.
     pub fn new(config: TaskConfig) -> Self {
-        volumes::clear(config.scratch.as_deref(), None);
         TaskRuntime(Arc::new(Inner { config, state: Mutex::default() }))
     }
 
@@ -120,6 +118,7 @@ impl TaskRuntime {
             started_at_micros: container.record.started_at.micros(),
             finished_at_micros: now.micros(),
             message: result.message.into(),
+            cause: if was_cut_short { ExitCause::Stopped } else { ExitCause::Program },
         });
         container.stop.send_replace(true);
         container.ended.send_replace(true);

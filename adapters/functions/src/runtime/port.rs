@@ -52,6 +52,23 @@ impl MetricsSource for TaskRuntime {
     }
 }
 
+impl TaskRuntime {
+    /// Kills a pod's functions and frees its address. Its volumes stay.
+    fn release(&self, pod: &Uid) {
+        self.kill_all(pod, "killed: its pod has ended");
+        let mut state = self.0.state.lock();
+        let State { sandboxes, used_addresses, .. } = &mut *state;
+        if let Some(sandbox) = sandboxes.get_mut(pod).filter(|s| !s.released) {
+            sandbox.released = true;
+            sandbox.slot.remove_sandbox();
+            used_addresses.remove(&(u32::from(sandbox.ip) - u32::from(self.0.config.addresses.first)));
+            let lease = sandbox.lease.take();
+            drop(state);
+            drop(lease);
+        }
+    }
+}
+
 #[async_trait::async_trait]
 impl Runtime for TaskRuntime {
     fn handler(&self) -> &'static str {
@@ -215,26 +232,29 @@ impl Runtime for TaskRuntime {
     }
 
     async fn release_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError> {
-        self.kill_all(pod, "killed: its pod has ended");
-        let mut state = self.0.state.lock();
-        let State { sandboxes, used_addresses, .. } = &mut *state;
-        if let Some(sandbox) = sandboxes.get_mut(pod).filter(|s| !s.released) {
-            sandbox.released = true;
-            sandbox.slot.remove_sandbox();
-            used_addresses.remove(&(u32::from(sandbox.ip) - u32::from(self.0.config.addresses.first)));
-            let lease = sandbox.lease.take();
-            drop(state);
-            drop(lease);
-            volumes::clear(self.0.config.scratch.as_deref(), Some(pod));
-        }
-        Ok(())
+        self.release(pod);
+        self.discard_kept_files(pod).await
     }
 
     async fn remove_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError> {
-        self.release_sandbox(pod).await?;
+        self.suspend_sandbox(pod).await?;
+        self.discard_kept_files(pod).await
+    }
+
+    async fn suspend_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError> {
+        self.release(pod);
         let removed = self.0.state.lock().sandboxes.remove(pod);
         // Dropped outside the lock.
         drop(removed);
+        Ok(())
+    }
+
+    async fn pods_with_kept_files(&self) -> Vec<Uid> {
+        volumes::owners(self.0.config.scratch.as_deref())
+    }
+
+    async fn discard_kept_files(&self, pod: &Uid) -> Result<(), RuntimeError> {
+        volumes::clear(self.0.config.scratch.as_deref(), pod);
         Ok(())
     }
 

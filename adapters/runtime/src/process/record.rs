@@ -12,9 +12,12 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 use steersman_domain::container_network::NO_HOST_LOOPBACK;
-use steersman_domain::ports::{ContainerRecord, ExitRecord, SandboxOptions, SandboxSpec};
+use steersman_domain::ports::{ContainerRecord, ExitCause, ExitRecord, SandboxOptions, SandboxSpec};
 use steersman_domain::{Str, Time};
 use steersman_files::{Durability, Replacement};
+
+/// The start of the message for a container that was lost.
+const LOST: &str = "the exit status of the container is unknown";
 
 /// `sandbox.json`: the pod, written before each of its shims starts.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -199,18 +202,23 @@ pub(super) fn load_container(pod: &Path, name: &str, attempt: u32) -> Option<Con
     let dir = layout::attempt_dir(pod, name, attempt);
     let mut state: ContainerState = read_json(&dir.join(layout::CONTAINER)).ok()??;
     state.exit = read_json(&dir.join(layout::EXIT)).ok().flatten();
+    // Records written up to 0.1.5 have no cause, only this message.
+    if let Some(exit) = state.exit.as_mut().filter(|exit| exit.signal == 9 && exit.message.starts_with(LOST)) {
+        exit.cause = ExitCause::Lost;
+    }
     Some(state)
 }
 
 /// Writes an exit record for a container whose shim was lost.
-pub(super) fn record_lost(pod: &Path, state: &mut ContainerState, message: &str) -> io::Result<()> {
+pub(super) fn record_lost(pod: &Path, state: &mut ContainerState, reason: &str) -> io::Result<()> {
     let record = ExitRecord {
         exit_code: 137,
         signal: 9,
         oom_killed: false,
         started_at_micros: state.started_at_micros,
         finished_at_micros: now_micros(),
-        message: message.into(),
+        message: format!("{LOST}: {reason}").into(),
+        cause: ExitCause::Lost,
     };
     let dir = layout::attempt_dir(pod, &state.name, state.attempt);
     write_json(&dir.join(layout::EXIT), &record, true)?;

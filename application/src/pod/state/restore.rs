@@ -7,8 +7,8 @@ use crate::pod::container_run::{ContainerPhase, ContainerRun, ProbeStates, Runni
 use crate::pod::exits::{INTERRUPTED, STATUS_UNKNOWN, container_id, terminated, unknown_exit};
 use crate::pod::roles::{Role, all_containers, starts_once};
 use crate::pod::step::{Progress, TerminationCause};
-use steersman_domain::compose::stops_with_node;
-use steersman_domain::ports::{ContainerRecord, SandboxRecord};
+use steersman_domain::compose::{STOPPED, is_stopped, stops_with_node};
+use steersman_domain::ports::{ContainerRecord, ExitCause, SandboxRecord};
 use steersman_domain::{Container, ContainerStateTerminated, ContainerStatus, Pod, Time};
 
 impl PodRuntimeState {
@@ -42,7 +42,7 @@ impl PodRuntimeState {
             let status = pod.status.container(&container.name);
             let record = sandbox.and_then(|(h, s)| Some((h, s.containers.iter().find(|c| c.name == container.name)?)));
             let mut run = match (record, status.as_ref()) {
-                (Some((handler, record)), status) => adopt(handler, record, container, status),
+                (Some((handler, record)), status) => adopt(pod, handler, record, container, status),
                 (None, Some(status)) => from_status(pod, role, status, now),
                 (None, None) => ContainerRun::new(),
             };
@@ -64,6 +64,7 @@ impl PodRuntimeState {
 }
 
 fn adopt(
+    pod: &Pod,
     handler: &str,
     record: &ContainerRecord,
     container: &Container,
@@ -85,7 +86,15 @@ fn adopt(
             probes: ProbeStates::adopted(same && status.is_some_and(|s| s.started == Some(true)), was_ready),
             stopping: false,
         }),
-        Some(exit) => ContainerPhase::Exited(terminated(handler, record, exit)),
+        Some(exit) => {
+            let mut end = terminated(handler, record, exit);
+            // For example, `steer down` stops the pods that a crashed agent left running.
+            let is_unreported = status.is_none_or(|s| !same || s.state.running.is_some());
+            if exit.cause == ExitCause::Stopped && is_unreported && !pod.metadata.is_deleting() {
+                end.reason = if is_stopped(pod) { STOPPED } else { INTERRUPTED }.into();
+            }
+            ContainerPhase::Exited(end)
+        }
     };
     let crashes = u32::from(record.exit.is_some());
     ContainerRun { attempt: record.attempt, attempt_started: true, phase, last, crashes, ..ContainerRun::new() }

@@ -1,12 +1,14 @@
 //! The annotations for Docker's behaviour in the state machine.
 
-use super::machine::Machine;
+use super::machine::{Machine, record};
+use super::recovery::restart_agent;
 use crate::pod::{Observation, PodRuntimeState};
 use steersman_domain::compose::{
     DEPENDENCIES_MET, DEPENDS_ON, HEALTH_CHECK, KEEP_CONTAINERS, RESTART, RUN, STOPPED, STOPS_WITH_NODE,
     WAITING_FOR_DEPENDENCY, is_stopped,
 };
 use steersman_domain::meta::condition;
+use steersman_domain::ports::ExitCause;
 use steersman_domain::{Condition, PodPhase, ProbeKind};
 
 fn machine(annotation: &str, value: &str) -> Machine {
@@ -140,4 +142,34 @@ fn a_container_that_stops_with_its_node_waits_for_a_start_after_a_reboot() {
     machine.pod.metadata.annotations.insert(RUN, "start:1".into());
     assert!(!is_stopped(&machine.pod));
     assert_eq!(machine.steps(), ["start a 1"]);
+}
+
+#[test]
+fn only_a_container_that_ended_by_itself_stays_ended_under_the_next_agent() {
+    let cases = [
+        (ExitCause::Lost, 137, false, true),
+        (ExitCause::Stopped, 0, false, true),
+        (ExitCause::Stopped, 143, false, true),
+        (ExitCause::Program, 137, false, false),
+        (ExitCause::Program, 0, false, false),
+        (ExitCause::Lost, 137, true, false),
+        (ExitCause::Stopped, 0, true, false),
+    ];
+    for (cause, code, stops_with_node, starts_again) in cases {
+        let mut machine = machine(RESTART, "no");
+        machine.pod.metadata.annotations.insert(KEEP_CONTAINERS, "true".into());
+        if stops_with_node {
+            machine.pod.metadata.annotations.insert(STOPS_WITH_NODE, "true".into());
+        }
+        machine.sandbox_ready();
+        machine.started("a", 0);
+        let mut ended = record("a", 0, machine.now, Some(code));
+        ended.exit.as_mut().unwrap().cause = cause;
+        let steps = restart_agent(&mut machine, Some(vec![ended]));
+        assert_eq!(
+            steps.contains(&"start a 1".to_owned()),
+            starts_again,
+            "{cause:?} {code} {stops_with_node}: {steps:?}"
+        );
+    }
 }

@@ -4,7 +4,7 @@ use super::pod;
 use crate::pod::{Block, Observation, PodRuntimeState, StartFailure, Step, TerminationCause, next, status};
 use std::net::Ipv4Addr;
 use std::time::Duration;
-use steersman_domain::ports::{ContainerRecord, ExitRecord};
+use steersman_domain::ports::{ContainerRecord, ExitCause, ExitRecord};
 use steersman_domain::{Condition, Pod, PodPhase, PodStatus, ProbeKind, Str, Time, meta};
 
 /// A pod and its state, driven manually.
@@ -87,6 +87,7 @@ pub(super) fn record(name: &str, attempt: u32, now: Time, code: Option<i32>) -> 
         started_at_micros: now.micros(),
         finished_at_micros: now.micros(),
         message: Str::default(),
+        cause: ExitCause::Program,
     });
     ContainerRecord { name: name.into(), attempt, id: "id".into(), pid: None, started_at: now, exit }
 }

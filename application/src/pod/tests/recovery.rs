@@ -4,7 +4,7 @@ use super::machine::{Machine, record};
 use crate::pod::{Block, Observation, PodRuntimeState};
 use std::net::Ipv4Addr;
 use std::time::Duration;
-use steersman_domain::ports::{ContainerRecord, SandboxRecord, SandboxSpec};
+use steersman_domain::ports::{ContainerRecord, ExitCause, SandboxRecord, SandboxSpec};
 use steersman_domain::{PodPhase, meta};
 
 /// Returns a pod whose init container `i` has completed and whose sidecar `s` runs.
@@ -31,7 +31,7 @@ fn lost() -> Observation {
 }
 
 /// Replaces the agent. `records` are those of the sandbox, if the runtime has one.
-fn restart_agent(machine: &mut Machine, records: Option<Vec<ContainerRecord>>) -> Vec<String> {
+pub(super) fn restart_agent(machine: &mut Machine, records: Option<Vec<ContainerRecord>>) -> Vec<String> {
     machine.pod.status = machine.status().clone();
     let sandbox = records.map(|containers| SandboxRecord {
         spec: SandboxSpec::default(),
@@ -119,4 +119,17 @@ fn the_files_of_a_lost_sandbox_are_removed_with_the_pod() {
     machine.observe(Observation::Sandbox(Err(Block::new("ContainerCreating", "", Duration::from_secs(9)))));
     assert_eq!(machine.delete(0), ["begin Deleted 0", "remove"]);
     assert_eq!(machine.observe(Observation::Removed(Ok(()))), ["report true"]);
+}
+
+#[test]
+fn a_job_that_was_stopped_without_an_agent_fails_even_if_it_exits_with_0() {
+    for (cause, phase) in [(ExitCause::Stopped, PodPhase::Failed), (ExitCause::Program, PodPhase::Succeeded)] {
+        let mut machine = Machine::new(r#"{"restartPolicy":"Never","containers":[{"name":"a"}]}"#);
+        machine.sandbox_ready();
+        machine.started("a", 0);
+        let mut ended = record("a", 0, machine.now, Some(0));
+        ended.exit.as_mut().unwrap().cause = cause;
+        restart_agent(&mut machine, Some(vec![ended]));
+        assert_eq!(machine.status().phase, phase, "{cause:?}");
+    }
 }

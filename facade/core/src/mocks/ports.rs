@@ -163,6 +163,7 @@ forward! {
         release_sandbox(pod: &Uid) -> Result<(), RuntimeError>;
         remove_sandbox(pod: &Uid) -> Result<(), RuntimeError>;
         reset_sandbox(pod: &Uid) -> Result<(), RuntimeError>;
+        suspend_sandbox(pod: &Uid) -> Result<(), RuntimeError>;
         pods_with_kept_files() -> Vec<Uid>;
         discard_kept_files(pod: &Uid) -> Result<(), RuntimeError>;
         events() -> Box<dyn RuntimeEvents>;

@@ -49,6 +49,31 @@ fn a_shutdown_fails_a_pod_that_never_restarts() {
 
 #[test]
 #[ignore = "needs root"]
+fn an_empty_dir_lasts_as_long_as_its_pod() {
+    let (mut up, k) = cluster();
+    k.ok(&["create", "secret", "generic", "key", "--from-literal=key=hidden"]);
+    let mounts = json!([{"name": "disk", "mountPath": "/disk"}, {"name": "key", "mountPath": "/key"}]);
+    let volumes = json!([{"name": "disk", "emptyDir": {}}, {"name": "key", "secret": {"secretName": "key"}}]);
+    let main = json!({"volumeMounts": mounts, "command": ["sh", "-c", "echo -n run >> /disk/runs; exec sleep 600"]});
+    start(&k, &[pod("web", json!({"volumes": volumes}), main)]);
+    shell_until(&k, "web", "cat /disk/runs", "run");
+    let web = directory_of(&up, &k, "web");
+    let kept = web.parent().unwrap().with_file_name("kept").join(web.file_name().unwrap());
+
+    up.stop(Signal::TERM);
+    assert!(kept.join(".volumes/disk").exists() && !kept.join(".volumes/key").exists());
+    let up = SteerUp::start_with(Options { data: Some(up.data()), ..options(&[]) });
+    let k = up.kubectl();
+    wait_for_status(&k, "web", |status| {
+        status["containerStatuses"][0]["restartCount"] == 1 && status["containerStatuses"][0]["ready"] == true
+    });
+    shell_until(&k, "web", "cat /disk/runs /key/key", "runrunhidden");
+    k.ok(&["delete", "pod", "web"]);
+    eventually(TIMEOUT, "its files are gone", || (!kept.exists() && !web.exists()).then_some(()).ok_or(String::new()));
+}
+
+#[test]
+#[ignore = "needs root"]
 fn after_a_power_failure_pods_start_over() {
     let (mut up, k) = cluster();
     let host = tempfile::tempdir().unwrap();

@@ -65,3 +65,27 @@ async fn a_function_reads_the_data_of_its_predecessor() {
     }
     cluster.stop().await;
 }
+
+/// Records its start in its `emptyDir`, and answers with all starts so far.
+async fn starts(mut ctx: Context, (): ()) -> Result<(), String> {
+    let file = ctx.directory("scratch").ok_or("no scratch")?.join("starts");
+    let starts = std::fs::read_to_string(&file).unwrap_or_default() + "x";
+    std::fs::write(file, &starts).map_err(|error| error.to_string())?;
+    ctx.answer_each(|(): ()| std::future::ready(Ok::<_, String>(starts.clone()))).await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_function_keeps_its_empty_dir_when_the_host_program_restarts() {
+    let directory = tempfile::tempdir().expect("a directory");
+    for expected in ["x", "xx"] {
+        let builder = Cluster::builder().data_dir(directory.path()).shim(crate::shim());
+        let cluster = builder.start().await.expect("starts");
+        cluster.functions().register("diary", starts).expect("free");
+        cluster.apply(DIARY).await.expect("applied");
+        let address = cluster.reach("pod/diary", "default").expect("a name");
+        address.ready(TIMEOUT).await.expect("in time");
+        assert_eq!(address.ask::<String>(()).await.as_deref(), Ok(expected));
+        cluster.stop().await;
+    }
+}

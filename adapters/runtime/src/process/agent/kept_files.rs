@@ -1,16 +1,79 @@
-//! The changes of a container to its image, for a pod that keeps them as Docker does.
+//! The files that outlast a pod's sandbox: its `emptyDir` volumes and working directories while the node is stopped, and a
+//! container's changes to its image if the pod keeps them as Docker does.
 //!
-//! They are beside the directories of the pods, since a node that stops removes those.
+//! They are beside the pod directories, because a node removes those when it stops.
 
-use super::Inner;
+use super::{Inner, volumes};
 use crate::layout;
+use crate::process::record::VolumeFile;
 use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use steersman_domain::Uid;
 
+/// What happens to a pod's own volumes when its sandbox is removed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Files {
+    Keep,
+    Remove,
+}
+
+/// Returns the place for a part of a pod's directory. A container's name cannot start with a dot.
+fn kept_part(pod: &Path, part: &str) -> PathBuf {
+    layout::kept_dir(pod).join(format!(".{part}"))
+}
+
+/// Returns whether a directory may have files. Without root, a container's directory can be unreadable.
+fn may_have_files(dir: &Path) -> bool {
+    fs::read_dir(dir).map_or_else(|error| error.kind() != io::ErrorKind::NotFound, |mut it| it.next().is_some())
+}
+
+/// Moves the files that a pod has written out of its directory. Its volumes must be unmounted. Blocks.
+pub(super) fn set_aside(pod: &Path) -> io::Result<()> {
+    for part in [layout::VOLUMES, layout::WORK] {
+        for entry in fs::read_dir(pod.join(part)).into_iter().flatten() {
+            let entry = entry?;
+            let is_kept = match part {
+                // The other volumes are prepared again from their sources. Copies of Secrets must not stay on the disk.
+                layout::VOLUMES => matches!(
+                    volumes::find(pod, &entry.file_name().to_string_lossy()),
+                    Ok((data, VolumeFile::Managed { files: false, .. })) if may_have_files(&data)
+                ),
+                _ => may_have_files(&entry.path()),
+            };
+            if is_kept {
+                let kept = kept_part(pod, part);
+                DirBuilder::new().recursive(true).mode(0o700).create(&kept)?;
+                fs::rename(entry.path(), kept.join(entry.file_name()))?;
+            }
+        }
+    }
+    Ok(())
+}
+
 impl Inner {
+    /// Reverses [`set_aside`]. Blocks.
+    pub(super) fn bring_back(&self, pod: &Path) -> io::Result<()> {
+        for part in [layout::VOLUMES, layout::WORK] {
+            let kept = kept_part(pod, part);
+            let entries = match fs::read_dir(&kept) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                entries => entries?,
+            };
+            for entry in entries {
+                let entry = entry?;
+                let target = pod.join(part).join(entry.file_name());
+                // If the pod has the directory already, it has run since, and the retained copy is outdated.
+                if !target.exists() {
+                    fs::rename(entry.path(), target)?;
+                }
+            }
+            self.remove_tree(&kept)?;
+        }
+        Ok(())
+    }
+
     /// Returns the directory for the changes of a container. Changes to another image do not fit, and are removed. Blocks.
     pub(super) fn kept_root(&self, pod: &Path, container: &str, image_id: &str) -> io::Result<PathBuf> {
         let all = layout::kept_dir(pod).join(container);

@@ -306,8 +306,7 @@ impl Pod {
                 continue;
             }
             kill_session(shim.as_ref(), &state);
-            let message = format!("the exit status of the container is unknown: {reason}");
-            if let Err(error) = record::record_lost(&self.dir, &mut state, &message) {
+            if let Err(error) = record::record_lost(&self.dir, &mut state, reason) {
                 tracing::warn!(pod = %self.uid(), container = %state.name, %error, "cannot write an exit record");
             }
             self.record_state(inner, state);

@@ -1,5 +1,6 @@
 //! The implementation of the runtime port.
 
+use super::kept_files::Files;
 use super::pod::unexpected;
 use super::{
     ProcessRuntime, block_volumes, devices, image_launch, inspection, launch, logs, network, nfs, streams, volumes,
@@ -332,7 +333,11 @@ impl Runtime for ProcessRuntime {
     }
 
     async fn remove_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError> {
-        self.inner.remove_sandbox(pod).await
+        self.inner.remove_sandbox(pod, Files::Remove).await
+    }
+
+    async fn suspend_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError> {
+        self.inner.remove_sandbox(pod, Files::Keep).await
     }
 
     async fn reset_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError> {
@@ -346,6 +351,9 @@ impl Runtime for ProcessRuntime {
 
     async fn discard_kept_files(&self, pod: &Uid) -> Result<(), RuntimeError> {
         let dir = layout::kept_dir(&self.inner.pod_dir(pod)?);
+        if !dir.exists() {
+            return Ok(());
+        }
         let inner = self.inner.clone();
         let removed = tokio::task::spawn_blocking(move || inner.remove_tree(&dir)).await;
         removed.map_err(std::io::Error::other).flatten().map_err(|error| RuntimeError::Unavailable(error.to_string()))

@@ -1,6 +1,7 @@
 //! The lifecycle of pods: adopting, creating and removing them.
 
 use super::Inner;
+use super::kept_files::{self, Files};
 use super::lookup;
 use super::pod::Pod;
 use super::volumes;
@@ -125,14 +126,16 @@ impl Inner {
     /// earlier boot may be empty or name cgroups that no longer exist.
     fn renew(&self, old: &Pod, sandbox: SandboxFile) -> Result<Arc<Pod>, RuntimeError> {
         let is_new = !old.dir.exists();
+        let unavailable = |error| RuntimeError::Unavailable(format!("pod directory {}: {error}", old.dir.display()));
         if let Err(error) = self.forget_containers(&old.dir).and_then(|()| write_pod(&old.dir, &sandbox)) {
             if is_new {
                 let _ignored = fs::remove_dir_all(&old.dir);
                 self.pods.lock().remove(old.uid());
                 self.addresses.lock().free(old.sandbox.ip);
             }
-            return Err(RuntimeError::Unavailable(format!("pod directory {}: {error}", old.dir.display())));
+            return Err(unavailable(error));
         }
+        self.bring_back(&old.dir).map_err(unavailable)?;
         let pod = Arc::new(old.successor(sandbox));
         self.pods.lock().insert(pod.uid().clone(), pod.clone());
         Ok(pod)
@@ -244,7 +247,7 @@ impl Inner {
     }
 
     /// Ends and removes a pod. Idempotent: retry after any failure.
-    pub(super) async fn remove_sandbox(self: &Arc<Self>, uid: &Uid) -> Result<(), RuntimeError> {
+    pub(super) async fn remove_sandbox(self: &Arc<Self>, uid: &Uid, files: Files) -> Result<(), RuntimeError> {
         let Some((pod, guard)) = self.lock_pod(uid).await else { return Ok(()) };
         self.stop_pod(&pod, "the pod was removed").await?;
         let pod_ = pod.clone();
@@ -255,6 +258,9 @@ impl Inner {
             let dir = &pod_.dir;
             volumes::remove_links(dir);
             volumes::unmount_all(dir);
+            if files == Files::Keep {
+                kept_files::set_aside(dir)?;
+            }
             if let Some(logs) = &inner.node.logs {
                 logs.keep_pod(dir);
             }

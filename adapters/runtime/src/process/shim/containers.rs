@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use steersman_domain::Backoff;
 use steersman_domain::compose::AWAIT_ATTACH;
-use steersman_domain::ports::ExitRecord;
+use steersman_domain::ports::{ExitCause, ExitRecord};
 use steersman_files::rotate_in_place;
 
 /// Size at which the shim's own log is rotated.
@@ -219,7 +219,9 @@ impl Shim {
             let container = self.containers.values_mut().find(|c| c.state.pid == pid && c.state.exit.is_none());
             if let Some(running) = container.and_then(|c| c.running.as_mut()) {
                 let finished_at_micros = record::now_micros();
+                let is_stopping = running.deadline.is_some() || !running.waiters.is_empty();
                 running.main_exit = Some(MainExit {
+                    cause: if is_stopping { ExitCause::Stopped } else { ExitCause::Program },
                     term_sent: false,
                     exit_code,
                     signal,
@@ -334,6 +336,7 @@ impl Shim {
             started_at_micros: container.state.started_at_micros,
             finished_at_micros: end.finished_at_micros,
             message: termination::read(&running.dir, &running.launch.termination, end.exit_code).into(),
+            cause: end.cause,
         };
         if let Err(error) = record::write_json(&running.dir.join(layout::EXIT), &exit, true) {
             exit.message = format!("cannot write the exit record: {error}").into();

@@ -11,6 +11,7 @@ use crate::process::wire::Launch;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
+use steersman_domain::ports::ExitCause;
 
 /// Maximum size of a command's output in the response, in bytes.
 const MAX_OUTPUT: usize = 10 * 1024;
@@ -53,6 +54,7 @@ pub(super) struct MainExit {
     pub(super) term_sent: bool,
     pub(super) exit_code: i32,
     pub(super) signal: i32,
+    pub(super) cause: ExitCause,
     pub(super) finished_at_micros: i64,
     pub(super) next_check: Instant,
     pub(super) check_interval: Duration,

@@ -13,8 +13,8 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use steersman_domain::ports::{
-    Clock, ContainerRecord, ContainerSpec, ExecOutput, ExitRecord, Limits, LogQuery, LogStream, Runtime, RuntimeError,
-    RuntimeEvent, RuntimeEvents, SandboxRecord, SandboxSpec, VolumeContent,
+    Clock, ContainerRecord, ContainerSpec, ExecOutput, ExitCause, ExitRecord, Limits, LogQuery, LogStream, Runtime,
+    RuntimeError, RuntimeEvent, RuntimeEvents, SandboxRecord, SandboxSpec, VolumeContent,
 };
 use steersman_domain::{Condition, NfsVolumeSource, Str, Uid};
 use streams::{SimulatedEvents, SimulatedLog, log_line};
@@ -196,6 +196,7 @@ impl SimulatedRuntime {
             started_at_micros: container.record.started_at.micros(),
             finished_at_micros: now.micros(),
             message: Str::default(),
+            cause: ExitCause::Program,
         };
         container.record.exit = Some(exit.clone());
         container.exited.send_replace(true);

@@ -29,7 +29,7 @@ use steersman_application::pod::{
     stop_delay, update_transition_times, was_overwritten,
 };
 use steersman_application::sandbox::used_volumes;
-use steersman_domain::compose::{RunRequest, keeps_containers};
+use steersman_domain::compose::RunRequest;
 use steersman_domain::{Pod, PodStatus, ProbeKind, Str, Time, meta};
 use tokio::sync::watch;
 
@@ -136,7 +136,7 @@ impl Worker {
         let uid = self.inbox.uid().clone();
         self.core.sources.unsubscribe(&uid);
         let gone = self.state.termination.as_ref().is_some_and(|end| end.cause == TerminationCause::Gone);
-        if keeps_containers(&self.pod) && (gone || self.pod.metadata.is_deleting()) {
+        if gone || self.pod.metadata.is_deleting() {
             Box::pin(discard_kept_files(&self.core, &uid)).await;
         }
         self.core.registry.remove(&uid, gone);

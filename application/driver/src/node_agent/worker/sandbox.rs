@@ -164,15 +164,17 @@ fn steersman_annotations(pod: &Pod) -> Map<Str> {
     matching.map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
-/// Removes the sandbox with all its containers.
-pub(super) async fn remove_sandbox(input: EffectInput, runtime: Arc<dyn Runtime>) {
+/// Removes the sandbox with all its containers. If the pod `returns` with the next agent, its volumes are retained.
+pub(super) async fn remove_sandbox(input: EffectInput, runtime: Arc<dyn Runtime>, returns: bool) {
     let context = &input.context;
     let uid = &context.pod.metadata.uid;
     let disk = &input.features.pressure.disks;
-    let mut outcome = guarded(runtime.remove_sandbox(uid)).await;
+    let mut outcome = guarded(if returns { runtime.suspend_sandbox(uid) } else { runtime.remove_sandbox(uid) }).await;
     // Mere files on a failed disk must not keep the replacement of the pod waiting.
     if outcome.is_err() && disk.failure().is_some() && have_containers_ended(&*runtime, uid).await {
-        disk.remove_later(runtime, uid.clone());
+        if !returns {
+            disk.remove_later(runtime, uid.clone());
+        }
         outcome = Ok(());
     }
     if let Err(error) = &outcome {
@@ -181,7 +183,7 @@ pub(super) async fn remove_sandbox(input: EffectInput, runtime: Arc<dyn Runtime>
     context.inbox.push(Observation::Removed(outcome.map_err(|e| e.to_string())));
 }
 
-/// Removes the files that the containers of a deleted pod have kept. After a failure, the next agent tries again.
+/// Removes the retained files of a deleted pod. After a failure, the next agent tries again.
 pub(crate) async fn discard_kept_files(core: &Core, pod: &Uid) {
     for runtime in core.runtimes.values() {
         if let Err(error) = guarded(runtime.discard_kept_files(pod)).await {

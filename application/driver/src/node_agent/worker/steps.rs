@@ -78,7 +78,10 @@ impl Worker {
                 Some(runtime) => {
                     // All other tasks concern the sandbox that is now removed.
                     self.effects.0.clear();
-                    self.spawn(Effect::Sandbox, Box::pin(sandbox::remove_sandbox(self.effect_input(), runtime)));
+                    let cause = self.state.termination.as_ref().map(|end| end.cause);
+                    let returns = cause == Some(TerminationCause::AgentStop);
+                    let task = sandbox::remove_sandbox(self.effect_input(), runtime, returns);
+                    self.spawn(Effect::Sandbox, Box::pin(task));
                 }
                 None => self.inbox.push(Observation::Removed(Ok(()))),
             },

@@ -4,7 +4,7 @@ use super::project::Project;
 use crate::{TIMEOUT, catalog, cluster, get_until, has};
 use std::net::{SocketAddr, TcpListener};
 use steersman_tests::netns::Hosts;
-use steersman_tests::process::Signal;
+use steersman_tests::process::{Signal, is_running, signal, using_dir};
 use steersman_tests::steer::{Options, SteerUp};
 use steersman_tests::wait::{eventually, until};
 
@@ -74,6 +74,30 @@ fn only_services_with_restart_come_back_with_the_cluster_until_the_project_is_ap
     let up = restart(up, &[]);
     project.use_kubeconfig(up.kubeconfig());
     until(TIMEOUT, "both are back", || project.ok(STATES) == "dev=running\nkept=running", || project.ok(STATES));
+}
+
+#[test]
+#[ignore = "needs root"]
+fn deployed_services_come_back_after_a_power_cut() {
+    let service = "image: 'busybox:1', command: sleep 600, stop_grace_period: 0s";
+    let (mut up, _) = cluster();
+    let mut project = Project::new(&up, &format!("name: app\nservices:\n  web: {{{service}}}\n"));
+    project.ok("deploy --observe 0s");
+
+    up.stop(Signal::KILL);
+    // Everything is frozen first, so that no shim can record how its container ended.
+    let processes = using_dir(up.data().path());
+    for kind in [Signal::STOP, Signal::KILL] {
+        for pid in &processes {
+            let _has_ended = signal(*pid, kind);
+        }
+    }
+    until(TIMEOUT, "all processes have ended", || !processes.iter().copied().any(is_running), String::new);
+    let up = SteerUp::start_with(Options { data: Some(up.data()), ..Options::with(&[]) });
+    project.use_kubeconfig(up.kubeconfig());
+    let last_exit = "get pods -n app -o jsonpath={..lastState.terminated.reason}";
+    until(TIMEOUT, "web restarts", || project.ok(last_exit) == "ContainerStatusUnknown", || project.ok(STATES));
+    project.wait_in("web", "echo back", "back");
 }
 
 const MIGRATED: &str = r#"
