@@ -1,12 +1,15 @@
 //! Append-only text file that is occasionally rewritten: the common part of a store's journal and
-//! of a single server's log. Appended lines are written to the operating system but not synced.
-//! Only a rewritten file is synced.
+//! of a single server's log. Appended lines are on the disk once its [`Syncer`] has synced them.
 
+mod syncer;
+
+pub(crate) use self::syncer::Syncer;
 use crate::keys::KeyError;
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use steersman_files::{Durability, Replacement};
 
 /// Errors that make a journal unusable. The file stays unchanged.
@@ -72,6 +75,7 @@ pub(crate) struct LineFile {
     length: u64,
     /// Reason why the file can no longer be written. All acknowledged lines are in it.
     pub(crate) failure: Option<String>,
+    syncer: Arc<Syncer>,
 }
 
 impl LineFile {
@@ -88,7 +92,12 @@ impl LineFile {
         let content = read(&mut reader)?;
         let length = reader.complete_bytes;
         file.set_len(length).map_err(io_error)?;
-        Ok((LineFile { path: path.to_owned(), file, length, failure: None }, content))
+        let syncer = Syncer::new(path, &file).map_err(io_error)?;
+        Ok((LineFile { path: path.to_owned(), file, length, failure: None, syncer }, content))
+    }
+
+    pub(crate) fn syncer(&self) -> Arc<Syncer> {
+        Arc::clone(&self.syncer)
     }
 
     /// Returns the length of the file in bytes.
@@ -98,7 +107,7 @@ impl LineFile {
 
     /// Returns an error if the file accepts no more lines.
     pub(crate) fn check_writable(&self) -> Result<(), String> {
-        match &self.failure {
+        match self.failure.as_ref().or(self.syncer.failure()) {
             None => Ok(()),
             Some(reason) => Err(format!(
                 "writing the journal {} failed ({reason}): no more changes until a restart; free disk space and restart",
@@ -113,6 +122,7 @@ impl LineFile {
         self.check_writable()?;
         let Err(error) = self.file.write_all(text) else {
             self.length += text.len() as u64;
+            self.syncer.record_append();
             return Ok(());
         };
         if let Err(truncate_error) = self.file.set_len(self.length) {
@@ -131,10 +141,10 @@ impl LineFile {
     }
 
     fn rewrite(&mut self, text: &[u8]) -> io::Result<()> {
-        Replacement::new(&self.path, Durability::Content).temporary(self.path.with_extension("new")).write(text)?;
+        Replacement::new(&self.path, Durability::Full).temporary(self.path.with_extension("new")).write(text)?;
         self.file = OpenOptions::new().read(true).append(true).open(&self.path)?;
         self.length = text.len() as u64;
-        Ok(())
+        self.syncer.follow(&self.file)
     }
 }
 

@@ -32,9 +32,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A single-member cluster.
 ///
-/// It keeps the newest 10,000 entries of its log, up to 16 MiB. Like the journal of a store,
-/// entries are written to the operating system before they are acknowledged, but not synced. A new
-/// term is synced.
+/// It keeps the newest 10,000 entries of its log, up to 16 MiB. An entry is on the disk before it is acknowledged.
 pub struct SingleMemberGroup {
     member: Str,
     clock: Arc<dyn Clock>,
@@ -99,6 +97,25 @@ impl Log {
 
     fn oldest(&self) -> u64 {
         self.entries.front().map_or(0, |(entry, _)| entry.index)
+    }
+
+    /// Adds an entry, and returns its index.
+    fn append(&mut self, data: Value) -> Result<u64, ConsensusError> {
+        let entry = LogEntry { term: self.term, index: self.last + 1, data };
+        let index = entry.index;
+        let line = line(&entry);
+        if line.len() > MAX_ENTRY_BYTES {
+            return Err(ConsensusError::TooLarge { bytes: line.len(), most: MAX_ENTRY_BYTES });
+        }
+        if let Some(file) = &mut self.file {
+            file.append(line.as_bytes()).map_err(ConsensusError::Unavailable)?;
+        }
+        self.push(entry, line);
+        if self.needs_rewrite() {
+            // The entry is already written. A failed rewrite is retried with the next entry.
+            let _ = self.rewrite();
+        }
+        Ok(index)
     }
 
     /// Rewrites the file with the kept entries.
@@ -189,20 +206,10 @@ impl Consensus for SingleMemberGroup {
     }
 
     async fn append(&self, data: Value) -> Result<u64, ConsensusError> {
-        let mut log = self.log.lock();
-        let entry = LogEntry { term: log.term, index: log.last + 1, data };
-        let index = entry.index;
-        let line = line(&entry);
-        if line.len() > MAX_ENTRY_BYTES {
-            return Err(ConsensusError::TooLarge { bytes: line.len(), most: MAX_ENTRY_BYTES });
-        }
-        if let Some(file) = &mut log.file {
-            file.append(line.as_bytes()).map_err(ConsensusError::Unavailable)?;
-        }
-        log.push(entry, line);
-        if log.needs_rewrite() {
-            // The entry is already written. A failed rewrite is retried with the next entry.
-            let _ = log.rewrite();
+        let index = self.log.lock().append(data)?;
+        let syncer = self.log.lock().file.as_ref().map(LineFile::syncer);
+        if let Some(syncer) = syncer {
+            syncer.sync().await.map_err(|error| ConsensusError::Unavailable(error.to_string()))?;
         }
         Ok(index)
     }

@@ -2,6 +2,8 @@
 
 use super::current_state::{CurrentState, TimedChange};
 use super::{MemoryStore, State};
+#[cfg(feature = "postgres")]
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use steersman_domain::ports::{Committed, Rejected, Txn};
 use steersman_domain::{Revision, Time};
@@ -15,6 +17,14 @@ pub(crate) struct Compaction {
     pub(crate) time: Time,
     /// Revisions whose content is no longer readable.
     pub(crate) revisions: Vec<Revision>,
+}
+
+/// Returns whether the history of `new` passes through `old`. It does not if the database has lost commits.
+#[cfg(feature = "postgres")]
+fn continues(old: &State, new: &State) -> bool {
+    let at = old.current.revision;
+    new.time_of(at).is_ok_and(|time| old.time_of(at) == Ok(time))
+        && old.current.objects().all(|own| new.get_at(&own.key, at).is_some_and(|it| it.revision == own.revision))
 }
 
 impl MemoryStore {
@@ -53,7 +63,12 @@ impl MemoryStore {
     #[cfg(feature = "postgres")]
     pub(crate) fn replace_state(&self, state: State) {
         let newest = state.current.revision;
-        *self.shared.state.write() = state;
+        let mut own = self.shared.state.write();
+        if !continues(&own, &state) {
+            self.shared.rewinds.fetch_add(1, Ordering::AcqRel);
+        }
+        *own = state;
+        drop(own);
         self.shared.newest.notify_all(newest.0);
     }
 

@@ -1,17 +1,17 @@
 //! Journal of the in-memory store: one line of JSON for each committed transaction, written before
 //! it is acknowledged. A journal that has grown long is rewritten to start with a snapshot of all
-//! objects. It survives a crash of the process but not a power failure, since lines are written to
-//! the operating system and not synced. Secrets are encrypted.
+//! objects. Secrets are encrypted.
 
 use super::InitialState;
 use super::current_state::CurrentState;
 use super::entry::{DecodeError, Entry, write_entry};
 use super::state::State;
 use crate::keys::KeyRing;
-use crate::lines::{JournalError, LineFile, Reader};
+use crate::lines::{JournalError, LineFile, Reader, Syncer};
 use crate::migration_backup::save_before_migration;
 use serde::Deserialize;
 use std::path::Path;
+use std::sync::Arc;
 use steersman_domain::ports::{Committed, Op, Precondition, RequestId, StoreError, Txn};
 use steersman_domain::{Key, Object, Revision, Stored, Time};
 
@@ -82,6 +82,10 @@ impl Journal {
         let mut journal = Journal { lines, buffer: Vec::new(), snapshot_bytes: 0, keys };
         journal.rewrite(state)?;
         Ok(journal)
+    }
+
+    pub(super) fn syncer(&self) -> Arc<Syncer> {
+        self.lines.syncer()
     }
 
     /// Returns an error if the journal accepts no writes.
@@ -227,7 +231,6 @@ mod tests {
     use super::super::MemoryStore;
     use super::*;
     use std::fs::File;
-    use std::sync::Arc;
     use steersman_domain::ports::{ListQuery, Store};
     use steersman_domain::{ConfigMap, Kind, ObjectMeta, Resource, Str};
 
@@ -273,6 +276,20 @@ mod tests {
         }
         let again = MemoryStore::open(&path).expect("a whole journal");
         assert_eq!(put(&again, "c").await, Revision(4));
+    }
+
+    #[tokio::test]
+    async fn a_write_is_acknowledged_only_after_a_sync() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let store = MemoryStore::open(&dir.path().join("journal")).expect("a new journal");
+        put(&store, "a").await;
+        // This device does not support syncing.
+        let syncer = store.shared.journal.as_ref().expect("it has one").lock().syncer();
+        syncer.follow(&File::open("/dev/null").expect("always there")).expect("a second descriptor");
+        put(&store.clone().without_sync(), "b").await;
+        let error = store.set_term(2).await.expect_err("it is not on the disk").to_string();
+        assert!(error.contains("syncing the journal"), "{error}");
+        assert!(store.commit(Vec::new()).await.is_err(), "no more writes until a restart");
     }
 
     #[tokio::test]

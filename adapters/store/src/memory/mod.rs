@@ -31,14 +31,14 @@ pub use self::replica::{Replica, ReplicaSnapshot};
 pub use self::snapshot_reader::SnapshotReader;
 pub(crate) use self::state::State;
 use crate::keys::KeyRing;
-use crate::lines::JournalError;
+use crate::lines::{JournalError, Syncer};
 use crate::signal::Signal;
 use async_trait::async_trait;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 use steersman_domain::ports::{
     Committed, Head, ListPage, ListQuery, Op, Rejected, Scope, Store, StoreError, Txn, WatchStream,
@@ -61,6 +61,8 @@ impl InitialState {
 #[derive(Clone, Debug)]
 pub struct MemoryStore {
     shared: Arc<Shared>,
+    /// Set if writes wait until the journal is on the disk.
+    syncer: Option<Arc<Syncer>>,
 }
 
 /// The state, and the signal that wakes watchers with the newest revision.
@@ -73,6 +75,8 @@ struct Shared {
     newest: Signal,
     /// True if this copy no longer receives changes, although the data may change elsewhere.
     closed: AtomicBool,
+    /// How often the state was replaced with one that has another history. That invalidates all watches.
+    rewinds: AtomicU64,
     /// Deduplication of equal parts of objects.
     sharing: Mutex<Sharing>,
     metrics: meter::StoreMetrics,
@@ -91,8 +95,7 @@ impl MemoryStore {
     }
 
     /// Opens the store in a journal file, and creates the file if it does not exist. All
-    /// acknowledged writes survive a crash of the process. The journal is not synced, so a power
-    /// failure can lose the last seconds. Secrets are encrypted with the keys in the same directory
+    /// acknowledged writes survive a crash or a power failure. Secrets are encrypted with the keys in the same directory
     /// ([`KeyRing::beside`]).
     ///
     /// # Errors
@@ -123,6 +126,13 @@ impl MemoryStore {
         Ok(Self::from_parts(initial.0, Some(journal)))
     }
 
+    /// Acknowledges writes before the journal is on the disk. They still survive a crash of the process, but a power
+    /// failure can lose the last few seconds.
+    #[must_use]
+    pub fn without_sync(self) -> Self {
+        MemoryStore { syncer: None, ..self }
+    }
+
     /// Returns the content of this store, including its history, as the initial content of another
     /// one.
     pub fn initial_state(&self) -> InitialState {
@@ -148,12 +158,18 @@ impl MemoryStore {
     fn from_parts(state: State, journal: Option<Journal>) -> Self {
         let newest = Signal::new(state.current.revision.0);
         let state = RwLock::new(state);
+        let syncer = journal.as_ref().map(Journal::syncer);
         let journal = journal.map(Mutex::new);
         let closed = AtomicBool::new(false);
         let sharing = Mutex::default();
         let metrics = meter::StoreMetrics::default();
-        let shared = Shared { state, journal, newest, closed, sharing, metrics };
-        MemoryStore { shared: Arc::new(shared) }
+        let shared = Shared { state, journal, newest, closed, rewinds: AtomicU64::new(0), sharing, metrics };
+        MemoryStore { shared: Arc::new(shared), syncer }
+    }
+
+    async fn sync(&self) -> Result<(), StoreError> {
+        let Some(syncer) = &self.syncer else { return Ok(()) };
+        Box::pin(syncer.sync()).await.map_err(|error| StoreError::Unavailable(error.to_string()))
     }
 
     /// Shares equal parts between new objects and stored ones, before the state is locked.
@@ -166,7 +182,6 @@ impl MemoryStore {
         }
     }
 
-    /// Never waits. The port is asynchronous only for other stores.
     fn commit_now(&self, mut txns: Vec<Txn>) -> Result<Vec<Result<Committed, Rejected>>, StoreError> {
         let started = Instant::now();
         let metrics = &self.shared.metrics;
@@ -241,7 +256,10 @@ impl MemoryStore {
 #[async_trait]
 impl Store for MemoryStore {
     async fn commit(&self, txns: Vec<Txn>) -> Result<Vec<Result<Committed, Rejected>>, StoreError> {
-        self.commit_now(txns)
+        let results = self.commit_now(txns)?;
+        // A rejection waits too. For example, "this job exists already" must still be true after a power failure.
+        self.sync().await?;
+        Ok(results)
     }
 
     async fn get(&self, key: &Key, at: Option<Revision>) -> Result<Option<Arc<Stored>>, StoreError> {
@@ -286,7 +304,8 @@ impl Store for MemoryStore {
     }
 
     async fn set_term(&self, term: u64) -> Result<(), StoreError> {
-        self.set_term_now(term)
+        self.set_term_now(term)?;
+        self.sync().await
     }
 }
 

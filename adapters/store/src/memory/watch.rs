@@ -15,6 +15,8 @@ pub(super) struct Watcher {
     shared: Arc<Shared>,
     scope: Scope,
     cursor: Revision,
+    /// The store's rewinds when the watch began.
+    rewinds: u64,
     newest: Subscriber,
     failure: Option<StoreError>,
 }
@@ -29,12 +31,17 @@ impl Watcher {
         let topic = node_of(&scope).map(|node| Topic::Node(node.into())).or(Topic::of_scope(&scope));
         let newest = shared.newest.subscribe(topic);
         shared.metrics.watchers.inc();
-        Watcher { shared, scope, cursor: after, newest, failure: None }
+        let rewinds = shared.rewinds.load(Ordering::Acquire);
+        Watcher { shared, scope, cursor: after, rewinds, newest, failure: None }
     }
 
     /// Returns about `limit` changes that the watcher has not seen yet, and the revision up to
     /// which they are complete.
     fn unseen(&self, state: &State, limit: usize) -> Result<(Vec<Change>, Revision), StoreError> {
+        // The watcher has seen changes that no longer exist, so it has to list again.
+        if self.shared.rewinds.load(Ordering::Acquire) != self.rewinds {
+            return Err(StoreError::Compacted { wanted: self.cursor, oldest: state.current.revision });
+        }
         // A compaction matters only if it removed changes in this watcher's scope.
         match node_of(&self.scope) {
             Some(node) => state.changes_of_node(&self.scope, node, self.cursor, limit),

@@ -12,10 +12,12 @@ mod key_rotation;
 mod replace;
 mod rows;
 mod session;
+mod url;
 
 use self::key_rotation::{reencrypt_all, swap_active_key};
 use self::rows::{Columns, Tail, decode_row, fetch_page, fetch_tail};
-use self::session::{Location, Session, parse_url, with_timeout};
+use self::session::{Location, Session, with_timeout};
+use self::url::parse_url;
 use super::SqlError;
 use super::load::{LoadedState, Reader};
 use super::log::{EncodedObjects, Log, LogError, LogUpdate, signed};
@@ -292,7 +294,7 @@ impl Postgres {
                 return Ok(true);
             }
         }
-        if self.session.timeline_changed() {
+        if self.session.may_have_lost_commits() {
             return Ok(false);
         }
         let insert = sqlx::query(INSERT).bind(last).bind(first - 1).bind(signed(self.term)).bind(&self.channel);
@@ -347,7 +349,7 @@ impl Postgres {
             Ok(loaded) => {
                 self.term = loaded.state.current.term;
                 self.handle_response(connection, Ok(()))?;
-                self.session.accept_timeline();
+                self.session.accept_state();
                 Ok(LogUpdate::Reload(Box::new(loaded)))
             }
             Err(error @ SqlError::Damaged { .. }) => Err(LogError::Fatal(error.to_string())),
@@ -373,7 +375,7 @@ impl Log for Postgres {
             self.exclusive = false;
             match result {
                 Ok(true) => return Ok(()),
-                Ok(false) if self.lock_connection.is_some() && !self.session.timeline_changed() => {
+                Ok(false) if self.lock_connection.is_some() && !self.session.may_have_lost_commits() => {
                     return Err(LogError::Fatal(format!(
                         "another server has used the store {} since the data was moved there: restart this server so \
                          that both servers share the store",
@@ -390,7 +392,7 @@ impl Log for Postgres {
 
     async fn updates(&mut self, after: Revision, exclusive: bool) -> Result<LogUpdate, LogError> {
         let mut connection = self.session.connection().await?;
-        if self.session.timeline_changed() {
+        if self.session.may_have_lost_commits() {
             // Revisions that are known here may have other content there.
             self.handle_response(connection, Ok(()))?;
             return self.reload().await;

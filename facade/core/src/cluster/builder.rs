@@ -52,6 +52,7 @@ pub struct ClusterBuilder {
     pub(crate) adapters: NodeAdapters,
     pub(crate) storage: Storage,
     pub(super) encryption_keys: Option<PathBuf>,
+    pub(super) syncs_journal: bool,
     pub(crate) listen: Option<SocketAddr>,
     pub(crate) address: Option<IpAddr>,
     pub(super) tunnel_port: u16,
@@ -108,6 +109,7 @@ impl ClusterBuilder {
             adapters: NodeAdapters::default(),
             storage: Storage::default(),
             encryption_keys: None,
+            syncs_journal: true,
             listen: None,
             address: None,
             tunnel_port: 0,
@@ -186,6 +188,16 @@ impl ClusterBuilder {
     #[must_use]
     pub fn encryption_keys(mut self, file: impl Into<PathBuf>) -> Self {
         self.encryption_keys = Some(file.into());
+        self
+    }
+
+    /// Lets the journal acknowledge writes before they are on the disk. This is faster, but a power failure can lose the
+    /// last few seconds of writes, including submitted jobs.
+    ///
+    /// The journal is the store in the data directory if the `sqlite` feature is off. All other stores always sync.
+    #[must_use]
+    pub fn unsynced_journal(mut self) -> Self {
+        self.syncs_journal = false;
         self
     }
 

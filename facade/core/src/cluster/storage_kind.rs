@@ -15,8 +15,7 @@ use std::str::FromStr;
 pub enum Storage {
     /// In the data directory, or in memory if there is none.
     ///
-    /// The data directory uses SQLite if the `sqlite` feature is enabled. Otherwise it uses a journal, which can lose
-    /// the last few seconds of writes in a power failure.
+    /// The data directory uses SQLite if the `sqlite` feature is enabled. Otherwise it uses a journal file.
     #[default]
     DataDir,
     /// In the data directory, replicated with Raft. Other servers can join this one, and the cluster survives losing

@@ -6,7 +6,8 @@
 #[cfg(feature = "redis")]
 mod redis;
 
-use super::session::{Session, parse_url};
+use super::session::Session;
+use super::url::parse_url;
 use crate::sql::SqlError;
 use crate::sql::log::{LogError, signed};
 use async_trait::async_trait;

@@ -1,7 +1,7 @@
 //! Replaces the content of a database. The new tables are filled in a schema of their own, and then
 //! swapped with the old ones in one transaction.
 
-use super::session::parse_url;
+use super::url::parse_url;
 use super::{CREATE_SCHEMA, LOCK};
 use crate::keys::KeyRing;
 use crate::memory::InitialState;

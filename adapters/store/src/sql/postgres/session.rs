@@ -6,7 +6,6 @@ use sqlx::postgres::{PgConnectOptions, PgConnection};
 use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _};
 use std::future::Future;
 use std::io;
-use std::str::FromStr as _;
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
@@ -22,9 +21,11 @@ const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
 const SETTINGS: &str = "SET tcp_keepalives_idle = 10; SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 3; \
     SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off';";
 
-/// Returns the database's timeline. It changes when a standby takes over, and when a backup is
-/// restored.
-const TIMELINE: &str = "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)";
+/// Identifies the running database and its tables. The result changes after a failover, and after any kind of restore. It
+/// also changes after a plain restart, which only costs a reload. The timeline would miss restored dumps and disk
+/// snapshots, and some hosted databases refuse to tell it.
+const INSTANCE: &str =
+    "SELECT concat(extract(epoch FROM pg_postmaster_start_time()), ' ', to_regclass('steersman_head')::oid)";
 
 /// Returns the message of the database without the prefixes of sqlx.
 pub(super) fn database_message(error: &sqlx::Error) -> String {
@@ -69,17 +70,6 @@ impl Location {
     }
 }
 
-/// Parses a URL.
-pub(super) fn parse_url(url: &str) -> Result<(PgConnectOptions, Location), SqlError> {
-    let options = PgConnectOptions::from_str(url).map_err(|error| Location("postgres://…".into()).map_error(&error))?;
-    let database = options.get_database().unwrap_or_else(|| options.get_username());
-    let location = Location(match options.get_socket() {
-        Some(socket) => format!("postgres://{}/{database}", socket.display()),
-        None => format!("postgres://{}:{}/{database}", options.get_host(), options.get_port()),
-    });
-    Ok((options.disable_statement_logging().application_name("steersman"), location))
-}
-
 /// A session that may have to reconnect.
 pub(super) struct Session {
     options: PgConnectOptions,
@@ -93,14 +83,14 @@ pub(super) struct Session {
     attempt: Option<JoinHandle<Result<NewConnection, sqlx::Error>>>,
     /// True if the last request timed out.
     timed_out: bool,
-    /// Timeline of the last connection, if known.
-    timeline: Option<String>,
-    /// True if the database has resumed from an older state since [`Session::accept_timeline`] was
-    /// called. Acknowledged commits may be lost then.
-    timeline_changed: bool,
+    /// The [`INSTANCE`] of the last connection, if known.
+    instance: Option<String>,
+    has_connected: bool,
+    /// True if the database may have resumed from an older state since [`Session::accept_state`] was called.
+    may_have_lost_commits: bool,
 }
 
-/// A connection, and the timeline of its database.
+/// A connection, and its database's [`INSTANCE`].
 type NewConnection = (PgConnection, Option<String>);
 
 async fn connect(options: PgConnectOptions, init_sql: String) -> Result<NewConnection, sqlx::Error> {
@@ -117,9 +107,8 @@ async fn connect(options: PgConnectOptions, init_sql: String) -> Result<NewConne
             _ => error,
         }
     })?;
-    // Some databases have no timeline.
-    let timeline = sqlx::query_scalar(TIMELINE).fetch_one(&mut connection).await.ok();
-    Ok((connection, timeline))
+    let instance = sqlx::query_scalar(INSTANCE).fetch_one(&mut connection).await.ok();
+    Ok((connection, instance))
 }
 
 /// lock_not_available
@@ -134,30 +123,28 @@ fn code(error: &sqlx::Error) -> Option<String> {
 impl Session {
     pub(super) fn new(options: PgConnectOptions, location: Location, init_sql: &str) -> Self {
         let init_sql = format!("{SETTINGS} {init_sql}");
-        let connection = None;
-        let attempt = None;
-        let timeline = None;
         Session {
             options,
             location,
             init_sql,
-            connection,
-            attempt,
+            connection: None,
+            attempt: None,
             timed_out: false,
-            timeline,
-            timeline_changed: false,
+            instance: None,
+            has_connected: false,
+            may_have_lost_commits: false,
         }
     }
 
     /// Returns whether the database may lack acknowledged commits, since another one has taken
     /// over.
-    pub(super) fn timeline_changed(&self) -> bool {
-        self.timeline_changed
+    pub(super) fn may_have_lost_commits(&self) -> bool {
+        self.may_have_lost_commits
     }
 
     /// Accepts the current state of the database.
-    pub(super) fn accept_timeline(&mut self) {
-        self.timeline_changed = false;
+    pub(super) fn accept_state(&mut self) {
+        self.may_have_lost_commits = false;
     }
 
     pub(super) fn location(&self) -> &Location {
@@ -171,9 +158,11 @@ impl Session {
         }
         let connected = self.reconnect().await;
         self.timed_out = connected.as_ref().is_err_and(is_timeout);
-        let connected = connected.map(|(connection, timeline)| {
-            self.timeline_changed |= self.timeline.is_some() && timeline.is_some() && self.timeline != timeline;
-            self.timeline = timeline.or(self.timeline.take());
+        let connected = connected.map(|(connection, instance)| {
+            let is_same = instance.is_some() && instance == self.instance;
+            self.may_have_lost_commits |= self.has_connected && !is_same;
+            self.has_connected = true;
+            self.instance = instance;
             connection
         });
         connected.map_err(|error| {

@@ -196,7 +196,7 @@ pub(super) async fn open_local(
         (Storage::DataDir, Some(data_dir)) => {
             let path = data_dir.dir.path();
             let keys = keys.expect("there is a data directory");
-            in_data_dir(path.join(SQLITE_FILE), path.join(JOURNAL), keys, initial).await
+            in_data_dir(path.join(SQLITE_FILE), path.join(JOURNAL), keys, initial, options.syncs_journal).await
         }
         _ => open_elsewhere(options, initial).await,
     }
@@ -208,6 +208,7 @@ async fn in_data_dir(
     journal: PathBuf,
     keys: KeyRing,
     initial: Option<InitialState>,
+    _syncs_journal: bool,
 ) -> Result<OpenStore, StartError> {
     if let Some(initial) = initial {
         if journal.exists() {
@@ -229,6 +230,7 @@ async fn in_data_dir(
     journal: PathBuf,
     keys: KeyRing,
     beginning: Option<InitialState>,
+    syncs_journal: bool,
 ) -> Result<OpenStore, StartError> {
     if file.exists() {
         return Err(StartError::NeedsSqlite(file));
@@ -237,5 +239,5 @@ async fn in_data_dir(
         None => MemoryStore::open_with(&journal, keys.clone())?,
         Some(beginning) => MemoryStore::open_from(&journal, keys.clone(), beginning)?,
     };
-    Ok(memory(store, Some(keys)))
+    Ok(memory(if syncs_journal { store } else { store.without_sync() }, Some(keys)))
 }

@@ -1,7 +1,8 @@
 //! Databases that continue from an earlier state than the servers have seen, or in another mode.
 
 use super::{keys, put};
-use steersman_domain::ports::{ListQuery, Store, StoreError};
+use steersman_domain::Revision;
+use steersman_domain::ports::{ListQuery, Scope, Store, StoreError};
 use steersman_store::SqlStore;
 use steersman_tests::postgres::Postgres;
 
@@ -35,6 +36,7 @@ async fn a_server_discards_writes_that_a_promoted_standby_lacks() {
     for lost in ["lost-a", "lost-b"] {
         write(&first, lost).await;
     }
+    let mut watch = first.watch(Scope::default(), Revision(3)).await.expect("retained");
     postgres.fail_over(&standby);
     let second = open(&postgres).await;
     for new in ["new-a", "new-b", "new-c"] {
@@ -43,9 +45,31 @@ async fn a_server_discards_writes_that_a_promoted_standby_lacks() {
     let now = names(&second).await;
     assert_eq!(now, ["kept 1", "new-a 2", "new-b 3", "new-c 4"]);
     assert_eq!(names(&first).await, now, "the old data at these revisions is discarded");
+    assert!(matches!(watch.next().await, Err(StoreError::Compacted { .. })), "its watchers have to list again");
     write(&first, "later").await;
     assert_eq!(names(&second).await.last().map(String::as_str), Some("new-c 4"));
     assert_eq!(names(&second).await, names(&first).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_discards_writes_that_a_restored_disk_snapshot_lacks() {
+    let mut postgres = Postgres::start();
+    let url = postgres.url("snapshot");
+    let first = SqlStore::postgres(&url, keys(&postgres)).await.expect("new");
+    write(&first, "kept").await;
+    let mut watch = first.watch(Scope::default(), Revision(1)).await.expect("retained");
+    let snapshot = postgres.copy();
+    write(&first, "lost").await;
+    assert_eq!(watch.next().await.expect("a restart that loses nothing keeps watches").len(), 1);
+
+    // Unlike a promotion, this does not start a new timeline.
+    postgres.crash();
+    std::fs::remove_dir_all(postgres.data()).expect("removed");
+    std::fs::rename(snapshot, postgres.data()).expect("moved");
+    postgres.restart();
+    let second = SqlStore::postgres(&url, keys(&postgres)).await.expect("whole");
+    write(&second, "new").await;
+    assert_eq!(names(&first).await, ["kept 1", "new 2"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
