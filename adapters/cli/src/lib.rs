@@ -34,6 +34,7 @@ pub mod mcp;
 pub mod mirror;
 pub mod out;
 mod page;
+mod patterns;
 mod pods;
 mod point_in_time;
 mod project_logs;
