@@ -5,6 +5,7 @@
 
 mod addresses;
 mod host_access;
+pub mod restored;
 
 use crate::client::{
     Api, ApiRequest, ClientFlags, SERVERS_EXTENSION, ScopeFlags, check_certificate, has_status, is_loopback,
