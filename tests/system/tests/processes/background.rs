@@ -62,8 +62,8 @@ fn a_cluster_runs_in_the_background_until_it_is_stopped() {
     );
     let nodes = || user.ok(&["get", "nodes"]);
     until(TIMEOUT, "its node is ready", || nodes().contains(" Ready"), nodes);
-    let sleeper =
-        "apiVersion: v1\nkind: Pod\nmetadata: {name: a}\nspec: {containers: [{name: a, command: [sleep, '98741.5']}]}";
+    let sleeper = "apiVersion: v1\nkind: Pod\nmetadata: {name: a}\nspec: {runtimeClassName: process, \
+         containers: [{name: a, command: [sleep, '98741.5']}]}";
     std::fs::write(user.home().join("a.yaml"), sleeper).expect("written");
     user.ok(&["apply", "-f", user.home().join("a.yaml").to_str().expect("UTF-8")]);
     let sleeps = || process::find_by_args(|words| words.last().is_some_and(|word| word == "98741.5"));
@@ -150,7 +150,7 @@ fn down_unmounts_the_volumes_of_pods_and_refuses_other_mounts() {
 }
 
 #[test]
-fn a_restart_repeats_all_flags_and_a_start_keeps_the_addresses() {
+fn a_restart_and_a_start_keep_the_flags_until_they_are_forgotten() {
     let user = User::new();
     let (success, output) = user.steer(&["restart"]);
     assert!(!success && output.contains("no previous start is recorded"), "{output}");
@@ -179,14 +179,37 @@ fn a_restart_repeats_all_flags_and_a_start_keeps_the_addresses() {
 
     user.ok(&["down"]);
     let output = user.ok(&["up", "--detach"]);
-    let remembered = format!("remembered from the last start: --dashboard=off --listen={listen} --node-name=kept");
+    let remembered =
+        format!("remembered from the last start: --dashboard=off --listen={listen} --max-pods=7 --node-name=kept");
     assert!(output.contains(&ready) && output.matches(&remembered).count() == 1, "{output}");
-    assert!(output.contains("the last start also used --max-pods=7"), "{output}");
+    has_room_for("7");
+    user.ok(&["restart", "--forget", "max-pods"]);
     has_room_for("110");
 
     user.ok(&["down"]);
     let output = user.ok(&[&User::UP[..], &["--forget"]].concat());
     assert!(output.contains("dashboard: ") && !output.contains("remembered"), "{output}");
+    user.ok(&["down"]);
+}
+
+#[test]
+fn a_start_keeps_the_settings_file_or_is_refused() {
+    let user = User::new();
+    let [file, log] = ["own.toml", "audit.log"].map(|name| user.home().join(name));
+    std::fs::write(&file, format!("nodes = 0\naudit-log-path = {:?}", log.to_str().expect("UTF-8"))).expect("written");
+    user.ok(&[&User::UP[..], &["--config", file.to_str().expect("UTF-8")]].concat());
+    user.ok(&["down"]);
+    std::fs::remove_file(&log).expect("it was written");
+    user.ok(&User::UP);
+    assert!(log.exists(), "the file still applies");
+    user.ok(&["down"]);
+
+    let (success, output) = user.steer(&[&User::UP[..], &["--config=/dev/null"]].concat());
+    assert!(!success && output.contains("audit-log-path") && output.contains("--forget=config"), "{output}");
+    std::fs::remove_file(&file).expect("removed");
+    let (success, output) = user.steer(&User::UP);
+    assert!(!success && output.contains("own.toml") && output.contains("--forget=config"), "{output}");
+    user.ok(&[&User::UP[..], &["--forget=config"]].concat());
     user.ok(&["down"]);
 }
 
@@ -214,7 +237,7 @@ fn a_start_in_the_background_that_fails_is_reported() {
     let (success, output) = user.steer(&[&User::UP[..], &["-f", missing.to_str().expect("UTF-8")]].concat());
     assert!(!success && output.contains("missing.yaml") && output.contains("exited before it was ready"), "{output}");
     let job = "apiVersion: batch/v1\nkind: Job\nmetadata: {name: j}\nspec: {backoffLimit: 0, template: {spec: \
-               {restartPolicy: Never, containers: [{name: a, command: ['false']}]}}}";
+               {runtimeClassName: process, restartPolicy: Never, containers: [{name: a, command: ['false']}]}}}";
     std::fs::write(&missing, job).expect("written");
     let (success, output) = user.steer(&[&User::UP[..], &["--wait", "-f", missing.to_str().expect("UTF-8")]].concat());
     assert!(!success && output.contains("not all workloads became ready: job/j"), "{output}");

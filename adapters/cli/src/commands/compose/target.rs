@@ -1,8 +1,8 @@
 //! The project that a verb is about, and the cluster in which it runs.
 
-use crate::client::{Api, ApiClient, ClientFlags};
+use crate::client::{Api, ApiClient, ClientFlags, kubeconfig_variable};
 use crate::compose_flags::ReleasedFlag;
-use crate::{host, local, out};
+use crate::{docker_endpoint, host, local, out};
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use std::collections::BTreeSet;
@@ -102,10 +102,14 @@ impl ProjectFlags {
         let mut input = input_in(host, &current, &self.profiles, &self.env_files);
         if let Some(environment) = &self.client.environment {
             environment.apply_to(&mut input);
+            input.known_variants = crate::environments::known_names();
         }
         input.services = services.to_vec();
         input.project_directory = self.project_directory.as_ref().map(|directory| current.join(directory));
-        input.environment.extend(self.project_name.clone().map(|name| (PROJECT_NAME.to_owned(), name)));
+        if let Some(name) = &self.project_name {
+            input.variant_variables.remove(PROJECT_NAME);
+            input.environment.insert(PROJECT_NAME.to_owned(), name.clone());
+        }
         for file in &self.files {
             if file == Path::new("-") {
                 let path = current.join(if self.is_generated { "command line" } else { "standard input" });
@@ -117,7 +121,7 @@ impl ProjectFlags {
         }
         let is_chosen = !self.files.is_empty()
             || self.project_directory.is_some()
-            || input.environment.contains_key("COMPOSE_FILE");
+            || [&input.environment, &input.variant_variables].iter().any(|all| all.contains_key("COMPOSE_FILE"));
         if !is_chosen && compose_files(host, &current).is_empty() && !env_file_names_files(&current) {
             let parent = current.ancestors().find(|directory| !compose_files(host, directory).is_empty());
             input.directory = parent.map_or(current.clone(), Path::to_owned);
@@ -237,6 +241,10 @@ impl ProjectFlags {
 
     /// Returns the client of the cluster. A new cluster offers `devices`.
     pub(super) async fn connect(&self, if_stopped: IfStopped, devices: &[String]) -> anyhow::Result<Option<ApiClient>> {
+        // A flag that selects a cluster leaves no doubt about where the command should go.
+        if self.is_shim && !self.client.is_set() {
+            docker_endpoint::check_is_local()?;
+        }
         let mut has_devices = devices.is_empty();
         if let Some(data_dir) = self.stopped_cluster()? {
             match (if_stopped, data_dir.join("kubeconfig").exists()) {
@@ -258,7 +266,7 @@ impl ProjectFlags {
 
     /// Returns the data directory of this user's cluster, if the flags select that cluster and it does not run.
     fn stopped_cluster(&self) -> anyhow::Result<Option<PathBuf>> {
-        let is_named = self.client.is_set() || std::env::var_os("KUBECONFIG").is_some_and(|list| !list.is_empty());
+        let is_named = self.client.is_set() || kubeconfig_variable::value().is_some();
         if is_named {
             return Ok(None);
         }
@@ -279,6 +287,10 @@ fn env_file_names_files(directory: &Path) -> bool {
 /// Starts the cluster in the background, as it last ran. Returns whether it is new, and so offers the devices.
 async fn start_cluster(data_dir: &Path, devices: &[String]) -> anyhow::Result<bool> {
     out::eprintln("starting the cluster in the background: `steer down` stops it");
+    if kubeconfig_variable::is_usual_ignored() {
+        let own = kubeconfig_variable::OF_SHIMS;
+        out::eprintln(format!("note: like Docker, this command ignores KUBECONFIG: to select a cluster, set {own}"));
+    }
     let mut command =
         tokio::process::Command::new(std::env::current_exe().context("cannot find the path of this program")?);
     let is_new = !data_dir.join("last-start.json").exists();

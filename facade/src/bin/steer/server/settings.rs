@@ -30,9 +30,9 @@ pub(crate) struct Serve {
     /// Data directory. Default: $XDG_STATE_HOME/steersman
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Ignore the addresses and names that were saved in the data directory on the last start
-    #[arg(long)]
-    forget: bool,
+    /// Start without these comma-separated settings from the last start, or without any of them if none is listed
+    #[arg(long, value_name = "SETTINGS", num_args = 0..=1, value_delimiter = ',')]
+    forget: Vec<String>,
     /// Where to store objects: `raft` (in the data directory, replicated to servers that join), `sqlite:PATH`,
     /// `postgres://USER:PASSWORD@HOST/DATABASE` or `memory`. Default: `raft`
     #[arg(long, value_name = "STORE", hide_env_values = true)]
@@ -69,7 +69,7 @@ pub(crate) struct Serve {
     #[arg(long, value_name = "CIDR")]
     cluster_cidr: Option<ClusterCidr>,
     /// Runtime for pods that do not set `runtimeClassName`. `process` ignores the image and runs the pod's commands
-    /// directly on this host. Default: pods with an image run as containers, and pods without one run as processes
+    /// directly on this host. Default: container
     #[arg(long, value_name = "NAME", value_parser = ["task", "process", "container", "simulated"])]
     default_runtime: Option<String>,
     /// Seconds between evaluations of each autoscaler
@@ -148,6 +148,9 @@ pub(crate) struct Serve {
     /// Number of scheduled backups to keep
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     backup_retention: u16,
+    /// Number of copies of each volume to keep in the backup directory. With 0, scheduled backups there leave out volumes
+    #[arg(long, value_name = "N", default_value_t = 2)]
+    backup_volume_retention: u16,
     /// Backup directory. Default: `backups` in the data directory
     #[arg(long, value_name = "DIR")]
     backup_dir: Option<PathBuf>,
@@ -156,8 +159,7 @@ pub(crate) struct Serve {
     /// Repository retention policy: how many of the latest backups to keep, and how many daily, weekly and monthly ones
     #[arg(long, value_name = "COUNTS", default_value = "last=5,daily=7,weekly=4,monthly=6")]
     backup_keep: BackupRetention,
-    /// Whether repository backups include Compose projects' writable bind mounts. Default: true, but a schedule started
-    /// by an older release only warns about them
+    /// Whether scheduled backups and repository backups include Compose projects' writable bind mounts. Default: true
     #[arg(long, value_name = "BOOL")]
     backup_bind_mounts: Option<bool>,
     /// Start from this repository backup, or from `latest`, unless the data directory already contains a cluster
@@ -329,7 +331,8 @@ impl ServeOptions {
             .max_requests(self.max_requests.into())
             .continue_token_lifetime(self.continue_token_lifetime)
             .tokens(self.tokens.as_deref().map(token_file::read).transpose()?.unwrap_or_default());
-        // Every image is a container, even one with the name of a built-in function.
+        // Every image is a container, even one with the name of a built-in function. The API rejects new workloads
+        // without an image, but those that are already stored run as processes.
         let builder = match self.default_runtime {
             None => builder.default_runtime("container").imageless_runtime("process"),
             Some(_) => builder,
@@ -358,7 +361,10 @@ impl Serve {
         if self.backup_schedule_cron == OFF {
             return Ok(None);
         }
-        let backups = Backups::at(&self.backup_schedule_cron)?.retention(self.backup_retention.into());
+        let backups = Backups::at(&self.backup_schedule_cron)?
+            .retention(self.backup_retention.into())
+            .volume_retention(self.backup_volume_retention.into())
+            .bind_mounts(self.backup_bind_mounts.unwrap_or(true));
         let dir = self.backup_dir.as_ref().map(std::path::absolute).transpose()?;
         Ok(Some(dir.into_iter().fold(backups, Backups::folder)))
     }
