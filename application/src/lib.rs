@@ -46,6 +46,8 @@ pub mod eviction;
 pub mod fencing;
 #[doc(hidden)]
 pub mod gateway;
+#[doc(hidden)]
+pub mod grants;
 mod hash;
 pub mod healing;
 #[doc(hidden)]
@@ -73,6 +75,7 @@ pub mod rollout;
 pub mod sandbox;
 pub mod scheduling;
 pub mod service_account;
+pub mod service_account_secrets;
 pub mod snapshot;
 pub mod storage;
 #[doc(hidden)]

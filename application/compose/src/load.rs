@@ -6,6 +6,7 @@
 //! 4. `combine` follows `include` and `extends`, and lays the documents over each other by `merge`.
 //! 5. `decode` turns the tree into structs, and refuses unknown keys.
 //! 6. `resolve` selects the services by profile and adds what they imply, and `check` tests their references.
+//! 7. `release` applies the stricter rules for releases and environments.
 //!
 //! All steps draw on one `budget`.
 
@@ -23,7 +24,9 @@ mod interpolate;
 mod merge;
 mod node;
 mod origins;
+mod preview;
 mod reader;
+mod release;
 mod resolve;
 pub(crate) mod scalars;
 mod short_forms;
@@ -32,9 +35,9 @@ mod tests;
 pub(crate) mod words;
 mod yaml;
 
-use crate::input::{Files, Input};
+use crate::input::{Files, Input, Purpose};
 use crate::model::{Project, Warning};
-pub use discover::{default_files, is_compose};
+pub use discover::{default_files, files_of_directory, is_compose};
 pub use error::LoadError;
 use node::Node;
 use reader::Reader;
@@ -66,7 +69,10 @@ fn load_with_tree(input: &Input, files: &dyn Files) -> Result<(Project, Node), L
             let public_variables = reader.budget.public_variables;
             Ok((Project { files: reader.paths, warnings, public_variables, ..project }, tree))
         }
-        Err(error) => Err(blame_unset_variable(error, reader.budget.warnings)),
+        Err(error) => {
+            let warnings = std::mem::take(&mut reader.budget.warnings);
+            Err(release::name_own_file(blame_unset_variable(error, warnings), &reader))
+        }
     }
 }
 
@@ -84,6 +90,12 @@ fn read(input: &Input, reader: &mut Reader<'_>) -> Result<(Project, Node), LoadE
     project.compose_files = found.paths;
     check::services(&project)?;
     resolve::shared_entries(&mut project)?;
+    if input.purpose != Purpose::Development {
+        release::refuse_unset_variables(&tree, &project, reader)?;
+    }
+    release::replace_mounted_files(&mut project, reader);
+    project.variable_files = reader.variable_files.clone();
+    project.variable_sources = std::mem::take(&mut reader.budget.sources);
     Ok((project, tree))
 }
 

@@ -18,6 +18,7 @@ mod order;
 mod project;
 mod service;
 mod template;
+mod variable_files;
 
 pub use build::{Build, Develop, Watch, WatchAction};
 pub use deploy::{
@@ -31,3 +32,4 @@ pub use service::{
     Attachment, Condition, Dependency, Healthcheck, Port, PortRange, Protocol, Restart, Service, Ulimit,
 };
 pub(crate) use template::{Template, Templates};
+pub use variable_files::{VariableFiles, VariableSources};

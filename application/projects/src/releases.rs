@@ -9,6 +9,7 @@ pub mod one_off;
 pub(crate) mod progress;
 mod rollback;
 pub mod scope;
+pub(crate) mod verdict;
 
 use anyhow::{Context as _, bail};
 use history::History;

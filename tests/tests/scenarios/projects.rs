@@ -3,6 +3,7 @@
 
 mod closing_ports;
 mod explanations;
+mod omissions;
 mod production;
 mod variables;
 

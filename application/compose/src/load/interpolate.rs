@@ -77,7 +77,11 @@ impl Interpolation<'_> {
         }
         match (operation.split_at_checked(1), value) {
             (Some(("-" | "?", _)), Some(value)) => Ok(Template::variable(name, &value)),
-            (Some(("-", text)), None) | (Some(("+", text)), Some(_)) => self.template(text),
+            (Some(("-", text)), None) => {
+                self.budget.sources.defaulted.insert(self.place.clone());
+                self.template(text)
+            }
+            (Some(("+", text)), Some(_)) => self.template(text),
             (Some(("+", _)), None) => Ok(Template::default()),
             (Some(("?", reason)), None) => {
                 let reason = if reason.is_empty() { None } else { Some(self.text(reason)?) };
@@ -97,6 +101,8 @@ impl Interpolation<'_> {
         let value = self.value(name)?;
         if value.is_none() {
             self.budget.warnings.push(Warning::UnsetVariable { place: self.place.clone(), name: name.to_owned() });
+        } else if value.as_deref() == Some("") {
+            self.budget.sources.empty.insert(self.place.clone());
         }
         Ok(value.unwrap_or_default())
     }

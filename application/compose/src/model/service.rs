@@ -31,7 +31,7 @@ pub struct Service {
     pub environment: BTreeMap<String, String>,
     /// The places of the variables that `environment` names.
     #[serde(skip)]
-    pub(crate) variable_places: BTreeMap<String, Place>,
+    pub variable_places: BTreeMap<String, Place>,
     /// Which parts of its values came from variables.
     #[serde(skip)]
     pub(crate) templates: Templates,

@@ -2,8 +2,8 @@
 
 use super::history::{History, Waivers, author, next_number};
 use super::kept_values::{Keep, RevertedValues, sets_variable};
+use super::verdict::verify_release;
 use super::{DATA_NOTE, diff, numbered, progress};
-use crate::addresses::verify_release;
 use crate::api::{ApiRequest, path_of};
 use crate::files::Document;
 use crate::host::Host;

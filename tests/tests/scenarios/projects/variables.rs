@@ -43,7 +43,12 @@ async fn running(api: &ApiClient) -> String {
     container.reveal_variables().await.expect("read");
     let spec = &container.pod.spec.containers[0];
     let variables = spec.env.iter().map(|variable| format!("{}={}", variable.name, variable.value));
-    format!("{} {} {}", spec.image, spec.args.join(" "), Vec::from_iter(variables).join(" "))
+    format!(
+        "{} {} {}",
+        spec.image,
+        Vec::from_iter(spec.args.iter().map(|word| word.as_str())).join(" "),
+        Vec::from_iter(variables).join(" ")
+    )
 }
 
 async fn secrets(api: &ApiClient) -> Vec<Arc<Secret>> {

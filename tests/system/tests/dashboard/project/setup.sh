@@ -7,7 +7,7 @@ set -eu
 
 for grant in editor:edit viewer:view; do
   name=${grant%:*}
-  "$STEER" access grant "$name" --role "${grant#*:}" --namespace team >"$name.kubeconfig"
+  "$STEER" access grant "$name" --role "${grant#*:}" --namespace team --allow-host-access >"$name.kubeconfig"
   # The token is the last word of the kubeconfig.
   awk 'NF { word = $NF } END { print word }' "$name.kubeconfig" >"$name.token"
 done
@@ -122,7 +122,7 @@ services:
 EOF
 as_editor apply -f wiki --namespace team
 
-"$STEER" backup save --volumes --backup-dir "$PWD/backups"
+"$STEER" backup save --backup-dir "$PWD/backups"
 # The record that scheduled backups to a repository write.
 "$STEER" apply -f - <<EOF
 apiVersion: v1
