@@ -156,7 +156,8 @@ class Copy:
     def apply(self, files: Files) -> Result:
         self.write(files)
         if self.application.is_compose:
-            return self.steer("apply", f"--filename={COMPOSE}")
+            # A mutant that moves a volume has to run, so that there is something to diagnose.
+            return self.steer("apply", f"--filename={COMPOSE}", "--allow-volume-change")
         return self.inside("apply", f"--filename={MANIFESTS}")
 
     def update(self, files: Files) -> Result:

@@ -8,6 +8,7 @@ pub mod project;
 mod three_way;
 
 use crate::api::{ApiClient, Discovery};
+use crate::data::{self, Command, DataAtRisk, Guard};
 use crate::files;
 use crate::host::Host;
 use crate::ports::NodeImages;
@@ -33,11 +34,18 @@ pub struct ApplyOptions {
     pub validate: FieldValidation,
     /// True to omit the result line for each of a Compose project's objects.
     pub is_quiet: bool,
+    /// True to apply a project even if a path that holds data would get another volume, or none.
+    pub allows_volume_change: bool,
 }
 
 impl ApplyOptions {
     /// The options of an apply without flags.
-    pub const PLAIN: Self = ApplyOptions { dry_run: false, validate: FieldValidation::Strict, is_quiet: false };
+    pub const PLAIN: Self = ApplyOptions {
+        dry_run: false,
+        validate: FieldValidation::Strict,
+        is_quiet: false,
+        allows_volume_change: false,
+    };
     /// Like [`Self::PLAIN`], without the result lines.
     pub const QUIET: Self = ApplyOptions { is_quiet: true, ..Self::PLAIN };
 
@@ -87,7 +95,13 @@ pub async fn apply(
     let mut failures = Vec::new();
     if let Some(compose) = &mut sources.compose {
         let project = Project::of(api, compose);
-        failures.extend(Box::pin(project::apply_and_resume(&project, compose, images, options)).await.err());
+        let namespace = namespace.unwrap_or(&api.namespace);
+        let guard = Guard { api, namespace, command: Command::Apply, is_waived: options.allows_volume_change };
+        Box::pin(data::check_by_namespace(guard, &sources.manifests)).await?;
+        match Box::pin(project::apply_and_resume(&project, compose, images, options)).await {
+            Err(error) if error.is::<DataAtRisk>() => return Err(error),
+            applied => failures.extend(applied.err()),
+        }
     }
     failures.extend(apply_documents(api, &sources.manifests, namespace, options).await.err());
     api.host.combine_errors(failures)

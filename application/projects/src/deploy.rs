@@ -66,6 +66,8 @@ pub struct DeployOptions {
     pub waivers: Waivers,
     /// True to release a checkout that lacks the current release's commit.
     pub allow_stale_checkout: bool,
+    /// True to release even if a path that holds data would get another volume, or none.
+    pub allow_volume_change: bool,
 }
 
 impl Default for DeployOptions {
@@ -82,6 +84,7 @@ impl Default for DeployOptions {
             expires: None,
             waivers: Waivers::default(),
             allow_stale_checkout: false,
+            allow_volume_change: false,
         }
     }
 }
@@ -267,8 +270,11 @@ impl<'a> Candidate<'a> {
     async fn plan(&mut self, options: &DeployOptions) -> anyhow::Result<(Plan, Vec<Release>)> {
         let api = self.api;
         let history = History { api, namespace: &self.namespace, project: &self.project };
+        // A preview's volumes are disposable: they start empty, and expire with it.
+        let allows_volume_change = options.allow_volume_change || self.preview.is_some();
+        let preview = self.preview.as_ref();
         let planner =
-            Planner { api, discovery: &self.discovery, images: self.store, history, preview: self.preview.as_ref() };
+            Planner { api, discovery: &self.discovery, images: self.store, history, preview, allows_volume_change };
         loop {
             let earlier = wait_for_earlier_releases(history).await?;
             checkout::check_commit(&api.host, options, &earlier).await?;

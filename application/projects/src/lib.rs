@@ -38,6 +38,7 @@
 pub mod addresses;
 pub mod api;
 pub mod apply;
+pub mod data;
 pub mod deploy;
 pub mod diagnosis;
 mod environment;

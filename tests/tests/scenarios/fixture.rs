@@ -253,7 +253,7 @@ impl TestEnv {
     }
 
     /// Waits for a minute with only heartbeats; continued writes indicate a loop.
-    async fn wait_until_idle(&self) {
+    pub(crate) async fn wait_until_idle(&self) {
         let rest = self.cluster.wait_until_idle(Duration::from_secs(60), IDLE_TIMEOUT).await;
         rest.unwrap_or_else(|never| panic!("{never}"));
     }

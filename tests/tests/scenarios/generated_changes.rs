@@ -60,7 +60,7 @@ fn field_changes() -> Vec<FieldChange> {
 }
 
 /// Returns the next number of a linear congruential generator.
-fn random(state: &mut u64, below: usize) -> usize {
+pub(crate) fn random(state: &mut u64, below: usize) -> usize {
     *state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
     (*state >> 33) as usize % below
 }

@@ -1,6 +1,7 @@
 //! The client's side of a project, from the Compose file to the verdict. Requests go straight to the API's HTTP
 //! dispatch, without a socket, so everything runs in virtual time.
 
+mod attached_data;
 mod closing_ports;
 mod explanations;
 mod production;

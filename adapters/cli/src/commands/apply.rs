@@ -58,6 +58,10 @@ struct ApplyFlags {
     /// How the server handles unknown fields
     #[arg(long, value_enum, default_value_t = Validate::Strict)]
     validate: Validate,
+    /// Apply a Compose project even if a path that holds data would get another volume, or none. The old volume is kept,
+    /// unless it is temporary
+    #[arg(long)]
+    allow_volume_change: bool,
 }
 
 impl ApplyFlags {
@@ -67,7 +71,12 @@ impl ApplyFlags {
             Validate::Warn => FieldValidation::Warn,
             Validate::Ignore => FieldValidation::Ignore,
         };
-        ApplyOptions { dry_run: self.dry_run, validate, ..ApplyOptions::PLAIN }
+        ApplyOptions {
+            dry_run: self.dry_run,
+            validate,
+            allows_volume_change: self.allow_volume_change,
+            ..ApplyOptions::PLAIN
+        }
     }
 }
 

@@ -37,6 +37,10 @@ pub struct Deploy {
     /// Judge the release by its pods alone: send no test requests, and ignore routing errors and failed requests
     #[arg(long)]
     no_site_checks: bool,
+    /// Continue even if a path that holds data would get another volume, or none. The old volume is kept, unless it is
+    /// temporary
+    #[arg(long)]
+    allow_volume_change: bool,
     /// Deploy even if the git checkout does not contain the current release's commit
     #[arg(long)]
     allow_stale_checkout: bool,
@@ -76,6 +80,7 @@ pub async fn run(deploy: Deploy, images: &dyn NodeImages) -> anyhow::Result<()> 
         preview: deploy.preview,
         expires: deploy.expires,
         allow_stale_checkout: deploy.allow_stale_checkout,
+        allow_volume_change: deploy.allow_volume_change,
         waivers: Waivers { dropped_hosts: deploy.drop_host, no_site_checks: deploy.no_site_checks },
     };
     steersman_projects::deploy(&api, images, &options, host::ctrl_c()).await

@@ -68,6 +68,10 @@ pub struct Rollback {
     /// Show what the rollback would change, without changing anything
     #[arg(long)]
     dry_run: bool,
+    /// Continue even if a path that holds data would get another volume, or none. The old volume is kept, unless it is
+    /// temporary
+    #[arg(long)]
+    allow_volume_change: bool,
     #[command(flatten)]
     place: ProjectFlags,
 }
@@ -174,6 +178,7 @@ pub async fn roll_back(args: Rollback) -> anyhow::Result<()> {
         kept_variables: args.keep_variable,
         observe: args.observe,
         dry_run: args.dry_run,
+        allow_volume_change: args.allow_volume_change,
     };
     rollback(history, &options, host::ctrl_c()).await
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use flate2::read::GzDecoder;
 use futures_util::stream;
 use http::{HeaderValue, Method, Response, StatusCode, header};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::io::Read as _;
 use steersman_apiserver::access::attributes::{Attributes, Decision};
 use steersman_apiserver::status::Failure;
@@ -65,7 +65,18 @@ impl Call<'_> {
                 let offset = self.byte_count("offset")?;
                 images.write(node, blob, offset, read_chunk(body).await?).await.map(|()| json!(null))
             }
-            (true, "finish") => return Ok(finish(images, node.to_owned(), read_upload(body).await?)),
+            (true, "finish") => {
+                let node = node.to_owned();
+                let upload = read_upload(body).await?;
+                return Ok(when_done(async move { json!(images.finish(&node, upload).await) }));
+            }
+            (true, "lookup") => {
+                let name = self.query.get("name").to_owned();
+                let may_pull = self.query.get("pull") == "true";
+                let secret = serde_json::from_slice(&body.read().await?)
+                    .map_err(|_| Failure::bad_request("the body must be a pull secret, or null"))?;
+                return Ok(when_done(async move { json!(images.look_up(&name, secret, may_pull).await) }));
+            }
             (true, "remove") => images.remove(self.query.get("name")).await.map(|existed| json!(existed)),
             _ => return Err(Failure::no_such_path()),
         };
@@ -79,8 +90,8 @@ impl Call<'_> {
 }
 
 /// Sends the headers at once and the result in the body, since a large image takes longer than clients wait for headers.
-fn finish(images: NamespaceImages, node: String, upload: Upload) -> Response<Body> {
-    let result = async move { Ok(Bytes::from(json!(images.finish(&node, upload).await).to_string())) };
+fn when_done(work: impl Future<Output = Value> + Send + 'static) -> Response<Body> {
+    let result = async move { Ok(Bytes::from(work.await.to_string())) };
     let mut response = Response::new(Body::stream(stream::once(result)));
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response

@@ -256,7 +256,7 @@ mod tests {
         let mut current = with_last_applied(&object).expect("good");
         assert!(sent_writes(Some(current.clone()), options).await.is_empty(), "unchanged");
         current["data"]["x"] = json!("2");
-        let dry = ApplyOptions { dry_run: true, validate: FieldValidation::Warn, is_quiet: false };
+        let dry = ApplyOptions { dry_run: true, validate: FieldValidation::Warn, ..ApplyOptions::PLAIN };
         let dry_query = "dryRun=All&fieldManager=steer&fieldValidation=Warn";
         assert_eq!(sent_writes(Some(current.clone()), options).await, [format!("PATCH {maps}/a?{query}")]);
         assert_eq!(sent_writes(Some(current), dry).await, [format!("PATCH {maps}/a?{dry_query}")]);

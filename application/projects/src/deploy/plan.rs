@@ -6,6 +6,7 @@ use super::preview::Preview;
 use super::stages::{Stages, take_job_dependencies};
 use crate::api::{ApiClient, ApiRequest, Discovery, path_of};
 use crate::apply::{AppliedObject, ApplyOptions, DryRun, Effect, apply_documents, project};
+use crate::data::{Command, Guard};
 use crate::files::{Document, object_kind};
 use crate::host::Host;
 use crate::manifest::reference;
@@ -37,6 +38,7 @@ pub(super) struct Planner<'a> {
     pub(super) images: &'a dyn NodeImages,
     pub(super) history: History<'a>,
     pub(super) preview: Option<&'a Preview>,
+    pub(super) allows_volume_change: bool,
 }
 
 /// The objects of a release, and how they differ from the cluster.
@@ -93,9 +95,15 @@ impl Planner<'_> {
     }
 
     async fn try_plan(&self, sources: &mut Sources, running: Option<&Release>) -> anyhow::Result<Plan> {
+        Box::pin(self.check_manifest_data(sources, running)).await?;
         let mut removed = Vec::new();
+        let mut claim_records = None;
         if let Some(compose) = &mut sources.compose {
-            removed = project::plan(&Project::of(self.api, compose), compose, self.discovery, self.images).await?;
+            let project = Project::of(self.api, compose);
+            let planning = project::plan(&project, compose, self.discovery, self.images, self.allows_volume_change);
+            let (dropped, records) = Box::pin(planning).await?;
+            removed = dropped;
+            claim_records = Some((project, records));
         }
         let mut documents = sources.documents();
         if let Some(preview) = self.preview {
@@ -117,6 +125,9 @@ impl Planner<'_> {
         removed.extend(self.dropped_manifests(running, &references).await?);
         removed.retain(|reference| !references.contains(reference));
         self.apply_others(&others).await?;
+        if let Some((project, records)) = &claim_records {
+            records.write(project).await?;
+        }
 
         migrations::mark_reruns(self.history, &mut documents).await?;
         let stages = Stages::of(&documents);
@@ -151,6 +162,24 @@ impl Planner<'_> {
         record.changes = changes.details().to_vec();
         record.to_secrets(&Release::default(), RecordName::Manifests)?;
         Ok(Plan { record, changes, documents })
+    }
+
+    /// Fails if the manifests would take data away from a workload. A Compose project checks its own services.
+    async fn check_manifest_data(&self, sources: &Sources, running: Option<&Release>) -> anyhow::Result<()> {
+        if self.preview.is_some() {
+            return Ok(());
+        }
+        let documents = sources.documents();
+        let kept = documents.iter().map(|document| reference(&document.object)).collect();
+        let dropped = self.dropped_manifests(running, &kept).await?;
+        let namespace = self.history.namespace;
+        let guard = Guard { api: self.api, namespace, command: Command::Deploy, is_waived: self.allows_volume_change };
+        // A service may replace a workload that came from a manifest.
+        let replaces_manifest =
+            |document: &&Document| dropped.iter().any(|it| it.name == reference(&document.object).name);
+        let services = documents[..documents.len() - sources.manifests.len()].iter().filter(replaces_manifest);
+        let manifests: Vec<&Value> = sources.manifests.iter().chain(services).map(|it| &it.object).collect();
+        guard.check_manifests(&manifests, &dropped).await
     }
 
     /// Returns the `removed` workloads that have to stop before a new StatefulSet starts. That happens when a service is

@@ -3,9 +3,12 @@
 use crate::api::{ApiClient, ApiRequest, encode, has_status};
 use anyhow::{Context as _, bail};
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use std::collections::BTreeSet;
 use steersman_application::image_sharing::sent::SentImages;
 use steersman_domain::ImageReference;
+use steersman_domain::ports::ImageDetails;
+use steersman_domain::sent_images::UploadError;
 
 /// The endpoint of the images of one namespace.
 #[derive(Clone, Copy)]
@@ -37,6 +40,19 @@ impl ImageEndpoint<'_> {
             ),
             listed => listed.with_context(|| format!("cannot list the images of the namespace {}", self.namespace)),
         }
+    }
+
+    /// Returns the details of the image that the namespace's pods would get under a name, if the cluster can tell.
+    /// `pull_secret` is the manifest of a Secret, or null.
+    pub(crate) async fn look_up(
+        self,
+        name: &str,
+        pull_secret: &Value,
+        may_pull: bool,
+    ) -> anyhow::Result<Option<ImageDetails>> {
+        let request = ApiRequest::post(self.path("/lookup"), pull_secret).query("name", name);
+        let request = request.query("pull", if may_pull { "true" } else { "" });
+        Ok(self.call::<Result<Option<ImageDetails>, UploadError>>(request).await??)
     }
 
     /// Returns the names that the pods and revisions of the namespace refer to, with their pins.

@@ -4,6 +4,7 @@ use super::history::{History, Waivers, author, next_number};
 use super::kept_values::{Keep, RevertedValues, sets_variable};
 use super::{DATA_NOTE, diff, numbered, progress};
 use crate::api::{ApiRequest, path_of};
+use crate::data::Guard;
 use crate::host::Host;
 use crate::maintenance;
 use crate::manifest::claims;
@@ -35,6 +36,8 @@ pub struct RollbackOptions {
     pub observe: Option<Duration>,
     /// True to print the changes without making them.
     pub dry_run: bool,
+    /// True to roll back even if a path that holds data would get another volume, or none.
+    pub allow_volume_change: bool,
 }
 
 /// What a rollback does with secrets that have changed since the release that it returns to.
@@ -59,6 +62,7 @@ impl Default for RollbackOptions {
             kept_variables: Vec::new(),
             observe: None,
             dry_run: false,
+            allow_volume_change: false,
         }
     }
 }
@@ -109,6 +113,7 @@ impl RollbackPlan {
                 history.namespace
             );
         }
+        Guard::check_rollback(history, &record, options.allow_volume_change).await?;
 
         let reverted = RevertedValues::find(&live, &record);
         let secrets = Vec::from_iter(reverted.secrets(&options.kept_variables)).join(", ");

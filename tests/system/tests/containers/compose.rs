@@ -1,6 +1,7 @@
 //! A small application from its Compose file. `cargo xtask suite compose-applications` runs larger ones.
 
 mod actions;
+mod data;
 mod days;
 mod docker;
 mod environments;
@@ -18,7 +19,7 @@ use crate::{TIMEOUT, catalog, cluster, get_until, has, pod, shell, shell_until};
 use serde_json::json;
 use std::fs::{self, Permissions};
 use std::net::{Ipv4Addr, TcpListener};
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 use steersman_domain::compose::ANONYMOUS_VOLUMES;
 use steersman_tests::kubectl::Kubectl;
@@ -82,15 +83,8 @@ pub(crate) fn check_application(up: &SteerUp) {
             has(&String::from_utf8_lossy(&applied.stderr), "compose.yaml:16: service front: a port is not published");
         }
         assert!(!String::from_utf8_lossy(&applied.stdout).contains("is published at"), "{applied:?}");
-        // The apply knows the image only from the store of its own user's node.
-        if up.data().path().metadata().unwrap().uid() == 0 {
-            has(&k.ok(&["get", "persistentvolumeclaims", "--output", "name"]), "my-web-image-state");
-        } else {
-            has(
-                &String::from_utf8_lossy(&applied.stderr),
-                "files that container my-web writes to its image's VOLUME /state",
-            );
-        }
+        // If the node belongs to another user, the apply asks the cluster for the image's volumes.
+        has(&k.ok(&["get", "persistentvolumeclaims", "--output", "name"]), "my-web-image-state");
     }
 
     let ports_bound = r#"jsonpath={.items[*].status.conditions[?(@.type=="PortsBound")].reason}"#;

@@ -139,7 +139,7 @@ fn a_second_apply_changes_only_what_changed_and_keeps_volumes() {
         output.contains("secret/db-password deleted") && output.contains("deployment.apps/debug deleted"),
         "{output}"
     );
-    assert!(output.contains("`steer delete pvc data -n shop`"), "{output}");
+    assert!(output.contains("no service uses the volume data any longer. Its files are kept"), "{output}");
     user.ok("delete -f .");
     let left = user.ok("get deployments,statefulsets,jobs,services,networkpolicies,ingresses,pvc -n shop -o name");
     assert_eq!(left, "persistentvolumeclaim/data\n");
@@ -271,8 +271,13 @@ fn a_second_file_and_a_second_project_take_nothing_from_the_first() {
     assert!(!refused.status.success() && message.contains("the project my_app"), "{message}");
 
     user.write("other.yml", &format!("name: blog\n{services}{volume}"));
+    let claims = || user.ok("get pvc -n my-app");
+    until(TIMEOUT, "the claim has a volume", || claims().contains("Bound"), claims);
+    let refused = user.run("apply -f other.yml");
+    let message = String::from_utf8_lossy(&refused.stderr);
+    assert!(!refused.status.success() && message.contains("in use by db in the project my_app"), "{message}");
     assert!(
-        user.ok("apply -f other.yml")
+        user.ok("apply -f other.yml -n default")
             .contains("the volume certs is separate from the volume of the same name in the namespace my-app")
     );
     user.ok("down");

@@ -106,7 +106,9 @@ fn a_migration_runs_again_only_when_its_database_gets_a_new_volume() {
 volumes: {{{volume}: }}"
             );
             let api = client(env, &compose, &output);
-            release(&api).await.unwrap_or_else(|error| panic!("{error:#}\n{}", output.take()));
+            let options = DeployOptions { allow_volume_change: true, ..DeployOptions::default() };
+            let released = Box::pin(deploy(&api, &NoImageStore, &options, pending())).await;
+            released.unwrap_or_else(|error| panic!("{error:#}\n{}", output.take()));
             runs.push(get(&api, "/apis/batch/v1/namespaces/shop/jobs/migrate", "/metadata/uid").await);
         }
         assert!(runs[0] == runs[1] && runs[1] != runs[2] && runs[2] == runs[3], "{runs:?}\n{}", output.take());

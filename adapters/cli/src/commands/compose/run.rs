@@ -13,7 +13,6 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 use steersman_compose::{OneOffCommand, object_name, one_off, split_command};
 use steersman_domain::compose::AWAIT_ATTACH;
-use steersman_projects::apply::ApplyOptions;
 use steersman_projects::apply::project;
 use steersman_projects::ports::NodeImages;
 use steersman_projects::project::Project;
@@ -100,7 +99,7 @@ impl Run {
         self.start.build(&mut compose, &built, images).await?;
         services.insert(name.to_owned());
         let intent = self.start.intent(&compose, &services);
-        let applied = project::apply(&project, &mut compose, images, ApplyOptions::QUIET, &intent).await?;
+        let applied = project::apply(&project, &mut compose, images, self.start.apply_options(), &intent).await?;
         Ok((project, applied.wait(Until::Started)))
     }
 

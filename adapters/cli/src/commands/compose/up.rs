@@ -75,6 +75,10 @@ pub(super) struct StartFlags {
     /// Remove services that are no longer in the Compose files
     #[arg(long)]
     remove_orphans: bool,
+    /// Continue even if a path that holds data would get another volume, or none. The old volume is kept, unless it is
+    /// temporary
+    #[arg(long)]
+    allow_volume_change: bool,
 }
 
 impl StartFlags {
@@ -107,6 +111,10 @@ impl StartFlags {
             pull: self.pull.into(),
             ..ReconcileOptions::default()
         }
+    }
+
+    pub(super) fn apply_options(&self) -> ApplyOptions {
+        ApplyOptions { allows_volume_change: self.allow_volume_change, ..ApplyOptions::QUIET }
     }
 
     fn add_registry_auth(&self, compose: &mut Compose) -> anyhow::Result<()> {
@@ -229,7 +237,7 @@ impl Up {
         };
         let intent = self.prepare(&project, &compose, &services).await?;
         let began = jiff::Timestamp::now();
-        let applied = project::apply(&project, &mut compose, images, ApplyOptions::QUIET, &intent).await?;
+        let applied = project::apply(&project, &mut compose, images, self.start.apply_options(), &intent).await?;
         if self.no_start {
             return report_created(&project, &services).await.map(|()| ExitCode::SUCCESS);
         }
@@ -454,12 +462,20 @@ pub(super) struct Scale {
     /// Do not start the services' dependencies
     #[arg(long)]
     no_deps: bool,
+    /// Continue even if a path that holds data would get another volume, or none. The old volume is kept, unless it is
+    /// temporary
+    #[arg(long)]
+    allow_volume_change: bool,
 }
 
 impl Scale {
     pub(super) async fn run(self, flags: &ProjectFlags, images: &dyn NodeImages) -> anyhow::Result<()> {
         let services = self.scale.iter().map(|(name, _)| name.clone()).collect();
-        let start = StartFlags { no_deps: self.no_deps, ..StartFlags::default() };
+        let start = StartFlags {
+            no_deps: self.no_deps,
+            allow_volume_change: self.allow_volume_change,
+            ..StartFlags::default()
+        };
         Up { services, detach: true, start, scale: self.scale, ..Up::default() }.run(flags, images).await.map(drop)
     }
 }

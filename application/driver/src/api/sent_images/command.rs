@@ -30,6 +30,8 @@ pub(crate) enum SentCommand {
     List { namespace: Str },
     /// Replies with the details of a listed image.
     Details { image: HeldImage },
+    /// The input is a [`Lookup`](super::lookup::Lookup). Replies with the details of its image, if the node has it.
+    Lookup,
     /// Replies with the blobs to write.
     Begin { namespace: Str, blobs: Vec<ImageBlob>, quota: u64 },
     /// The input is a part of a blob.

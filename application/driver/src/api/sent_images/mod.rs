@@ -8,6 +8,7 @@ mod backup;
 pub(crate) mod command;
 mod in_use;
 mod inventory;
+pub(crate) mod lookup;
 mod upkeep;
 
 use super::Api;

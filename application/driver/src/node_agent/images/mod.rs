@@ -2,6 +2,7 @@
 //! unused ones.
 
 mod collection;
+mod lookup;
 mod peers;
 mod pinned;
 mod provide;

@@ -16,6 +16,7 @@ pub(crate) fn open(store: Arc<dyn ImageStore>, command: SentCommand) -> PodStrea
         SentCommand::Namespaces => reply(async move { namespaces(&*store).await }),
         SentCommand::List { namespace } => reply(async move { list(&*store, &namespace).await }),
         SentCommand::Details { image } => reply(async move { Ok(store.details(&image.image).await?) }),
+        SentCommand::Lookup => super::lookup::open(store),
         SentCommand::Begin { namespace, blobs, quota } => {
             reply(async move { uploads(&*store)?.begin(&namespace, &blobs, quota).await })
         }

@@ -2,9 +2,10 @@
 //!
 //! The store of the node on this machine decides what a name stands for. The image also gets a name with its ID there,
 //! which stays for as long as a revision of a workload refers to it. Without such a node, only the results of builds
-//! are known, which the namespace has.
+//! are known by their IDs, and the cluster is asked for the `declared_volumes` of the others.
 
 use super::ReconcileOptions;
+use super::declared_volumes::RemoteImage;
 use crate::images::{ImageEndpoint, from_builder, pin, reference};
 use crate::ports::NodeImages;
 use crate::project::Project;
@@ -78,7 +79,8 @@ fn image_volumes(key: &str, spec: &PodSpec) -> Vec<String> {
     paths.filter(|path| claims.contains(image_claim(key, path).as_str())).collect()
 }
 
-/// Finds the images of the services, and puts them into the options of the project.
+/// Finds the images of the services, and puts them into the options of the project. Returns those that this machine
+/// cannot read.
 ///
 /// # Errors
 /// When the store fails. For `compose up`, also when an image cannot be had.
@@ -88,12 +90,13 @@ pub(super) async fn resolve(
     store: &dyn NodeImages,
     intent: &ReconcileOptions,
     is_dry_run: bool,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<BTreeMap<String, RemoteImage>> {
     let services: BTreeMap<&str, &Service> = services.iter().map(|service| (service.name(), service)).collect();
     let has_store = compose.options.node.is_some() && store.is_available();
     let remote_store = store.remote_store(&compose.translation.namespace);
     let store = remote_store.as_deref().unwrap_or(store);
     let mut resolved = BTreeMap::new();
+    let mut remote: BTreeMap<String, RemoteImage> = BTreeMap::new();
     let mut by_name: BTreeMap<ImageReference, Vec<Wanted<'_>>> = BTreeMap::new();
     for (key, service) in &compose.project.services {
         let workload = object_name(key);
@@ -111,6 +114,11 @@ pub(super) async fn resolve(
         let Ok(name) = reference(&compose.project, key) else { continue };
         let is_here =
             compose.built.contains_key(&name) || has_store && is_for_this_machine(service.platform.as_deref());
+        if !is_here && intent.selects(Some(&workload)) {
+            let image = remote.entry(wanted.name.clone()).or_default();
+            image.services.push(key.clone());
+            image.may_pull |= pull != Pull::Never;
+        }
         if is_here && intent.selects(Some(&workload)) {
             by_name.entry(name).or_default().push(wanted);
         } else if pull == Pull::Always && wanted.unchanged().is_some() && intent.selects(Some(&workload)) {
@@ -142,7 +150,7 @@ pub(super) async fn resolve(
         }
     }
     compose.options.images = resolved;
-    Ok(())
+    Ok(remote)
 }
 
 fn is_for_this_machine(platform: Option<&str>) -> bool {

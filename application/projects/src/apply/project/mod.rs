@@ -5,15 +5,18 @@
 
 mod actions;
 mod cause;
+mod declared_volumes;
 mod existing;
 mod file_secrets;
 pub mod images;
 mod mounted_files;
 mod notes;
 pub(crate) mod ports;
+mod volumes;
 
 use super::{ApplyOptions, applier, apply_known, last_applied};
 use crate::api::{ApiRequest, Discovery, has_status, wait_gone};
+use crate::data::record::Records;
 use crate::files::Document;
 use crate::local_node::local_node;
 use crate::ports::NodeImages;
@@ -34,6 +37,7 @@ use steersman_application::releases::Reference;
 use steersman_compose::{EDITION, Edition, Object};
 use steersman_domain::compose::STOPS_WITH_NODE;
 use steersman_domain::{Kind, Uid};
+use volumes::VolumePlan;
 
 /// The choices in which `steer compose` differs from `steer apply`. The default is the latter.
 #[derive(Clone, Debug, Default)]
@@ -130,7 +134,7 @@ pub async fn apply(
 ) -> anyhow::Result<Applied> {
     let api = &project.api;
     let discovery = Discovery::load_for_projects(api).await?;
-    let Prepared { existing, before, with_new_files } =
+    let Prepared { existing, before, with_new_files, volumes } =
         prepare(project, compose, &discovery, images, options, intent).await?;
     cause::record(compose, &existing).await;
 
@@ -145,6 +149,9 @@ pub async fn apply(
         return apply_known(api, &discovery, &documents, options).await.map(|()| Applied::default());
     }
 
+    if !options.dry_run {
+        volumes.take_over(project).await?;
+    }
     let mut actions = actions::plan(&existing, compose, &before, &with_new_files, intent);
     file_secrets::keep_for_revisions(project, compose, &existing, &mut actions).await?;
     let with_action = |wanted: &[PlannedAction]| actions::select(&existing, &actions, wanted);
@@ -173,6 +180,7 @@ pub async fn apply(
     if options.dry_run {
         return Ok(Applied::default());
     }
+    volumes.records.write(project).await?;
     if !compose.is_awaited {
         ports::announce(compose, options, intent);
     }
@@ -215,9 +223,11 @@ struct Prepared {
     before: Vec<Service>,
     /// The workloads whose mounted files have changed.
     with_new_files: BTreeSet<String>,
+    volumes: VolumePlan,
 }
 
-/// Reads the project from the cluster, resolves its images, and translates it with both.
+/// Reads the project from the cluster, resolves its images, and translates it with both. Fails if applying the result
+/// would take data away from a service.
 async fn prepare(
     project: &Project,
     compose: &mut Compose,
@@ -237,7 +247,8 @@ async fn prepare(
     compose.translate()?;
     notes::check_host_paths(compose)?;
     notes::check_other_projects(compose, &before, &foreign)?;
-    images::resolve(compose, &before, images, intent, options.dry_run).await?;
+    let remote_images = images::resolve(compose, &before, images, intent, options.dry_run).await?;
+    declared_volumes::resolve(&project.api, compose, &remote_images).await;
     compose.translate()?;
     existing::record_files(compose);
     // A project that an apply, a release or an earlier version created keeps coming back after a reboot.
@@ -247,20 +258,26 @@ async fn prepare(
         }
     }
     let with_new_files = mounted_files::record(compose, &before, &existing);
+    let volumes =
+        Box::pin(VolumePlan::new(project, compose, &existing, &before, &with_new_files, options, intent)).await?;
     notes::before_apply(project, compose, &before, images, intent).await;
-    Ok(Prepared { existing, before, with_new_files })
+    Ok(Prepared { existing, before, with_new_files, volumes })
 }
 
-/// Translates the project for a release, and starts its stopped services, as an apply does. Returns the objects that the apply would remove.
-pub async fn plan(
+/// Translates the project for a release, and starts its stopped services, as an apply does. Returns the objects that the apply
+/// would remove, and the records to write once the claims exist.
+pub(crate) async fn plan(
     project: &Project,
     compose: &mut Compose,
     discovery: &Discovery,
     images: &dyn NodeImages,
-) -> anyhow::Result<Vec<Reference>> {
+    allows_volume_change: bool,
+) -> anyhow::Result<(Vec<Reference>, Records)> {
     let intent = &ReconcileOptions { always_carries_files: true, ..ReconcileOptions::default() };
-    let Prepared { existing, before, with_new_files } =
-        prepare(project, compose, discovery, images, ApplyOptions::PLAIN, intent).await?;
+    let options = ApplyOptions { allows_volume_change, ..ApplyOptions::PLAIN };
+    let Prepared { existing, before, with_new_files, volumes } =
+        prepare(project, compose, discovery, images, options, intent).await?;
+    volumes.take_over(project).await?;
     let mut actions = actions::plan(&existing, compose, &before, &with_new_files, intent);
     file_secrets::keep_for_revisions(project, compose, &existing, &mut actions).await?;
     let with_action = |wanted: &[PlannedAction]| actions::select(&existing, &actions, wanted);
@@ -268,7 +285,8 @@ pub async fn plan(
     resume(project, compose, &before, &with_new_files).await;
     project.clear_node_stops(&before).await?;
     let removed = with_action(&[PlannedAction::DeleteFirst, PlannedAction::DeleteLast]).into_iter();
-    Ok(removed.map(|object| Reference { kind: object.kind().to_owned(), name: object.name().to_owned() }).collect())
+    let removed = removed.map(|object| Reference { kind: object.kind().to_owned(), name: object.name().to_owned() });
+    Ok((removed.collect(), volumes.records))
 }
 
 /// Starts the stopped services before a release, since its migration may need them. A service that does not start must

@@ -73,7 +73,8 @@ pub(super) fn check_other_projects(compose: &Compose, own: &[Service], foreign: 
     };
     let remedy = "give one of them another `name` in its file, or another namespace with --namespace";
     if own.is_empty() {
-        bail!("{cause}: {remedy}");
+        let other = taken.or(foreign.first()).map_or("", LiveObject::project);
+        bail!("{cause}: {remedy}. If you renamed the project's folder, write `name: {other}` to keep its data");
     }
     compose.host().note(format!("Warning: {cause}: {remedy}"));
     Ok(())
@@ -118,7 +119,8 @@ pub(super) async fn before_apply(
 
 /// Warns of the volumes that Docker would share with another project. A claim belongs to its namespace.
 async fn warn_of_named_volumes(project: &Project, compose: &Compose) {
-    if compose.translation.named_volumes.is_empty() {
+    // Without a namespace of the user's choice, the project takes such a volume over or is refused.
+    if compose.translation.named_volumes.is_empty() || compose.options.namespace.is_none() {
         return;
     }
     // A user with a role in one namespace may not look.
@@ -161,13 +163,10 @@ fn is_root(user: &str) -> bool {
 
 /// Names the objects that an apply leaves, although the files no longer have them.
 pub(super) fn of_leftovers(compose: &Compose, unused_claims: &[&LiveObject], orphans: &[&LiveObject]) {
-    let namespace = &compose.translation.namespace;
     for claim in unused_claims {
-        let name = claim.name();
-        let command = format!("steer delete pvc {name} -n {}", shell_quote(namespace));
         compose
             .host()
-            .note(format!("note: no service uses the volume {name} any longer: run `{command}` to delete its files"));
+            .note(format!("note: no service uses the volume {} any longer. Its files are kept", claim.name()));
     }
     if !orphans.is_empty() {
         let names: Vec<&str> = orphans.iter().map(|workload| workload.name()).collect();
