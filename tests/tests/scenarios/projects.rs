@@ -4,6 +4,7 @@
 mod attached_data;
 mod closing_ports;
 mod explanations;
+mod omissions;
 mod production;
 
 use crate::fixture::{Setup, TestEnv, check, slow_to_open};

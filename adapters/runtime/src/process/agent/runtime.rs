@@ -1,8 +1,10 @@
 //! The implementation of the runtime port.
 
+use super::kept_files::Files;
 use super::pod::unexpected;
 use super::{
-    ProcessRuntime, block_volumes, devices, image_launch, inspection, launch, logs, network, nfs, streams, volumes,
+    ProcessRuntime, block_volumes, devices, image_launch, inspection, launch, logs, network, nfs, restrictions,
+    streams, volumes,
 };
 use crate::layout;
 use crate::process::disk_check::CheckedDirectory;
@@ -193,6 +195,7 @@ impl Runtime for ProcessRuntime {
             None => launch::prepare(&self.inner, &pod, spec, options, self.inner.rewriting().await.is_ok())?,
         };
         launch::add_binary_variables(&pod, options, &mut launch)?;
+        restrictions::add(&self.inner, &pod, spec, &options.restrictions, &mut launch)?;
         block_volumes::add(&self.inner, &pod, &options.volume_devices, &mut launch)?;
         devices::add(&self.inner, &pod, &options.devices, &spec.env, &mut launch).await?;
         if let Some(logs) = &self.inner.node.logs {
@@ -332,7 +335,11 @@ impl Runtime for ProcessRuntime {
     }
 
     async fn remove_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError> {
-        self.inner.remove_sandbox(pod).await
+        self.inner.remove_sandbox(pod, Files::Remove).await
+    }
+
+    async fn suspend_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError> {
+        self.inner.remove_sandbox(pod, Files::Keep).await
     }
 
     async fn reset_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError> {
@@ -346,6 +353,9 @@ impl Runtime for ProcessRuntime {
 
     async fn discard_kept_files(&self, pod: &Uid) -> Result<(), RuntimeError> {
         let dir = layout::kept_dir(&self.inner.pod_dir(pod)?);
+        if !dir.exists() {
+            return Ok(());
+        }
         let inner = self.inner.clone();
         let removed = tokio::task::spawn_blocking(move || inner.remove_tree(&dir)).await;
         removed.map_err(std::io::Error::other).flatten().map_err(|error| RuntimeError::Unavailable(error.to_string()))
