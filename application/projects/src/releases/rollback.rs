@@ -5,6 +5,7 @@ use super::kept_values::{Keep, RevertedValues, sets_variable};
 use super::verdict::verify_release;
 use super::{DATA_NOTE, diff, numbered, progress};
 use crate::api::{ApiRequest, path_of};
+use crate::data::Guard;
 use crate::files::Document;
 use crate::host::Host;
 use crate::maintenance;
@@ -41,6 +42,8 @@ pub struct RollbackOptions {
     pub observe: Option<Duration>,
     /// True to print the changes without making them.
     pub dry_run: bool,
+    /// True to roll back even if a path that holds data would get another volume, or none.
+    pub allow_volume_change: bool,
 }
 
 /// What a rollback does with secrets that have changed since the release that it returns to.
@@ -66,6 +69,7 @@ impl Default for RollbackOptions {
             restored_variables: Vec::new(),
             observe: None,
             dry_run: false,
+            allow_volume_change: false,
         }
     }
 }
@@ -126,6 +130,7 @@ impl RollbackPlan {
                 history.namespace
             );
         }
+        Guard::check_rollback(history, &record, options.allow_volume_change).await?;
 
         // The values of a release in progress are unproven, and may be the very reason for the rollback.
         let is_aborting = all.iter().any(|release| !release.phase().is_final());
