@@ -35,10 +35,11 @@ const MARK: &str = "MARKED";
 const KINDS: &str = "pods,deployments,replicasets,statefulsets,controllerrevisions,jobs,cronjobs,services,configmaps,\
                      events,releases";
 
-fn deploy(project: &Project, target: &str, prefix: &str, flags: &str) -> String {
-    project.write(&format!("{target}.env"), &format!("LICENCE={prefix}-licence\nSETTINGS={target}-web.env"));
-    project.write(&format!("{target}-web.env"), &format!("STRIPE_SK={prefix}-stripe"));
-    printed(project, &format!("deploy --observe 0 --env-file {target}.env{flags}"))
+/// Writes a file of variables, and a file of the service's own that it names.
+fn set_variables(project: &Project, file: &str, prefix: &str) {
+    let name = prefix.to_lowercase();
+    project.write(file, &format!("LICENCE={prefix}-licence\nSETTINGS=settings/{name}"));
+    project.write(&format!("settings/{name}"), &format!("STRIPE_SK={prefix}-stripe"));
 }
 
 /// Returns all the output of a command that succeeds.
@@ -100,7 +101,11 @@ fn the_values_of_variables_reach_the_containers_and_nobody_else() {
     let webhook = format!("--findings-webhook=http://{}/api/v2/alerts", receiver.host());
     let up = SteerUp::start_with(options(&["--findings-interval=1", &webhook]));
     let project = Project::new(&up, SHOP);
-    let mut output = deploy(&project, "live", "MARKED-1", "") + &deploy(&project, "live", "MARKED-2", "");
+    let mut output = String::new();
+    for prefix in ["MARKED-1", "MARKED-2"] {
+        set_variables(&project, ".env", prefix);
+        output += &printed(&project, "deploy --observe 0");
+    }
     let script = "echo $STRIPE_SK $DSN $(cat /argument /rc) /MARKED*";
     let expected = "MARKED-2-stripe db://ann:MARKED-2-licence@db/$(x) MARKED-2-licence licence MARKED-2-licence \
                     /MARKED-2-licence\n";
@@ -112,13 +117,14 @@ fn the_values_of_variables_reach_the_containers_and_nobody_else() {
         has(&inspected, part);
     }
     assert!(!inspected.contains("STEER_VAR"), "{inspected}");
-    let run = "compose -p shop run -T -e EXTRA=MARKED-extra web printenv EXTRA STRIPE_SK";
-    assert_eq!(project.ok(run), "MARKED-extra\nMARKED-2-stripe");
-    output += &deploy(&project, "trial", "trial", " --preview a");
+    let variables = project.ok("compose run -T -e EXTRA=MARKED-extra web env");
+    ["EXTRA=MARKED-extra", "STRIPE_SK=MARKED-2-stripe"].iter().for_each(|line| has(&variables, line));
+    set_variables(&project, ".env.preview", "trial");
+    output += &printed(&project, "deploy --observe 0 --preview a");
 
     // This program quotes its values as it fails.
     project.write("compose.yaml", &SHOP.replace(r#"[test, "${LICENCE}", "!=", ""]"#, r#"[ls, "/${LICENCE}"]"#));
-    let failure = project.error("deploy --observe 0 --env-file live.env");
+    let failure = project.error("deploy --observe 0");
     has(&failure, "ls: /***: No such file");
     let received = RefCell::new(String::new());
     let alerts = || {
@@ -155,6 +161,6 @@ fn the_values_of_variables_reach_the_containers_and_nobody_else() {
     }
 
     project.ok("rollout undo deployment/web -n shop --to-revision 1");
-    let stripe = || project.run("exec -n shop deployment/web -- printenv STRIPE_SK", &[], "").stdout;
+    let stripe = || project.run("exec -n shop deployment/web -- sh -c", &["echo $STRIPE_SK"], "").stdout;
     until(TIMEOUT, "the first revision has its own value", || stripe() == b"MARKED-1-stripe\n", String::new);
 }
