@@ -1,8 +1,10 @@
 //! Addresses of pods that have a network namespace.
 
 mod cidr;
+mod host_loopback;
 
 pub use cidr::{ClusterCidr, InvalidClusterCidr};
+pub use host_loopback::{HOST_LOOPBACK, HostLoopback};
 use std::net::Ipv4Addr;
 
 /// The node condition that is true while a route on the node's host overlaps the [`ClusterCidr`].
@@ -16,8 +18,8 @@ pub const HOST_ALIAS: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 1);
 /// The address of a node that only has loopback. Unlike 127.0.0.1, it also reaches the host from inside a container.
 pub const NODE_LOOPBACK: Ipv4Addr = Ipv4Addr::new(127, 128, 0, 1);
 
-/// The annotation on a pod whose containers cannot reach listeners on their host's loopback interface. It stays for the
-/// life of the pod.
+/// The annotation on a pod that cannot opt in to reaching its host's loopback interface. Its probes, hooks and image
+/// pulls cannot reach that interface either. The annotation stays for the life of the pod.
 pub const NO_HOST_LOOPBACK: &str = "steersman.io/no-host-loopback";
 
 /// The offset added to a Service port that the proxy is not privileged to bind.

@@ -11,6 +11,20 @@ use std::sync::Arc;
 pub const POD_NETWORK: &str = "PodNetwork";
 /// The reason on that condition if a host should have a router but cannot run one.
 pub const ROUTER_UNAVAILABLE: &str = "RouterUnavailable";
+/// The reason on that condition if a host program has neither enabled the router nor chosen to ignore policies.
+pub const ROUTER_NOT_ENABLED: &str = "RouterNotEnabled";
+
+/// On a NetworkPolicy, with the value `true`: the policy only separates containers on routed nodes, and gives way to
+/// any other policy that restricts the pod's incoming traffic. Its pods also start on nodes without a router. A Compose
+/// project's default network consists of such policies.
+pub const FALLBACK_POLICY: &str = "steersman.io/fallback-policy";
+
+/// On a NetworkPolicy: the name of a namespace that no container in the policy's namespace can connect to, whatever
+/// other policies allow. The policy's `spec` is ignored. Every preview gets such a policy.
+pub const DENIED_NAMESPACE: &str = "steersman.io/denied-namespace";
+
+/// The label on Services whose connections are sent to the gateway. A NetworkPolicy can select the gateway by it.
+pub const GATEWAY_LABEL: &str = "steersman.io/gateway";
 
 /// The address of the cluster DNS in egress rules. It is not a pod, so no selector matches it.
 pub const CLUSTER_DNS: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(169, 254, 1, 0), 53);
@@ -34,6 +48,21 @@ impl AddressSet {
     /// Returns the ranges in ascending order. They never overlap or touch.
     pub fn ranges(&self) -> impl Iterator<Item = RangeInclusive<Ipv4Addr>> {
         self.0.iter().map(|(first, last)| Ipv4Addr::from(*first)..=Ipv4Addr::from(*last))
+    }
+
+    /// Returns the addresses that are not in `holes`.
+    #[must_use]
+    pub fn without(&self, holes: &AddressSet) -> Self {
+        let mut parts = Vec::new();
+        for &(first, last) in self.0.iter() {
+            let mut next = Some(first);
+            for &(start, end) in holes.0.iter().filter(|(start, end)| *start <= last && *end >= first) {
+                parts.extend(next.zip(start.checked_sub(1)));
+                next = end.checked_add(1);
+            }
+            parts.extend(next.map(|start| (start, last)));
+        }
+        parts.into_iter().map(|(first, last)| Ipv4Addr::from(first)..=Ipv4Addr::from(last)).collect()
     }
 }
 
@@ -139,6 +168,15 @@ mod tests {
             [false, true, false]
         );
         assert_eq!(parse_cidr("0.0.0.0/0").into_iter().collect::<AddressSet>(), AddressSet::all());
+    }
+
+    #[test]
+    fn holes_are_cut_out_of_every_range() {
+        let set = |cidrs: &[&str]| cidrs.iter().copied().filter_map(parse_cidr).collect::<AddressSet>();
+        let holes = set(&["0.0.0.0/8", "10.0.0.0/25", "10.0.2.128/25", "255.0.0.0/8"]);
+        assert_eq!(set(&["10.0.0.0/24", "10.0.2.0/24"]).without(&holes), set(&["10.0.0.128/25", "10.0.2.0/25"]));
+        assert_eq!(AddressSet::all().without(&AddressSet::all().without(&holes)), holes);
+        assert_eq!(holes.without(&AddressSet::all()), AddressSet::default());
     }
 
     #[test]

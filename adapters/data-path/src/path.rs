@@ -110,6 +110,7 @@ impl DataPath {
                 proxy.clone(),
                 routing.clone(),
                 cluster_cidr,
+                config.loopback_api_port,
                 server.zone().clone(),
                 supervisor,
             )),

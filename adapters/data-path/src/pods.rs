@@ -17,9 +17,9 @@ use steersman_application::network::link::link_condition;
 use steersman_application::network::policy::Policies;
 use steersman_application::network::trial::{Outcome, Trial};
 use steersman_domain::compose::{PROJECT_LABEL, has_released_ports};
-use steersman_domain::container_network::{ClusterCidr, NO_HOST_LOOPBACK, range_of};
+use steersman_domain::container_network::{ClusterCidr, HostLoopback, range_of};
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
-use steersman_domain::network_policy::{Isolation, POD_NETWORK};
+use steersman_domain::network_policy::{AddressSet, Isolation, POD_NETWORK, Rule};
 use steersman_domain::ports::{Change, Clock, Scope};
 use steersman_domain::selector::{FieldRequirement, FieldSelector};
 use steersman_domain::{Condition, Key, Kind, Object, Pod, Str, Time, Uid};
@@ -27,7 +27,7 @@ use steersman_driver::node_agent::TrafficDrain;
 use steersman_driver::supervision::Supervisor;
 use steersman_network::dns::Zone;
 use steersman_network::proxy::{PodUid, Proxy};
-use steersman_network::router::{Router, Withdrawal};
+use steersman_network::router::{PodAccess, Router, Withdrawal};
 use steersman_system::spawn;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
@@ -43,6 +43,7 @@ pub(crate) struct LocalPods {
     proxy: Arc<Proxy>,
     routing: Result<Routing, Unrouted>,
     cluster_cidr: ClusterCidr,
+    loopback_api_port: Option<u16>,
     zone: Arc<RwLock<Zone>>,
     pub(crate) route_conflicts: RouteConflicts,
     /// The condition about the links to other hosts.
@@ -65,6 +66,15 @@ struct State {
     addresses: BTreeMap<Uid, Ipv4Addr>,
 }
 
+impl State {
+    /// Tells the policies about a namespace's containers on this host. Returns whether that changed any rule.
+    fn update_local_peers(&mut self, namespace: &Str, cluster_cidr: ClusterCidr) -> bool {
+        let containers = self.pods.iter().filter(|(address, _)| cluster_cidr.contains(**address));
+        let own = containers.filter(|(_, pod)| pod.metadata.namespace == *namespace);
+        self.policies.set_local_pods(namespace, &Vec::from_iter(own.map(|(address, pod)| (*address, &**pod))))
+    }
+}
+
 fn pod_uid(uid: &Uid) -> PodUid {
     PodUid::from(uid.as_str())
 }
@@ -82,6 +92,7 @@ impl LocalPods {
         proxy: Arc<Proxy>,
         routing: Result<Routing, Unrouted>,
         cluster_cidr: ClusterCidr,
+        loopback_api_port: Option<u16>,
         zone: Arc<RwLock<Zone>>,
         supervisor: Supervisor,
     ) -> Self {
@@ -93,6 +104,7 @@ impl LocalPods {
             proxy,
             routing,
             cluster_cidr,
+            loopback_api_port,
             zone,
             route_conflicts,
             supervisor,
@@ -189,7 +201,9 @@ impl LocalPods {
                 }
             }
             let is_current = |known: &Arc<Pod>| {
-                known.metadata.uid == pod.metadata.uid && known.metadata.labels == pod.metadata.labels
+                known.metadata.uid == pod.metadata.uid
+                    && known.metadata.labels == pod.metadata.labels
+                    && HostLoopback::of(known, None) == HostLoopback::of(pod, None)
             };
             // The address of an attached pod is newer than that in its status.
             let address = state.addresses.get(&pod.metadata.uid).copied().unwrap_or(address);
@@ -198,16 +212,16 @@ impl LocalPods {
                     .unwrap_or_else(|error| tracing::error!(%error, "cannot isolate a pod"));
             }
         }
-        let affected = state.pods.iter().filter(|(_, pod)| namespaces.contains(&pod.metadata.namespace));
-        for (address, pod) in affected.map(|(address, pod)| (*address, pod.clone())).collect::<Vec<_>>() {
-            self.isolate(&mut state, &pod, address)
-                .unwrap_or_else(|error| tracing::error!(%error, "cannot isolate a pod"));
+        for namespace in &namespaces {
+            state.update_local_peers(namespace, self.cluster_cidr);
+            self.filter_namespace(&state, namespace);
         }
     }
 
     fn isolate(&self, state: &mut State, pod: &Arc<Pod>, address: Ipv4Addr) -> std::io::Result<()> {
         let Ok(Routing { router, .. }) = &self.routing else { return Ok(()) };
-        if let Some(before) = state.pods.insert(address, pod.clone())
+        let replaced = state.pods.insert(address, pod.clone());
+        if let Some(before) = &replaced
             && state.addresses.get(&before.metadata.uid) == Some(&address)
         {
             state.addresses.remove(&before.metadata.uid);
@@ -222,8 +236,36 @@ impl LocalPods {
         if self.cluster_cidr.contains(address) {
             self.zone.write().projects.set_pod(address, project_names::of_pod(pod));
         }
-        router.confine(address, pod.metadata.annotations.contains_key(NO_HOST_LOOPBACK));
-        router.isolate(address, state.policies.isolation(pod))
+        for namespace in replaced.iter().chain([pod]).map(|pod| &pod.metadata.namespace) {
+            if state.update_local_peers(namespace, self.cluster_cidr) {
+                self.filter_namespace(state, namespace);
+            }
+        }
+        self.filter(&state.policies, pod, address)
+    }
+
+    /// Gives the router the current rules for all pods of a namespace.
+    fn filter_namespace(&self, state: &State, namespace: &Str) {
+        for (address, pod) in state.pods.iter().filter(|(_, pod)| pod.metadata.namespace == *namespace) {
+            self.filter(&state.policies, pod, *address)
+                .unwrap_or_else(|error| tracing::error!(%error, "cannot isolate a pod"));
+        }
+    }
+
+    /// Gives the router the current rules for one pod.
+    fn filter(&self, policies: &Policies, pod: &Pod, address: Ipv4Addr) -> std::io::Result<()> {
+        let Ok(Routing { router, .. }) = &self.routing else { return Ok(()) };
+        let mut isolation = policies.isolation(pod);
+        let uses_fallback = policies.uses_fallback(pod);
+        if uses_fallback && let Some(rules) = &mut isolation.ingress {
+            // Other machines can only get here through a port that someone has exposed.
+            let first = self.cluster_cidr.network();
+            let containers = AddressSet::from_iter([first..=(first | !self.cluster_cidr.mask())]);
+            rules.push(Rule { peers: AddressSet::all().without(&containers), ports: None });
+        }
+        let host_loopback = HostLoopback::of(pod, self.loopback_api_port);
+        router.set_access(address, PodAccess { host_loopback, admits_unknown_clients: uses_fallback });
+        router.isolate(address, isolation)
     }
 
     /// Loads the router's rules, once everything is listed.
@@ -311,6 +353,10 @@ impl TrafficDrain for LocalPods {
 
     fn cluster_cidr(&self) -> ClusterCidr {
         self.cluster_cidr
+    }
+
+    fn loopback_api_port(&self) -> Option<u16> {
+        self.loopback_api_port
     }
 
     async fn attach(&self, pod: &Arc<Pod>, address: Ipv4Addr) -> std::io::Result<()> {

@@ -4,7 +4,7 @@ use super::PathConfig;
 use std::io;
 use std::sync::Arc;
 use steersman_application::network::policy::UNROUTED_CONTAINERS;
-use steersman_domain::network_policy::ROUTER_UNAVAILABLE;
+use steersman_domain::network_policy::{ROUTER_NOT_ENABLED, ROUTER_UNAVAILABLE};
 use steersman_network::router::{Mesh, Router};
 
 /// The router of this host with its links.
@@ -26,7 +26,14 @@ impl Routing {
     pub(crate) fn open(config: &PathConfig) -> Result<Self, Unrouted> {
         let running: Vec<bool> = config.running_pods(|pods| pods.flatten().collect());
         match (config.settings.is_routed, running.contains(&true)) {
-            (false, false) => return Err(Unrouted { reason: "NotRouted", detail: "see --pod-network".into() }),
+            (false, false) if config.settings.ignores_policies => {
+                return Err(Unrouted { reason: "NotRouted", detail: "see --pod-network".into() });
+            }
+            (false, false) => {
+                let detail = "containers that a NetworkPolicy selects will not start unless the program sets \
+                              NetworkSettings::is_routed, or NetworkSettings::ignores_policies to run them unfiltered";
+                return Err(Unrouted { reason: ROUTER_NOT_ENABLED, detail: detail.into() });
+            }
             (false, true) => {
                 tracing::warn!("the pod network stays in routed mode because running containers depend on it")
             }

@@ -26,6 +26,10 @@ pub struct NetworkSettings {
     /// It needs nftables, and a program that calls `steersman::init`. The node's condition `PodNetwork` says
     /// what is missing.
     pub is_routed: bool,
+    /// Starts containers that a NetworkPolicy selects even though [`is_routed`](Self::is_routed) is false, which leaves
+    /// their traffic unfiltered. By default, those containers do not start.
+    #[serde(default)]
+    pub ignores_policies: bool,
     /// Ports of the host on which no Service and no `hostPort` listens.
     pub reserved_ports: Vec<u16>,
     /// The Services whose ClusterIPs a routed host without root listens on, as `NAMESPACE` or `NAMESPACE/NAME`, besides
@@ -56,6 +60,9 @@ pub struct PathConfig {
     pub address: IpAddr,
     /// The DNS name by which their pods reach the API, if that is on another host.
     pub server_name: Option<String>,
+    /// The API's port, if the pods reach the API on this host's loopback interface.
+    #[serde(default)]
+    pub loopback_api_port: Option<u16>,
     pub settings: NetworkSettings,
     pub cluster_cidr: ClusterCidr,
     /// The address block of the data directory, which names the host's device.

@@ -46,7 +46,7 @@ pub use table::{Choice, Found, Query, Route, Table};
 /// The gateway's controller name in IngressClasses, GatewayClasses and statuses.
 pub const CONTROLLER: &str = "steersman.io/gateway";
 /// The label on Services whose connections are sent to the gateway.
-pub const SERVICE_LABEL: &str = "steersman.io/gateway";
+pub const SERVICE_LABEL: &str = steersman_domain::network_policy::GATEWAY_LABEL;
 /// On a Service with the [`SERVICE_LABEL`] label: a comma-separated list of host addresses to restrict the Service to.
 pub const ADDRESSES: &str = "steersman.io/addresses";
 /// The label of nodes that neither serve the gateway nor get its keys. Agents cannot change it.

@@ -1,7 +1,7 @@
 //! The sandboxes, volumes and containers that a [`Runtime`](super::Runtime) is asked to create.
 
 use super::{ContainerStdio, Image};
-use crate::container_network::ClusterCidr;
+use crate::container_network::{ClusterCidr, HostLoopback};
 use crate::{Map, Str, Uid};
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -50,6 +50,8 @@ pub struct SandboxOptions {
     pub cluster_cidr: ClusterCidr,
     /// If true, the pod's own network has only a loopback device until the node connects it to the router.
     pub is_routed: bool,
+    /// The pod's access to the host's loopback interface. If the pod is routed, the router enforces it instead.
+    pub host_loopback: HostLoopback,
     /// If true, the pod shares the host's IPC namespace and `/dev/shm`.
     pub host_ipc: bool,
     /// Which processes a container can see.

@@ -50,6 +50,7 @@ pub(crate) struct NetworkProcess {
     keys: Arc<TunnelKeys>,
     supervisor: Supervisor,
     cluster_cidr: ClusterCidr,
+    loopback_api_port: Option<u16>,
     conditions: Mutex<Vec<Condition>>,
 }
 
@@ -97,6 +98,7 @@ impl NetworkProcess {
             keys: ports.keys.clone(),
             supervisor: Supervisor::new(ports.clock.clone()),
             cluster_cidr: config.cluster_cidr,
+            loopback_api_port: config.loopback_api_port,
             conditions: Mutex::default(),
         });
         let mut identity = ports.keys.identity();
@@ -252,6 +254,10 @@ impl TrafficDrain for NetworkProcess {
 
     fn cluster_cidr(&self) -> ClusterCidr {
         self.cluster_cidr
+    }
+
+    fn loopback_api_port(&self) -> Option<u16> {
+        self.loopback_api_port
     }
 
     async fn attach(&self, pod: &Arc<Pod>, address: Ipv4Addr) -> io::Result<()> {

@@ -65,6 +65,7 @@ impl Port {
         let protocol = self.binding.protocol.into();
         match client {
             IpAddr::V4(client) => router.allows(client, address, protocol),
+            IpAddr::V6(client) if client.is_loopback() => true,
             // The kernel sees the address of the node, which every policy admits.
             IpAddr::V6(_) => {
                 !self.shared.config.cluster_cidr.contains(*address.ip()) || router.admits_everyone(address, protocol)

@@ -24,7 +24,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use steersman_domain::compose::DOCKER_RESOLVER;
 use steersman_domain::container_network::{
-    is_metadata_service, is_private_to_host, is_proxied_address, range_of, seen_from_host,
+    NODE_LOOPBACK, is_metadata_service, is_private_to_host, is_proxied_address, range_of, seen_from_host,
 };
 use steersman_domain::network_policy::CLUSTER_DNS;
 use tokio::net::{TcpStream, UdpSocket};
@@ -157,7 +157,19 @@ impl Proxy {
             return port.map_or(Destination::Refused(Unreachable::PortUnreachable), Destination::Service);
         }
         let on_host = SocketAddrV4::new(seen_from_host(*to.ip()), to.port());
-        match self.target(protocol, on_host) {
+        let is_blocked = router.blocks_loopback(*from.ip(), to);
+        let target = self.target(protocol, on_host);
+        if target.as_ref().is_some_and(|(port, _)| self.is_only_on_loopback(port, protocol, on_host)) {
+            if is_blocked {
+                return Destination::Refused(Unreachable::CommProhibited);
+            }
+            // The port is published for programs on the host, so a pod that may use it connects as one of them. That
+            // would bypass the pod's own egress rules, if it has any.
+            if on_host.port() != CLUSTER_DNS.port() && !router.restricts_egress(*from.ip()) {
+                return Destination::Outside(on_host);
+            }
+        }
+        match target {
             Some((port, clients)) if clients.contains((*from.ip()).into()) => Destination::Service(port),
             Some(_) => Destination::Denied,
             // On the host, another program might listen there.
@@ -172,16 +184,19 @@ impl Proxy {
             None if is_metadata_service(to) || to.ip().is_multicast() || to.ip().is_broadcast() => {
                 Destination::Refused(Unreachable::CommProhibited)
             }
-            // The resolver of the host may be there.
-            None if is_private_to_host(*on_host.ip())
-                && to.port() != 53
-                && router.confined.read().contains(from.ip()) =>
-            {
-                Destination::Refused(Unreachable::CommProhibited)
-            }
+            None if is_blocked => Destination::Refused(Unreachable::CommProhibited),
             None if router.allows(*from.ip(), to, protocol.into()) => Destination::Outside(on_host),
             None => Destination::Denied,
         }
+    }
+
+    /// Returns whether a port is published only on the host's loopback interface, as `127.0.0.1:5432:5432` is.
+    fn is_only_on_loopback(&self, port: &Port, protocol: Protocol, on_host: SocketAddrV4) -> bool {
+        if !is_private_to_host(*on_host.ip()) || port.is_handled() {
+            return false;
+        }
+        let on_node = self.target(protocol, SocketAddrV4::new(NODE_LOOPBACK, on_host.port()));
+        on_node.is_none_or(|(other, _)| other.binding.service != port.binding.service)
     }
 
     async fn relay_stream(
@@ -286,10 +301,9 @@ impl Proxy {
             return flow;
         }
         let Some(_permit) = self.shared.budget.try_take(1) else { return flow };
-        let is_confined = is_private_to_host(seen_from_host(to)) && router.confined.read().contains(&from);
         let opened = if self.shared.config.cluster_cidr.contains(to) {
             Err(io::ErrorKind::HostUnreachable.into())
-        } else if is_confined {
+        } else if router.blocks_loopback(from, flow.to) {
             Err(io::ErrorKind::PermissionDenied.into())
         } else {
             Echo::open(flow).and_then(|(socket, echo)| Ok((UdpSocket::from_std(socket)?, echo)))

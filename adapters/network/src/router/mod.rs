@@ -40,7 +40,7 @@ use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::Arc;
 use steersman_domain::Protocol;
 use steersman_domain::compose::DOCKER_RESOLVER;
-use steersman_domain::container_network::{ClusterCidr, is_proxied_address, range_of};
+use steersman_domain::container_network::{ClusterCidr, HostLoopback, is_proxied_address, range_of};
 use steersman_domain::network_policy::{AddressSet, End, Isolation, Rule, allows};
 use table::Table;
 use tokio::net::TcpListener;
@@ -64,6 +64,14 @@ pub struct Ranges {
     pub node_ports: Vec<SocketAddrV4>,
 }
 
+/// The rules for a pod that only the relay applies.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PodAccess {
+    pub host_loopback: HostLoopback,
+    /// True if the pod accepts clients whose address is unknown, such as those on unrouted nodes.
+    pub admits_unknown_clients: bool,
+}
+
 /// The router of this host.
 #[derive(Debug)]
 pub struct Router {
@@ -76,8 +84,7 @@ pub struct Router {
     pub(crate) listener: TcpListener,
     ranges: RwLock<Ranges>,
     isolation: RwLock<BTreeMap<Ipv4Addr, Isolation>>,
-    /// The pods that do not reach the loopback of the host.
-    pub(crate) confined: RwLock<BTreeSet<Ipv4Addr>>,
+    access: RwLock<BTreeMap<Ipv4Addr, PodAccess>>,
     state: Mutex<State>,
 }
 
@@ -243,7 +250,7 @@ impl Router {
             listener,
             ranges: RwLock::default(),
             isolation: RwLock::default(),
-            confined: RwLock::default(),
+            access: RwLock::default(),
             state: Mutex::new(state),
         })
     }
@@ -331,10 +338,19 @@ impl Router {
         state.table.replace(&pod.to_string(), items)
     }
 
-    /// Sets whether the listeners on the loopback of the host are closed to a pod.
-    pub fn confine(&self, pod: Ipv4Addr, is_confined: bool) {
-        let mut confined = self.confined.write();
-        let _changed = if is_confined { confined.insert(pod) } else { confined.remove(&pod) };
+    /// Sets the relay's rules for a pod of this host.
+    pub fn set_access(&self, pod: Ipv4Addr, access: PodAccess) {
+        self.access.write().insert(pod, access);
+    }
+
+    /// Returns whether a destination is on the host's loopback interface, and closed to a client.
+    pub(crate) fn blocks_loopback(&self, from: Ipv4Addr, to: SocketAddrV4) -> bool {
+        self.access.read().get(&from).is_some_and(|pod| pod.host_loopback.blocks(to))
+    }
+
+    /// Returns whether policies restrict a pod's outgoing connections.
+    pub(crate) fn restricts_egress(&self, pod: Ipv4Addr) -> bool {
+        self.isolation.read().get(&pod).is_some_and(|pod| pod.egress.is_some())
     }
 
     /// Returns whether the policies of this host's pods allow a connection. They apply to containers only.
@@ -355,6 +371,9 @@ impl Router {
 
     /// Returns whether a port of a pod is open to all addresses.
     pub(crate) fn admits_everyone(&self, to: SocketAddrV4, protocol: Protocol) -> bool {
+        if self.access.read().get(to.ip()).is_some_and(|pod| pod.admits_unknown_clients) {
+            return true;
+        }
         let is_open =
             |rule: &Rule| rule.peers == AddressSet::all() && rule.matches(*to.ip(), Some((protocol, to.port())));
         self.isolation

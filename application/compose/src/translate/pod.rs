@@ -82,7 +82,7 @@ pub(super) struct Pod<'a> {
     pub(super) devices: Vec<String>,
     pub(super) published: Vec<PublishedPort>,
     /// The ports that are open to clients outside of the pod's networks.
-    public_ports: BTreeSet<(u16, Protocol)>,
+    pub(super) public_ports: BTreeSet<(u16, Protocol)>,
     /// The time in which its health check has to pass.
     pub(super) healthy_within: Option<Duration>,
     pub(super) schedules: Vec<Schedule>,
@@ -135,7 +135,8 @@ impl<'a> Pod<'a> {
         pod.add_extension();
         // The host name depends on the kind, which is known only now.
         pod.add_network();
-        pod.objects.extend(policies::of_service(project, key, service, &pod.public_ports));
+        let policy = policies::of_service(&pod);
+        pod.objects.extend(policy);
         pod.spec.containers.push(Shared::new(std::mem::take(&mut pod.container)));
         pod.spec.volumes = std::mem::take(&mut pod.volumes.list).into_iter().map(Shared::new).collect();
         pod

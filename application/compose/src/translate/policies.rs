@@ -2,17 +2,21 @@
 //!
 //! A pod has a label for each of its networks. The policy of a network admits the pods with that label, and policies
 //! add up. So two pods reach each other if they have a network in common.
+//!
+//! A project with one plain network needs no labels. Each of its services gets a fallback policy that keeps other
+//! projects out. One policy for the whole project would also select the pods that an apply leaves alone, and close their
+//! published ports.
 
-use super::pod::protocol_name;
+use super::pod::{Pod, protocol_name};
 use super::report::Report;
-use super::{Object, names};
+use super::{Object, names, schedules};
 use crate::model::{Network, Project, Protocol, Service};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use steersman_domain::compose::NETWORK_LABEL_PREFIX;
+use steersman_domain::compose::{NETWORK_LABEL_PREFIX, PROJECT_LABEL, SERVICE_LABEL};
+use steersman_domain::network_policy::{FALLBACK_POLICY, GATEWAY_LABEL};
 
-/// Returns whether a project gets policies. One with a single plain network separates nothing and gets none, since a
-/// host without a router would not start its pods.
+/// Returns whether a project's networks get labels and policies of their own, which require a router.
 fn has_policies(project: &Project) -> bool {
     project.networks.len() > 1 || project.networks.values().any(|network| network.internal || is_shared(network))
 }
@@ -83,24 +87,54 @@ pub(super) fn of_networks(project: &Project, report: &mut Report) -> Vec<Object>
     policies
 }
 
+/// Returns the ingress rule that opens ports to every client, if there are any ports.
+fn public_rule(ports: &BTreeSet<(u16, Protocol)>) -> Option<Value> {
+    let listed = ports.iter().map(|(port, protocol)| json!({"port": port, "protocol": protocol_name(*protocol)}));
+    (!ports.is_empty()).then(|| json!({"ports": listed.collect::<Value>()}))
+}
+
+fn service_policy(key: &str, service: &Service, spec: &Value) -> Object {
+    Object::of_networking(&service.keys.place, "NetworkPolicy", &format!("service-{}", names::object_name(key)), spec)
+}
+
+/// Returns the fallback policy of a service and its schedules. It admits the project, the manifests in the project's
+/// namespace, and the nodes, which includes the gateway.
+fn of_default_network(pod: &Pod<'_>) -> Object {
+    let project = names::project_label(&pod.project.name);
+    let schedules = pod.schedules.iter().map(|schedule| schedules::object_name(pod, schedule));
+    let workloads: Vec<String> = [pod.name.clone()].into_iter().chain(schedules).collect();
+    let selector = json!({
+        "matchLabels": {PROJECT_LABEL: project},
+        "matchExpressions": [{"key": SERVICE_LABEL, "operator": "In", "values": workloads}],
+    });
+    let peers = json!([
+        {"podSelector": {"matchLabels": {PROJECT_LABEL: project}}},
+        {"podSelector": {"matchExpressions": [{"key": PROJECT_LABEL, "operator": "DoesNotExist"}]}},
+        {"podSelector": {"matchLabels": {GATEWAY_LABEL: "true"}}},
+    ]);
+    let ingress: Vec<Value> = [json!({"from": peers})].into_iter().chain(public_rule(&pod.public_ports)).collect();
+    let spec = json!({"podSelector": selector, "policyTypes": ["Ingress"], "ingress": ingress});
+    let mut policy = service_policy(pod.key, pod.service, &spec);
+    policy.annotate(FALLBACK_POLICY, "true");
+    policy
+}
+
 /// Returns the policy that opens the public ports of a service, and keeps it inside its networks if all are internal.
-pub(super) fn of_service(
-    project: &Project,
-    key: &str,
-    service: &Service,
-    public_ports: &BTreeSet<(u16, Protocol)>,
-) -> Option<Object> {
+pub(super) fn of_service(pod: &Pod<'_>) -> Option<Object> {
+    let Pod { project, key, service, .. } = *pod;
     let networks = networks_of(project, service);
     let mut spec = json!({"podSelector": {"matchLabels": names::pod_labels(project, key)}});
     let mut types = Vec::new();
     if service.network_mode.as_deref() == Some("none") {
         types = vec!["Ingress", "Egress"];
-    } else if has_policies(project) && !networks.is_empty() {
-        if !public_ports.is_empty() {
+    } else if service.network_mode.as_deref() == Some("host") {
+        return None;
+    } else if !has_policies(project) || networks.is_empty() {
+        return Some(of_default_network(pod));
+    } else {
+        if let Some(rule) = public_rule(&pod.public_ports) {
             types.push("Ingress");
-            let ports =
-                public_ports.iter().map(|(port, protocol)| json!({"port": port, "protocol": protocol_name(*protocol)}));
-            spec["ingress"] = json!([{"ports": ports.collect::<Value>()}]);
+            spec["ingress"] = json!([rule]);
         }
         if networks.iter().all(|network| network.internal) {
             let peers: Vec<Value> = networks.into_iter().map(peer).collect();
@@ -116,10 +150,5 @@ pub(super) fn of_service(
         return None;
     }
     spec["policyTypes"] = json!(types);
-    Some(Object::of_networking(
-        &service.keys.place,
-        "NetworkPolicy",
-        &format!("service-{}", names::object_name(key)),
-        &spec,
-    ))
+    Some(service_policy(key, service, &spec))
 }

@@ -1,6 +1,7 @@
 //! Compose files and their objects. `tests/system/tests/processes/compose.rs` gives such objects to a cluster.
 
 mod binds;
+mod default_network;
 mod editions;
 mod reports;
 mod storage;
@@ -59,7 +60,7 @@ impl Translation {
 #[test]
 fn a_service_is_a_deployment_with_a_name_in_the_dns() {
     let shop = objects(&web(""));
-    assert_eq!(shop.names(), ["Namespace/shop", "Service/web", "Deployment/web"]);
+    assert_eq!(shop.names(), ["Namespace/shop", "Service/web", "NetworkPolicy/service-web", "Deployment/web"]);
     assert_eq!(shop.warnings, []);
     let labels = json!({"app.kubernetes.io/name": "web", "steersman.io/project": "shop"});
     let expected = json!({
@@ -344,7 +345,7 @@ networks: {front: {}, back: {internal: true}}
 }
 
 #[test]
-fn a_single_network_gets_a_policy_only_if_it_is_named_or_internal() {
+fn a_single_network_requires_a_router_only_if_it_is_named_or_internal() {
     for (network, expected) in [("{driver: bridge}", false), ("{name: shared}", true), ("{internal: true}", true)] {
         let shop = objects(&format!("{}networks: {{app: {network}}}\n", web("networks: [app]")));
         assert_eq!(shop.names().contains(&"NetworkPolicy/network-app".to_owned()), expected, "{network}");
@@ -429,7 +430,7 @@ fn a_one_off_container_is_a_job_without_the_names_and_ports_of_its_service() {
     project.services.insert("web-run-1".to_owned(), one_off(&project, "web"));
     let mut shop = translate(&project, &Options::default(), &files).unwrap();
     shop.objects.retain(|object| object.service() == Some("web-run-1"));
-    assert_eq!(shop.names(), ["Job/web-run-1"]);
+    assert_eq!(shop.names(), ["NetworkPolicy/service-web-run-1", "Job/web-run-1"]);
     let spec = &shop.template("web-run-1")["spec"];
     assert_eq!(spec["volumes"], json!([{"name": "cache", "emptyDir": {}}]));
     assert_eq!((&spec["restartPolicy"], &spec["containers"][0]["ports"]), (&json!("Never"), &Value::Null));

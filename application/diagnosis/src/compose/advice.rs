@@ -28,6 +28,7 @@ pub(super) fn keys(finding: &Finding) -> Keys {
         "WaitingForDependency" | "DependencyFailed" => &["depends_on"],
         "PortBlocked" | "PortInUse" | "HostPortInUse" | "TargetPort" | "NoLoadBalancer" => &["ports"],
         "ConnectionDenied" | "NetworkPolicyNotEnforced" => &["networks", "network_mode"],
+        "HostLoopbackClosed" => &["extra_hosts"],
         "DNSPolicy" => &["network_mode", "dns"],
         "SysctlForbidden" => &["sysctls"],
         "PodSecurity" => &["privileged", "cap_add", "network_mode", "pid", "ipc", "volumes", "ports"],

@@ -4,6 +4,7 @@
 //! mention one of the other's Services.
 
 use super::target::Target;
+use crate::network::policy::is_fallback;
 use crate::rollout::template_of;
 use crate::snapshot::Snapshot;
 use base64::Engine as _;
@@ -71,8 +72,10 @@ impl Impact {
                 dependents.extend(members.iter().filter(|later| later.stage > job.stage));
             }
             dependents.retain(|dependent| dependent.key != key);
-            let is_callable =
-                member.is_some_and(|it| !it.services.is_empty()) || key.kind_names().kind == "NetworkPolicy";
+            // A fallback policy admits the whole project.
+            let is_restricting = key.kind_names().kind == "NetworkPolicy"
+                && ![&planned, snapshot].into_iter().filter_map(|state| state.object(&key)).all(is_fallback);
+            let is_callable = member.is_some_and(|it| !it.services.is_empty()) || is_restricting;
             if is_callable && dependents.is_empty() && changed.contains(&key) {
                 impact.unexplained.insert(key);
             }

@@ -20,6 +20,7 @@ pub(crate) mod gate;
 mod health;
 mod impact;
 mod preflight;
+mod preview_isolation;
 mod previews;
 mod pulls;
 mod records;

@@ -1,6 +1,7 @@
 //! The controller of previews. A user who may only edit one namespace cannot create another, so this controller creates
 //! it, gives it the roles and the limits of the project's namespace, and deletes it at its end date.
 
+use super::preview_isolation;
 use crate::client::{Part, Write};
 use crate::controllers::cluster::cleanup::delete;
 use crate::controllers::{Moment, Outcome, Reconciler};
@@ -68,7 +69,7 @@ impl Reconciler for Previews {
             (key.object_name(), preview_of(stored.object.meta()))
         } else if key.is_dynamic() && PREVIEW.contains(key) {
             (key.object_namespace(), Some(key.clone()))
-        } else if is_copied(key) {
+        } else if is_copied(key) || preview_isolation::is_policy(key) {
             let namespace = snapshot.get::<Namespace>("", key.object_namespace());
             (key.object_namespace(), namespace.and_then(|namespace| preview_of(&namespace.metadata)))
         } else {
@@ -146,8 +147,9 @@ fn provide(key: &Key, name: &str, snapshot: &Snapshot, outcome: &mut Outcome) ->
     if changed != **namespace {
         outcome.writes.push(Write::Update(Object::Namespace(Arc::new(changed)), Part::Main));
     }
+    let is_isolated = preview_isolation::provide(&project.metadata.name, name, snapshot, outcome);
     copy_rules(&project.metadata.name, name, snapshot, outcome);
-    Ok(outcome.writes.is_empty())
+    Ok(is_isolated && outcome.writes.is_empty())
 }
 
 fn check_new(key: &Key, name: &str, project: &Namespace, snapshot: &Snapshot) -> Result<(), Refusal> {

@@ -136,6 +136,9 @@ impl Paths<'_> {
             policies: Vec::new(),
             message: format!("nothing blocks connections to {target}"),
         };
+        if let Some(denial) = self.denied_namespace(to, &target) {
+            return denial;
+        }
         for (is_egress, peer, is_filtered) in [(true, from, !from.is_on_host()), (false, to, filters_ingress)] {
             let Some(pod) = peer.pod else { continue };
             let names = self.policies.isolating(pod, is_egress);
@@ -145,7 +148,8 @@ impl Paths<'_> {
             }
             let direction = if is_egress { "egress" } else { "ingress" };
             let rules = format!("{direction} rule of NetworkPolicy {}", names.join(" or "));
-            if !is_filtered || !peer.is_routed() {
+            let is_exempt = !is_egress && self.policies.uses_fallback(pod) && !self.is_identified_by(to);
+            if !is_filtered || is_exempt || !peer.is_routed() {
                 finding.message.push_str(&format!("; no {rules} is enforced on this path"));
                 continue;
             }
@@ -169,6 +173,27 @@ impl Paths<'_> {
             finding.message.push_str(&format!("; but the pod declares only {}", declared.join(", ")));
         }
         finding
+    }
+
+    /// Returns a finding if a policy keeps the client from the whole namespace of a peer.
+    fn denied_namespace(&self, to: &Peer<'_>, target: &str) -> Option<Finding> {
+        let from = &self.source;
+        if from.is_on_host() || !from.is_routed() {
+            return None;
+        }
+        let (client, server) = from.pod.zip(to.pod)?;
+        let denied = &server.metadata.namespace;
+        let policy = format!("{}/{}", client.metadata.namespace, self.policies.denying(client, denied)?);
+        let message = format!(
+            "{} cannot reach {target}: NetworkPolicy {policy} keeps a preview out of its project's namespace, {denied}",
+            from.name
+        );
+        Some(Finding { policies: vec![policy], ..Finding::stop("EgressDenied", message) })
+    }
+
+    /// Returns whether a peer's node sees the client as the pod that it is.
+    fn is_identified_by(&self, to: &Peer<'_>) -> bool {
+        !self.source.is_on_host() && !self.is_anonymous_to(to)
     }
 
     /// Returns whether a connection reaches a container through a tunnel, which does not say who its client is.
@@ -197,6 +222,10 @@ impl Paths<'_> {
             text.push_str("; the client's node has no router, so only a rule for all addresses can allow this client");
         } else if from.is_on_host() && from.pod.is_some() {
             text.push_str(&format!("; {} connects from its node's address, {}", from.name, from.source_address));
+        }
+        if !is_egress && self.policies.uses_fallback(pod) {
+            text.push_str("; a Compose project's unpublished ports are closed to others: publish the port, or put ");
+            text.push_str("both services on a shared network, which is one with the same `name` in both files");
         }
         for (name, too_large) in self.policies.too_large(pod) {
             text.push_str(&format!("; {name} is too large: {}", too_large.consequence()));

@@ -3,6 +3,7 @@ use crate::network::link::{describe, link_condition};
 use crate::network::trial::{Outcome, Trial};
 use serde_json::{Value, json};
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
+use steersman_domain::network_policy::FALLBACK_POLICY;
 use steersman_domain::{Node, Object, Revision, Stored};
 
 /// The nodes `a` and `b` route their containers, and `old` does not. Pods are named after their node.
@@ -316,4 +317,16 @@ fn a_denial_says_that_a_policy_is_too_large() {
     assert!(
         !denial.works && denial.message.contains("p is too large: the policy isolates its pods and allows no traffic")
     );
+}
+
+#[test]
+fn a_fallback_policy_only_stops_containers_on_routed_nodes() {
+    let mut fixture = Fixture::with_service();
+    let metadata = json!({"namespace": "d", "name": "p", "annotations": {FALLBACK_POLICY: "true"}});
+    let policy = json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata});
+    fixture.store(NETWORK_POLICY.object(policy).unwrap());
+    let way_to_b = |client| fixture.ways_to_service(client, Protocol::Tcp).derived.remove(1);
+    let denial = way_to_b("a-container");
+    assert!(!denial.works && denial.message.contains("shared network"), "{denial:?}");
+    assert!(way_to_b("old-container").works && way_to_b("a-process").works);
 }

@@ -11,6 +11,10 @@
 //!
 //! An edited peer has another hash, and a query without slices has no addresses. So a node that is ahead
 //! of the controller allows too little, never too much.
+//!
+//! Rules can only add to what other policies allow, so two annotations cover what they cannot express. A *fallback*
+//! policy applies only while no other policy restricts the pod's incoming traffic. A policy with a *denied namespace*
+//! removes that namespace's addresses from all egress rules.
 
 mod gateway;
 mod peers;
@@ -24,13 +28,15 @@ use crate::snapshot::Snapshot;
 pub(crate) use peers::{Members, PeerSlice, Query, SLICE_NAMESPACE, container_ports, named_port};
 pub use size::TooLarge;
 pub(crate) use spec::Policy;
+pub use spec::is_fallback;
 use spec::{Clause, Ports};
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use steersman_domain::container_network::range_of;
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::meta::condition;
 use steersman_domain::network_policy::{
-    AddressSet, CLUSTER_DNS, Isolation, POD_NETWORK, PortRange, ROUTER_UNAVAILABLE, Rule,
+    AddressSet, CLUSTER_DNS, Isolation, POD_NETWORK, PortRange, ROUTER_NOT_ENABLED, ROUTER_UNAVAILABLE, Rule,
 };
 use steersman_domain::{Condition, EndpointSlice, Node, Object, Pod, Protocol, Str};
 
@@ -48,6 +54,12 @@ pub fn missing_router(conditions: &[Condition]) -> Option<&Condition> {
     condition(conditions, POD_NETWORK).filter(|it| matches!(&*it.reason, ROUTER_UNAVAILABLE | UNROUTED_CONTAINERS))
 }
 
+/// Like [`missing_router`], but also covers a node whose host program has not enabled the router. Such a node holds
+/// back only containers, because a router would not protect other pods either.
+pub fn missing_router_for_containers(conditions: &[Condition]) -> Option<&Condition> {
+    missing_router(conditions).or(condition(conditions, POD_NETWORK).filter(|it| it.reason == ROUTER_NOT_ENABLED))
+}
+
 /// Returns whether a node should have a router, and has none.
 pub(crate) fn lacks_router(node: &Node) -> bool {
     missing_router(&node.status.conditions).is_some()
@@ -55,7 +67,7 @@ pub(crate) fn lacks_router(node: &Node) -> bool {
 
 /// Returns whether a node has a router, or should have one.
 pub(crate) fn should_be_routed(node: &Node) -> bool {
-    is_routed(node) || lacks_router(node)
+    is_routed(node) || missing_router_for_containers(&node.status.conditions).is_some()
 }
 
 /// Returns whether a node enforces policies. A simulated one does, since its pods have no traffic.
@@ -72,6 +84,8 @@ pub struct Policies {
     slices: BTreeMap<Str, PeerSlice>,
     /// The union of the slices, by query and named port.
     peers: BTreeMap<Str, BTreeMap<Option<u16>, AddressSet>>,
+    /// The peers that run on this host, by namespace and query.
+    local_peers: BTreeMap<Str, BTreeMap<Str, AddressSet>>,
 }
 
 impl<'a> FromIterator<&'a Object> for Policies {
@@ -142,14 +156,49 @@ impl Policies {
         self.peers.insert(query.clone(), sets.collect());
     }
 
-    /// Returns the names of the policies that select a pod. None selects a pod with `hostNetwork`.
-    pub fn selecting(&self, pod: &Pod) -> Vec<Str> {
-        self.policies_of(pod).map(|(name, _)| name.clone()).collect()
+    /// Records the containers of a namespace that run on this host, and returns whether that changed any rule.
+    ///
+    /// A new pod appears in the slices only after it has started. Without this, its neighbours would drop its first
+    /// packets.
+    pub fn set_local_pods(&mut self, namespace: &Str, pods: &[(Ipv4Addr, &Pod)]) -> bool {
+        let policies = self.policies.get(namespace).into_iter().flat_map(BTreeMap::values);
+        let queries: BTreeMap<&Str, &Query> = policies.flat_map(Policy::queries).map(|it| (&it.id, it)).collect();
+        let mut peers = BTreeMap::new();
+        for (id, query) in queries {
+            let selected = pods.iter().filter(|(_, pod)| query.selects_neighbour(pod));
+            let addresses: AddressSet = selected.map(|(ip, _)| *ip..=*ip).collect();
+            if addresses.ranges().next().is_some() {
+                peers.insert(id.clone(), addresses);
+            }
+        }
+        let has_changed = self.local_peers.remove(namespace).unwrap_or_default() != peers;
+        if !peers.is_empty() {
+            self.local_peers.insert(namespace.clone(), peers);
+        }
+        has_changed
     }
 
-    /// Returns whether any policy selects a pod.
+    /// Returns the names of the policies that select a pod and require a router, which fallback policies do not. No
+    /// policy selects a pod with `hostNetwork`.
+    pub fn selecting(&self, pod: &Pod) -> Vec<Str> {
+        self.all_policies_of(pod).filter(|(_, policy)| !policy.is_fallback).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Returns whether [`Policies::selecting`] finds any policy.
     pub fn selects(&self, pod: &Pod) -> bool {
-        self.policies_of(pod).next().is_some()
+        self.all_policies_of(pod).any(|(_, policy)| !policy.is_fallback)
+    }
+
+    /// Returns whether fallback policies are what restricts a pod's incoming traffic. The pod then accepts every client
+    /// that is not a container on a routed node.
+    pub fn uses_fallback(&self, pod: &Pod) -> bool {
+        self.policies_of(pod).any(|(_, policy)| policy.is_fallback && policy.ingress.is_some())
+    }
+
+    /// Returns the name of the policy that keeps a pod from all pods of a namespace.
+    pub fn denying<'a>(&'a self, pod: &'a Pod, namespace: &str) -> Option<&'a Str> {
+        let denies = |policy: &Policy| policy.denied.as_ref().is_some_and(|(denied, _)| denied == namespace);
+        self.all_policies_of(pod).find(|(_, policy)| denies(policy)).map(|(name, _)| name)
     }
 
     /// Returns the names of the policies that isolate one direction of a pod.
@@ -173,6 +222,14 @@ impl Policies {
         if let Some(rules) = &mut egress {
             rules.extend(self.dns_rule(pod));
             rules.extend(self.gateway_rules(pod));
+        }
+        for (_, pods) in self.all_policies_of(pod).filter_map(|(_, policy)| policy.denied.as_ref()) {
+            let denied = self.addresses_of(std::slice::from_ref(pods), pod);
+            let rules = egress.get_or_insert_with(|| vec![Rule { peers: AddressSet::all(), ports: None }]);
+            for rule in rules.iter_mut() {
+                rule.peers = rule.peers.without(&denied);
+            }
+            rules.retain(|rule| rule.peers.ranges().next().is_some());
         }
         Isolation { ingress: direction(|policy| policy.ingress.as_ref()), egress }
     }
@@ -199,7 +256,7 @@ impl Policies {
             if ports.is_empty() {
                 continue;
             }
-            let selected = self.addresses_of(pods);
+            let selected = self.addresses_of(pods, pod);
             let nodes = selected.ranges().flatten().filter(|ip| range_of(*ip) == *ip);
             let peers: AddressSet = nodes.map(|ip| ip..=ip).collect();
             if peers.ranges().next().is_some() {
@@ -214,7 +271,15 @@ impl Policies {
         self.policies_of(pod).filter_map(|(name, policy)| Some((name, policy.too_large?)))
     }
 
+    /// Returns the policies whose rules apply to a pod.
     fn policies_of(&self, pod: &Pod) -> impl Iterator<Item = (&Str, &Policy)> {
+        // The rules of a fallback policy would open what the other policy is meant to close.
+        let is_restricted =
+            self.all_policies_of(pod).any(|(_, policy)| !policy.is_fallback && policy.ingress.is_some());
+        self.all_policies_of(pod).filter(move |(_, policy)| !(is_restricted && policy.is_fallback))
+    }
+
+    fn all_policies_of(&self, pod: &Pod) -> impl Iterator<Item = (&Str, &Policy)> {
         self.policies.get(&pod.metadata.namespace).into_iter().flatten().filter(|(_, policy)| policy.selects(pod))
     }
 
@@ -224,7 +289,7 @@ impl Policies {
         match clause {
             Clause::Peers { block, pods, ports } => {
                 let ports = ports.as_ref().map(|ports| port_ranges(ports, pod));
-                rules.push(Rule { peers: self.addresses_of(pods), ports: ports.clone() });
+                rules.push(Rule { peers: self.addresses_of(pods, pod), ports: ports.clone() });
                 rules.extend(block.clone().map(|peers| Rule { peers, ports }));
             }
             Clause::NamedPort { pods: query, within } => {
@@ -246,9 +311,12 @@ impl Policies {
     }
 
     /// Returns the pods of several queries as one set, so that a filter lists the ports of their rule only once.
-    fn addresses_of(&self, queries: &[Query]) -> AddressSet {
+    fn addresses_of(&self, queries: &[Query], selected: &Pod) -> AddressSet {
         let resolved = queries.iter().filter_map(|query| self.peers.get(&query.id));
-        let sets: Vec<&AddressSet> = resolved.flat_map(BTreeMap::values).collect();
+        let mut sets: Vec<&AddressSet> = resolved.flat_map(BTreeMap::values).collect();
+        if let Some(local) = self.local_peers.get(&selected.metadata.namespace) {
+            sets.extend(queries.iter().filter_map(|query| local.get(&query.id)));
+        }
         match sets[..] {
             [only] => only.clone(),
             _ => sets.iter().flat_map(|set| set.ranges()).collect(),

@@ -71,6 +71,17 @@ impl Query {
         Query::new(namespace, &json!({"namespaceSelector": {}}), Some(port))
     }
 
+    /// Selects all pods of the namespace `selected`.
+    pub(super) fn of_namespace(namespace: &Str, selected: &str) -> Option<Query> {
+        Query::new(namespace, &json!({"namespaceSelector": {"matchLabels": {NAME_LABEL: selected}}}), None)
+    }
+
+    /// Returns whether the query selects a pod in the policy's own namespace, and needs nothing but the pod's labels to
+    /// decide that.
+    pub(super) fn selects_neighbour(&self, pod: &Pod) -> bool {
+        self.namespaces.is_none() && self.port.is_none() && self.pods.matches(&pod.metadata.labels)
+    }
+
     pub(super) fn protocol(&self) -> Option<Protocol> {
         self.port.as_ref().map(|(protocol, _)| *protocol)
     }

@@ -8,7 +8,9 @@ use std::ops::RangeInclusive;
 use steersman_domain::container_network::seen_from_container;
 use steersman_domain::dynamic::Dynamic;
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
-use steersman_domain::network_policy::{AddressSet, CLUSTER_DNS, PortRange, parse_cidr};
+use steersman_domain::network_policy::{
+    AddressSet, CLUSTER_DNS, DENIED_NAMESPACE, FALLBACK_POLICY, PortRange, parse_cidr,
+};
 use steersman_domain::object::from_value;
 use steersman_domain::selector::Selector;
 use steersman_domain::{LabelSelector, Object, Pod, Protocol, Str};
@@ -21,6 +23,15 @@ pub(crate) struct Policy {
     pub(super) egress: Option<Vec<Clause>>,
     /// The limit that it exceeds. It then has no clauses.
     pub(crate) too_large: Option<TooLarge>,
+    /// True if it has the annotation [`FALLBACK_POLICY`].
+    pub(super) is_fallback: bool,
+    /// The namespace in its annotation [`DENIED_NAMESPACE`], and the query for that namespace's pods.
+    pub(super) denied: Option<(Str, Query)>,
+}
+
+/// Returns whether a NetworkPolicy has the annotation [`FALLBACK_POLICY`].
+pub fn is_fallback(policy: &Object) -> bool {
+    policy.meta().annotations.get(FALLBACK_POLICY).is_some_and(|value| value == "true")
 }
 
 /// A part of a rule.
@@ -70,6 +81,16 @@ impl Policy {
     pub(crate) fn of(object: &Object) -> Option<Policy> {
         let value = Dynamic::of(object).filter(|_| NETWORK_POLICY.contains(&object.key()))?.value();
         let namespace = &object.meta().namespace;
+        if let Some(denied) = object.meta().annotations.get(DENIED_NAMESPACE) {
+            return Some(Policy {
+                selector: Selector::default(),
+                ingress: None,
+                egress: None,
+                too_large: None,
+                is_fallback: false,
+                denied: Query::of_namespace(namespace, denied).map(|pods| (denied.clone(), pods)),
+            });
+        }
         let spec = &value["spec"];
         let selector = from_value::<LabelSelector>(&spec["podSelector"]).unwrap_or_default();
         let isolates = |direction: &str, by_default: bool| match list(&spec["policyTypes"]) {
@@ -85,6 +106,8 @@ impl Policy {
             ingress: isolates("Ingress", true).then(|| ingress.collect()),
             egress: isolates("Egress", !list(&spec["egress"]).is_empty()).then(|| egress.collect()),
             too_large,
+            is_fallback: is_fallback(object),
+            denied: None,
         })
     }
 
@@ -94,7 +117,8 @@ impl Policy {
     }
 
     pub(crate) fn queries(&self) -> impl Iterator<Item = &Query> {
-        self.ingress.iter().chain(&self.egress).flatten().flat_map(Clause::queries)
+        let of_rules = self.ingress.iter().chain(&self.egress).flatten().flat_map(Clause::queries);
+        of_rules.chain(self.denied.as_ref().map(|(_, pods)| pods))
     }
 }
 
@@ -132,25 +156,9 @@ fn blocks(peers: &[Value]) -> Option<AddressSet> {
         let Some(whole) = cidr(&block["cidr"]) else { continue };
         let excepted = list(&block["except"]).iter().filter_map(cidr);
         let holes: AddressSet = excepted.flat_map(|range| [loopback_aliases(&range), range]).collect();
-        for part in [loopback_aliases(&whole), whole] {
-            ranges.extend(without(&part, &holes));
-        }
+        ranges.extend(AddressSet::from_iter([loopback_aliases(&whole), whole]).without(&holes).ranges());
     }
     (!ranges.is_empty()).then(|| ranges.into_iter().collect())
-}
-
-/// Returns the parts of a range that are outside of some holes.
-fn without(whole: &RangeInclusive<Ipv4Addr>, holes: &AddressSet) -> Vec<RangeInclusive<Ipv4Addr>> {
-    let mut parts = Vec::new();
-    let mut next = Some(*whole.start());
-    for hole in holes.ranges() {
-        let before = hole.start().to_bits().checked_sub(1).map(Ipv4Addr::from);
-        parts.extend(next.zip(before).map(|(first, last)| first..=last.min(*whole.end())));
-        next = hole.end().to_bits().checked_add(1).map(|after| Ipv4Addr::from(after).max(*whole.start()));
-    }
-    parts.extend(next.map(|first| first..=*whole.end()));
-    parts.retain(|part| !part.is_empty());
-    parts
 }
 
 /// Returns the addresses by which containers reach the part of a range that is on the loopback of their host. The

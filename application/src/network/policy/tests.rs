@@ -8,7 +8,7 @@ use crate::controllers::testing::TestCluster;
 use serde_json::{Value, json};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
-use steersman_domain::network_policy::{End, allows};
+use steersman_domain::network_policy::{DENIED_NAMESPACE, End, FALLBACK_POLICY, allows};
 use steersman_domain::ports::Change;
 use steersman_domain::{Key, Kind, PodPhase, Resource as _};
 
@@ -43,7 +43,8 @@ impl Fixture {
     }
 
     fn label_namespace(&mut self, name: &str, team: &str) {
-        let namespace = json!({"metadata": {"name": name, "labels": {"team": team}}});
+        let namespace =
+            json!({"metadata": {"name": name, "labels": {"team": team, "kubernetes.io/metadata.name": name}}});
         self.put(Object::from_value(Kind::Namespace, namespace).unwrap());
     }
 
@@ -68,11 +69,15 @@ impl Fixture {
     }
 
     /// Writes a policy in `a`, which selects `db` unless it has a selector.
-    fn policy(&mut self, name: &str, mut spec: Value) -> Object {
+    fn policy(&mut self, name: &str, spec: Value) -> Object {
+        self.annotated_policy(name, &json!({}), spec)
+    }
+
+    fn annotated_policy(&mut self, name: &str, annotations: &Value, mut spec: Value) -> Object {
         if spec["podSelector"].is_null() {
             spec["podSelector"] = app("db");
         }
-        let metadata = json!({"namespace": "a", "name": name});
+        let metadata = json!({"namespace": "a", "name": name, "annotations": annotations});
         let policy =
             json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec});
         let policy = NETWORK_POLICY.object(policy).unwrap();
@@ -424,5 +429,54 @@ fn egress_rules_name_the_ports_of_the_gateway_as_those_of_ingress_controllers() 
         fixture.policy("p", json!({"egress": [{"to": [{"namespaceSelector": {}}], "ports": ports}]}));
         assert_eq!([80, 443].map(|port| fixture.tcp("a/db", GATEWAY, port)), expected, "{ports}");
         assert!(!fixture.tcp("a/db", "b/web", 443), "{ports}");
+    }
+}
+
+#[test]
+fn a_fallback_policy_needs_no_router_and_never_widens_another_policy() {
+    let mut fixture = Fixture::new();
+    let db = fixture.get("a/db").unwrap();
+    let neighbours = json!({"ingress": [{"from": [{"podSelector": {}}]}]});
+    fixture.annotated_policy("fallback", &json!({FALLBACK_POLICY: "true"}), neighbours);
+    assert_eq!(fixture.clients_of_db(), ["a/web"]);
+    assert!(fixture.node.uses_fallback(&db) && !fixture.node.selects(&db));
+
+    fixture.policy("egress", json!({"policyTypes": ["Egress"]}));
+    assert_eq!(fixture.clients_of_db(), ["a/web"]);
+    assert_eq!(fixture.node.selecting(&db), ["egress"]);
+
+    fixture.policy("closed", json!({}));
+    assert!(fixture.clients_of_db().is_empty() && !fixture.node.uses_fallback(&db));
+}
+
+#[test]
+fn a_denied_namespace_stays_closed_whatever_other_policies_allow() {
+    let mut fixture = Fixture::new();
+    let reached = |fixture: &mut Fixture| ["a/db", "b/db", "192.0.2.1"].map(|to| fixture.tcp("a/web", to, 5432));
+    fixture.annotated_policy("denied", &json!({DENIED_NAMESPACE: "b"}), json!({}));
+    assert_eq!(reached(&mut fixture), [true, false, true]);
+    assert!(fixture.tcp("b/web", "a/web", 80) && fixture.node.selects(&fixture.get("a/web").unwrap()));
+    fixture.pod("b", "later", "10.216.1.9", 80);
+    assert!(!fixture.tcp("a/web", "b/later", 80));
+
+    let egress = |rules: Value| json!({"podSelector": {}, "policyTypes": ["Egress"], "egress": rules});
+    fixture.policy("own", egress(json!([{}])));
+    assert_eq!(reached(&mut fixture), [true, false, true]);
+    fixture.policy("own", egress(json!([{"to": [{"namespaceSelector": {}}]}])));
+    assert_eq!(reached(&mut fixture), [true, false, false]);
+}
+
+#[test]
+fn a_neighbour_on_the_same_host_is_admitted_before_the_slices_list_it() {
+    let mut fixture = Fixture::new();
+    let other_team = json!({"podSelector": app("db"), "namespaceSelector": {"matchLabels": {"team": "b"}}});
+    fixture.policy("allow", json!({"ingress": [{"from": [{"podSelector": app("web")}, other_team]}]}));
+    assert!(!fixture.tcp("10.216.0.9", "a/db", 5432));
+    let address = Ipv4Addr::new(10, 216, 0, 9);
+    for (labelled_like, is_admitted) in [("a/web", true), ("a/db", false)] {
+        let pod = fixture.get(labelled_like).unwrap();
+        assert!(fixture.node.set_local_pods(&"a".into(), &[(address, &pod)]));
+        assert!(!fixture.node.set_local_pods(&"a".into(), &[(address, &pod)]));
+        assert_eq!(fixture.tcp("10.216.0.9", "a/db", 5432), is_admitted, "{labelled_like}");
     }
 }

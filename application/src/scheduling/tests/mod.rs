@@ -129,8 +129,13 @@ fn containers_that_a_policy_selects_need_a_node_that_enforces_it() {
     assert!(fits(&mut nodes, &context, "db", ""), "no node of the cluster is routed");
     let routed = steersman_domain::Condition::new("PodNetwork", true, "", "", steersman_domain::Time::from_secs(1));
     let mut other = host.clone();
-    other.status.conditions.push(routed.clone());
+    let embedded =
+        steersman_domain::Condition { status: "False".into(), reason: "RouterNotEnabled".into(), ..routed.clone() };
+    other.status.conditions.push(embedded);
     assert!(context.apply_node(&"other".into(), Some(&other)));
+    assert!(!fits(&mut nodes, &context, "db", ""), "the host program has not opted out");
+    other.status.conditions = vec![routed.clone()];
+    assert!(!context.apply_node(&"other".into(), Some(&other)));
     assert!(!fits(&mut nodes, &context, "db", ""));
     assert!(fits(&mut nodes, &context, "web", "") && fits(&mut nodes, &context, "db", "process"));
     host.status.runtime_handlers.push(NodeRuntimeHandler { name: "simulated".into(), ..Default::default() });
@@ -139,7 +144,8 @@ fn containers_that_a_policy_selects_need_a_node_that_enforces_it() {
     host.status.daemon_endpoints.kubelet_endpoint.port = 10250;
     nodes.put_node(Arc::new(host.clone()));
     assert!(!fits(&mut nodes, &context, "db", ""), "a machine that also simulates");
-    for (reason, takes_processes) in [("RouterUnavailable", false), ("NotRouted", true), ("UnroutedContainers", false)]
+    for (reason, takes_processes) in
+        [("RouterUnavailable", false), ("NotRouted", true), ("RouterNotEnabled", true), ("UnroutedContainers", false)]
     {
         host.status.conditions =
             vec![steersman_domain::Condition { status: "False".into(), reason: reason.into(), ..routed.clone() }];

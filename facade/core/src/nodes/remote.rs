@@ -177,6 +177,7 @@ impl JoinedNode {
             nodes: vec![(name.as_str().into(), options.tunnel_port)],
             address: address.local,
             server_name: server_name(&options.server),
+            loopback_api_port: loopback_port(&options.server).await,
             settings: settings.network.clone(),
             cluster_cidr: stored_cluster_cidr(&data_dir)?,
             block: addresses.block(),
@@ -333,6 +334,12 @@ async fn address_towards(server: &str) -> Option<IpAddr> {
     let mut found: Vec<SocketAddr> = tokio::net::lookup_host((host, port)).await.ok()?.collect();
     found.sort_by_key(SocketAddr::is_ipv6);
     found.into_iter().find_map(machine::address_towards)
+}
+
+/// Returns the port of the first server, if this host reaches that server on its loopback interface.
+async fn loopback_port(servers: &str) -> Option<u16> {
+    let (_, port) = host_and_port(servers)?;
+    address_towards(servers).await?.is_loopback().then_some(port)
 }
 
 /// Returns the host of the first server, if containers have to resolve it.

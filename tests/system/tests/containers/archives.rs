@@ -84,6 +84,29 @@ async fn an_embedded_cluster_runs_a_loaded_image_without_a_listener() {
     result.unwrap();
 }
 
+#[tokio::test]
+async fn an_embedded_cluster_holds_back_a_container_that_a_policy_selects_unless_it_opts_out() {
+    let policy = json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "closed"},
+        "spec": {"podSelector": {}}});
+    for (ignores_policies, expected) in [(false, "NetworkSettings::ignores_policies"), (true, "Succeeded")] {
+        let data = tempfile::tempdir().unwrap();
+        image(data.path(), &["load"], &busybox().docker_archive(&["myapp:dev"])).unwrap();
+        let mut network = steersman::NetworkSettings::default();
+        network.ignores_policies = ignores_policies;
+        let builder = Cluster::builder().data_dir(data.path()).shim(vec![binary().into(), "__shim".into()]);
+        let cluster = builder.node_name("a").network(network).start().await.unwrap();
+        cluster.apply(&policy.to_string()).await.unwrap();
+        // The pod bypasses the scheduler, so the node itself has to hold it back.
+        let spec = json!({"restartPolicy": "Never", "nodeName": "a"});
+        let pod = pod("selected", spec, json!({"image": "myapp:dev", "command": ["true"]}));
+        cluster.apply(&pod.to_string()).await.unwrap();
+        let has_state = |pod: Option<&Pod>| pod.is_some_and(|pod| json!(pod.status).to_string().contains(expected));
+        let result = cluster.wait_for(("default", "selected"), crate::TIMEOUT, has_state).await;
+        cluster.stop().await;
+        result.unwrap();
+    }
+}
+
 #[test]
 fn a_bad_archive_adds_nothing() {
     let data = tempfile::tempdir().unwrap();

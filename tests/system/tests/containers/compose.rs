@@ -5,6 +5,7 @@ mod days;
 mod docker;
 mod environments;
 mod findings;
+mod isolation;
 mod ports;
 mod project;
 mod releases;

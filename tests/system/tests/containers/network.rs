@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::process::Command;
+use steersman_domain::container_network::HOST_LOOPBACK;
 use steersman_tests::agent::Agent;
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::netns::Hosts;
@@ -22,6 +23,12 @@ pub(crate) fn server(name: &str, user: u32) -> Value {
 
 pub(crate) fn service(name: &str, ports: Value) -> Value {
     json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": {"selector": {"app": name}, "ports": ports}})
+}
+
+/// Lets a pod reach its host's loopback interface.
+pub(crate) fn with_host_loopback(mut pod: Value) -> Value {
+    pod["metadata"]["annotations"][HOST_LOOPBACK] = "true".into();
+    pod
 }
 
 pub(crate) fn pod_ip(k: &Kubectl, name: &str) -> Ipv4Addr {
@@ -45,7 +52,7 @@ fn check_overflow_address(k: &Kubectl) {
 
 /// Checks addresses, Services and DNS. The servers run as `user`.
 pub(crate) fn check_cluster_network(k: &Kubectl, user: u32) {
-    let mut client = pod("client", json!({}), json!({}));
+    let mut client = with_host_loopback(pod("client", json!({}), json!({})));
     let sidecar =
         json!({"name": "side", "image": "busybox:1", "command": ["httpd", "-f", "-p", "127.0.0.1:9000", "-h", "/etc"]});
     client["spec"]["containers"].as_array_mut().unwrap().push(sidecar);
@@ -76,7 +83,7 @@ pub(crate) fn check_cluster_network(k: &Kubectl, user: u32) {
     shell_until(k, "client", &format!("wget -qO- {other} 2>&1"), "No route to host");
 }
 
-/// Checks connections from the pod `client` to the host.
+/// Checks connections to the host from the pod `client`, which has opted in to them, and from `one`, which has not.
 pub(crate) fn check_egress(k: &Kubectl) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -88,6 +95,9 @@ pub(crate) fn check_egress(k: &Kubectl) {
         stream.write_all(&bytes).unwrap();
     });
     has(&try_shell(k, "client", &format!("wget -qO- localhost:{port}")).stderr, "Connection refused");
+    for host in ["host.steersman.internal", "127.200.0.1"] {
+        has(&try_shell(k, "one", &format!("nc {host} {port}")).stderr, "No route to host");
+    }
     shell(
         k,
         "client",
@@ -96,6 +106,9 @@ pub(crate) fn check_egress(k: &Kubectl) {
     echo.join().unwrap();
     has(&try_shell(k, "client", &format!("nc host.steersman.internal {port}")).stderr, "Connection refused");
     shell(k, "client", "nc $KUBERNETES_SERVICE_HOST $KUBERNETES_SERVICE_PORT < /dev/null");
+    // Outside of the `default` namespace, this is the address in KUBERNETES_SERVICE_HOST.
+    let api_port = k.ok(&["get", "endpoints", "kubernetes", "-n=default", "-o=jsonpath={.subsets[0].ports[0].port}"]);
+    shell(k, "one", &format!("nc 169.254.1.1 {api_port} < /dev/null"));
 }
 
 #[test]
@@ -185,7 +198,7 @@ while True: threading.Thread(target=serve, args=[tcp.accept()[0]]).start()";
     let container =
         json!({"image": "python:3", "command": ["python3", "-c", echo], "ports": [{"containerPort": 7007}]});
     let ports = json!([{"name": "t", "port": 7007}, {"name": "u", "port": 7007, "protocol": "UDP"}]);
-    start(k, &[pod("echo", json!({}), container), service("echo", ports)]);
+    start(k, &[with_host_loopback(pod("echo", json!({}), container)), service("echo", ports)]);
     let address = k.service_address("echo", 7007);
     let closed = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let client = format!(
@@ -214,7 +227,13 @@ fn a_response_before_a_reset_arrives_and_only_the_host_gets_sockets() {
 
 fn check_reset_and_sockets(k: &Kubectl) {
     let python = json!({"image": "python:3"});
-    start(k, &[pod("client", json!({}), python.clone()), pod("host", json!({"hostNetwork": true}), python)]);
+    start(
+        k,
+        &[
+            with_host_loopback(pod("client", json!({}), python.clone())),
+            pod("host", json!({"hostNetwork": true}), python),
+        ],
+    );
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     // It closes with unread input, which resets the connection.

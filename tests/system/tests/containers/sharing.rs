@@ -2,6 +2,7 @@
 
 mod promises;
 
+use super::network::with_host_loopback;
 use super::{has, options, pod, shell, start, try_shell};
 use serde_json::{Value, json};
 use std::net::TcpListener;
@@ -22,7 +23,7 @@ fn a_user_with_edit_under_baseline_does_not_reach_the_host() {
     let admin = up.kubectl();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let class = json!({"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": "runc"}, "handler": "runc"});
-    start(&admin, &[class, pod("open", json!({"runtimeClassName": "runc"}), json!({}))]);
+    start(&admin, &[class, with_host_loopback(pod("open", json!({"runtimeClassName": "runc"}), json!({})))]);
     assert_eq!(try_loopback(&admin, "open", &listener), Some(0));
 
     admin.ok(&["label", "namespace", "default", "pod-security.kubernetes.io/enforce=baseline"]);
@@ -40,7 +41,7 @@ fn a_user_with_edit_under_baseline_does_not_reach_the_host() {
         ann.fails_with(&["create", "-f", "-"], &pod("p", spec, container).to_string(), &["violates PodSecurity"]);
     }
 
-    let manifest = pod("closed", json!({}), json!({}));
+    let manifest = with_host_loopback(pod("closed", json!({}), json!({})));
     start(&ann, std::slice::from_ref(&manifest));
     ann.ok(&["annotate", "pod", "closed", "steersman.io/no-host-loopback-"]);
     let mut stored: Value = ann.json(&["get", "pod", "closed"]);

@@ -54,6 +54,7 @@ async fn start(cluster: &Cluster, data_dir: &Path, address: Ipv4Addr) -> Box<dyn
         nodes: NODES.iter().map(|&node| (node.into(), 0)).collect(),
         address: address.into(),
         server_name: None,
+        loopback_api_port: None,
         settings: NetworkSettings::default(),
         cluster_cidr: ClusterCidr::default(),
         block: 0,

@@ -262,7 +262,11 @@ fn a_second_file_and_a_second_project_take_nothing_from_the_first() {
     assert!(user.up("--detach").contains("statefulset.apps/db unchanged"), "the cluster that runs takes the project");
 
     user.write("other.yml", "name: my_app\nservices: {web: {image: 'web:1'}}\n");
-    assert_eq!(user.changes("apply -f other.yml"), ["service/web created", "deployment.apps/web created"]);
+    assert_eq!(
+        user.changes("apply -f other.yml"),
+        ["service/web", "networkpolicy.networking.k8s.io/service-web", "deployment.apps/web"]
+            .map(|it| format!("{it} created"))
+    );
 
     let services = "services: {cache: {image: 'cache:1', volumes: ['data:/d']}}\n";
     user.write("other.yml", &format!("name: my-app\n{services}{volume}"));

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use steersman_application::client::{Client as _, DeleteOptions, Part, WriteOptions};
 use steersman_application::releases::{API_VERSION, PREVIEW};
-use steersman_domain::dynamic::builtin::ROLE_BINDING;
+use steersman_domain::dynamic::builtin::{NETWORK_POLICY, ROLE_BINDING};
+use steersman_domain::network_policy::DENIED_NAMESPACE;
 use steersman_domain::{Key, Kind};
 
 const LIFETIME: Duration = Duration::from_secs(300);
@@ -50,6 +51,12 @@ fn a_preview_has_the_rights_and_limits_of_its_project_until_its_end() {
         let binding = ROLE_BINDING.key(name, "team");
         assert_eq!(state.json(&binding)["subjects"][0]["namespace"], "shop");
         assert!(add_preview(env, name, "b").await["refusal"].as_str().is_some_and(|it| it.contains("of its own")));
+
+        let policy = NETWORK_POLICY.key(name, "preview-isolation");
+        let denies_project = |state: &State| state.json(&policy)["metadata"]["annotations"][DENIED_NAMESPACE] == "shop";
+        assert!(denies_project(&state));
+        env.api.delete(&policy, &DeleteOptions::default()).await.expect("deleted");
+        env.until("the policy is back", denies_project).await;
 
         let mut project = env.api.get(&Key::cluster(Kind::Namespace, "shop")).await.expect("found").object.clone();
         project.meta_mut().labels.remove("pod-security.kubernetes.io/enforce");

@@ -50,6 +50,7 @@ impl Pod<'_> {
         let mut balanced = ServicePorts::default();
         let mut node_ports = ServicePorts::default();
         let mut seen = BTreeSet::new();
+        let mut targets = BTreeSet::new();
         for port in &service.ports {
             let host_ip = port.host_ip.filter(|address| !address.is_unspecified());
             let host_port = self.host_port(port, host_ip);
@@ -57,7 +58,11 @@ impl Pod<'_> {
             if !seen.insert((port.target, port.protocol, host_ip, host_port)) {
                 continue;
             }
-            let is_new = self.public_ports.insert((port.target, port.protocol));
+            let is_new = targets.insert((port.target, port.protocol));
+            // A port on the loopback interface is only for programs on the host, which every policy admits.
+            if !host_ip.is_some_and(|address| address.is_loopback()) {
+                self.public_ports.insert((port.target, port.protocol));
+            }
             let mut declared = declared_port(port.target, port.protocol);
             match host_port {
                 Some(host_port) if !self.has_several_replicas() => {

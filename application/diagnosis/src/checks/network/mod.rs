@@ -2,6 +2,7 @@
 
 pub(super) mod compose_projects;
 pub(super) mod connections;
+pub(super) mod isolation;
 mod listening;
 pub(super) mod localhost;
 pub(super) mod neighbours;

@@ -10,7 +10,8 @@ use crate::view::View;
 use std::net::Ipv4Addr;
 use steersman_application::gateway::{SERVICE_LABEL, ServiceRef};
 use steersman_application::network::connection::denied_to_gateway;
-use steersman_application::network::policy::{Policies, TooLarge};
+use steersman_application::network::policy::{Policies, TooLarge, is_fallback};
+use steersman_domain::compose::PROJECT_LABEL;
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::network_policy::{CLUSTER_DNS, End, allows};
 use steersman_domain::views::spec_of;
@@ -103,6 +104,10 @@ pub(crate) fn check_network_policy(view: &View<'_>, object: &Object) -> Vec<Find
     if let Some(too_large) = TooLarge::of(object) {
         return vec![Finding::error(&key, TooLarge::REASON, too_large.consequence()).remedy(too_large.remedy())];
     }
+    // Its selectors are generated, and match nothing while their service has no pods.
+    if is_fallback(object) {
+        return Vec::new();
+    }
     let spec: NetworkPolicySpec = spec_of(object);
     let mut findings = Vec::new();
     if let Some(selector) = &spec.pod_selector
@@ -140,6 +145,16 @@ pub(super) fn blocked(view: &View<'_>, client: &Pod, service: &Service, called_p
         }
     }
     Some(denied(view, service, denials.first()?))
+}
+
+/// Returns whether the policies that a Compose file generated keep a pod from a TCP port of a server. Without a port,
+/// the server's first declared port counts, if there is one.
+pub(super) fn is_closed_by_project(view: &View<'_>, client: &Pod, server: &Pod, port: Option<u16>) -> bool {
+    let declared = server.spec.containers.iter().flat_map(|container| &container.ports).next();
+    let port = port.or_else(|| declared?.container_port.try_into().ok()).unwrap_or_default();
+    let is_generated = |key: &Key| view.peek(key).is_some_and(|it| it.meta().labels.contains_key(PROJECT_LABEL));
+    denial(view, Connection { client, server, protocol: Protocol::Tcp, port })
+        .is_some_and(|denial| denial.direction == Direction::Ingress && denial.policies.iter().all(is_generated))
 }
 
 /// Returns a warning if policies keep a pod from Steersman's DNS, which has no pods.

@@ -1,7 +1,7 @@
 //! Finds out why a pod cannot reach the Services that it calls.
 
 use super::target_ports::Use;
-use super::{listening, network_policies, pod_network, services, target_ports};
+use super::{isolation, listening, network_policies, pod_network, services, target_ports};
 use crate::checks::check_each;
 use crate::cost::COMPARISON;
 use crate::facts::calls::{Call, calls_of, name_server, service_key};
@@ -26,6 +26,7 @@ pub(crate) fn called_services(view: &View<'_>, pod: &Pod) -> Vec<Finding> {
     let addresses = addresses::configured_addresses(view, pod);
     let calls = calls_of(view, pod, &addresses);
     let mut findings: Vec<Finding> = addresses.iter().filter_map(|it| misspelt_service(view, pod, it.host)).collect();
+    findings.extend(isolation::configured_loopback(view, pod, &addresses));
     if !calls.is_empty()
         && !view.dynamic(&NETWORK_POLICY, &pod.metadata.namespace).is_empty()
         && let Some(dns) = name_server(view)
@@ -80,8 +81,9 @@ fn misspelt_service(view: &View<'_>, pod: &Pod, host: &str) -> Option<Finding> {
 /// Returns what keeps a pod from a Service.
 pub(super) fn obstacles(view: &View<'_>, pod: &Pod, call: Call<'_>) -> Vec<Finding> {
     let Call { service, port: called } = call;
-    if let Some(finding) =
-        calls_absent_port(view, pod, call).or_else(|| network_policies::blocked(view, pod, service, called))
+    if let Some(finding) = calls_absent_port(view, pod, call)
+        .or_else(|| isolation::blocked_call(view, pod, call))
+        .or_else(|| network_policies::blocked(view, pod, service, called))
     {
         return vec![finding.into_warning()];
     }

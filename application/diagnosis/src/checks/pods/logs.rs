@@ -2,7 +2,7 @@
 
 use crate::checks::cluster::access;
 use crate::checks::configuration::explanations;
-use crate::checks::network::{compose_projects, connections, localhost};
+use crate::checks::network::{compose_projects, connections, isolation, localhost};
 use crate::facts::observed::Observed;
 use crate::facts::{observed, served};
 use crate::finding::{Finding, ObjectRef, named};
@@ -282,6 +282,7 @@ pub(super) fn began_in_earlier_pod(view: &View<'_>, container: Observed<'_>, lin
 fn cause_in_line(view: &View<'_>, pod: &Pod, line: &str) -> Vec<Finding> {
     if let Some(finding) = access::forbidden(view, pod, line)
         .or_else(|| localhost::calls_localhost(view, pod, line))
+        .or_else(|| isolation::loopback_in_line(view, pod, line))
         .or_else(|| compose_projects::cause_in_line(view, pod, line))
     {
         return vec![finding];

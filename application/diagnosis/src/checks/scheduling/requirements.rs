@@ -13,7 +13,7 @@ use crate::facts::node_state::{ROUTER_REMEDY, cordoned};
 use crate::finding::{Finding, named};
 use crate::messages::{KnownFailure, mentions, recognize};
 use crate::view::View;
-use steersman_application::network::policy::missing_router;
+use steersman_application::network::policy::missing_router_for_containers;
 use steersman_domain::{Kind, Node, PersistentVolume, PersistentVolumeClaim, Pod, Resource as _, Taint, untolerated};
 
 /// The rules that only the scheduler evaluates.
@@ -78,7 +78,7 @@ fn is_open(pod: &Pod, node: &Node) -> bool {
 /// Says why one of the nodes has no router.
 fn why_unrouted(nodes: &[&Node]) -> Option<String> {
     for node in nodes {
-        if let Some(network) = missing_router(&node.status.conditions) {
+        if let Some(network) = missing_router_for_containers(&node.status.conditions) {
             return Some(format!("node {}: {}", node.metadata.name, network.message));
         }
     }

@@ -6,10 +6,10 @@ use crate::node_agent::core::{Context, DEPENDENCY_RETRY_INTERVAL, REJECTED_RETRY
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Selection};
-use steersman_application::network::policy::{Policies, missing_router};
+use steersman_application::network::policy::{Policies, missing_router, missing_router_for_containers};
 use steersman_application::pod::Block;
 use steersman_domain::Pod;
-use steersman_domain::container_network::NO_HOST_LOOPBACK;
+use steersman_domain::container_network::{HostLoopback, NO_HOST_LOOPBACK};
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::ports::SandboxOptions;
 use tokio::sync::Mutex;
@@ -55,6 +55,7 @@ pub(crate) async fn set_options(
     options.pod_range = Some(pod_range(context, traffic.cluster_cidr()).await?);
     options.cluster_cidr = traffic.cluster_cidr();
     options.is_routed = traffic.is_routed();
+    options.host_loopback = HostLoopback::of(&context.pod, traffic.loopback_api_port());
     if !options.is_routed && context.pod.metadata.annotations.contains_key(NO_HOST_LOOPBACK) {
         let node = &context.core.config.node_name;
         let message = format!(
@@ -68,10 +69,11 @@ pub(crate) async fn set_options(
 
 /// Holds back a pod that a NetworkPolicy selects, if this node should have a router and has none. The scheduler
 /// avoids such a node, but a pod may name its node, or have been bound before the node lost its router.
-pub(crate) async fn check_policies(context: &Context, traffic: &dyn TrafficDrain) -> Result<(), Block> {
+pub(crate) async fn check_policies(context: &Context, traffic: &dyn TrafficDrain, handler: &str) -> Result<(), Block> {
     let Context { core, pod, .. } = context;
     let conditions = traffic.conditions();
-    let Some(network) = missing_router(&conditions) else { return Ok(()) };
+    let missing = if handler == "container" { missing_router_for_containers } else { missing_router };
+    let Some(network) = missing(&conditions) else { return Ok(()) };
     let page = match core.client.list(&Selection { scope: NETWORK_POLICY.scope(), ..Selection::default() }).await {
         Ok(page) => page,
         // Servers of earlier releases show nodes no policies, and enforce none.

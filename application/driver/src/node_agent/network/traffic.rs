@@ -39,6 +39,11 @@ pub trait TrafficDrain: Send + Sync + 'static {
         ClusterCidr::default()
     }
 
+    /// Returns the API's port, if the node reaches the API on its loopback interface. Containers can always use it.
+    fn loopback_api_port(&self) -> Option<u16> {
+        None
+    }
+
     /// Connects a sandbox to the router, behind the pod's NetworkPolicies, unless it is connected. Its
     /// containers start afterwards.
     async fn attach(&self, _pod: &Arc<Pod>, _address: Ipv4Addr) -> std::io::Result<()> {

@@ -7,6 +7,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 use steersman_application::client::{DeleteOptions, Write};
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
+use steersman_domain::network_policy::FALLBACK_POLICY;
 use steersman_domain::{Pod, PodPhase};
 
 const ONE: &str = r#"{"containers":[{"name":"a"}]}"#;
@@ -201,10 +202,17 @@ async fn a_pod_that_a_policy_selects_waits_for_a_router_unless_none_is_wanted() 
         let waiting = pod.status.container_statuses.first().and_then(|status| status.state.waiting.as_ref());
         waiting.is_some_and(|waiting| waiting.reason == "NetworkPolicyNotEnforced")
     };
-    for (reason, waits) in [("RouterUnavailable", true), ("UnroutedContainers", true), ("NotRouted", false)] {
+    for (reason, is_fallback, waits) in [
+        ("RouterUnavailable", "false", true),
+        ("RouterUnavailable", "true", false),
+        ("UnroutedContainers", "false", true),
+        ("NotRouted", "false", false),
+        // The pod is not a container.
+        ("RouterNotEnabled", "false", false),
+    ] {
         let fixture = new_fixture();
         fixture.journal.record(format!("no router: {reason}"));
-        let metadata = serde_json::json!({"namespace": "default", "name": "closed"});
+        let metadata = serde_json::json!({"namespace": "default", "name": "closed", "annotations": {FALLBACK_POLICY: is_fallback}});
         let policy =
             serde_json::json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata});
         let policy = NETWORK_POLICY.object(policy).unwrap();

@@ -101,7 +101,7 @@ async fn try_sandbox(input: &EffectInput, lost: Option<Arc<dyn Runtime>>) -> Res
     }
     let runtime = find_runtime(context).await?;
     if runtime.handler() != "simulated" {
-        network::check_policies(context, &*features.traffic).await?;
+        network::check_policies(context, &*features.traffic, runtime.handler()).await?;
     }
     let hostname =
         host_name(pod).map_err(|message| context.block("ContainerCreating", message, REJECTED_RETRY_INTERVAL))?;

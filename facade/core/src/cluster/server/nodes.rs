@@ -116,6 +116,7 @@ async fn start_data_path(
         nodes: names.iter().map(|name| (name.clone(), options.tunnel_port)).collect(),
         address: addresses.host,
         server_name: None,
+        loopback_api_port: api.filter(|api| local_address(*api).ip().is_loopback()).map(|api| api.port()),
         settings,
         cluster_cidr: addresses.containers,
         block: data_dir.addresses.block(),

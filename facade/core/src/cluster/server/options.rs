@@ -86,7 +86,8 @@ impl ClusterBuilder {
         self
     }
 
-    /// Configures this host's networking. By default, containers are not routed.
+    /// Configures this host's networking. By default, containers are not routed, so those that a NetworkPolicy
+    /// selects do not start.
     ///
     /// ```
     /// let mut network = steersman::NetworkSettings::default();

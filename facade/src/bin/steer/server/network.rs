@@ -38,6 +38,7 @@ impl NetworkFlags {
         let mut settings = NetworkSettings::default();
         settings.has_process = cfg!(target_os = "linux");
         settings.is_routed = settings.has_process && self.pod_network == "routed";
+        settings.ignores_policies = !settings.is_routed;
         settings.reserved_ports.clone_from(&self.reserved_ports);
         settings.host_services = Some(self.host_services.clone()).filter(|names| !names.is_empty());
         settings.access_log.clone_from(&self.gateway_access_log);

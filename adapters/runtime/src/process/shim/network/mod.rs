@@ -35,7 +35,7 @@ use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixListener;
 use std::time::Instant;
 use steersman_domain::container_network::{
-    ClusterCidr, LOW_PORT_OFFSET, is_metadata_service, is_proxied_address, seen_from_host,
+    ClusterCidr, HostLoopback, LOW_PORT_OFFSET, is_metadata_service, is_proxied_address, seen_from_host,
 };
 use steersman_network::echo;
 use steersman_network::packets::is_error;
@@ -61,6 +61,7 @@ struct Tap {
     tcp: TcpRelay,
     udp: UdpRelay,
     cluster_cidr: ClusterCidr,
+    host_loopback: HostLoopback,
     lowest_service_port: u16,
     /// Holds one packet. Its pages take memory only once they are used.
     buffer: Vec<u8>,
@@ -82,6 +83,7 @@ impl Network {
             tcp: TcpRelay::new(&device),
             udp: UdpRelay::default(),
             cluster_cidr: isolation.options.cluster_cidr,
+            host_loopback: isolation.options.host_loopback,
             lowest_service_port: isolation.lowest_service_port,
             buffer: vec![0; MAX_FRAME_BYTES],
             device,
@@ -138,7 +140,8 @@ impl Tap {
                 continue;
             }
             let destination = |flow: Flow| destination_on_host(flow.remote, self.lowest_service_port);
-            match (packet.next_header(), Flow::of(&packet).filter(|flow| !is_metadata_service(flow.remote))) {
+            let is_open = |to| !is_metadata_service(to) && !self.host_loopback.blocks(to);
+            match (packet.next_header(), Flow::of(&packet).filter(|flow| is_open(flow.remote))) {
                 (IpProtocol::Tcp, Some(flow)) => {
                     self.tcp.forward(flow, destination(flow), &packet, &self.device, poller)
                 }
@@ -146,7 +149,7 @@ impl Tap {
                     self.udp.forward(flow, destination(flow), &packet, &self.device, poller)
                 }
                 _ if is_error(&packet) => {}
-                _ => match echo::flow_of(&packet) {
+                _ => match echo::flow_of(&packet).filter(|ends| is_open(ends.to)) {
                     Some(ends) => self.udp.forward_echo(ends, packet.payload(), &self.device, poller),
                     None => self.device.reject(&packet, Icmpv4DstUnreachable::CommProhibited),
                 },
