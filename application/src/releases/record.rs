@@ -9,6 +9,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use steersman_domain::compose::{PROJECT_LABEL, SERVICE_LABEL};
 use steersman_domain::dynamic::builtin;
+use steersman_domain::network_policy::FALLBACK_POLICY;
 use steersman_domain::object::{DecodeError, from_value};
 use steersman_domain::views::ingress::MAINTENANCE;
 use steersman_domain::{Key, Kind, Object, ObjectMeta, Secret, Str};
@@ -111,6 +112,14 @@ pub struct Entry {
 }
 
 impl Entry {
+    fn metadata(&self) -> ObjectMeta {
+        self.manifest.get("metadata").and_then(|it| from_value(it).ok()).unwrap_or_default()
+    }
+
+    fn is_fallback_policy(&self) -> bool {
+        self.reference.kind == "NetworkPolicy" && self.metadata().annotations.contains_key(FALLBACK_POLICY)
+    }
+
     /// Decodes the object, whatever name and namespace its manifest claims.
     ///
     /// # Errors
@@ -197,16 +206,14 @@ pub struct TooLarge(usize);
 
 impl Record {
     /// Returns the objects that an undo or a rollback can return to. Jobs are events rather than state: an old migration must
-    /// not run on newer data. The Service that names a Job of a Compose file comes and goes with that Job.
+    /// not run on newer data. The Service and the fallback policy of a Compose file's Job come and go with that Job.
     pub fn state(&self) -> impl Iterator<Item = &Entry> {
         let jobs = self.objects.iter().filter(|entry| entry.reference.kind == "Job");
         let jobs: BTreeSet<&str> = jobs.map(|job| job.reference.name.as_str()).collect();
         self.objects.iter().filter(move |entry| match entry.reference.kind.as_str() {
             "Job" => false,
-            "Service" => {
-                let metadata: ObjectMeta =
-                    entry.manifest.get("metadata").and_then(|it| from_value(it).ok()).unwrap_or_default();
-                compose_service(&metadata).is_none_or(|service| !jobs.contains(service))
+            kind if kind == "Service" || entry.is_fallback_policy() => {
+                compose_service(&entry.metadata()).is_none_or(|service| !jobs.contains(service))
             }
             _ => true,
         })
@@ -215,11 +222,23 @@ impl Record {
     /// Returns the record of a rollback from the `running` state to this one. It removes the objects added since.
     #[must_use]
     pub fn for_rollback(&self, running: &Record) -> Record {
-        let objects: Vec<Entry> = self.state().map(|entry| Entry { stage: 0, ..entry.clone() }).collect();
+        let entries = running.policies_missing_from(self).chain(self.state());
+        let objects: Vec<Entry> = entries.map(|entry| Entry { stage: 0, ..entry.clone() }).collect();
         let kept: BTreeSet<&Reference> = objects.iter().map(|entry| &entry.reference).collect();
         let added = running.state().map(|entry| &entry.reference).filter(|reference| !kept.contains(reference));
         let removed = added.cloned().collect();
         Record { objects, removed, routes: self.routes.clone(), changes: Vec::new() }
+    }
+
+    /// Returns the fallback policies of the services that an `earlier` state runs without one. A rollback keeps them,
+    /// or it would open those services to other projects.
+    fn policies_missing_from(&self, earlier: &Record) -> impl Iterator<Item = &Entry> {
+        let services: BTreeSet<String> =
+            earlier.state().filter_map(|entry| compose_service(&entry.metadata()).map(str::to_owned)).collect();
+        let present: BTreeSet<Reference> = earlier.state().map(|entry| entry.reference.clone()).collect();
+        let missing =
+            self.state().filter(move |entry| entry.is_fallback_policy() && !present.contains(&entry.reference));
+        missing.filter(move |entry| compose_service(&entry.metadata()).is_some_and(|name| services.contains(name)))
     }
 
     /// Returns the Secrets that hold this record for a release.
@@ -276,6 +295,21 @@ mod tests {
         assert_eq!(Record::from_secrets(&secrets).unwrap().objects[0].manifest, record.objects[0].manifest);
         assert!(Record::from_secrets(&secrets[..2]).is_none());
         assert!(record_of(MAX_RECORD_BYTES).to_secrets(&Release::default(), RecordName::Before).is_err());
+    }
+
+    #[test]
+    fn a_rollback_keeps_the_fallback_policies_of_the_services_that_stay() {
+        let of_service = |kind: &str, name: &str| {
+            let labels = json!({PROJECT_LABEL: "shop", SERVICE_LABEL: name});
+            let manifest = json!({"metadata": {"labels": labels, "annotations": {FALLBACK_POLICY: "true"}}});
+            Entry { reference: Reference { kind: kind.to_owned(), name: name.to_owned() }, stage: 0, manifest }
+        };
+        let earlier = Record { objects: vec![of_service("Deployment", "web")], ..Record::default() };
+        let objects = ["web", "new"].map(|name| ["NetworkPolicy", "Deployment"].map(|kind| of_service(kind, name)));
+        let rollback = earlier.for_rollback(&Record { objects: objects.concat(), ..Record::default() });
+        let kept = Vec::from_iter(rollback.objects.iter().map(|entry| entry.reference.to_string()));
+        assert_eq!(kept, ["networkpolicy/web", "deployment/web"]);
+        assert!(rollback.removed.len() == 2 && rollback.removed.iter().all(|removed| removed.name == "new"));
     }
 
     #[test]

@@ -67,6 +67,7 @@ pub struct Ranges {
 /// The rules for a pod that only the relay applies.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PodAccess {
+    /// Its access to the host's loopback interface.
     pub host_loopback: HostLoopback,
     /// True if the pod accepts clients whose address is unknown, such as those on unrouted nodes.
     pub admits_unknown_clients: bool,

@@ -5,6 +5,7 @@
 
 use crate::client::{DeleteOptions, Part, Propagation, Write};
 use crate::controllers::cluster::cleanup::delete;
+use crate::network::policy::is_fallback;
 use crate::releases::{Record, Reference, WRITTEN_BY, compose_service, content};
 use crate::rollout::{REVISION, mounts_claim};
 use crate::snapshot::Snapshot;
@@ -13,6 +14,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use steersman_domain::dynamic::Dynamic;
+use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::object::DecodeError;
 use steersman_domain::views::decode_text;
 use steersman_domain::views::ingress::MAINTENANCE;
@@ -80,16 +82,17 @@ pub(super) fn unfinished_jobs(namespace: &str, mark: &str, snapshot: &Snapshot) 
         if matches!(object, Object::Job(job) if has_completed(job)) {
             continue;
         }
-        // The Service goes first, since only the Job leads to it.
-        let service = snapshot.objects_in(Kind::Service, namespace).find(|service| is_service_of(service, object));
-        writes.push(delete(service.unwrap_or(object)));
+        // The Service and the policy go first, since only the Job leads to them.
+        let policies = snapshot.dynamic_in(&NETWORK_POLICY, namespace).filter(|policy| is_fallback(policy));
+        let part = snapshot.objects_in(Kind::Service, namespace).chain(policies).find(|it| is_part_of(it, object));
+        writes.push(delete(part.unwrap_or(object)));
     }
     writes
 }
 
-/// Returns whether a Service belongs to a Job's Compose service and is not being deleted.
-fn is_service_of(service: &Object, job: &Object) -> bool {
-    compose_service(service.meta()) == Some(&job.meta().name) && !service.meta().is_deleting()
+/// Returns whether an object belongs to a Job's Compose service and is not being deleted.
+fn is_part_of(object: &Object, job: &Object) -> bool {
+    compose_service(object.meta()) == Some(&job.meta().name) && !object.meta().is_deleting()
 }
 
 /// Returns whether a Job finished successfully.

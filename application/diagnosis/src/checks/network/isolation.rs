@@ -120,7 +120,7 @@ pub(super) fn blocked_call(view: &View<'_>, client: &Pod, call: Call<'_>) -> Opt
         (cause, shared_network_remedy(client, &meta.name))
     };
     let node = view.get::<Node>("", &client.spec.node_name);
-    let is_enforced = node.is_none_or(|node| is_enforced_on(node));
+    let is_enforced = node.is_none_or(is_enforced_on);
     is_enforced.then(|| blame::of_pod(view, client, CONNECTION_DENIED, cause).remedy(remedy).part(called))
 }
 
