@@ -58,7 +58,10 @@ pub(crate) fn check_cluster_network(k: &Kubectl, user: u32) {
     client["spec"]["containers"].as_array_mut().unwrap().push(sidecar);
     let ports =
         json!([{"name": "low", "port": 81, "targetPort": 80}, {"name": "high", "port": 8081, "targetPort": 80}]);
-    start(k, &[server("one", user), server("two", user), client, service("one", ports)]);
+    // Without links, `KUBERNETES_SERVICE_HOST` is the node's server, which may be on the host's loopback interface.
+    let mut one = server("one", user);
+    one["spec"]["enableServiceLinks"] = false.into();
+    start(k, &[one, server("two", user), client, service("one", ports)]);
     let own = pod_ip(k, "client");
     let other = pod_ip(k, "two");
     assert!(own.is_private() && other.is_private() && own != other, "{own} {other}");
@@ -105,10 +108,9 @@ pub(crate) fn check_egress(k: &Kubectl) {
     );
     echo.join().unwrap();
     has(&try_shell(k, "client", &format!("nc host.steersman.internal {port}")).stderr, "Connection refused");
-    shell(k, "client", "nc $KUBERNETES_SERVICE_HOST $KUBERNETES_SERVICE_PORT < /dev/null");
-    // Outside of the `default` namespace, this is the address in KUBERNETES_SERVICE_HOST.
-    let api_port = k.ok(&["get", "endpoints", "kubernetes", "-n=default", "-o=jsonpath={.subsets[0].ports[0].port}"]);
-    shell(k, "one", &format!("nc 169.254.1.1 {api_port} < /dev/null"));
+    for pod in ["client", "one"] {
+        shell(k, pod, "nc $KUBERNETES_SERVICE_HOST $KUBERNETES_SERVICE_PORT < /dev/null");
+    }
 }
 
 #[test]
