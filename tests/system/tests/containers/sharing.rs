@@ -66,13 +66,11 @@ fn a_user_with_edit_under_baseline_does_not_reach_the_host() {
 
 #[test]
 #[ignore = "needs root"]
-fn a_setting_closes_the_loopback_and_a_node_without_a_router_does_not_start_such_pods() {
+fn a_setting_closes_the_loopback_even_on_a_node_without_a_router() {
     let up = SteerUp::start_with(options(&["--no-host-loopback", "--pod-network", "shim"]));
     let k = up.kubectl();
-    super::apply(&k, &[pod("p", json!({}), json!({}))]);
-    k.wait_for_output(
-        super::TIMEOUT,
-        &["get", "pod", "p", "--output=json"],
-        &["has no router, so it cannot keep this pod from reaching"],
-    );
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    start(&k, &[with_host_loopback(pod("p", json!({"enableServiceLinks": false}), json!({})))]);
+    assert_eq!(try_loopback(&k, "p", &listener), Some(1));
+    shell(&k, "p", "nc $KUBERNETES_SERVICE_HOST $KUBERNETES_SERVICE_PORT -e true");
 }

@@ -2,14 +2,14 @@
 
 use super::TrafficDrain;
 use super::pod_range::pod_range;
-use crate::node_agent::core::{Context, DEPENDENCY_RETRY_INTERVAL, REJECTED_RETRY_INTERVAL};
+use crate::node_agent::core::{Context, DEPENDENCY_RETRY_INTERVAL};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Selection};
 use steersman_application::network::policy::{Policies, missing_router, missing_router_for_containers};
 use steersman_application::pod::Block;
 use steersman_domain::Pod;
-use steersman_domain::container_network::{HostLoopback, NO_HOST_LOOPBACK};
+use steersman_domain::container_network::HostLoopback;
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::ports::SandboxOptions;
 use tokio::sync::Mutex;
@@ -56,14 +56,6 @@ pub(crate) async fn set_options(
     options.cluster_cidr = traffic.cluster_cidr();
     options.is_routed = traffic.is_routed();
     options.host_loopback = HostLoopback::of(&context.pod, traffic.loopback_api_port());
-    if !options.is_routed && context.pod.metadata.annotations.contains_key(NO_HOST_LOOPBACK) {
-        let node = &context.core.config.node_name;
-        let message = format!(
-            "node {node} has no router, so it cannot keep this pod from reaching the host's loopback interface: see \
-             the node's PodNetwork condition"
-        );
-        return Err(context.block("ContainerCreating", message, REJECTED_RETRY_INTERVAL));
-    }
     Ok(())
 }
 

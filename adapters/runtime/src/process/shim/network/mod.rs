@@ -35,7 +35,7 @@ use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixListener;
 use std::time::Instant;
 use steersman_domain::container_network::{
-    ClusterCidr, HostLoopback, LOW_PORT_OFFSET, is_metadata_service, is_proxied_address, seen_from_host,
+    ClusterCidr, HostLoopback, LOW_PORT_OFFSET, NODE_LOOPBACK, is_metadata_service, is_proxied_address, seen_from_host,
 };
 use steersman_network::echo;
 use steersman_network::packets::is_error;
@@ -139,7 +139,10 @@ impl Tap {
                 self.peers.forward(&packet, &self.device, poller);
                 continue;
             }
-            let destination = |flow: Flow| destination_on_host(flow.remote, self.lowest_service_port);
+            let destination = |flow: Flow| {
+                api_on_host(flow.remote, self.host_loopback)
+                    .unwrap_or_else(|| destination_on_host(flow.remote, self.lowest_service_port))
+            };
             let is_open = |to| !is_metadata_service(to) && !self.host_loopback.blocks(to);
             match (packet.next_header(), Flow::of(&packet).filter(|flow| is_open(flow.remote))) {
                 (IpProtocol::Tcp, Some(flow)) => {
@@ -156,6 +159,13 @@ impl Tap {
             }
         }
     }
+}
+
+/// Returns the API's address on the host, if a pod means the API. A pod under Pod Security looks for it at
+/// [`NODE_LOOPBACK`], but the API only listens there on a host that uses a router.
+fn api_on_host(remote: SocketAddrV4, access: HostLoopback) -> Option<SocketAddrV4> {
+    let is_api = *remote.ip() == NODE_LOOPBACK && access == HostLoopback::Closed { api_port: Some(remote.port()) };
+    is_api.then(|| SocketAddrV4::new(Ipv4Addr::LOCALHOST, remote.port()))
 }
 
 /// Returns the address on the host for one that the pod connects to.
