@@ -180,7 +180,8 @@ async fn save_backup(arguments: Save) -> anyhow::Result<()> {
     let Save { name, without_volumes, volumes, backup_dir, client, place: store_options } = arguments;
     let store = FolderStore::new(resolve_backup_dir(backup_dir.as_ref(), store_options.data_dir.as_ref())?);
     let source: Box<dyn Source>;
-    let text = if store_options.is_set() {
+    let is_stopped = store_options.is_set();
+    let text = if is_stopped {
         source = Box::new(StoppedCluster(
             store_options.data_dir.clone().or_else(|| local::data_dir(None).ok()).unwrap_or_default(),
         ));
@@ -198,7 +199,7 @@ async fn save_backup(arguments: Save) -> anyhow::Result<()> {
     let save = steersman_driver::backups::Save::new(&*source, &store, &clock, &Terminal);
     let backup = RepositoryBackup::new(&name, clock.now(), "");
     let saved = save.run(backup, &contents, Box::new(std::iter::once(text.into()))).await;
-    if !without_volumes && !store_options.is_set() {
+    if !without_volumes && !is_stopped {
         let location = store.location();
         let problem = match &saved {
             Ok(saved) => saved.problem(&location),
