@@ -15,9 +15,7 @@ use steersman_application::releases::Record;
 use steersman_compose::model::{Service, VariableSources};
 use steersman_compose::object_name;
 use steersman_domain::Secret;
-
-/// The prefix of the variables that the translation adds to a container, and that no file names.
-const HELPER_PREFIX: &str = "STEER_VAR_";
+use steersman_domain::compose::variables::HELPER_PREFIX;
 
 type Variables = BTreeMap<String, String>;
 
