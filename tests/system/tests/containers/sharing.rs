@@ -2,6 +2,7 @@
 
 mod promises;
 
+use super::network::with_host_loopback;
 use super::{has, options, pod, shell, start, try_shell};
 use serde_json::{Value, json};
 use std::net::TcpListener;
@@ -22,7 +23,7 @@ fn a_user_with_edit_under_baseline_does_not_reach_the_host() {
     let admin = up.kubectl();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let class = json!({"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": "runc"}, "handler": "runc"});
-    start(&admin, &[class, pod("open", json!({"runtimeClassName": "runc"}), json!({}))]);
+    start(&admin, &[class, with_host_loopback(pod("open", json!({"runtimeClassName": "runc"}), json!({})))]);
     assert_eq!(try_loopback(&admin, "open", &listener), Some(0));
 
     admin.ok(&["label", "namespace", "default", "pod-security.kubernetes.io/enforce=baseline"]);
@@ -40,7 +41,7 @@ fn a_user_with_edit_under_baseline_does_not_reach_the_host() {
         ann.fails_with(&["create", "-f", "-"], &pod("p", spec, container).to_string(), &["violates PodSecurity"]);
     }
 
-    let manifest = pod("closed", json!({}), json!({}));
+    let manifest = with_host_loopback(pod("closed", json!({}), json!({})));
     start(&ann, std::slice::from_ref(&manifest));
     ann.ok(&["annotate", "pod", "closed", "steersman.io/no-host-loopback-"]);
     let mut stored: Value = ann.json(&["get", "pod", "closed"]);
@@ -65,13 +66,11 @@ fn a_user_with_edit_under_baseline_does_not_reach_the_host() {
 
 #[test]
 #[ignore = "needs root"]
-fn a_setting_closes_the_loopback_and_a_node_without_a_router_does_not_start_such_pods() {
+fn a_setting_closes_the_loopback_even_on_a_node_without_a_router() {
     let up = SteerUp::start_with(options(&["--no-host-loopback", "--pod-network", "shim"]));
     let k = up.kubectl();
-    super::apply(&k, &[pod("p", json!({}), json!({}))]);
-    k.wait_for_output(
-        super::TIMEOUT,
-        &["get", "pod", "p", "--output=json"],
-        &["has no router, so it cannot keep this pod from reaching"],
-    );
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    start(&k, &[with_host_loopback(pod("p", json!({"enableServiceLinks": false}), json!({})))]);
+    assert_eq!(try_loopback(&k, "p", &listener), Some(1));
+    shell(&k, "p", "nc $KUBERNETES_SERVICE_HOST $KUBERNETES_SERVICE_PORT -e true");
 }
