@@ -117,8 +117,8 @@ fn the_values_of_variables_reach_the_containers_and_nobody_else() {
         has(&inspected, part);
     }
     assert!(!inspected.contains("STEER_VAR"), "{inspected}");
-    let variables = project.ok("compose run -T -e EXTRA=MARKED-extra web env");
-    ["EXTRA=MARKED-extra", "STRIPE_SK=MARKED-2-stripe"].iter().for_each(|line| has(&variables, line));
+    let variables = project.ok("compose run -T -e EXTRA=MARKED-extra migrate env");
+    ["EXTRA=MARKED-extra", "LICENCE=MARKED-2-licence"].iter().for_each(|line| has(&variables, line));
     set_variables(&project, ".env.preview", "trial");
     output += &printed(&project, "deploy --observe 0 --preview a");
 
