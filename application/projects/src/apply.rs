@@ -17,7 +17,7 @@ use crate::sources::Sources;
 use crate::typed::text;
 use anyhow::Context as _;
 use applier::Applier;
-pub(crate) use applier::{AppliedObject, Effect, last_applied};
+pub(crate) use applier::{AppliedObject, Effect};
 pub(crate) use dry_run::DryRun;
 use serde_json::Value;
 use std::time::Duration;

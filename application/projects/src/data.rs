@@ -21,7 +21,6 @@ mod tests;
 use crate::api::{ApiClient, ApiRequest, encode, has_status, path_of};
 use crate::files::object_kind;
 use crate::project::list;
-use crate::releases::history::History;
 use crate::typed;
 use layout::{Storage, Workload};
 pub use refusal::DataAtRisk;
@@ -103,8 +102,13 @@ impl Guard<'_> {
     }
 
     /// Checks the objects that a rollback writes and deletes.
-    pub(crate) async fn check_rollback(history: History<'_>, record: &Record, is_waived: bool) -> anyhow::Result<()> {
-        let guard = Guard { api: history.api, namespace: history.namespace, command: Command::Rollback, is_waived };
+    pub(crate) async fn check_rollback(
+        api: &ApiClient,
+        namespace: &str,
+        record: &Record,
+        is_waived: bool,
+    ) -> anyhow::Result<()> {
+        let guard = Guard { api, namespace, command: Command::Rollback, is_waived };
         let manifests: Vec<&Value> = record.objects.iter().map(|entry| &entry.manifest).collect();
         Box::pin(guard.check_manifests(&manifests, &record.removed)).await
     }

@@ -1,5 +1,6 @@
 //! Places in a manifest as its author wrote it. A decoded object would come back with fields that it does not name.
 
+use crate::api::LAST_APPLIED;
 use crate::files::object_kind;
 use crate::typed;
 use serde_json::Value;
@@ -49,6 +50,12 @@ pub(crate) fn items<'a>(value: &'a mut Value, field: &str) -> impl Iterator<Item
 /// Removes a field, and returns whether it was there.
 pub(crate) fn remove(value: &mut Value, field: &str) -> bool {
     value.as_object_mut().and_then(|fields| fields.remove(field)).is_some()
+}
+
+/// Returns the last applied manifest, or null if there is none.
+pub(crate) fn last_applied(current: &Value) -> Value {
+    let text = current["metadata"]["annotations"][LAST_APPLIED].as_str().unwrap_or("null");
+    serde_json::from_str(text).unwrap_or_default()
 }
 
 /// Returns a manifest's kind and name.

@@ -2,6 +2,7 @@
 
 use super::{ApplyOptions, placement, three_way};
 use crate::api::{ApiClient, ApiRequest, Discovery, LAST_APPLIED, MERGE_PATCH, STRATEGIC_PATCH, has_status};
+use crate::manifest::last_applied;
 use crate::typed;
 use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
@@ -200,12 +201,6 @@ fn only_moves_lines(patch: &serde_json::Map<String, Value>) -> bool {
     let patch = Value::Object(patch.clone());
     let annotations = &patch["metadata"]["annotations"];
     patch == json!({"metadata": {"annotations": {LAST_APPLIED: annotations[LAST_APPLIED], LINES: annotations[LINES]}}})
-}
-
-/// Returns the last applied manifest, or null if there is none.
-pub(crate) fn last_applied(current: &Value) -> Value {
-    let text = current["metadata"]["annotations"][LAST_APPLIED].as_str().unwrap_or("null");
-    serde_json::from_str(text).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -1,8 +1,9 @@
 //! The result of an apply, without the write. A release consists of such results.
 
 use super::ApplyOptions;
-use super::applier::{AppliedObject, Applier, Effect, last_applied, with_last_applied};
+use super::applier::{AppliedObject, Applier, Effect, with_last_applied};
 use crate::api::{ApiClient, ApiRequest, Discovery, path_of};
+use crate::manifest::last_applied;
 use crate::typed;
 use serde_json::Value;
 use steersman_domain::{Job, Kind, names};

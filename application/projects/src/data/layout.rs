@@ -1,7 +1,7 @@
 //! What a workload's containers find at each path.
 
-use crate::apply::last_applied;
 use crate::files::object_kind;
+use crate::manifest::last_applied;
 use crate::typed;
 use serde_json::Value;
 use std::collections::BTreeSet;

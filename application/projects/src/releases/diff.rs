@@ -1,9 +1,8 @@
 //! The differences between the objects of two releases.
 
 use crate::api::LAST_APPLIED;
-use crate::apply::last_applied;
 use crate::hiding::{Filter, KnownSecrets, Place};
-use crate::manifest::{containers, items, pod_spec};
+use crate::manifest::{containers, items, last_applied, pod_spec};
 use crate::variables::StoredValues;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};

@@ -8,7 +8,7 @@ mod containers;
 
 use super::diff::secret_filter;
 use crate::api::LAST_APPLIED;
-use crate::apply::last_applied;
+use crate::manifest::last_applied;
 use crate::typed;
 use crate::variables::{StoredValues, secrets_of_record};
 use base64::Engine as _;

@@ -130,7 +130,7 @@ impl RollbackPlan {
                 history.namespace
             );
         }
-        Guard::check_rollback(history, &record, options.allow_volume_change).await?;
+        Guard::check_rollback(history.api, history.namespace, &record, options.allow_volume_change).await?;
 
         // The values of a release in progress are unproven, and may be the very reason for the rollback.
         let is_aborting = all.iter().any(|release| !release.phase().is_final());

@@ -1,8 +1,8 @@
 //! Decides what an apply does with each of the project's live objects.
 
-use super::super::last_applied;
 use super::existing::{CLAIM, LiveObject, is_from_other_file};
 use super::{Orphans, ReconcileOptions, Recreate};
+use crate::manifest::last_applied;
 use crate::project::services::Service;
 use crate::sources::Compose;
 use crate::typed;

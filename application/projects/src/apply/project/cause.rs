@@ -1,8 +1,8 @@
 //! The cause of each new revision, which `rollout history` and `steer why` show.
 
-use super::super::last_applied;
 use super::existing::LiveObject;
 use crate::follow::rollout::CHANGE_CAUSE;
+use crate::manifest::last_applied;
 use crate::sources::Compose;
 use crate::typed;
 use serde_json::Value;

@@ -14,11 +14,12 @@ mod notes;
 pub(crate) mod ports;
 mod volumes;
 
-use super::{ApplyOptions, applier, apply_known, last_applied};
+use super::{ApplyOptions, applier, apply_known};
 use crate::api::{ApiRequest, Discovery, has_status, wait_gone};
 use crate::data::record::Records;
 use crate::files::Document;
 use crate::local_node::local_node;
+use crate::manifest::last_applied;
 use crate::ports::NodeImages;
 use crate::project::Project;
 use crate::project::created::{self, CREATED};

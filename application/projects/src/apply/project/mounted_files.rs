@@ -1,8 +1,8 @@
 //! The state of the files that a one-off service mounts. A migration runs again when its folder has a new script.
 
-use super::super::last_applied;
 use super::existing::LiveObject;
 use super::file_secrets;
+use crate::manifest::last_applied;
 use crate::ports::Workspace;
 use crate::project::services::Service;
 use crate::project::stage::Stage;

@@ -40,7 +40,7 @@ fn a_grant_without_a_node_keeps_the_volumes_of_an_image() {
 
 #[test]
 #[ignore = "needs root"]
-fn a_named_volume_keeps_its_files_when_the_folder_is_renamed() {
+fn a_named_volume_follows_its_folder_and_no_mount_hides_files() {
     let (up, _) = cluster();
     let file = "services: {db: {image: 'busybox:1', command: sleep 600, stop_grace_period: 0s, volumes: ['data:/d']}}
 volumes: {data: {name: pgdata}}";
@@ -51,5 +51,16 @@ volumes: {data: {name: pgdata}}";
     has(&new.error("compose up -d"), "in use by db");
     old.ok("compose down");
     new.ok("compose up -d");
-    new.wait_in("db", "cat /d/marker", "saved");
+    new.wait_in("db", "cat /d/marker; mkdir -p /d/full /d/empty; touch /d/full/file", "saved");
+
+    let with_mount =
+        |mount: &str| new.write("compose.yaml", &file.replace("'data:/d'", &format!("'data:/d', {mount}")));
+    with_mount("'./files:/d/full'");
+    has(&new.error("compose up -d"), "remove the new mount at /d/full");
+    new.write("files/upload", "kept");
+    with_mount("'./files:/d/empty'");
+    new.ok("compose up -d");
+    new.wait_in("db", "cat /d/empty/upload", "kept");
+    with_mount("'/d/empty'");
+    has(&new.error("compose up -d"), "keeps /d/empty in the host path");
 }
