@@ -11,6 +11,7 @@ use crate::messages::mentions;
 use crate::view::{GRACE, View, last_seen};
 use std::cmp::Reverse;
 use std::time::Duration;
+use steersman_domain::compose::variables::is_secret_name;
 use steersman_domain::meta::condition;
 use steersman_domain::{Key, Kind, Pod, Str, Time};
 
@@ -128,6 +129,12 @@ pub(super) fn is_of_other_namespace(key: &Key, namespace: &str) -> bool {
     !namespace.is_empty() && !key.object_namespace().is_empty() && key.object_namespace() != namespace
 }
 
+/// Returns whether an object is the Secret with one revision's Compose variables. Those Secrets come and go with the
+/// revisions, and the workload's own edit already names the changed variables.
+pub(super) fn holds_variables(key: &Key) -> bool {
+    key.kind == Kind::Secret && is_secret_name(&key.name)
+}
+
 /// Returns whether a field only matters to a finding that speaks of it. The number of pods and the labels of an object
 /// do not change what a pod does.
 fn needs_mention(key: &Key, field: &Field) -> bool {
@@ -191,6 +198,9 @@ impl Clues {
         let is_reconfiguration = *relation == Relation::Used && self.created.is_some_and(|it| edit.time > it);
         let is_too_early = is_of_first_apply && !is_named && !is_reconfiguration;
         if is_too_late || (is_too_early && !edit.is_deletion()) {
+            return None;
+        }
+        if holds_variables(key) && (edit.is_creation() || *relation == Relation::Nearby) {
             return None;
         }
         let Gist { verb, words, has_evident_field } = self.gist(view, candidate, edit)?;

@@ -1,7 +1,7 @@
 //! The edits of other objects that belong to the same apply or release as a change.
 
 use super::author::Signature;
-use super::rank::{Change, Clues, ONE_APPLY, is_of_other_namespace};
+use super::rank::{Change, Clues, ONE_APPLY, holds_variables, is_of_other_namespace};
 use super::related::Candidate;
 use super::{MAX_FIELDS, nearby};
 use crate::edit::Edit;
@@ -38,7 +38,11 @@ pub(super) fn other_objects(view: &View<'_>, clues: &Clues, related: &[Candidate
     let nearby = nearby::changed_since(view, namespace, clues, since, MAX_FIELDS);
     let mut seen = BTreeSet::from([&change.key]);
     for Candidate { key, .. } in related.iter().chain(&nearby) {
-        if key.object_namespace() != namespace || !seen.insert(key) || !view.has_budget(namespace) {
+        if key.object_namespace() != namespace
+            || holds_variables(key)
+            || !seen.insert(key)
+            || !view.has_budget(namespace)
+        {
             continue;
         }
         let edits = history::edits(view, key);
