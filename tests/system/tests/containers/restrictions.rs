@@ -1,11 +1,12 @@
 //! The pod fields that restrict a container. Each one is enforced, or the container does not start.
 
-use crate::{apply, cluster, has, pod, shell, start, try_shell, waiting_message};
+use crate::{apply, cluster, has, pod, rootless, shell, start, try_shell, waiting_message};
 use serde_json::{Value, json};
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Command;
-use steersman_domain::restrictions::{MOUNT_OPTIONS, SECCOMP_PROFILE};
+use steersman_domain::restrictions::{MOUNT_OPTIONS, PIDS_LIMIT, SECCOMP_PROFILE};
 
 const NO_MKDIR: &str =
     r#"{"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [{"names": ["mkdir", "mkdirat"], "action": "SCMP_ACT_ERRNO"}]}"#;
@@ -114,4 +115,43 @@ fn a_recursively_read_only_mount_covers_the_hosts_mounts_but_not_other_volumes()
     start(&k, &[pod("mounts", json!({"volumes": volumes}), json!({"volumeMounts": mounts}))]);
     let is_writable = |path: &str| try_shell(&k, "mounts", &format!("touch {path}/a")).status == Some(0);
     assert_eq!(["/plain/below", "/deep", "/deep/below", "/deep/own"].map(is_writable), [true, false, false, true]);
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_node_without_root_enforces_what_it_can_and_refuses_the_rest() {
+    let (_up, k, _dir) = rootless::cluster(rootless::RANGES);
+    let host = tempfile::tempdir().unwrap();
+    fs::set_permissions(&host, fs::Permissions::from_mode(0o777)).unwrap();
+    let volumes = json!({"volumes": [
+        {"name": "memory", "emptyDir": {"medium": "Memory"}},
+        {"name": "token", "secret": {"secretName": "token", "defaultMode": 0o400}},
+        {"name": "host", "hostPath": {"path": host.path()}},
+    ]});
+    let mut container = with_profile("seccompProfile", SECCOMP_PROFILE);
+    container["securityContext"]["runAsUser"] = json!(70);
+    container["resources"] = json!({"limits": {"memory": "64Mi"}});
+    container["volumeMounts"] = json!([
+        {"name": "memory", "mountPath": "/x"},
+        {"name": "token", "mountPath": "/token", "subPath": "token"},
+        {"name": "host", "mountPath": "/host", "readOnly": true, "recursiveReadOnly": "Enabled"},
+    ]);
+    let mut hardened = annotated(pod("hardened", volumes, container), SECCOMP_PROFILE, NO_MKDIR);
+    hardened["metadata"]["annotations"][MOUNT_OPTIONS] =
+        json!(r#"{"/x": "noexec,mode=700,uid=70", "/token": "uid=70"}"#);
+    k.ok(&["create", "secret", "generic", "token", "--from-literal=token=hunter2"]);
+    apply(&k, &[annotated(pod("few", json!({}), json!({})), PIDS_LIMIT, "10")]);
+    start(&k, &[hardened]);
+    assert_eq!(shell(&k, "hardened", "stat -c '%a %u' /x /token; cat /token"), "700 70\n400 70\nhunter2");
+    for (script, error) in [
+        ("mkdir /x/a", "not permitted"),
+        ("cp /bin/busybox /x && /x/busybox", "Permission denied"),
+        ("touch /host/a", "Read-only"),
+    ] {
+        has(&try_shell(&k, "hardened", script).stderr, error);
+    }
+
+    // The test's user has no cgroups of its own.
+    has(&waiting_message(&k, "few", "CreateContainerConfigError"), "remove steersman.io/pids-limit");
+    k.ok(&["delete", "pods", "--all"]);
 }
