@@ -88,7 +88,7 @@ fn traces(project: &Project) -> Vec<String> {
     for secret in listed["items"].as_array().unwrap() {
         let salt = &secret["metadata"]["annotations"]["steersman.io/checksum-salt"];
         let texts = secret["data"].as_object().unwrap().values().chain([salt]);
-        traces.extend(texts.map(|text| text.as_str().unwrap().to_owned()));
+        traces.extend(texts.filter_map(Value::as_str).map(str::to_owned));
     }
     traces
 }
