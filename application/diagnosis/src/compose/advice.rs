@@ -24,6 +24,10 @@ pub(super) fn keys(finding: &Finding) -> Keys {
         "ReadinessProbe" | "NotReady" => HEALTH,
         "CommandFailed" | "Completed" => &["entrypoint", "command", "image", "build"],
         "FailedPostStartHook" => &["post_start"],
+        "CreateContainerConfigError" if finding.cause.contains("pids_limit") => {
+            &["pids_limit", "deploy.resources.limits.pids"]
+        }
+        "CreateContainerConfigError" if finding.cause.contains("seccomp") => &["security_opt"],
         "CreateContainerConfigError" => &["user"],
         "WaitingForDependency" | "DependencyFailed" => &["depends_on"],
         "PortBlocked" | "PortInUse" | "HostPortInUse" | "TargetPort" | "NoLoadBalancer" => &["ports"],
