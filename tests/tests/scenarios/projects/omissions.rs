@@ -169,7 +169,7 @@ fn an_environments_file_does_not_silently_give_way_to_defaults_or_replace_the_de
 
 #[test]
 fn a_preview_has_its_own_variables_and_runs_no_schedules() {
-    let compose = "services: {web: {image: 'web:${VERSION}', x-steersman: {schedules: {bill: {cron: '* * * * *', \
+    let compose = "services: {web: {image: 'web:${VERSION}', x-steersman: {schedules: {bill: {cron: '0 3 1 6 *', \
                    command: tick}}}}}";
     let scenario = async |env: &mut TestEnv| {
         let live = [("compose.yaml", compose), (".env.production", "VERSION=live")];
