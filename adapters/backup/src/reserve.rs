@@ -55,7 +55,8 @@ impl SpaceGuard {
         if bytes > self.allowance {
             let space = measure(&self.directory);
             if let Some(space) = space.filter(|space| space.usable() < bytes) {
-                let message = format!("not enough disk space: at least {} MiB must remain free", space.reserve >> 20);
+                let mebibytes = space.reserve.div_ceil(1 << 20);
+                let message = format!("not enough disk space: at least {mebibytes} MiB must remain free");
                 return Err(io::Error::new(io::ErrorKind::StorageFull, message));
             }
             self.allowance = space.map_or(u64::MAX, FreeSpace::usable).min(bytes + CHECK_INTERVAL_BYTES);

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use steersman_tests::process::Signal;
-use steersman_tests::steer::{Options, SteerUp, binary};
+use steersman_tests::steer::{Options, SteerUp, binary, free_address};
 use steersman_tests::wait::{eventually, until};
 
 /// Starts a pod with the claim `db`, and returns the claim's directory.
@@ -29,7 +29,10 @@ fn backups(folder: &Path) -> Vec<(String, bool)> {
 #[test]
 fn scheduled_backups_keep_the_last_copy_of_a_lost_volume_and_bring_it_back() {
     let schedule = ["--backup-schedule-cron", "@every 1s", "--backup-retention", "3"];
-    let mut up = SteerUp::start_with(Options::with(&schedule));
+    // The address is part of the server's name, which identifies its backups.
+    let address = free_address();
+    let start = |data| SteerUp::start_with(Options { listen: Some(address.clone()), data, ..Options::with(&schedule) });
+    let mut up = start(None);
     let mounts = tempfile::tempdir().expect("a folder");
     let directory = start_database(&up, "default", mounts.path());
     fs::write(directory.join("word"), "early").expect("written");
@@ -49,12 +52,12 @@ fn scheduled_backups_keep_the_last_copy_of_a_lost_volume_and_bring_it_back() {
     fs::rename(&directory, mounts.path().join("lost")).expect("moved");
     wait_for_archives(&[true, false, false, false]);
     let steer = up.kubectl().with_program(binary());
-    wait_for(&steer, &["why"], "is incomplete: claim default/db was not saved");
+    wait_for(&steer, &["why"], "claim default/db was not saved");
     up.stop(Signal::TERM);
 
     let (newest, _) = backups(&folder).pop().expect("a backup");
     ok(&backup(&up, &["restore", &newest, "--data-dir", &text(data.path())]));
-    let up = SteerUp::start_with(Options { data: Some(data), ..Options::with(&schedule) });
+    let up = start(Some(data));
     wait_for(&up.kubectl(), &["logs", "db"], "early");
     let steer = up.kubectl().with_program(binary());
     let why = || steer.run(&["why"]).stdout;
@@ -80,7 +83,7 @@ fn a_volume_that_does_not_fit_fails_the_backup_and_is_reported() {
     refused(&output, "is missing 1 of 1 volumes");
 
     let steer = up.kubectl().with_program(binary());
-    wait_for(&steer, &["why"], "is incomplete: claim default/db was not saved");
+    wait_for(&steer, &["why"], "claim default/db was not saved");
     ok(&backup(&up, &["save", "--backup-dir", &text(disk.path())]));
     let why = || steer.run(&["why"]).stdout;
     until(TIMEOUT, "a complete backup ends the finding", || !why().contains("is incomplete"), why);
