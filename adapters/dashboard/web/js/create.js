@@ -14,6 +14,8 @@ const FIELDS = {
   cpu: 'CPU request',
   memory: 'Memory request',
 };
+/** The example needs no registry, because it runs on the host. Entering an image removes this line. */
+const ON_HOST = '      runtimeClassName: process # runs on the host, without isolation\n';
 const EXAMPLE = `apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -26,7 +28,7 @@ spec:
     metadata:
       labels: {app: hello}
     spec:
-      containers:
+${ON_HOST}      containers:
         - name: main
           command: [steer, example, http, --port, "8080"]
           resources:
@@ -149,6 +151,7 @@ customElements.define(
       let text = this.text.value;
       const put = (_, ...groups) =>
         groups.slice(0, name === 'command' ? 1 : 2).join('') + (name === 'command' ? words(value) : quoted(value));
+      if (name === 'image') text = text.replace(ON_HOST, '');
       if (name === 'image' && !place(name).test(text))
         text = text.replace(/^( *)- name: .*$/m, (line, indent) => `${line}\n${indent}  image: ${quoted(value)}`);
       else text = text.replace(place(name), put);

@@ -159,6 +159,15 @@ async fn check_history(page: &mut Page) {
 async fn create(page: &mut Page) {
     page.navigate("#/create").await;
     page.wait_text("The server would accept this").await;
+    // With an image, the example no longer runs on the host.
+    page.eval("document.querySelector('[name=image]').select()").await;
+    page.type_text("nginx").await;
+    page.until("/^(?!.*runtimeClassName).*image: nginx/s.test(document.querySelector('steer-create textarea').value)")
+        .await;
+    page.navigate("#/map").await;
+    page.until("document.querySelector('steer-create') === null").await;
+    page.navigate("#/create").await;
+    page.wait_text("The server would accept this").await;
     page.eval("document.querySelector('[name=name]').select()").await;
     page.type_text("Not A Name").await;
     page.wait_text("The server would refuse this").await;
