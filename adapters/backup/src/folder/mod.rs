@@ -16,7 +16,7 @@ use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use steersman_domain::Time;
-use steersman_domain::backups::{BackupRetention, join_name, sanitize, split_name};
+use steersman_domain::backups::{join_name, sanitize, split_name};
 use steersman_domain::ports::SavedState;
 use steersman_store::write_whole;
 pub use store::FolderStore;
@@ -105,22 +105,6 @@ impl BackupFolder {
         Ok(all)
     }
 
-    /// Removes all but the newest `retention` backups of a series with their volumes, and returns the
-    /// removed ones.
-    ///
-    /// # Errors
-    /// When the directory cannot be read, or a file cannot be removed.
-    pub fn prune(&self, series: &str, retention: usize) -> io::Result<Vec<Backup>> {
-        let series = sanitize(series);
-        let mut old = self.list()?;
-        old.retain(|backup| backup.series == series);
-        let times = old.iter().map(|backup| backup.time).collect();
-        let kept = BackupRetention::last(retention).kept(&times, Time::from_micros(i64::MAX));
-        old.retain(|backup| !kept.contains(&backup.time));
-        self.remove(&old.iter().map(|backup| backup.path.clone()).collect::<Vec<_>>())?;
-        Ok(old)
-    }
-
     /// Removes the files of backups with their volumes, and what crashes have left of even older ones.
     fn remove(&self, files: &[PathBuf]) -> io::Result<()> {
         for file in files {
@@ -187,12 +171,12 @@ mod tests {
             path
         });
         dir.save("a", Time::from_secs(2), state("x")).expect("written");
-        assert_eq!(dir.prune("a", 1).expect("pruned"), []);
+        dir.remove(&[]).expect("cleaned up");
         assert_eq!(unfinished.map(|path| path.exists()), [false, true, true]);
     }
 
     #[test]
-    fn backups_are_listed_by_age_and_pruned_by_series() {
+    fn backups_are_listed_by_age_and_removed() {
         let home = tempfile::tempdir().expect("a folder");
         let dir = BackupFolder::new(home.path().join("deep/backups"));
         assert_eq!(dir.list().expect("none yet"), []);
@@ -203,8 +187,7 @@ mod tests {
         fs::write(dir.path().join("notes.txt"), "mine").expect("written");
         let [third, first, second] = all;
         assert_eq!(dir.list().expect("there"), [other.clone(), first.clone(), second.clone(), third.clone()]);
-        assert_eq!(dir.prune("scheduled-a:6443", 1).expect("removed"), [first, second]);
-        assert_eq!(dir.prune("scheduled-a", 0).expect("none of them"), []);
+        dir.remove(&[first.path, second.path]).expect("removed");
         assert_eq!(dir.list().expect("there"), [other, third]);
         assert!(dir.path().join("notes.txt").exists());
     }
