@@ -87,7 +87,9 @@ fn traces(project: &Project) -> Vec<String> {
     let mut traces = vec![MARK.to_owned()];
     for secret in listed["items"].as_array().unwrap() {
         let salt = &secret["metadata"]["annotations"]["steersman.io/checksum-salt"];
-        let texts = secret["data"].as_object().unwrap().values().chain([salt]);
+        // A config's template has no values, so the preview has the same one.
+        let data = secret["data"].as_object().unwrap().iter().filter(|(key, _)| *key != ".template");
+        let texts = data.map(|(_, value)| value).chain([salt]);
         traces.extend(texts.filter_map(Value::as_str).map(str::to_owned));
     }
     traces
