@@ -95,8 +95,8 @@ fn deployed_services_come_back_after_a_power_cut() {
     until(TIMEOUT, "all processes have ended", || !processes.iter().copied().any(is_running), String::new);
     let up = SteerUp::start_with(Options { data: Some(up.data()), ..Options::with(&[]) });
     project.use_kubeconfig(up.kubeconfig());
-    let last_exit = "get pods -n app -o jsonpath={..lastState.terminated.reason}";
-    until(TIMEOUT, "web restarts", || project.ok(last_exit) == "ContainerStatusUnknown", || project.ok(STATES));
+    let last_exit = ["get", "pods", "--namespace=app", "--output=jsonpath={..lastState.terminated.reason}"];
+    up.kubectl().wait_for_output(TIMEOUT, &last_exit, &["ContainerStatusUnknown"]);
     project.wait_in("web", "echo back", "back");
 }
 
