@@ -88,7 +88,7 @@ fn traces(project: &Project) -> Vec<String> {
     for secret in listed["items"].as_array().unwrap() {
         let salt = &secret["metadata"]["annotations"]["steersman.io/checksum-salt"];
         let texts = secret["data"].as_object().unwrap().values().chain([salt]);
-        traces.extend(texts.map(|text| text.as_str().unwrap().to_owned()));
+        traces.extend(texts.filter_map(Value::as_str).map(str::to_owned));
     }
     traces
 }
@@ -117,8 +117,8 @@ fn the_values_of_variables_reach_the_containers_and_nobody_else() {
         has(&inspected, part);
     }
     assert!(!inspected.contains("STEER_VAR"), "{inspected}");
-    let variables = project.ok("compose run -T -e EXTRA=MARKED-extra web env");
-    ["EXTRA=MARKED-extra", "STRIPE_SK=MARKED-2-stripe"].iter().for_each(|line| has(&variables, line));
+    let variables = project.ok("compose run -T -e EXTRA=MARKED-extra migrate env");
+    ["EXTRA=MARKED-extra", "LICENCE=MARKED-2-licence"].iter().for_each(|line| has(&variables, line));
     set_variables(&project, ".env.preview", "trial");
     output += &printed(&project, "deploy --observe 0 --preview a");
 
