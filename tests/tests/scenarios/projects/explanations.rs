@@ -1,14 +1,16 @@
 //! The change that a failed release is blamed on.
 
-use super::{client, life, release};
+use super::{client, life};
 use crate::fixture::{Setup, TestEnv, check};
+use std::future::pending;
 use std::sync::Arc;
 use steersman_application::controllers::cluster::api_access::ApiBoard;
 use steersman_application::releases::Inquiry;
 use steersman_diagnosis::{Subject, examine};
-use steersman_projects::ApiClient;
 use steersman_projects::diagnosis::ApiReader;
 use steersman_projects::memory::MemoryOutput;
+use steersman_projects::ports::NoImageStore;
+use steersman_projects::{ApiClient, DeployOptions, deploy};
 
 /// Diagnoses failed releases, as a server does.
 async fn answer_inquiries(api: ApiClient, board: Arc<ApiBoard>) {
@@ -32,8 +34,10 @@ fn deploy_all(files: &[&str]) -> Vec<String> {
             env.run_controllers_with(&board),
             env.cluster.spawn("diagnoses", answer_inquiries(client(env, "", &output), board)),
         ];
+        let options = DeployOptions { allow_volume_change: true, ..DeployOptions::default() };
         for file in files {
-            let error = release(&client(env, file, &output)).await.err();
+            let api = client(env, file, &output);
+            let error = Box::pin(deploy(&api, &NoImageStore, &options, pending())).await.err();
             printed.push(output.take() + &error.map(|error| error.to_string()).unwrap_or_default());
         }
         drop(tasks);
