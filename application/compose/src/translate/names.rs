@@ -32,6 +32,11 @@ pub fn object_name(service: &str) -> String {
     if label.starts_with(|first: char| first.is_ascii_digit()) { dns_label(&format!("s-{label}")) } else { label }
 }
 
+/// Returns the name of a schedule's CronJob, which is also its pods' service label.
+pub(super) fn schedule_name(workload: &str, schedule: &str) -> String {
+    format!("{workload}-{}", dns_label(schedule))
+}
+
 /// Returns the namespace that a project with this name gets.
 #[must_use]
 pub fn namespace_of(project: &str) -> String {

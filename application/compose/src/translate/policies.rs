@@ -9,7 +9,7 @@
 
 use super::pod::{Pod, protocol_name};
 use super::report::Report;
-use super::{Object, names, schedules};
+use super::{Object, names};
 use crate::model::{Network, Project, Protocol, Service};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -101,7 +101,7 @@ fn service_policy(key: &str, service: &Service, spec: &Value) -> Object {
 /// namespace, and the nodes, which includes the gateway.
 fn of_default_network(pod: &Pod<'_>) -> Object {
     let project = names::project_label(&pod.project.name);
-    let schedules = pod.schedules.iter().map(|schedule| schedules::object_name(pod, schedule));
+    let schedules = pod.schedules.iter().map(|schedule| names::schedule_name(&pod.name, &schedule.name));
     let workloads: Vec<String> = [pod.name.clone()].into_iter().chain(schedules).collect();
     let selector = json!({
         "matchLabels": {PROJECT_LABEL: project},

@@ -1,6 +1,5 @@
 //! Turns a service's scheduled commands into CronJobs.
 
-use super::extension::Schedule;
 use super::object::named;
 use super::one_off::{OneOffCommand, one_off_template};
 use super::other_keys::EXTENSION;
@@ -12,17 +11,12 @@ use steersman_domain::{CronJob, PodTemplateSpec, Shared};
 /// Kubernetes appends 11 characters to a CronJob's name to name its Jobs, which can have 63.
 const MAX_NAME_BYTES: usize = 52;
 
-/// Returns the name of a schedule's CronJob, which is also its pods' service label.
-pub(super) fn object_name(pod: &Pod<'_>, schedule: &Schedule) -> String {
-    format!("{}-{}", pod.name, names::dns_label(&schedule.name))
-}
-
 /// Returns a CronJob for each schedule. `template` is the service's finished pod template.
 pub(super) fn cron_jobs(pod: &Pod<'_>, template: &PodTemplateSpec, report: &mut Report) -> Vec<Object> {
     let place = pod.service.extensions.get(EXTENSION).map_or(&pod.service.keys.place, |written| &written.place);
     let mut objects = Vec::new();
     for schedule in &pod.schedules {
-        let name = object_name(pod, schedule);
+        let name = names::schedule_name(&pod.name, &schedule.name);
         if name.len() > MAX_NAME_BYTES {
             let problem = format!("the CronJob name {name} is longer than {MAX_NAME_BYTES} characters");
             report.refuse(place, format!("{EXTENSION}: {problem}: shorten the schedule's name"));
