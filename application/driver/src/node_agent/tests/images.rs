@@ -338,12 +338,15 @@ async fn the_secrets_of_a_pod_open_the_registry() {
     assert_eq!(held.origin.audience, ImageAudience::Secret("default/s".into()));
 }
 
-#[tokio::test]
-async fn an_image_that_was_pulled_with_a_secret_serves_only_pods_whose_credentials_were_checked() {
+fn with_secret(secret: &str) -> String {
+    json!({"imagePullSecrets": [{"name": secret}], "containers": [{"name": "a", "image": "app:1"}]}).to_string()
+}
+
+/// Returns a node that has pulled the private image `app:1` with the Secret `first`. The Secret `second` is valid too.
+async fn with_private_image() -> (AgentFixture, Arc<SimulatedImages>) {
     let (fixture, images) = fixture();
     let credential = Some(RegistryCredential { username: "a".into(), password: "b".into() });
     images.publish("app:1".parse().unwrap(), PublishedImage { credential, ..PublishedImage::default() });
-    images.load(&"public:1".parse().unwrap());
     // {"auths":{"docker.io":{"auth":"YTpi"}}}, and the same with the password "c".
     let right = "eyJhdXRocyI6eyJkb2NrZXIuaW8iOnsiYXV0aCI6IllUcGkifX19";
     let wrong = "eyJhdXRocyI6eyJkb2NrZXIuaW8iOnsiYXV0aCI6IllUcGoifX19";
@@ -351,17 +354,25 @@ async fn an_image_that_was_pulled_with_a_secret_serves_only_pods_whose_credentia
         let secret = json!({"metadata": {"name": name, "namespace": "default"}, "data": {".dockerconfigjson": config}});
         fixture.create(Object::from_value(Kind::Secret, secret).unwrap());
     }
-    let with_secret = |secret: &str| {
-        json!({"imagePullSecrets": [{"name": secret}], "containers": [{"name": "a", "image": "app:1"}]}).to_string()
-    };
-    for (index, (secret, pulls)) in
-        [("first", 1), ("first", 1), ("second", 2), ("second", 2), ("first", 2)].into_iter().enumerate()
-    {
-        let name = format!("p{index}");
-        fixture.create_pod(&name, &with_secret(secret));
-        fixture.until(&name, Pod::is_ready).await;
+    fixture.create_pod("puller", &with_secret("first"));
+    fixture.until("puller", Pod::is_ready).await;
+    (fixture, images)
+}
+
+#[tokio::test]
+async fn each_secret_is_checked_once_for_a_private_image_on_the_node() {
+    let (fixture, images) = with_private_image().await;
+    for (name, secret, pulls) in [("a", "first", 1), ("b", "second", 2), ("c", "second", 2), ("d", "first", 2)] {
+        fixture.create_pod(name, &with_secret(secret));
+        fixture.until(name, Pod::is_ready).await;
         assert_eq!(images.pulls(), pulls, "{name}");
     }
+}
+
+#[tokio::test]
+async fn a_private_image_on_the_node_serves_no_pod_without_valid_credentials() {
+    let (fixture, images) = with_private_image().await;
+    images.load(&"public:1".parse().unwrap());
     let mounted = with_volume("app:1", "").replacen(r#""image":"app:1""#, r#""image":"public:1""#, 1);
     for (name, spec) in [("none", POD.to_owned()), ("wrong", with_secret("wrong")), ("mounted", mounted)] {
         fixture.create_pod(name, &spec);
