@@ -123,7 +123,8 @@ fn a_store_of_sqlite_opens() {
 
 #[test]
 fn a_saved_state_loads() {
-    let (saved, data) = (unpacked("saved"), Arc::new(tempfile::tempdir().expect("a temporary folder")));
+    let saved = unpacked("saved");
+    let data = Arc::new(tempfile::tempdir().expect("a temporary folder"));
     std::fs::copy(saved.path().join("encryption.keys"), data.path().join("encryption.keys")).expect("copied");
     let mut load = Command::new(binary());
     load.args(["state", "load"]).arg(saved.path().join("shop.state")).arg("--data-dir").arg(data.path());

@@ -47,7 +47,8 @@ impl Cluster {
             let join_token = steer(Release::New, &first, &["cluster", "add", "--token-only"]).expect("a token");
             server(releases[number], number, Options::with(&["--join", first.url(), "--token", join_token.trim()]))
         };
-        let (second, third) = (join(1), join(2));
+        let second = join(1);
+        let third = join(2);
         let cluster = Self { agents: BTreeMap::new(), servers: [Some(first), Some(second), Some(third)] };
         cluster.wait_for_voters();
         cluster
@@ -105,7 +106,8 @@ impl Cluster {
     /// Stops a server and starts one of this release on its data.
     pub(crate) fn replace_server(&mut self, number: usize, release: Release) {
         let mut old = self.servers[number].take().expect("it runs");
-        let (data, listen) = (Some(old.data()), Some(old.url().trim_start_matches("https://").to_owned()));
+        let data = Some(old.data());
+        let listen = Some(old.url().trim_start_matches("https://").to_owned());
         let status = old.stop(Signal::TERM);
         assert!(status.success(), "{status}: {}", old.output());
         self.servers[number] = Some(server(release, number, Options { data, listen, ..Options::default() }));
