@@ -2,6 +2,7 @@
 
 use crate::sample::TIMEOUT;
 use crate::v0_1_5::SAMPLE;
+use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -22,9 +23,9 @@ fn unpack(folder: &str) -> TempDir {
 
 /// Checks that the unfinished jobs complete under their old IDs, that the finished ones keep their results without running
 /// again, and that the workers and the schedule are still there.
-async fn check(folder: &Path, store: &str) {
-    let builder = Cluster::builder().storage(store.parse().unwrap()).encryption_keys(folder.join("encryption.keys"));
-    let cluster = builder.server_name("host-1").node_name("host-1").start().await.unwrap();
+async fn check(folder: &Path, store: &str) -> Result<(), Box<dyn Error>> {
+    let builder = Cluster::builder().storage(store.parse()?).encryption_keys(folder.join("encryption.keys"));
+    let cluster = builder.server_name("host-1").node_name("host-1").start().await?;
     let repeats = Arc::new(AtomicU32::new(0));
     let counter = repeats.clone();
     let echo = async move |_job, text: String| {
@@ -33,41 +34,39 @@ async fn check(folder: &Path, store: &str) {
         }
         Ok(text)
     };
-    cluster.functions().register_job(ECHO, echo).unwrap();
+    cluster.functions().register_job(ECHO, echo)?;
     let workers = Arc::new(Semaphore::new(0));
     let started = workers.clone();
-    cluster
-        .functions()
-        .register_worker(CONSUMER, async move |context, _topic| {
-            started.add_permits(1);
-            while context.sleep(Duration::from_secs(1)).await {}
-        })
-        .unwrap();
+    cluster.functions().register_worker(CONSUMER, async move |context, _topic| {
+        started.add_permits(1);
+        while context.sleep(Duration::from_secs(1)).await {}
+    })?;
 
     let jobs = cluster.jobs(ECHO);
-    let done = jobs.submit_once("done", "done".into()).await.unwrap();
-    assert_eq!(done.result().await.unwrap(), "done");
-    let refused = jobs.submit_once("refused", "refused".into()).await.unwrap();
+    let done = jobs.submit_once("done", "done".into()).await?;
+    assert_eq!(done.result().await?, "done");
+    let refused = jobs.submit_once("refused", "refused".into()).await?;
     assert_eq!(refused.result().await, Err(JobError::Permanent("over the limit".into())));
     assert!(done.is_duplicate() && refused.is_duplicate(), "the idempotency keys were lost");
 
-    let ids = std::fs::read_to_string(folder.join("job-ids")).unwrap();
+    let ids = std::fs::read_to_string(folder.join("job-ids"))?;
     assert_eq!(ids.lines().count(), 12);
     for (index, id) in ids.lines().enumerate() {
-        let job = jobs.get(id).await.unwrap().expect("the job is still there");
-        assert_eq!(job.result().await.unwrap(), format!("queued {index}: $$ $(HOME) é"));
+        let job = jobs.get(id).await?.expect("the job is still there");
+        assert_eq!(job.result().await?, format!("queued {index}: $$ $(HOME) é"));
     }
     assert_eq!(repeats.load(Ordering::SeqCst), 0, "a finished job ran again");
-    drop(workers.acquire_many(2).await.unwrap());
-    assert!(jobs.unschedule("leap-day").await.unwrap(), "the schedule was lost");
+    drop(workers.acquire_many(2).await?);
+    assert!(jobs.unschedule("leap-day").await?, "the schedule was lost");
     cluster.shutdown(Duration::from_secs(5)).await;
+    Ok(())
 }
 
 #[tokio::test]
 async fn jobs_in_sqlite_finish() {
     let folder = unpack("jobs-sqlite");
     let store = format!("sqlite:{}", folder.path().join("objects.db").display());
-    tokio::time::timeout(2 * TIMEOUT, Box::pin(check(folder.path(), &store))).await.expect("the jobs finish");
+    tokio::time::timeout(2 * TIMEOUT, Box::pin(check(folder.path(), &store))).await.expect("the jobs finish").unwrap();
 }
 
 #[test]
@@ -82,5 +81,6 @@ fn jobs_in_postgresql_finish() {
         .build()
         .unwrap()
         .block_on(finished)
-        .expect("the jobs finish");
+        .expect("the jobs finish")
+        .unwrap();
 }
