@@ -13,9 +13,10 @@ from stock_images import LIBRARIES
 
 # A guide gets the builder by showing a Dockerfile.
 REQUEST = re.compile(r"^FROM ", re.MULTILINE)
-# Only this program gets the unpacked libraries. Without root, its default driver copies all files at each step.
+# Only this program gets the unpacked libraries. The `vfs` driver copies all files at each step, but
+# the images are small, and buildah's overlay driver does not work without root on every kernel.
 PROGRAM = """#!/bin/sh
-LD_LIBRARY_PATH='{root}/usr/{libraries}' STORAGE_DRIVER=overlay exec '{root}/usr/bin/buildah' "$@"
+LD_LIBRARY_PATH='{root}/usr/{libraries}' STORAGE_DRIVER=vfs exec '{root}/usr/bin/buildah' "$@"
 """
 REGISTRIES = """[[registry]]
 location = "docker.io"
