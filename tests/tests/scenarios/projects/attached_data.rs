@@ -241,6 +241,7 @@ async fn objects(api: &ApiClient) -> Vec<Value> {
 }
 
 #[test]
+#[cfg_attr(not(optimised), ignore = "slow")]
 fn after_any_edit_every_marker_is_in_place_or_nothing_has_changed() {
     let mut refusals = 0;
     for seed in 0..SEEDS {
