@@ -1,6 +1,7 @@
 //! Annotations that give objects Docker Compose behaviour that Kubernetes has no field for. See
 //! `docs/reference/docker-behaviour.md` for details. Kubernetes and earlier releases ignore them.
 
+mod disposable;
 mod image_pin;
 mod lines;
 mod run;
@@ -8,6 +9,7 @@ mod stop_order;
 pub mod variables;
 
 use crate::{Kind, ObjectMeta, Pod, Str, Volume};
+pub use disposable::{is_build_directory, is_disposable};
 pub use image_pin::{ImagePin, pinned_name, pinning_namespace, repinned_name};
 pub use lines::{LINES, Lines};
 pub use run::{RunRequest, has_released_ports, is_paused, is_stopped, stops_with_node};
@@ -95,6 +97,10 @@ pub const FILL_VOLUMES: &str = "steersman.io/fill-volumes";
 /// On a pod, with the value `true`: the directories that an image declares as `VOLUME` keep their files when the
 /// container restarts.
 pub const ANONYMOUS_VOLUMES: &str = "steersman.io/anonymous-volumes";
+
+/// On a pod, with the value `true`: a container does not start if its image declares a `VOLUME` for data that no mount
+/// covers. `steer` sets it if it could not read the image, and so could not create claims for those directories.
+pub const REQUIRES_VOLUMES: &str = "steersman.io/requires-volumes";
 
 /// The condition on a pod with [`ANONYMOUS_VOLUMES`]. Its message lists the directories that are deleted with the pod.
 /// It is either false or absent.

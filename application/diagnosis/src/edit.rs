@@ -7,7 +7,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use steersman_application::hiding::{Mask, confidential_part, is_confidential, outline};
 use steersman_domain::compose::variables::{HELPER_PREFIX, is_secret_name, variable_of_key};
-use steersman_domain::compose::{ALIASES, IMAGE_ID, IMAGE_SOURCE};
+use steersman_domain::compose::{ALIASES, IMAGE_ID, IMAGE_SOURCE, REQUIRES_VOLUMES};
 use steersman_domain::{Key, Kind, Time};
 
 /// The number of characters that a description shows of a value.
@@ -106,7 +106,9 @@ impl Edit {
                 Some(ALIASES) => has_moved_name,
                 None if field.path == HOSTNAME => has_moved_name,
                 Some(IMAGE_ID) => has_new_name || field.to.is_null(),
-                Some(annotation) => annotation == IMAGE_SOURCE || annotation.ends_with("/restartedAt"),
+                Some(annotation) => {
+                    [IMAGE_SOURCE, REQUIRES_VOLUMES].contains(&annotation) || annotation.ends_with("/restartedAt")
+                }
                 None => field.path == "spec.nodeName" || field.path.starts_with("metadata.ownerReferences"),
             };
             let is_bookkeeping = BOOKKEEPING.iter().any(|start| field.path.starts_with(start));

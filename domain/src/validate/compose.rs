@@ -3,8 +3,8 @@
 use super::path::{Errors, Path};
 use crate::compose::{
     ALIASES, ANONYMOUS_VOLUMES, AWAIT_ATTACH, CONTAINER_NAMES, CheckTimings, DEPENDS_ON, DOMAIN_NAME, Dependency,
-    EXTRA_HOSTS, FILL_VOLUMES, HEALTH_CHECK, KEEP_CONTAINERS, NETWORKS, RESTART, RUN, RestartLimit, RunRequest,
-    STABLE_ADDRESS, STOPS_WITH_NODE, can_be_filled, extra_host, is_host_name, items,
+    EXTRA_HOSTS, FILL_VOLUMES, HEALTH_CHECK, KEEP_CONTAINERS, NETWORKS, REQUIRES_VOLUMES, RESTART, RUN, RestartLimit,
+    RunRequest, STABLE_ADDRESS, STOPS_WITH_NODE, can_be_filled, extra_host, is_host_name, items,
 };
 use crate::restrictions::Restrictions;
 use crate::{ObjectMeta, PodSpec, RestartPolicy, Service};
@@ -39,7 +39,7 @@ pub(super) fn pod(metadata: &ObjectMeta, spec: &PodSpec, path: &Path<'_>, errors
     if let Err(invalid) = Restrictions::of_annotations(metadata) {
         errors.forbidden(&path.key(invalid.key), invalid.rule);
     }
-    for key in [ANONYMOUS_VOLUMES, AWAIT_ATTACH, KEEP_CONTAINERS, STOPS_WITH_NODE] {
+    for key in [ANONYMOUS_VOLUMES, AWAIT_ATTACH, KEEP_CONTAINERS, REQUIRES_VOLUMES, STOPS_WITH_NODE] {
         if let Some(value) = metadata.annotations.get(key) {
             errors.one_of(&path.key(key), value, &["false", "true"]);
         }

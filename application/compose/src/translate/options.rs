@@ -17,6 +17,8 @@ pub struct Options {
     pub edition: Edition,
     /// The images that are known, by the names of their services.
     pub images: BTreeMap<String, ServiceImage>,
+    /// The services whose images could not be read. Their nodes check that the images need no claims.
+    pub unread_images: BTreeSet<String>,
     /// The names of the claims that the project has from earlier applies.
     pub claims: BTreeSet<String>,
     /// The accounts for the pulls of the images, in the format of Docker's `config.json`.

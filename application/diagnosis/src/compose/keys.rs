@@ -3,7 +3,7 @@
 use steersman_domain::compose::variables::HELPER_PREFIX;
 use steersman_domain::compose::{
     ALIASES, DEPENDS_ON, DOMAIN_NAME, EXTRA_HOSTS, FILL_VOLUMES, HEALTH_CHECK, IMAGE_ID, IMAGE_SOURCE, Lines,
-    NETWORK_LABEL_PREFIX, RESTART, STOP_SIGNAL, USER,
+    NETWORK_LABEL_PREFIX, REQUIRES_VOLUMES, RESTART, STOP_SIGNAL, USER,
 };
 
 /// Keys that have the same effect. The one that a service has written counts, or else the first.
@@ -81,6 +81,7 @@ const METADATA: &[(&str, Keys)] = &[
     (FILL_VOLUMES, &["volumes"]),
     (IMAGE_ID, IMAGE),
     (IMAGE_SOURCE, IMAGE),
+    (REQUIRES_VOLUMES, IMAGE),
     (ALIASES, &["networks", "container_name", "hostname"]),
     (NETWORK_LABEL_PREFIX, &["networks"]),
     // The remaining annotation of a template is the checksum of the files that its container reads.

@@ -6,28 +6,7 @@
 use super::layout::{Location, Mount, Storage, Workload};
 use std::collections::BTreeSet;
 use std::path::Path;
-
-/// The directories that hold libraries or build output. A volume on one of them only keeps a source folder from hiding
-/// it, and a new image is meant to replace its files.
-const BUILD_DIRECTORIES: [&str; 14] = [
-    "node_modules",
-    "vendor",
-    "bower_components",
-    ".venv",
-    "venv",
-    "__pycache__",
-    "target",
-    "build",
-    "_build",
-    "deps",
-    "dist",
-    ".next",
-    ".nuxt",
-    ".cache",
-];
-
-/// Many images declare these as volumes only to keep writes out of the container's layer.
-const SCRATCH_DIRECTORIES: [&str; 5] = ["/tmp", "/run", "/var/tmp", "/var/run", "/var/cache"];
+use steersman_domain::compose::{is_build_directory, is_disposable};
 
 /// A path that would no longer lead to its files.
 #[derive(Debug)]
@@ -131,12 +110,4 @@ fn risks_of_mount<'a>(old: &'a Workload, new: &'a Workload, mount: &'a Mount) ->
             && old.mount_of(&mount.container, &inner.path).is_some_and(|outer| outer.path == mount.path)
     });
     inner.map(|inner| risk(&inner.path)).filter(|risk| risk.from != risk.to).collect()
-}
-
-fn is_disposable(path: &Path) -> bool {
-    is_build_directory(path) || SCRATCH_DIRECTORIES.iter().any(|scratch| path.starts_with(scratch))
-}
-
-fn is_build_directory(path: &Path) -> bool {
-    path.file_name().is_some_and(|name| BUILD_DIRECTORIES.iter().any(|known| name == *known))
 }

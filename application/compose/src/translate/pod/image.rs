@@ -7,7 +7,7 @@ use crate::translate::{Edition, databases, names, pull_secret, shared};
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 use steersman_domain::IMAGE_PULL_SECRETS;
-use steersman_domain::compose::{IMAGE_ID, IMAGE_SOURCE};
+use steersman_domain::compose::{IMAGE_ID, IMAGE_SOURCE, REQUIRES_VOLUMES};
 
 /// Maximum number of claims for one image, which may declare any number. A node warns of the other directories.
 const MAX_IMAGE_CLAIMS: usize = 16;
@@ -79,6 +79,9 @@ impl Pod<'_> {
         // Replicas must not share a directory, and the files of a Job need not outlast it.
         if self.has_several_replicas() || self.kind() == Kind::Job {
             return;
+        }
+        if self.options.unread_images.contains(self.key) && self.options.edition == Edition::Second {
+            self.annotate(REQUIRES_VOLUMES, "true");
         }
         match self.options.images.get(self.key) {
             Some(image) if self.options.edition == Edition::Second => {

@@ -157,6 +157,16 @@ fn each_volume_of_an_image_gets_a_claim_unless_a_mount_has_it() {
 }
 
 #[test]
+fn the_node_checks_the_volumes_of_an_unread_image_if_they_could_have_claims() {
+    let options = Options { unread_images: ["web".to_owned()].into(), ..Options::default() };
+    for (keys, is_checked) in [("", true), ("scale: 2", false)] {
+        let shop = translated(&web(keys), &[], &options).expect("translated");
+        let annotations = &shop.template("web")["metadata"]["annotations"];
+        assert_eq!(annotations["steersman.io/requires-volumes"] == "true", is_checked, "{keys}");
+    }
+}
+
+#[test]
 fn a_volume_stays_in_the_claim_that_has_its_files() {
     let shop = with_volumes("", &["/var/lib/postgresql/data"], &["web-image-var-lib-postgresql"]);
     assert_eq!(claims(&shop), ["web-image-var-lib-postgresql"]);

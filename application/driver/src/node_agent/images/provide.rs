@@ -72,6 +72,9 @@ pub(crate) async fn provide(
     if unkept_volumes::concerns(&context.pod, container) {
         let details = guarded(store.details(&root)).await;
         let details = details.map_err(|error| context.block("ImageInspectError", error.to_string(), RETRY_INTERVAL))?;
+        if let Some(refusal) = unkept_volumes::refusal(&context.pod, container, &details.volumes) {
+            return Err(context.block("CreateContainerConfigError", refusal, RETRY_INTERVAL));
+        }
         state.unkept_volumes.check(context, container, &details.volumes);
     }
     let id = format!("{}@{}", reference.location(), root.digest).into();

@@ -5,7 +5,9 @@ use crate::node_agent::core::{Context, EventRecord};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::path::Path;
-use steersman_domain::compose::{UNLISTED_VOLUME, UNLISTED_VOLUME_REMEDY, VOLUMES_KEPT, has_anonymous_volumes};
+use steersman_domain::compose::{
+    REQUIRES_VOLUMES, UNLISTED_VOLUME, UNLISTED_VOLUME_REMEDY, VOLUMES_KEPT, has_anonymous_volumes, is_disposable,
+};
 use steersman_domain::meta::set_condition;
 use steersman_domain::{Condition, Container, Pod, PodStatus, RestartPolicy, Str, Time};
 
@@ -17,6 +19,21 @@ pub(super) fn concerns(pod: &Pod, container: &Container) -> bool {
     has_anonymous_volumes(pod)
         && pod.spec.restart_policy == RestartPolicy::Always
         && pod.spec.containers.iter().any(|main| main.name == container.name)
+}
+
+/// Returns why a container must not start: its pod has [`REQUIRES_VOLUMES`], and its data would be deleted with the pod.
+pub(super) fn refusal(pod: &Pod, container: &Container, declared: &[Str]) -> Option<String> {
+    if pod.metadata.annotations.get(REQUIRES_VOLUMES).is_none_or(|value| value != "true") {
+        return None;
+    }
+    let is_at_risk =
+        |directory: &&Str| !is_mounted(container, directory) && !is_disposable(Path::new(directory.as_str()));
+    let directory = declared.iter().find(is_at_risk)?;
+    Some(format!(
+        "the image declares VOLUME {directory}, whose files would be lost with the pod. It has no claim, because the \
+         image could not be read when the service was applied: apply it again, or list {directory} in the service's \
+         `volumes` or `tmpfs`"
+    ))
 }
 
 /// A warning for each container of a pod whose image has such directories.

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use steersman_application::client::{Part, Write};
 use steersman_application::image_sharing::{ImageCommand, TRUST_LABEL, TRUSTED};
-use steersman_domain::compose::{ANONYMOUS_VOLUMES, HEALTH_CHECK, UNLISTED_VOLUME, VOLUMES_KEPT};
+use steersman_domain::compose::{ANONYMOUS_VOLUMES, HEALTH_CHECK, REQUIRES_VOLUMES, UNLISTED_VOLUME, VOLUMES_KEPT};
 use steersman_domain::meta::condition;
 use steersman_domain::ports::{
     Image, ImageAudience, ImageError, ImageStore, ProgressFn, PullRequest, RegistryCredential,
@@ -314,6 +314,28 @@ async fn a_pod_that_relies_on_the_volumes_of_its_image_gets_a_warning() {
     let mut events = fixture.api.events();
     events.retain(|event| event.reason == UNLISTED_VOLUME);
     assert!(events.len() == 1 && events[0].message.starts_with(cause), "{events:?}");
+}
+
+#[tokio::test]
+async fn a_pod_that_requires_volumes_starts_only_if_its_data_has_a_mount() {
+    let (fixture, images) = fixture();
+    let volumes = ["/tmp", "/app/node_modules", "/data"].map(Str::from).to_vec();
+    images.publish("app:1".parse().unwrap(), PublishedImage { volumes, ..PublishedImage::default() });
+    for path in ["data", "logs"] {
+        let mount = json!({"name": "v", "mountPath": format!("/{path}")});
+        let container = json!({"name": "a", "image": "app:1", "volumeMounts": [mount]});
+        let spec = json!({"volumes": [{"name": "v", "emptyDir": {}}], "containers": [container]});
+        let mut pod = super::fixture::pod(path, &spec.to_string());
+        pod.metadata.annotations.insert(ANONYMOUS_VOLUMES, "true".into());
+        pod.metadata.annotations.insert(REQUIRES_VOLUMES, "true".into());
+        fixture.create(Object::Pod(Arc::new(pod)));
+    }
+    fixture.until("data", Pod::is_ready).await;
+    let is_refused = |pod: &Pod| {
+        let waiting = pod.status.container_statuses.first().and_then(|status| status.state.waiting.as_ref());
+        waiting.is_some_and(|it| it.reason == "CreateContainerConfigError" && it.message.contains("VOLUME /data,"))
+    };
+    fixture.until("logs", is_refused).await;
 }
 
 #[tokio::test]

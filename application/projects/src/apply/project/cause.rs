@@ -8,7 +8,7 @@ use crate::typed;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use steersman_compose::{image_name, object_name};
-use steersman_domain::compose::{IMAGE_ID, IMAGE_SOURCE};
+use steersman_domain::compose::{IMAGE_ID, IMAGE_SOURCE, REQUIRES_VOLUMES};
 use steersman_kubernetes::differences;
 
 /// The digits of an image's ID that people compare.
@@ -78,7 +78,7 @@ fn describe(before: &Value, after: &Value, image: &str) -> String {
 fn field_of(path: &str) -> &str {
     if let Some(key) = path.strip_prefix("metadata.annotations[").and_then(|rest| rest.strip_suffix(']')) {
         return match key {
-            IMAGE_ID | IMAGE_SOURCE => "image",
+            IMAGE_ID | IMAGE_SOURCE | REQUIRES_VOLUMES => "image",
             _ => key.rsplit('/').next().unwrap_or(key),
         };
     }

@@ -17,6 +17,8 @@ const SILENT_WAIT: Duration = Duration::from_secs(3);
 pub(super) struct RemoteImage {
     /// The services that run it.
     pub(super) services: Vec<String>,
+    /// Those of them that do not run it yet.
+    pub(super) new_users: Vec<String>,
     pub(super) may_pull: bool,
 }
 
@@ -42,12 +44,14 @@ pub(super) async fn resolve(api: &ApiClient, compose: &mut Compose, images: &BTr
     for ((name, image), reply) in images.iter().zip(replies) {
         let volumes: Vec<String> = match reply {
             Ok(Some(details)) => details.volumes.iter().map(ToString::to_string).collect(),
-            Ok(None) => continue,
             // Kubernetes and earlier servers have no such endpoint.
             Err(error) if has_status(&error, 404) => continue,
-            // The pod's own node may have the image. If it then gets a temporary volume, no update discards its files.
-            Err(error) => {
-                api.host.note(format!("Warning: cannot find out which volumes the image {name} declares: {error:#}"));
+            // The pod's own node may still get the image, so that node has to check its volumes.
+            unread @ (Ok(None) | Err(_)) => {
+                if let Err(error) = unread {
+                    api.host.note(format!("note: cannot find out which volumes the image {name} declares: {error:#}"));
+                }
+                compose.options.unread_images.extend(image.new_users.iter().cloned());
                 continue;
             }
         };

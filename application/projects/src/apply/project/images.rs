@@ -15,7 +15,7 @@ use anyhow::Context as _;
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use steersman_compose::{Edition, ImageCheck, ServiceImage, image_claim, image_name, object_name};
-use steersman_domain::compose::{IMAGE_ID, IMAGE_SOURCE, pinned_name, pinning_namespace};
+use steersman_domain::compose::{IMAGE_ID, IMAGE_SOURCE, REQUIRES_VOLUMES, pinned_name, pinning_namespace};
 use steersman_domain::ports::Image;
 use steersman_domain::sent_images::owner;
 use steersman_domain::{ImageReference, PodSpec, Str};
@@ -59,6 +59,11 @@ impl Wanted<'_> {
         (image != ServiceImage::default()).then_some(image)
     }
 
+    /// Returns whether the service's nodes already check the volumes of this image. Ending that would replace its pods.
+    fn was_unread(&self) -> bool {
+        self.unchanged().is_some_and(|earlier| earlier.template.metadata.annotations.contains_key(REQUIRES_VOLUMES))
+    }
+
     /// Returns whether the image that runs on `node` can be compared with the local one. Another node may have pulled a
     /// later image than this one has.
     fn is_comparable(&self, node: &str, compose: &Compose) -> bool {
@@ -96,6 +101,7 @@ pub(super) async fn resolve(
     let remote_store = store.remote_store(&compose.translation.namespace);
     let store = remote_store.as_deref().unwrap_or(store);
     let mut resolved = BTreeMap::new();
+    let mut unread = BTreeSet::new();
     let mut remote: BTreeMap<String, RemoteImage> = BTreeMap::new();
     let mut by_name: BTreeMap<ImageReference, Vec<Wanted<'_>>> = BTreeMap::new();
     for (key, service) in &compose.project.services {
@@ -110,6 +116,9 @@ pub(super) async fn resolve(
         let earlier = services.get(workload.as_str()).copied();
         let wanted = Wanted { key, name: image_name(&compose.project, key), earlier, pull };
         resolved.extend(wanted.as_before().map(|image| (key.clone(), image)));
+        if wanted.was_unread() {
+            unread.insert(key.clone());
+        }
         // The node reports a name that is not valid.
         let Ok(name) = reference(&compose.project, key) else { continue };
         let is_here =
@@ -117,6 +126,9 @@ pub(super) async fn resolve(
         if !is_here && intent.selects(Some(&workload)) {
             let image = remote.entry(wanted.name.clone()).or_default();
             image.services.push(key.clone());
+            if wanted.unchanged().is_none() {
+                image.new_users.push(key.clone());
+            }
             image.may_pull |= pull != Pull::Never;
         }
         if is_here && intent.selects(Some(&workload)) {
@@ -132,7 +144,10 @@ pub(super) async fn resolve(
     let found =
         join_all(by_name.iter().map(|(name, users)| find(name, users, compose, store, intent, is_dry_run))).await;
     for ((name, users), image) in by_name.iter().zip(found) {
-        let Some(image) = image? else { continue };
+        let Some(image) = image? else {
+            unread.extend(users.iter().filter(|it| it.unchanged().is_none()).map(|it| it.key.to_owned()));
+            continue;
+        };
         if !is_dry_run && let Some(pinned) = pinned_name(name, &compose.translation.namespace, &image.id) {
             pin(name, &image.id, &pinned, store).await.with_context(|| format!("failed to pin the image {name}"))?;
         }
@@ -150,6 +165,7 @@ pub(super) async fn resolve(
         }
     }
     compose.options.images = resolved;
+    compose.options.unread_images = unread;
     Ok(remote)
 }
 
