@@ -86,6 +86,8 @@ fn local_volume(claim: &PersistentVolumeClaim, class: &StorageClass, node: &Node
         if class.reclaim_policy.is_empty() { "Delete".into() } else { class.reclaim_policy.clone() };
     volume.spec.storage_class_name = class.metadata.name.clone();
     volume.spec.volume_mode = "Filesystem".into();
+    // The node refuses to mount the volume if it cannot apply an option that restricts it.
+    volume.spec.extra.copy_from(&class.extra, "mountOptions");
     relocated(&volume, node)
 }
 

@@ -111,6 +111,12 @@ fn storage_class_determines_provisioning() {
         VolumeTopology::of(&made).includes(&"n1".into(), &labels("n1"))
             && !VolumeTopology::of(&made).includes(&"n2".into(), &labels("n2"))
     );
+    let restricted = json!({"provisioner": "steersman.io/local", "mountOptions": ["noexec"]});
+    let restricted: StorageClass = serde_json::from_str(&restricted.to_string()).expect("a class");
+    let Some(ProvisioningMethod::Made(made)) = ProvisioningMethod::of(&claim, &restricted, Some(&node)) else {
+        panic!("it makes one")
+    };
+    assert_eq!(made.spec.mount_options(), ["noexec"]);
     assert_eq!(ProvisioningMethod::of(&claim, &class("kubernetes.io/no-provisioner"), Some(&node)), None);
     let Some(ProvisioningMethod::Asked(annotated)) =
         ProvisioningMethod::of(&claim, &class("example.com/disk"), Some(&node))

@@ -77,8 +77,7 @@ fn unknown_parameters(class: &StorageClass) -> Vec<String> {
 /// Warns of the `mountOptions` of a directory, since a user may rely on one such as `noexec`.
 fn unused_mount_options(fields: &Extra, path: &str) -> Option<String> {
     let options: Vec<Str> = fields.parse("mountOptions");
-    (!options.is_empty())
-        .then(|| format!("{path} is stored but has no effect: only nfs and csi volumes use mount options"))
+    (!options.is_empty()).then(|| format!("{path} cannot be applied: only nfs and csi volumes use mount options"))
 }
 
 fn check_key_types(spec: &PodSpec, path: &str, found: &mut Vec<String>) {
