@@ -16,7 +16,7 @@ mod variables;
 use crate::api::{ApiClient, ApiRequest, Discovery, has_status, path_of};
 use crate::apply::project;
 use crate::host::Host;
-use crate::images::{build, keep_builds};
+use crate::images::{Builds, build_for_release, keep_builds};
 use crate::maintenance;
 use crate::ports::NodeImages;
 use crate::project::Project;
@@ -63,6 +63,8 @@ pub struct DeployOptions {
     pub preview: Option<String>,
     /// The preview's lifetime. The default is a week.
     pub expires: Option<Duration>,
+    /// [`Builds::None`] releases the existing images of services with a `build` section.
+    pub builds: Builds,
     /// The checks to waive.
     pub waivers: Waivers,
     /// True to release a checkout that lacks the current release's commit.
@@ -87,6 +89,7 @@ impl Default for DeployOptions {
             observe: Duration::from_secs(30),
             preview: None,
             expires: None,
+            builds: Builds::All,
             waivers: Waivers::default(),
             allow_stale_checkout: false,
             allow_volume_change: false,
@@ -256,7 +259,7 @@ impl<'a> Candidate<'a> {
             compose.is_followed = true;
             compose.dropped_files = options.dropped_files.clone();
         }
-        build(&mut sources, store).await?;
+        build_for_release(&mut sources, store, options.builds).await?;
         let pinned = images::pin_builds(host, &mut sources.manifests, &namespace, store).await?;
         if let Some(compose) = &sources.compose {
             images::note_unused_builds(host, compose, store).await;
@@ -283,7 +286,7 @@ impl<'a> Candidate<'a> {
             let earlier = wait_for_earlier_releases(history).await?;
             checkout::check_commit(&api.host, options, &earlier).await?;
             Box::pin(omissions::check(history, options, &self.sources, &earlier)).await?;
-            Box::pin(keep_builds(&api.host, &mut self.sources, self.store)).await?;
+            Box::pin(keep_builds(&api.host, &mut self.sources, self.store, options.builds)).await?;
             if let Some(plan) = Box::pin(planner.plan(&mut self.sources, &earlier)).await? {
                 return Ok((plan, earlier));
             }

@@ -6,6 +6,7 @@ mod endpoint;
 mod engine;
 mod pins;
 
+pub(crate) use build::build_for_release;
 pub use build::{
     Builds, build, build_image, build_images, build_of, build_order, build_services, find_images, reference,
     services_with,

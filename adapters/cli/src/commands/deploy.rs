@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use steersman_domain::spans;
 use steersman_projects::DeployOptions;
+use steersman_projects::images::Builds;
 use steersman_projects::ports::NodeImages;
 use steersman_projects::releases::history::Waivers;
 
@@ -41,6 +42,9 @@ pub struct Deploy {
     /// Allow these variables to lose the values that they have in the current release; can be repeated
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     drop_variable: Vec<String>,
+    /// Do not build images. Services with `build` run the image that the cluster or its registry already has
+    #[arg(long)]
+    no_build: bool,
     /// Judge the release by its pods alone: send no test requests, and ignore routing errors and failed requests
     #[arg(long)]
     no_site_checks: bool,
@@ -87,6 +91,7 @@ pub async fn run(deploy: Deploy, images: &dyn NodeImages) -> anyhow::Result<()> 
         observe: deploy.observe,
         preview: deploy.preview,
         expires: deploy.expires,
+        builds: if deploy.no_build { Builds::None } else { Builds::All },
         allow_stale_checkout: deploy.allow_stale_checkout,
         allow_volume_change: deploy.allow_volume_change,
         dropped_files: deploy.drop_file,

@@ -11,6 +11,8 @@ use steersman_compose::model::{Build, Project, Service};
 use steersman_domain::ImageReference;
 use steersman_domain::ports::Image;
 
+const NO_BUILDER: &str = "no builder is installed: install docker, podman or buildah";
+
 /// The images that a command builds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Builds {
@@ -28,6 +30,50 @@ pub async fn build(sources: &mut Sources, images: &dyn NodeImages) -> anyhow::Re
     let Some(compose) = &mut sources.compose else { return Ok(()) };
     let services = compose.project.services.keys().cloned().collect();
     Box::pin(build_images(compose, images, Builds::All, &services)).await
+}
+
+/// Provides the images for a release. Unlike [`build()`], it never falls back on an existing image, which may have been
+/// built from older sources. [`Builds::None`] asks for those images.
+pub(crate) async fn build_for_release(
+    sources: &mut Sources,
+    images: &dyn NodeImages,
+    builds: Builds,
+) -> anyhow::Result<()> {
+    let Some(compose) = &mut sources.compose else { return Ok(()) };
+    if builds != Builds::None {
+        check_buildable(compose.host(), &compose.project)?;
+    }
+    let services = compose.project.services.keys().cloned().collect();
+    Box::pin(build_images(compose, images, builds, &services)).await?;
+    for service in build_order(&compose.project) {
+        let name = image_name(&compose.project, &service);
+        ensure!(
+            compose.project.services[&service].image.is_some()
+                || compose.built.contains_key(&reference(&compose.project, &service)?),
+            "{service} has no `image` to pull, and the cluster does not have {name}: build it, or run `steer image \
+             load --name {name} FILE`"
+        );
+    }
+    Ok(())
+}
+
+/// Fails if a service has a `build` section that cannot be built on this machine.
+fn check_buildable(host: &Host, project: &Project) -> anyhow::Result<()> {
+    for service in build_order(project) {
+        let Some(build) = build_of(project, &service) else { continue };
+        let cause = match host.workspace.builder()?.map(|builder| builder.missing_dockerfile(build)) {
+            None => NO_BUILDER.to_owned(),
+            Some(Some(file)) => format!("{} does not exist: correct `context` or `dockerfile`", file.display()),
+            Some(None) => continue,
+        };
+        bail!(
+            "{}: cannot build the image of {service}: {cause}. To release the existing image {}, which may be older \
+             than your files, add --no-build",
+            project.services[&service].keys.of("build"),
+            image_name(project, &service)
+        );
+    }
+    Ok(())
 }
 
 /// Builds and loads the images of some services, and records them in the project.
@@ -76,7 +122,7 @@ pub async fn build_services(
         host.note("Warning: no service to build");
         return Ok(());
     }
-    ensure!(host.workspace.builder()?.is_some(), "no builder is installed: install docker, podman or buildah");
+    ensure!(host.workspace.builder()?.is_some(), NO_BUILDER);
     for service in order {
         build_image(host, project, &service, images).await?;
     }
@@ -215,8 +261,8 @@ fn without_builder(
     if earlier.is_none() && project.services[service].image.is_none() {
         let name = image_name(project, service);
         bail!(
-            "no builder is installed: install docker, podman or buildah (`sudo apt install buildah`, `sudo dnf install \
-             buildah`). Or build it on another machine, and run `steer image load --name {name} FILE`"
+            "{NO_BUILDER} (`sudo apt install buildah`, `sudo dnf install buildah`). Or build it on another machine, and \
+             run `steer image load --name {name} FILE`"
         );
     }
     warn_of_fallback(host, project, service, earlier.as_ref(), "install docker, podman or buildah");
@@ -276,6 +322,15 @@ services:
         let name = "docker.io/library/app:latest".into();
         let image = Image { name, id: "i".into(), digest: "d".into(), size_bytes: 0, is_loaded: true };
         assert_eq!(services_with(&project, &image), ["m", "n"]);
+    }
+
+    #[test]
+    fn a_release_does_not_fall_back_on_an_existing_image() {
+        let error = check_buildable(&host(), &project()).unwrap_err().to_string();
+        assert!(error.contains("cannot build the image of z: no builder") && error.ends_with("--no-build"), "{error}");
+        let mut pulled = project();
+        pulled.services.retain(|key, _| ["m", "pulled"].contains(&key.as_str()));
+        check_buildable(&host(), &pulled).unwrap();
     }
 
     #[test]

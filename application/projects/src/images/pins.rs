@@ -1,7 +1,7 @@
 //! The pinned names of builds on the node of this machine. Commands that run at once share its store, so one may move
 //! the plain name to its own build, and may remove the pinned name of another as unused.
 
-use super::build::build;
+use super::build::{Builds, build_for_release};
 use crate::host::Host;
 use crate::ports::NodeImages;
 use crate::sources::Sources;
@@ -26,11 +26,16 @@ pub(crate) async fn pin(
 ///
 /// # Errors
 /// When the store or a build fails.
-pub(crate) async fn keep_builds(host: &Host, sources: &mut Sources, images: &dyn NodeImages) -> anyhow::Result<()> {
+pub(crate) async fn keep_builds(
+    host: &Host,
+    sources: &mut Sources,
+    images: &dyn NodeImages,
+    builds: Builds,
+) -> anyhow::Result<()> {
     for _ in 0..MAX_REBUILDS {
         let Err(error) = pin_all(sources, images).await else { return Ok(()) };
         host.note(format!("note: building again, since another command may have replaced an image: {error:#}"));
-        build(sources, images).await?;
+        build_for_release(sources, images, builds).await?;
     }
     pin_all(sources, images).await
 }
