@@ -385,6 +385,7 @@ pub(crate) fn command_line<Cli: Parser>(
         if !start::is_service() {
             let mut record = Start::new(subcommand(&command, name), matches, file.as_ref());
             record.has_forgotten = last.has_forgotten;
+            record.unused = last.unused;
             start = Some(record);
         }
     }

@@ -151,6 +151,10 @@ impl NewStart<'_> {
         let is_same_file = file.as_ref().map(|file| &file.path) == last.file.as_ref().map(|file| &file.path);
         let has_moved = std::env::current_dir().is_ok_and(|directory| directory != last.directory);
         let mut remembered = Remembered::default();
+        if !self.forgets_all() {
+            remembered.unused = last.unused.clone().into_iter().chain(last.flags.clone()).collect();
+            remembered.unused.retain(|key, _| key != CONFIG_FLAG && settings(self.command).all(|(own, _)| own != key));
+        }
         let mut unread = Vec::new();
         for (key, arg) in settings(self.command) {
             let was_written = last.file.as_ref().and_then(|file| file.settings.get(key));
@@ -217,6 +221,8 @@ impl NewStart<'_> {
 pub(super) struct Remembered {
     /// The settings that apply again.
     pub(super) kept: Flags,
+    /// The settings that this command does not have, which stay in the record for a later start.
+    pub(super) unused: Flags,
     /// The settings that have to be requested on every start.
     dropped: Flags,
     /// The note about lines that were removed from the settings file.

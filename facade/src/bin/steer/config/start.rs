@@ -32,6 +32,9 @@ pub(crate) struct Start {
     pub(crate) directory: PathBuf,
     /// The settings from flags and variables.
     pub(super) flags: Flags,
+    /// The settings of an earlier start that this command does not have, such as those of `up`'s nodes for `server`.
+    #[serde(default, skip_serializing_if = "Flags::is_empty")]
+    pub(super) unused: Flags,
     /// The settings whose values are left out, since they have a password or are not UTF-8.
     withheld: BTreeSet<String>,
     /// The settings file, if the start read one.
@@ -139,6 +142,7 @@ impl Start {
             command: command.get_name().to_owned(),
             directory: std::env::current_dir().unwrap_or_default(),
             flags: Flags::new(),
+            unused: Flags::new(),
             withheld: BTreeSet::new(),
             file: file.map(|file| FileRecord::of(command, file)),
             has_forgotten: false,
@@ -198,6 +202,7 @@ impl Start {
     /// Removes a setting from the record.
     pub(crate) fn forget(&mut self, key: &str) {
         self.flags.remove(key);
+        self.unused.remove(key);
         self.withheld.remove(key);
     }
 
@@ -230,7 +235,7 @@ impl Start {
 
     /// Returns the values of a setting.
     pub(crate) fn values(&self, key: &str) -> Option<&[String]> {
-        self.flags.get(key).map(Vec::as_slice)
+        self.flags.get(key).or(self.unused.get(key)).map(Vec::as_slice)
     }
 
     /// Returns whether an earlier start had all settings of this one.

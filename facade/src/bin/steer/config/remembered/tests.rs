@@ -63,6 +63,20 @@ fn a_setting_ends_when_it_is_replaced_or_forgotten() {
 }
 
 #[test]
+fn the_settings_of_nodes_outlast_a_start_without_nodes() {
+    let mut last = record("up --nodes 2 --rebalance", None);
+    for _ in 0..2 {
+        let unused = after(&last, "server", None).unused;
+        last = record("server --rebalance", None);
+        last.unused = unused;
+    }
+    assert_eq!(last.flags().expect("whole"), ["--rebalance"]);
+    assert_eq!(words(&after(&last, "up", None).kept), ["--nodes=2", "--rebalance"]);
+    assert_eq!(words(&after(&last, "up --forget=nodes", None).kept), ["--rebalance"]);
+    assert!(after(&last, "server --forget", None).unused.is_empty());
+}
+
+#[test]
 fn a_new_listen_address_replaces_the_advertised_one() {
     let last = "up --listen 0.0.0.0:1 --advertise-address 192.0.2.1";
     assert_eq!(remembered(last, "up"), ["--advertise-address=192.0.2.1 --listen=0.0.0.0:1", ""]);
