@@ -13,7 +13,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 use steersman_compose::object_name;
 use steersman_domain::{Kind, Pod, Str};
-use steersman_projects::addresses::show_addresses;
+use steersman_projects::addresses::{Promise, verify_addresses};
 use steersman_projects::apply::ApplyOptions;
 use steersman_projects::apply::project::images::Pull;
 use steersman_projects::apply::project::{self, Applied, Orphans, ReconcileOptions, Recreate};
@@ -256,7 +256,8 @@ impl Up {
                 }
                 None => starting.await?,
             }
-            show_addresses(&project.api, &compose.documents(), &project.namespace).await;
+            let promise = if self.wait { Promise::Valid } else { Promise::None };
+            verify_addresses(&project.api, &compose.documents(), &project.namespace, promise).await?;
             if let Some(watcher) = watcher {
                 watch(&project.api, &mut compose, watcher, images, ApplyOptions::QUIET, intent.orphans).await?;
             }

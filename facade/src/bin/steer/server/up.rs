@@ -27,7 +27,7 @@ use steersman_cli::client::{Api, ApiClient, ClientFlags};
 use steersman_cli::compose_flags::ComposeFlags;
 use steersman_cli::develop::{Watcher, watch_project};
 use steersman_cli::{check, local, out};
-use steersman_projects::addresses::print_addresses;
+use steersman_projects::addresses::{Promise, print_addresses, verify_addresses};
 use steersman_projects::apply::ApplyOptions;
 use steersman_projects::follow::{self, FollowOptions, Source, progress};
 use steersman_projects::project::Project;
@@ -384,7 +384,10 @@ async fn apply_and_follow(
             );
         }
         let documents = sources.documents();
-        if let Err(error) = ignore_closed_output(print_addresses(&api, &documents, &api.namespace).await) {
+        // With `--wait`, the addresses are verified once the workloads are ready.
+        if !options.wait
+            && let Err(error) = ignore_closed_output(print_addresses(&api, &documents, &api.namespace).await)
+        {
             out::eprintln(format!("cannot show the addresses of Ingresses: {error:#}"));
         }
         only = Some(progress::workloads(&documents, &api.namespace));
@@ -395,6 +398,7 @@ async fn apply_and_follow(
         ignore_closed_output(
             steersman_projects::wait(source.clone(), &api, sources, &api.namespace, OnStall::GiveUp).await,
         )?;
+        verify_addresses(&api, &sources.documents(), &api.namespace, Promise::Valid).await?;
         ignore_closed_output(out::println("all ready"))?;
     }
     if options.detach && is_incomplete {

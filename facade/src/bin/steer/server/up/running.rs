@@ -6,7 +6,7 @@ use crate::config::Start;
 use crate::server::node_store::NodeStore;
 use steersman_cli::client::{Api, ApiClient, ClientFlags};
 use steersman_cli::{host, local, out};
-use steersman_projects::addresses::print_addresses;
+use steersman_projects::addresses::{Promise, print_addresses, verify_addresses};
 use steersman_projects::apply::ApplyOptions;
 use steersman_projects::follow::Source;
 use steersman_projects::sources::{Sources, is_project};
@@ -36,18 +36,12 @@ pub(super) fn apply(options: UpOptions, folder: Folder) -> anyhow::Result<()> {
         let images = NodeStore::of_cluster(flags);
         steersman_projects::build(&mut sources, &images).await?;
         steersman_projects::apply(&api, &mut sources, None, &images, ApplyOptions::PLAIN).await?;
-        print_addresses(&api, &sources.documents(), &api.namespace).await?;
-        if options.wait {
-            steersman_projects::wait(
-                Source::Remote(ApiClient::clone(&api)),
-                &api,
-                &sources,
-                &api.namespace,
-                OnStall::GiveUp,
-            )
-            .await?;
-            out::println("all ready")?;
+        if !options.wait {
+            return print_addresses(&api, &sources.documents(), &api.namespace).await;
         }
-        Ok(())
+        let source = Source::Remote(ApiClient::clone(&api));
+        steersman_projects::wait(source, &api, &sources, &api.namespace, OnStall::GiveUp).await?;
+        verify_addresses(&api, &sources.documents(), &api.namespace, Promise::Valid).await?;
+        out::println("all ready")
     })
 }
