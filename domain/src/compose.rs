@@ -26,6 +26,9 @@ pub const SERVICE_LABEL: &str = "app.kubernetes.io/name";
 /// On a workload: its service name in the Compose file, if that differs from the workload's name.
 pub const SERVICE_KEY: &str = "steersman.io/service";
 
+/// On a Job created by `steer compose run`: the name of the Compose service.
+pub const ONE_OFF: &str = "steersman.io/one-off";
+
 /// On a workload: the paths of the Compose files from which it was applied, as a JSON list.
 pub const FILES: &str = "steersman.io/compose-files";
 

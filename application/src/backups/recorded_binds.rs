@@ -8,16 +8,13 @@ use super::contents::objection;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use steersman_domain::compose::{PROJECT_LABEL, SERVICE_LABEL};
-use steersman_domain::{Job, ObjectMeta, Pod, Str};
+use steersman_domain::compose::{ONE_OFF, PROJECT_LABEL, SERVICE_LABEL};
+use steersman_domain::{Job, ObjectMeta, Pod, Str, Uid};
 
 /// On a namespace: a JSON list of the bind mounts that its Compose services last wrote to. The server maintains it, so
 /// that backups still include these paths after `compose down`. Remove it to stop backing up the bind mounts of removed
 /// services.
 pub const BIND_MOUNTS: &str = "steersman.io/bind-mounts";
-
-/// The label that marks a Job as a `compose run`.
-const ONE_OFF: &str = "steersman.io/one-off";
 
 /// A writable bind mount of a Compose service.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -37,7 +34,9 @@ pub(super) fn read(namespace: &ObjectMeta) -> BTreeSet<RecordedBind> {
 pub fn update(namespace: &mut ObjectMeta, pods: &[Arc<Pod>], jobs: &[Arc<Job>]) {
     let mut record = read(namespace);
     let mut current = Vec::new();
-    for pod in pods.iter().filter(|pod| !pod.spec.node_name.is_empty() && !is_one_off(pod, jobs)) {
+    let regular = jobs.iter().filter(|job| !job.metadata.annotations.contains_key(ONE_OFF));
+    let regular_jobs: BTreeSet<&Uid> = regular.map(|job| &job.metadata.uid).collect();
+    for pod in pods.iter().filter(|pod| !pod.spec.node_name.is_empty() && !is_one_off(pod, &regular_jobs)) {
         let labels = &pod.metadata.labels;
         let (Some(project), Some(service)) = (labels.get(PROJECT_LABEL), labels.get(SERVICE_LABEL)) else { continue };
         record.retain(|bind| bind.project != *project || bind.service != *service);
@@ -62,7 +61,6 @@ pub fn update(namespace: &mut ObjectMeta, pods: &[Arc<Pod>], jobs: &[Arc<Job>]) 
 }
 
 /// Returns whether a pod may belong to a `compose run`, whose extra mounts are not the project's data.
-fn is_one_off(pod: &Pod, jobs: &[Arc<Job>]) -> bool {
-    let Some(owner) = pod.metadata.controller().filter(|owner| owner.kind == "Job") else { return false };
-    jobs.iter().find(|job| job.metadata.uid == owner.uid).is_none_or(|job| job.metadata.labels.contains_key(ONE_OFF))
+fn is_one_off(pod: &Pod, regular_jobs: &BTreeSet<&Uid>) -> bool {
+    pod.metadata.controller().is_some_and(|owner| owner.kind == "Job" && !regular_jobs.contains(&owner.uid))
 }

@@ -20,12 +20,14 @@ use std::time::Duration;
 use steersman_domain::backups::{
     BackupRetention, Bind, FillStage, ImageCopy, PlaceState, RepositoryBackup, StandbyMoment, VolumeCopy,
 };
-use steersman_domain::compose::{DEPENDS_ON, IMAGE_ID, IMAGE_SOURCE, PROJECT_LABEL, SERVICE_LABEL, pinned_name};
+use steersman_domain::compose::{
+    DEPENDS_ON, IMAGE_ID, IMAGE_SOURCE, ONE_OFF, PROJECT_LABEL, SERVICE_LABEL, pinned_name,
+};
 use steersman_domain::cron::Cron;
 use steersman_domain::dynamic::builtin::ROLE_BINDING;
 use steersman_domain::volume_copies::{Copies, StandbyRecord};
 use steersman_domain::{
-    DIRECTORY, JOB_CONTROLLER_UID, Key, Kind, Node, Object, PersistentVolume, Pod, Resource as _, Time, Uid,
+    DIRECTORY, JOB_CONTROLLER_UID, Job, Key, Kind, Node, Object, PersistentVolume, Pod, Resource as _, Time, Uid,
     VOLUMES_DIRECTORY,
 };
 
@@ -179,6 +181,19 @@ fn a_bind_mount_is_saved_without_its_pod_for_as_long_as_the_project_has_a_claim_
         let expected = is_saved.then_some("bind mount /srv/uploads of shop on node a");
         assert_eq!(titles(&contents).concat(), expected.as_slice(), "{pods:?}");
         assert!(contents.left_out.is_empty(), "{:?}", contents.left_out);
+    }
+}
+
+#[test]
+fn the_bind_mounts_of_a_job_are_recorded_unless_it_is_a_one_off_container() {
+    let mut pod = pod_of("task", &writer());
+    pod["metadata"]["ownerReferences"] = json!([{"kind": "Job", "name": "task", "uid": "task", "controller": true}]);
+    let pods = [Pod::from_object(&saved(Kind::Pod, "pod", pod)).cloned().expect("a pod")];
+    for (annotations, is_recorded) in [(json!({}), true), (json!({ONE_OFF: "web"}), false)] {
+        let job = saved(Kind::Job, "task", json!({"metadata": {"annotations": annotations}}));
+        let mut namespace = namespace_after(&[]);
+        recorded_binds::update(namespace.meta_mut(), &pods, &[Job::from_object(&job).cloned().expect("a Job")]);
+        assert_eq!(namespace.meta().annotations.contains_key(recorded_binds::BIND_MOUNTS), is_recorded);
     }
 }
 

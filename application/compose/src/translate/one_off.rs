@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use steersman_domain::compose::{ALIASES, DEPENDS_ON, HEALTH_CHECK, KEEP_CONTAINERS, RESTART};
 use steersman_domain::{Container, PodTemplateSpec, RestartPolicy, Shared};
 
-/// On a Job created by `steer compose run`: the name of the Compose service.
-pub const ONE_OFF: &str = "steersman.io/one-off";
+/// The annotation that marks a Job as a one-off container.
+pub const ONE_OFF: &str = steersman_domain::compose::ONE_OFF;
 
 /// Returns a service that runs once with the settings of the service `of`. It gets neither its names nor its ports.
 ///

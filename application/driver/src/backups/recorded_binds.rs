@@ -37,12 +37,19 @@ async fn record_and_wait(server: &Server) -> Result<(), ApiError> {
     }
     let revision = page.revision;
     drop(page);
+    // A namespace that cannot be updated must not keep the others from being recorded.
+    let mut result = Ok(());
     for (namespace, pods) in by_namespace {
-        let key = Key::cluster(Kind::Namespace, &namespace);
-        let jobs = server.all::<Job>(Some(namespace)).await?;
-        let update = |object: &mut Object| recorded_binds::update(object.meta_mut(), &pods, &jobs);
-        change(&*server.api, &key, Part::Main, &options("backup"), &update).await?;
+        result = result.and(record(server, namespace, &pods).await);
     }
+    result?;
     server.api.watch(&selection, revision).await?.next().await?;
     Ok(())
+}
+
+async fn record(server: &Server, namespace: Str, pods: &[Arc<Pod>]) -> Result<(), ApiError> {
+    let key = Key::cluster(Kind::Namespace, &namespace);
+    let jobs = server.all::<Job>(Some(namespace)).await?;
+    let update = |object: &mut Object| recorded_binds::update(object.meta_mut(), pods, &jobs);
+    change(&*server.api, &key, Part::Main, &options("backup"), &update).await.map(drop)
 }
