@@ -7,7 +7,7 @@ pub(crate) use self::syncer::Syncer;
 use crate::keys::KeyError;
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use steersman_files::{Durability, Replacement};
@@ -135,16 +135,29 @@ impl LineFile {
         ))
     }
 
-    /// Replaces the whole content. If this fails, the old file stays in use.
+    /// Replaces the whole content. If this fails before the new file is in place, the old one stays in use. After a later
+    /// failure, the file accepts no more lines, because they would go to the old file and be lost.
     pub(crate) fn replace(&mut self, text: &[u8]) -> Result<(), JournalError> {
-        self.rewrite(text).map_err(|source| JournalError::Io { path: self.path.clone(), source })
+        let Err(source) = self.rewrite(text) else { return Ok(()) };
+        if !self.is_at_path() {
+            self.failure = Some(source.to_string());
+        }
+        Err(JournalError::Io { path: self.path.clone(), source })
+    }
+
+    /// Returns whether the path still leads to the open file.
+    fn is_at_path(&self) -> bool {
+        let (Ok(named), Ok(open)) = (std::fs::metadata(&self.path), self.file.metadata()) else { return false };
+        named.ino() == open.ino()
     }
 
     fn rewrite(&mut self, text: &[u8]) -> io::Result<()> {
         Replacement::new(&self.path, Durability::Full).temporary(self.path.with_extension("new")).write(text)?;
-        self.file = OpenOptions::new().read(true).append(true).open(&self.path)?;
+        let file = OpenOptions::new().read(true).append(true).open(&self.path)?;
+        self.syncer.follow(&file)?;
+        self.file = file;
         self.length = text.len() as u64;
-        self.syncer.follow(&self.file)
+        Ok(())
     }
 }
 
@@ -182,5 +195,28 @@ impl Reader<'_> {
             return Ok(());
         }
         Err(JournalError::Format { path: self.path.to_owned(), found, known })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn after_a_failed_rewrite_lines_are_accepted_only_if_the_next_start_would_read_them() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("journal");
+        let (mut lines, ()) = LineFile::open(&path, |_| Ok(())).unwrap();
+        // A directory at the temporary file's path makes every rewrite fail.
+        std::fs::create_dir(path.with_extension("new")).unwrap();
+        lines.replace(b"new\n").unwrap_err();
+        lines.append(b"kept\n").unwrap();
+        assert_eq!(std::fs::read(&path).unwrap(), b"kept\n");
+
+        // This is the state after a rewrite that renamed its file, but could not open it.
+        std::fs::remove_file(&path).unwrap();
+        std::fs::write(&path, "new\n").unwrap();
+        lines.replace(b"new\n").unwrap_err();
+        assert!(lines.append(b"lost\n").unwrap_err().contains("until a restart"));
     }
 }

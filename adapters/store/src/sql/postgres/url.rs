@@ -45,6 +45,8 @@ enum InvalidUrl {
     Restriction(String),
     #[error("the parameter sslpassword is not supported: decrypt the sslkey file with `openssl pkey`, and remove it")]
     EncryptedKey,
+    #[error("the user name or password contains a question mark: write it as %3F")]
+    UnescapedCredentials,
 }
 
 /// Returns whether a libpq parameter makes a connection fail that would otherwise succeed, for the sake of security.
@@ -68,6 +70,10 @@ fn check_readable(parameter: &str, path: &str) -> Result<(), InvalidUrl> {
 /// `default_root` is the value of `PGSSLROOTCERT`, which sqlx reads too.
 fn options(url: &str, default_root: Option<String>) -> Result<PgConnectOptions, InvalidUrl> {
     let (address, query) = url.split_once('?').unwrap_or((url, ""));
+    // The rest of such a password would be logged as the name of an unsupported parameter.
+    if form_urlencoded::parse(query.as_bytes()).any(|(name, _)| name.contains('@')) {
+        return Err(InvalidUrl::UnescapedCredentials);
+    }
     let mut supported = form_urlencoded::Serializer::new(String::new());
     let mut root = default_root;
     for (name, value) in form_urlencoded::parse(query.as_bytes()) {
@@ -164,5 +170,13 @@ mod tests {
         let options =
             parsed("options[search_path]=a&connect_timeout=5&user=o%26b&channel_binding=prefer", None).unwrap();
         assert_eq!((options.get_options(), options.get_username()), (Some("-c search_path=a"), "o&b"));
+    }
+
+    #[test]
+    fn a_question_mark_in_a_password_is_not_taken_for_the_start_of_the_parameters() {
+        for url in ["postgres://app:12?secret@db/shop", "postgres://app:a?b&secret@db/shop?sslmode=require"] {
+            assert!(matches!(options(url, None), Err(InvalidUrl::UnescapedCredentials)), "{url}");
+        }
+        assert_eq!(parsed("user=app@server", None).unwrap().get_username(), "app@server");
     }
 }
