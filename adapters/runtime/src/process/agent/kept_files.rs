@@ -3,9 +3,9 @@
 //!
 //! They are beside the pod directories, because a node removes those when it stops.
 
-use super::{Inner, volumes};
+use super::Inner;
 use crate::layout;
-use crate::process::record::VolumeFile;
+use crate::process::record::{self, VolumeFile};
 use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -29,17 +29,33 @@ fn may_have_files(dir: &Path) -> bool {
     fs::read_dir(dir).map_or_else(|error| error.kind() != io::ErrorKind::NotFound, |mut it| it.next().is_some())
 }
 
-/// Moves the files that a pod has written out of its directory. Its volumes must be unmounted. Blocks.
+/// Lists a directory that may not exist.
+fn entries(dir: &Path) -> io::Result<Vec<fs::DirEntry>> {
+    match fs::read_dir(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        entries => entries?.collect(),
+    }
+}
+
+/// Returns whether a volume holds files that its pod has written. The other volumes are prepared again from their
+/// sources, and copies of Secrets must not stay on the disk.
+fn has_written_files(volume: &Path) -> io::Result<bool> {
+    match record::read_json::<VolumeFile>(&volume.join(layout::VOLUME)) {
+        Ok(Some(VolumeFile::Managed { files: false, .. })) => Ok(may_have_files(&volume.join(layout::VOLUME_DATA))),
+        Ok(Some(_) | None) => Ok(false),
+        // No retry can repair a damaged record.
+        Err(error) if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// Moves the files that a pod has written out of its directory. Its volumes must be unmounted. The caller deletes
+/// whatever stays behind, so a read error must not count as an empty directory. Blocks.
 pub(super) fn set_aside(pod: &Path) -> io::Result<()> {
     for part in [layout::VOLUMES, layout::WORK] {
-        for entry in fs::read_dir(pod.join(part)).into_iter().flatten() {
-            let entry = entry?;
+        for entry in entries(&pod.join(part))? {
             let is_kept = match part {
-                // The other volumes are prepared again from their sources. Copies of Secrets must not stay on the disk.
-                layout::VOLUMES => matches!(
-                    volumes::find(pod, &entry.file_name().to_string_lossy()),
-                    Ok((data, VolumeFile::Managed { files: false, .. })) if may_have_files(&data)
-                ),
+                layout::VOLUMES => entry.file_type()?.is_dir() && has_written_files(&entry.path())?,
                 _ => may_have_files(&entry.path()),
             };
             if is_kept {
@@ -93,5 +109,28 @@ impl Inner {
     pub(super) fn pods_with_kept_files(&self) -> Vec<Uid> {
         let entries = fs::read_dir(self.pods_dir.with_file_name(layout::KEPT)).into_iter().flatten().flatten();
         entries.filter_map(|entry| entry.file_name().to_str().map(Uid::from)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_written_volumes_are_set_aside_and_a_read_error_stops_the_removal() {
+        let node = tempfile::tempdir().unwrap();
+        let pod = node.path().join("pods/uid");
+        let volume = |name: &str| pod.join(layout::VOLUMES).join(name);
+        for (name, files) in [("cache", false), ("secret", true)] {
+            fs::create_dir_all(volume(name).join(layout::VOLUME_DATA).join("entry")).unwrap();
+            let file = VolumeFile::Managed { files, limit_bytes: 0, pending_memory: None };
+            record::write_json(&volume(name).join(layout::VOLUME), &file, false).unwrap();
+        }
+        set_aside(&pod).unwrap();
+        let kept = kept_part(&pod, layout::VOLUMES);
+        assert_eq!(["cache", "secret"].map(|name| kept.join(name).exists()), [true, false]);
+
+        fs::create_dir_all(volume("unreadable").join(layout::VOLUME)).unwrap();
+        set_aside(&pod).unwrap_err();
     }
 }
