@@ -1,6 +1,6 @@
-//! Tells the variables files of a command's target from those of the project's other environments.
+//! Distinguishes the variables files of a command's target from those of the project's other environments.
 //!
-//! The files of all environments lie side by side in one directory, so `env_file`, a bind mount or `COPY . .` can take
+//! The files of all environments are in the same directory, so `env_file`, a bind mount or `COPY . .` can take
 //! production's passwords to staging. Each of those asks [`VariableFiles`] first.
 
 use super::keys::Place;
@@ -8,7 +8,7 @@ use crate::input::{Input, Purpose};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// The name that a preview's files have in place of an environment's.
+/// The name that a preview's files use instead of an environment's name.
 const PREVIEW: &str = "preview";
 /// The names that mark a file as an environment's, even if the project does not define that environment.
 const COMMON_NAMES: [&str; 6] = ["dev", "development", "local", "prod", "production", "staging"];
@@ -87,7 +87,11 @@ impl VariableFiles {
     #[must_use]
     pub fn is_kept_from_images(&self, path: &Path) -> bool {
         let is_named = self.target.is_some() && self.named.iter().any(|named| named == path);
-        is_named || self.is_foreign(path) || self.labels(path).is_some_and(|labels| self.is_of_target(&labels))
+        // `.env.prod` is not foreign to `production`, because it is probably that environment's own file.
+        let is_own = |labels: Vec<&str>| {
+            self.is_of_target(&labels) || self.target.is_some() && labels.iter().any(|it| COMMON_NAMES.contains(it))
+        };
+        is_named || self.is_foreign(path) || self.labels(path).is_some_and(is_own)
     }
 
     /// Returns the target's files that take the place of a foreign one. Only `.env` has such files, and in a preview,
@@ -129,7 +133,7 @@ impl VariableFiles {
     }
 
     /// Returns the words in a variables file's path that could name an environment, or `None` for any other file.
-    fn labels<'a>(&self, path: &'a Path) -> Option<Vec<&'a str>> {
+    fn labels<'a>(&'a self, path: &'a Path) -> Option<Vec<&'a str>> {
         let name = path.file_name()?.to_str()?;
         let within = path.strip_prefix(&self.directory).unwrap_or(Path::new(name));
         let has_prefix = name.strip_prefix(".env").is_some_and(|rest| rest.starts_with(['.', '-', '_']));
@@ -138,8 +142,29 @@ impl VariableFiles {
             return None;
         }
         let parts = within.iter().filter_map(|part| part.to_str());
-        Some(parts.flat_map(|part| part.trim_start_matches(".env-").trim_end_matches('~').split(['.', '_'])).collect())
+        let mut labels: Vec<&str> = parts.flat_map(words).collect();
+        if !self.names().any(|known| labels.contains(&known)) {
+            labels.extend(words(name).filter_map(|word| self.name_within(word)));
+        }
+        Some(labels)
     }
+
+    /// Returns the names of the target and of all other targets.
+    fn names(&self) -> impl Iterator<Item = &str> {
+        self.target.iter().chain(&self.others).map(String::as_str)
+    }
+
+    /// Returns the target that a hyphenated word such as `db-production` mentions. Names can have hyphens too, so the
+    /// longest match wins: `db-eu-production` belongs to `eu-production`.
+    fn name_within(&self, word: &str) -> Option<&str> {
+        let word = format!("-{word}-");
+        self.names().filter(|name| word.contains(&format!("-{name}-"))).max_by_key(|name| name.len())
+    }
+}
+
+/// Splits the name of a file or a folder at its dots and underscores.
+fn words(name: &str) -> impl Iterator<Item = &str> {
+    name.trim_start_matches(".env-").trim_end_matches('~').split(['.', '_'])
 }
 
 /// Where the loader looked for variables, and what it did not find. None of the gaps is a mistake in itself, but a
@@ -169,9 +194,11 @@ mod tests {
 
     #[test]
     fn each_target_gets_only_its_own_files() {
-        let shared = ".env.example .env.production.sample .env.db db.env .envrc src/env.production.ts";
+        let shared = ".env.example .env.production.sample .env.db db.env .envrc src/env.production.ts \
+                      my-products.env dev-tools/db.env";
         let of_production = ".env.production .env.production~ .env.production.bak .env-production production.env \
-                             api/.env.production envs/production/db.env .envs/.production/.db";
+                             api/.env.production envs/production/db.env .envs/.production/.db \
+                             db-production.env .env.production-db";
         for (purpose, variant, own, foreign) in [
             (
                 Purpose::Release,
@@ -181,6 +208,8 @@ mod tests {
             ),
             (Purpose::Release, Some("eu-test"), shared, of_production),
             (Purpose::Release, Some("production"), of_production, ".env .env.eu-test .env.preview .env.staging"),
+            (Purpose::Release, Some("eu-production"), "db-eu-production.env", "db-production.env"),
+            (Purpose::Release, Some("production"), "production-db.env", "db-eu-test.env .env.staging.production-copy"),
             (Purpose::Development, Some("production"), ".env.prod", ".env"),
             (Purpose::Release, None, ".env .env.local", of_production),
             (Purpose::Preview, Some("production"), ".env.preview .env.db", of_production),
@@ -196,6 +225,17 @@ mod tests {
                     assert_eq!(is_foreign, expected, "{name} for {purpose:?} of {variant:?}");
                 }
             }
+        }
+    }
+
+    #[test]
+    fn an_image_does_not_even_get_the_files_of_its_own_environment() {
+        let input = Input { purpose: Purpose::Release, variant: Some("production".to_owned()), ..Input::default() };
+        let files = VariableFiles::new(&input, Path::new("/shop"), Vec::new());
+        for (name, expected) in
+            [(".env.production", true), (".env.prod", true), ("db-production.env", true), (".env.db", false)]
+        {
+            assert_eq!(files.is_kept_from_images(&Path::new("/shop").join(name)), expected, "{name}");
         }
     }
 }

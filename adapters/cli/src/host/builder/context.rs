@@ -7,6 +7,7 @@ use crate::out;
 use crate::patterns::Patterns;
 use anyhow::{Context as _, ensure};
 use std::collections::BTreeSet;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 use steersman_compose::model::{Build, VariableFiles};
@@ -41,6 +42,8 @@ pub(super) fn withhold_variable_files(
         }
         let names = Vec::from_iter(listing.withheld.iter().map(|path| path.display().to_string())).join(", ");
         let ignore_file = root.join(IGNORE_FILES[0]);
+        // A private parent folder may be all that keeps other users from reading the original files.
+        fs::set_permissions(scratch, fs::Permissions::from_mode(0o700)).context("cannot protect the context's copy")?;
         let copy = scratch.join(format!("context-{index}"));
         listing.copy(&root, &copy).with_context(|| {
             format!("cannot keep {names} out of the image: list the variables files in {}", ignore_file.display())
@@ -212,6 +215,8 @@ mod tests {
         let project = load(&input, &BTreeMap::from([(shop.path().join("compose.yaml"), Vec::from(COMPOSE))])).unwrap();
         let mut build = project.services["web"].build.clone().unwrap();
         withhold_variable_files(&mut build, &project.variable_files, builder, scratch.path()).unwrap();
+        let is_private = fs::metadata(scratch.path()).unwrap().permissions().mode() & 0o777 == 0o700;
+        assert!(is_private || !Path::new(&build.context).starts_with(scratch.path()));
         [&build.context, &build.additional_contexts["api"]].map(|context| {
             let nothing = Ignored(vec![Patterns::default()]);
             let entries = Listing::of(Path::new(context), &nothing, &VariableFiles::default()).entries;
