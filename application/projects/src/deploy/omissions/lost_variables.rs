@@ -6,10 +6,9 @@ use super::Comparison;
 use crate::manifest::template;
 use crate::typed;
 use anyhow::bail;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use steersman_application::hiding::secret_values;
 use steersman_application::pod::config::expand;
 use steersman_application::releases::Record;
 use steersman_compose::model::{Service, VariableSources};
@@ -23,9 +22,10 @@ pub(super) fn check(comparison: &Comparison<'_>) -> anyhow::Result<()> {
     let Some(compose) = &comparison.sources.compose else { return Ok(()) };
     let sources = &compose.project.variable_sources;
     let absent = absent_files(comparison, sources);
+    let secrets = secrets_of(&comparison.record);
     let mut lost = BTreeSet::new();
     for (key, service) in &compose.project.services {
-        let mut running = running_variables(&comparison.record, &object_name(key));
+        let mut running = running_variables(&comparison.record, &secrets, &object_name(key));
         running.retain(|name, value| is_lost(name, value, service, sources, !absent.is_empty()));
         lost.extend(running.into_keys().filter(|name| !comparison.options.dropped_variables.contains(name)));
     }
@@ -69,17 +69,20 @@ fn is_lost(name: &str, running: &str, service: &Service, sources: &VariableSourc
 }
 
 /// Returns the variables of a service in a release, including those that it takes from the release's Secrets.
-fn running_variables(record: &Record, service: &str) -> Variables {
+fn running_variables(record: &Record, secrets: &BTreeMap<&str, Variables>, service: &str) -> Variables {
     let named = record.objects.iter().filter(|entry| entry.reference.name == service);
     let container = named.flat_map(|entry| template(&entry.manifest).spec.containers.first().cloned()).next();
     let Some(container) = container else { return Variables::new() };
     let mut variables = Variables::new();
     for source in container.env_from.iter().filter_map(|source| source.secret_ref.as_ref()) {
-        variables.extend(secret_values(record, &source.name));
+        variables.extend(secrets.get(source.name.as_str()).cloned().unwrap_or_default());
     }
     for variable in &container.env {
         let value = match variable.value_from.as_ref().and_then(|source| source.secret_key_ref.as_ref()) {
-            Some(source) => secret_values(record, &source.name).remove(source.key.as_str()).unwrap_or_default(),
+            Some(source) => {
+                let stored = secrets.get(source.name.as_str()).and_then(|values| values.get(source.key.as_str()));
+                stored.cloned().unwrap_or_default()
+            }
             None => expand(&variable.value, |name| variables.get(name).map(String::as_str)),
         };
         variables.insert(variable.name.to_string(), value);
@@ -88,9 +91,12 @@ fn running_variables(record: &Record, service: &str) -> Variables {
     variables
 }
 
-fn secret_values(record: &Record, name: &str) -> Variables {
-    let entry = record.objects.iter().find(|entry| entry.reference.kind == "Secret" && entry.reference.name == name);
-    let Some(secret) = entry.map(|entry| typed::resource::<Secret>(&entry.manifest)) else { return Variables::new() };
-    let decoded = |value: &str| String::from_utf8_lossy(&STANDARD.decode(value).unwrap_or_default()).into_owned();
-    secret.data.iter().map(|(key, value)| (key.to_string(), decoded(value))).collect()
+/// Returns the values in each of a release's Secrets, by the Secret's name.
+fn secrets_of(record: &Record) -> BTreeMap<&str, Variables> {
+    let mut secrets = BTreeMap::new();
+    for entry in record.objects.iter().filter(|entry| entry.reference.kind == "Secret") {
+        let values = secret_values(&typed::resource::<Secret>(&entry.manifest));
+        secrets.insert(entry.reference.name.as_str(), Variables::from_iter(values));
+    }
+    secrets
 }
