@@ -39,6 +39,15 @@ impl ComposeFlags {
     }
 }
 
+/// The flag that overrides the check that data stays attached.
+#[derive(Debug, Clone, Copy, Default, Args)]
+pub(crate) struct VolumeChangeFlag {
+    /// Continue even if a path that holds data would get another volume, or none. The old volume is kept, unless it is
+    /// temporary
+    #[arg(long)]
+    pub(crate) allow_volume_change: bool,
+}
+
 /// The flag that lets a development command change a released project.
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub(crate) struct ReleasedFlag {

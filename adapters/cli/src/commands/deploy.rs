@@ -1,7 +1,7 @@
 //! `steer deploy`: an apply with a record and a verdict (ADR 0062).
 
 use crate::client::{Api, ClientFlags, TargetFlags};
-use crate::compose_flags::ComposeFlags;
+use crate::compose_flags::{ComposeFlags, VolumeChangeFlag};
 use crate::host;
 use clap::Args;
 use std::path::PathBuf;
@@ -48,10 +48,8 @@ pub struct Deploy {
     /// Judge the release by its pods alone: send no test requests, and ignore routing errors and failed requests
     #[arg(long)]
     no_site_checks: bool,
-    /// Continue even if a path that holds data would get another volume, or none. The old volume is kept, unless it is
-    /// temporary
-    #[arg(long)]
-    allow_volume_change: bool,
+    #[command(flatten)]
+    volumes: VolumeChangeFlag,
     /// Deploy even if the git checkout does not contain the current release's commit
     #[arg(long)]
     allow_stale_checkout: bool,
@@ -93,7 +91,7 @@ pub async fn run(deploy: Deploy, images: &dyn NodeImages) -> anyhow::Result<()> 
         expires: deploy.expires,
         builds: if deploy.no_build { Builds::None } else { Builds::All },
         allow_stale_checkout: deploy.allow_stale_checkout,
-        allow_volume_change: deploy.allow_volume_change,
+        allow_volume_change: deploy.volumes.allow_volume_change,
         dropped_files: deploy.drop_file,
         dropped_variables: deploy.drop_variable,
         waivers: Waivers { dropped_hosts: deploy.drop_host, no_site_checks: deploy.no_site_checks },

@@ -1,6 +1,7 @@
 //! `steer releases` and `steer rollback`.
 
 use crate::client::{Api, TargetFlags};
+use crate::compose_flags::VolumeChangeFlag;
 use crate::{host, out};
 use clap::{Args, ValueEnum};
 use serde_json::json;
@@ -75,10 +76,8 @@ pub struct Rollback {
     /// Show what the rollback would change, without changing anything
     #[arg(long)]
     dry_run: bool,
-    /// Continue even if a path that holds data would get another volume, or none. The old volume is kept, unless it is
-    /// temporary
-    #[arg(long)]
-    allow_volume_change: bool,
+    #[command(flatten)]
+    volumes: VolumeChangeFlag,
     #[command(flatten)]
     place: ProjectFlags,
 }
@@ -186,7 +185,7 @@ pub async fn roll_back(args: Rollback) -> anyhow::Result<()> {
         restored_variables: args.restore_variable,
         observe: args.observe,
         dry_run: args.dry_run,
-        allow_volume_change: args.allow_volume_change,
+        allow_volume_change: args.volumes.allow_volume_change,
     };
     rollback(history, &options, host::ctrl_c()).await
 }

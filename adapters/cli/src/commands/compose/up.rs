@@ -3,6 +3,7 @@
 use super::down::remove_with_own_volumes;
 use super::target::ProjectFlags;
 use super::{INTERRUPTED, exit_code, interrupted, report};
+use crate::compose_flags::VolumeChangeFlag;
 use crate::develop::{Watcher, watch};
 use crate::out;
 use crate::project_logs::{self, Logs, Prefix, Selection};
@@ -75,10 +76,8 @@ pub(super) struct StartFlags {
     /// Remove services that are no longer in the Compose files
     #[arg(long)]
     remove_orphans: bool,
-    /// Continue even if a path that holds data would get another volume, or none. The old volume is kept, unless it is
-    /// temporary
-    #[arg(long)]
-    allow_volume_change: bool,
+    #[command(flatten)]
+    volumes: VolumeChangeFlag,
 }
 
 impl StartFlags {
@@ -114,7 +113,7 @@ impl StartFlags {
     }
 
     pub(super) fn apply_options(&self) -> ApplyOptions {
-        ApplyOptions { allows_volume_change: self.allow_volume_change, ..ApplyOptions::QUIET }
+        ApplyOptions { allows_volume_change: self.volumes.allow_volume_change, ..ApplyOptions::QUIET }
     }
 
     fn add_registry_auth(&self, compose: &mut Compose) -> anyhow::Result<()> {
@@ -259,7 +258,7 @@ impl Up {
             let promise = if self.wait { Promise::Valid } else { Promise::None };
             verify_addresses(&project.api, &compose.documents(), &project.namespace, promise).await?;
             if let Some(watcher) = watcher {
-                watch(&project.api, &mut compose, watcher, images, ApplyOptions::QUIET, intent.orphans).await?;
+                watch(&project.api, &mut compose, watcher, images, self.start.apply_options(), intent.orphans).await?;
             }
             return Ok(ExitCode::SUCCESS);
         }
@@ -467,20 +466,14 @@ pub(super) struct Scale {
     /// Do not start the services' dependencies
     #[arg(long)]
     no_deps: bool,
-    /// Continue even if a path that holds data would get another volume, or none. The old volume is kept, unless it is
-    /// temporary
-    #[arg(long)]
-    allow_volume_change: bool,
+    #[command(flatten)]
+    volumes: VolumeChangeFlag,
 }
 
 impl Scale {
     pub(super) async fn run(self, flags: &ProjectFlags, images: &dyn NodeImages) -> anyhow::Result<()> {
         let services = self.scale.iter().map(|(name, _)| name.clone()).collect();
-        let start = StartFlags {
-            no_deps: self.no_deps,
-            allow_volume_change: self.allow_volume_change,
-            ..StartFlags::default()
-        };
+        let start = StartFlags { no_deps: self.no_deps, volumes: self.volumes, ..StartFlags::default() };
         Up { services, detach: true, start, scale: self.scale, ..Up::default() }.run(flags, images).await.map(drop)
     }
 }
@@ -512,10 +505,14 @@ impl Create {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Watch {}
+pub(super) struct Watch {
+    #[command(flatten)]
+    volumes: VolumeChangeFlag,
+}
 
 impl Watch {
     pub(super) async fn run(self, flags: &ProjectFlags, images: &dyn NodeImages) -> anyhow::Result<()> {
-        Up { watch: true, ..Up::default() }.run(flags, images).await.map(drop)
+        let start = StartFlags { volumes: self.volumes, ..StartFlags::default() };
+        Up { watch: true, start, ..Up::default() }.run(flags, images).await.map(drop)
     }
 }

@@ -202,9 +202,16 @@ fn is_writable(mount: &str) -> bool {
     parts.nth(1).is_some() && parts.next().is_none_or(|options| options.split(',').all(|option| option != "ro"))
 }
 
-/// Returns whether a container has a writable mount of the volume or directory `source`.
+/// Returns whether the source of a `--volume` is the host path `mounted`, or inside it, however it is spelled.
+fn is_within(source: &str, mounted: &str) -> bool {
+    let real = |path: &str| std::fs::canonicalize(path).unwrap_or_else(|_| path.into());
+    source.starts_with(['/', '.']) && !mounted.is_empty() && real(source).starts_with(real(mounted))
+}
+
+/// Returns whether a container can write to the volume or directory `source`.
 fn writes_to(container: &Container, source: &str, volumes: &[Volume]) -> bool {
-    mounts(container, volumes).iter().any(|mount| mount.is_writable && (mount.name == source || mount.source == source))
+    let mut writable = mounts(container, volumes).into_iter().filter(|mount| mount.is_writable);
+    writable.any(|mount| mount.name == source || is_within(source, &mount.source))
 }
 
 impl Run {
@@ -361,5 +368,29 @@ impl Run {
         }
         // The shell has already expanded the variables.
         Ok(file.to_string().replace('$', "$$").into_bytes())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mounted_directory_is_recognised_in_every_spelling() {
+        let here = std::env::current_dir().unwrap().display().to_string();
+        let dir = tempfile::tempdir().unwrap();
+        let link = dir.path().join("link").display().to_string();
+        std::os::unix::fs::symlink(&here, &link).unwrap();
+        for (source, mounted, expected) in [
+            (".", here.as_str(), true),
+            (link.as_str(), here.as_str(), true),
+            ("/remote/data/", "/remote/data", true),
+            ("/remote/data/uploads", "/remote/data", true),
+            ("/remote/data-2", "/remote/data", false),
+            ("/remote/data", "", false),
+            ("src", here.as_str(), false),
+        ] {
+            assert_eq!(is_within(source, mounted), expected, "{source} in {mounted}");
+        }
     }
 }
