@@ -267,6 +267,20 @@ impl Compose {
         &self.disk.host
     }
 
+    /// Overrides the number of containers that the Compose files give a service.
+    ///
+    /// # Errors
+    /// When the project has no such service, or the service cannot have that many containers.
+    pub fn scale(&mut self, name: &str, count: u32) -> anyhow::Result<()> {
+        let service = self.project.services.get_mut(name).with_context(|| format!("no such service: {name}"))?;
+        ensure!(
+            count < 2 || service.container_name.is_none(),
+            "{name} sets container_name, so it cannot have more than one container"
+        );
+        service.scale = Some(count);
+        Ok(())
+    }
+
     /// Translates the project again, with the current options and the current files of its secrets and configs.
     ///
     /// # Errors

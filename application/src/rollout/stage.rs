@@ -59,6 +59,14 @@ impl Stage {
         }
     }
 
+    /// Returns the code with which the container last exited, unless it is running or about to start.
+    pub fn exit_code(&self) -> Option<i32> {
+        match self {
+            Stage::Restarting(code) | Stage::Exited(code) | Stage::Stopped(Some(code)) => Some(*code),
+            _ => None,
+        }
+    }
+
     /// Returns whether only a user starts the container again.
     pub fn is_at_rest(&self) -> bool {
         matches!(self, Stage::Exited(_) | Stage::Stopped(_))

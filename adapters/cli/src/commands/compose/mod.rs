@@ -18,6 +18,7 @@ mod one_off;
 mod other_ways;
 mod processes;
 mod run;
+mod start_flags;
 mod summary;
 mod target;
 mod up;

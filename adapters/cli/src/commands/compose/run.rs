@@ -2,8 +2,8 @@
 
 use super::exec::{StreamFlags, assignment, check_variables, service_and_command};
 use super::one_off::{OneOff, check_name_is_free, generated_name, volume_argument};
+use super::start_flags::StartFlags;
 use super::target::ProjectFlags;
-use super::up::StartFlags;
 use crate::container_streams::Streams;
 use crate::out;
 use anyhow::{Context as _, bail, ensure};
