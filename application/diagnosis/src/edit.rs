@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use steersman_application::hiding::{Mask, confidential_part, is_confidential, outline};
-use steersman_domain::compose::variables::{HELPER_PREFIX, is_secret_name, variable_of_key};
+use steersman_domain::compose::variables::{involves_stored_value, is_secret_name, variable_of_key};
 use steersman_domain::compose::{ALIASES, IMAGE_ID, IMAGE_SOURCE, REQUIRES_VOLUMES};
 use steersman_domain::{Key, Kind, Time};
 
@@ -223,12 +223,6 @@ impl Field {
         self.has_text(|text| variable_of_key(text).is_some())
     }
 
-    /// Returns whether the field is a stored variable, or a text in which a reference has taken the place of its value.
-    fn is_stored(&self) -> bool {
-        let [had_helper, has_helper] = [&self.from, &self.to].map(|value| value.to_string().contains(HELPER_PREFIX));
-        self.has_key() || had_helper != has_helper
-    }
-
     /// Returns the key of an annotation of the object or of its template, if the field is one.
     pub(crate) fn annotation(&self) -> Option<&str> {
         self.path.split_once("metadata.annotations[")?.1.strip_suffix(']')
@@ -280,7 +274,8 @@ impl Field {
 
     /// Says what has happened to the field, such as `was set to 3`.
     fn describe(&self, mask: Option<&Mask>) -> String {
-        let is_hidden = self.is_stored() || (self.to.is_string() && is_confidential(self.name()));
+        let is_hidden =
+            involves_stored_value(&self.from, &self.to) || (self.to.is_string() && is_confidential(self.name()));
         if self.to.is_null() {
             return "was removed".to_owned();
         }

@@ -5,6 +5,7 @@
 //! A value inside a longer text, such as a command, reaches the container as a helper variable that the text refers to.
 
 use crate::{EnvVar, KeySelector};
+use serde_json::Value;
 
 /// On a project's Secrets: the random text that goes into the checksums in its pod templates, so that a checksum cannot
 /// be used to test a guessed password.
@@ -31,6 +32,14 @@ pub fn is_secret_name(name: &str) -> bool {
 pub fn variable_of_key(key: &str) -> Option<&str> {
     let (name, checksum) = key.split_once('.')?;
     (checksum.len() == KEY_DIGITS && is_hexadecimal(checksum)).then_some(name)
+}
+
+/// Returns whether a change to a field involves a stored value, and so must not be shown. A text that has gained or lost
+/// its references counts too, because its other version contains the value itself.
+pub fn involves_stored_value(from: &Value, to: &Value) -> bool {
+    let [had_helper, has_helper] = [from, to].map(|value| value.to_string().contains(HELPER_PREFIX));
+    let has_key = [from, to].into_iter().filter_map(Value::as_str).any(|text| variable_of_key(text).is_some());
+    had_helper != has_helper || has_key
 }
 
 fn is_hexadecimal(text: &str) -> bool {

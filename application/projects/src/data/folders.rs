@@ -232,17 +232,17 @@ impl Handover {
         let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": new.namespace}});
         create(api, path_of(Kind::Namespace, None), &namespace).await?;
         let volume = &self.old.spec.volume_name;
-        let mut manifest = self.new.clone();
-        manifest["spec"]["volumeName"] = json!(volume);
-        manifest["spec"]["storageClassName"] = json!(self.old.spec.storage_class_name);
+        let mut moved = PersistentVolumeClaim::clone(&typed::resource::<PersistentVolumeClaim>(&self.new));
+        moved.spec.volume_name.clone_from(volume);
+        moved.spec.storage_class_name.clone_from(&self.old.spec.storage_class_name);
         // Settings such as a standby belong to the claim.
         for (key, value) in self.old.metadata.annotations.iter() {
             if key.starts_with("steersman.io/") && !new.annotations.contains_key(key) {
-                manifest["metadata"]["annotations"][key.as_str()] = json!(value);
+                moved.metadata.annotations.insert(key.clone(), value.clone());
             }
         }
         let claims = path_of(Kind::PersistentVolumeClaim, Some(&new.namespace));
-        create(api, claims.clone(), &manifest).await?;
+        create(api, claims.clone(), &json!(moved)).await?;
         let uid = typed::metadata(&api.json(ApiRequest::get(format!("{claims}/{}", new.name))).await?).uid;
 
         let claim = json!({"namespace": new.namespace, "name": new.name, "uid": uid, "resourceVersion": null});

@@ -10,7 +10,7 @@ use steersman_application::releases::{Entry, Record, Reference};
 use steersman_compose::CHECKSUM;
 use steersman_domain::EnvVar;
 use steersman_domain::compose::FILES;
-use steersman_domain::compose::variables::{HELPER_PREFIX, SALT, stored_at, variable_of_key};
+use steersman_domain::compose::variables::{SALT, involves_stored_value, stored_at};
 use steersman_domain::object::from_value;
 use steersman_kubernetes::{Difference, differences};
 
@@ -163,14 +163,6 @@ fn revealed(difference: &Difference, values: &StoredValues) -> String {
     Difference { path: difference.path.clone(), from, to }.to_string()
 }
 
-/// Returns whether a difference is about a stored value. A text that has gained or lost its references counts too, since
-/// its other version has the value in their place.
-fn is_of_stored_value(difference: &Difference) -> bool {
-    let both = [&difference.from, &difference.to];
-    let [had_helper, has_helper] = both.map(|value| value.to_string().contains(HELPER_PREFIX));
-    had_helper != has_helper || both.into_iter().filter_map(Value::as_str).any(|text| variable_of_key(text).is_some())
-}
-
 /// Returns the manifest of a recorded object. That lacks what the server or an autoscaler has chosen.
 fn as_written(object: &Value) -> Value {
     let manifest = last_applied(object);
@@ -194,7 +186,7 @@ fn line(object: &Reference, difference: &Difference, filter: &Filter) -> String 
         filter.hide(&mut hidden, Place::of_path(&difference.path, false));
         hidden == *value && value.to_string().len() <= MAX_VALUE_CHARS
     });
-    if object.kind != "Secret" && is_shown && !is_of_stored_value(difference) {
+    if object.kind != "Secret" && is_shown && !involves_stored_value(&difference.from, &difference.to) {
         difference.to_string()
     } else {
         without_values(difference)

@@ -7,8 +7,8 @@ use crate::replies;
 use std::sync::Arc;
 use steersman_domain::ImageReference;
 use steersman_domain::ports::{
-    Image, ImageAudience, ImageDetails, ImageStore, PodStream, PullProgress, PullRequest, RegistryCredential,
-    RuntimeError, StreamInput, StreamSender,
+    Image, ImageDetails, ImageStore, PodStream, PullProgress, PullRequest, RegistryCredential, RuntimeError,
+    StreamInput, StreamSender,
 };
 use steersman_domain::sent_images::{UploadError, stored_name};
 use tokio::sync::oneshot;
@@ -44,10 +44,8 @@ async fn find(store: &dyn ImageStore, name: &ImageReference, lookup: &Lookup) ->
     {
         return Ok(Some(image));
     }
-    if let Some(held) = guarded(store.describe(name)).await?
-        && let ImageAudience::Secret(needed) = &held.origin.audience
-        && !lookup.logins.iter().any(|login| login.secret == *needed)
-    {
+    let secrets = Vec::from_iter(lookup.logins.iter().map(|login| login.secret.clone()));
+    if guarded(store.describe(name)).await?.is_some_and(|held| !held.origin.admits(&secrets)) {
         return Ok(None);
     }
     Ok(guarded(store.find(name)).await?)
