@@ -84,7 +84,7 @@ impl StoredValues {
 
 impl Compose {
     /// Replaces the translation's variables Secrets with those that its services have in the cluster, for a command that
-    /// deletes them. Their names depend on a salt and on the values, so the files alone cannot tell them.
+    /// deletes them. Their names depend on a salt and on the values, so they cannot be derived from the files.
     ///
     /// # Errors
     /// When the Secrets cannot be listed, unless the user just lacks the permission.

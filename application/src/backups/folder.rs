@@ -36,7 +36,7 @@ pub struct Expired {
 
 impl Expired {
     /// Applies `retention` to the backups, which are sorted oldest first, and keeps `max_copies` of each volume.
-    /// `exists` tells whether the cluster still has a volume. The copies of a deleted one expire with their backups.
+    /// `exists` returns whether the cluster still has a volume. The copies of a deleted one expire with their backups.
     pub fn of(
         all: &[RepositoryBackup],
         retention: &BackupRetention,

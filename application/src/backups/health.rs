@@ -14,7 +14,7 @@ const REPOSITORY: &str = "repository";
 const SERVERS: &str = "servers";
 /// Maximum number of entries in a list of the record.
 const MAX_ENTRIES: usize = 5;
-/// Takes the place of the server's name in the trouble of an on-demand backup.
+/// The name under which an on-demand backup's problem is recorded, instead of a server name.
 const ON_DEMAND: &str = "on-demand";
 /// How long an incomplete on-demand backup is reported, unless a complete backup follows.
 const ON_DEMAND_VALIDITY: Duration = Duration::from_secs(24 * 3600);

@@ -130,7 +130,7 @@ impl ImageOrigin {
         }
     }
 
-    /// Records that the registry also serves a restricted image to another audience. Returns whether that is news.
+    /// Records that the registry also serves a restricted image to another audience. Returns whether the record changed.
     pub fn widen(&mut self, audience: &ImageAudience) -> bool {
         match (&self.audience, audience) {
             (ImageAudience::Secret(_), ImageAudience::All) => {

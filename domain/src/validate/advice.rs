@@ -44,7 +44,7 @@ pub fn advice(object: &Object) -> Vec<String> {
     found
 }
 
-/// Warns of the restrictions that no node can enforce, and of the part of `resources` that is not a restriction.
+/// Warns about restrictions that no node can enforce, and about pod-level requests, which have no effect.
 fn check_restrictions(spec: &PodSpec, path: &str, found: &mut Vec<String>) {
     if spec.host_users() == Some(false) {
         found

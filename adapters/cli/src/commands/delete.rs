@@ -293,7 +293,7 @@ async fn select_by_files(delete: &Delete, api: &Arc<Api>, discovery: &Discovery)
     let mut sources = sources(delete, api).await?;
     let namespace = delete.scope.target.namespace(&api.namespace);
     let named = sources.documents();
-    // The services stop next, so a mistake in a manifest has to show first.
+    // Report mistakes in the manifests before any service is stopped.
     let adjacent = sources.adjacent.take_served(&api.host, discovery, &named, &namespace)?;
     if let Some(compose) = &mut sources.compose {
         Box::pin(prepare_project(&delete.how, api, compose)).await?;

@@ -75,7 +75,7 @@ struct Shared {
     newest: Signal,
     /// True if this copy no longer receives changes, although the data may change elsewhere.
     closed: AtomicBool,
-    /// How often the state was replaced with one that has another history. That invalidates all watches.
+    /// How many times the state was replaced by one with a different history. Each time invalidates all watches.
     rewinds: AtomicU64,
     /// Deduplication of equal parts of objects.
     sharing: Mutex<Sharing>,

@@ -6,7 +6,7 @@ use super::words;
 use crate::model::{Template, Templates};
 use std::collections::BTreeMap;
 
-/// The keys whose values everyone who can see the project's objects can read. A variable that one of them uses is no
+/// The keys whose values everyone who can see the project's objects can read. A variable that one of them uses is not
 /// secret, and has to change together with that key in a rollback.
 const PUBLIC_KEYS: [&str; 6] = [
     "services.*.image",

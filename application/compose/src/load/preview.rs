@@ -9,7 +9,7 @@ use super::reader::{Reader, Source, join};
 use crate::input::{Files, Input};
 use std::path::Path;
 
-/// The variables of the live project: those of its file and of its environment's definition.
+/// The live project's variables, from its file and from its environment's definition.
 pub(super) struct LiveVariables {
     variables: Variables,
     /// True if the command names the live project's file, and so asks for all of its variables.
@@ -20,7 +20,7 @@ impl LiveVariables {
     pub(super) fn read(directory: &Path, input: &Input, files: &dyn Files) -> Self {
         let path = directory.join(input.variant.as_ref().map_or(".env".to_owned(), |name| format!(".env.{name}")));
         let are_shared = input.env_files.iter().any(|named| join(&input.directory, named) == path);
-        // The file is not one of the preview's, so its mistakes and warnings do not count.
+        // The file is not one of the preview's, so errors and warnings in it are ignored.
         let mut reader = Reader::new(files, &input.directory);
         let outer = [&input.variant_variables, &input.environment];
         let mut variables = reader.variables(&[Source::required(path)], &outer).unwrap_or_default();

@@ -24,7 +24,7 @@ pub(super) fn refuse_unset_variables(tree: &Node, project: &Project, reader: &Re
     if variables.is_empty() { Ok(()) } else { Err(LoadError::UnsetInRelease { variables, file: own_file(reader) }) }
 }
 
-/// Returns the lines that only inactive services and top-level anchors have.
+/// Returns the lines that appear only in inactive services and top-level anchors.
 fn unused_places<'a>(tree: &'a Node, project: &Project) -> BTreeSet<&'a Place> {
     let mut used = BTreeSet::new();
     let mut unused = BTreeSet::new();

@@ -46,7 +46,7 @@ pub struct Project {
     /// The warnings that the command has to show.
     #[serde(skip)]
     pub warnings: Vec<Warning>,
-    /// The name and the value of each variable that is used in an image, a port or a hostname, and so is no secret.
+    /// The name and the value of each variable that is not secret, because an image, a port or a hostname uses it.
     #[serde(skip)]
     pub(crate) public_variables: BTreeSet<(String, String)>,
     #[serde(skip)]

@@ -9,7 +9,7 @@ use steersman_domain::restrictions::MountOptions;
 const TUNING: &str = "async atime diratime dirsync huge inode32 inode64 lazytime mpol noatime nodiratime nomand \
     norelatime nostrictatime noswap private relatime rprivate strictatime sync";
 
-/// The beginnings of the NFS options that authenticate or encrypt the connection.
+/// The prefixes of the NFS options that authenticate or encrypt the connection.
 const NFS_PROTECTION: [&str; 3] = ["sec=krb5", "xprtsec=tls", "xprtsec=mtls"];
 
 /// The kind of storage behind a mount.

@@ -36,7 +36,7 @@ const ENTRIES_PER_SECOND: u64 = 100;
 /// The time for a group whose node does not report its size.
 const UNMEASURED_BUDGET: Duration = Duration::from_secs(12 * 3600);
 
-/// The words with which a node reports a missing path. Its reply has no error code.
+/// The text in a node's reply that indicates a missing path. The reply has no error code.
 const NOT_FOUND: &str = "No such file or directory";
 
 /// The writing of a backup.
@@ -202,7 +202,7 @@ impl<'a> Save<'a> {
         Ok(Saved { backup, state_bytes, gaps, missing_images: Vec::new() })
     }
 
-    /// Decides whether an item that could not be read is a gap. It is not if there were no files to protect.
+    /// Decides whether an unreadable item makes the backup incomplete. It does not if there were no files to protect.
     async fn review_failure(&self, item: &Item, cause: String, contents: &Contents, backup: &str) -> Outcome {
         // People move or delete a project's directory after `compose down`. In case that was an accident, its last
         // files stay in the backups.

@@ -19,7 +19,7 @@ use steersman_application::releases::{Record, Release, SOURCE_FILES, current};
 use steersman_compose::PROJECT_LABEL;
 use steersman_domain::compose::FILES;
 
-/// Says so if the project has an override file that the release does not include.
+/// Prints a note if the project has an override file that the release does not include.
 pub(super) fn note_override_file(host: &Host, options: &DeployOptions, sources: &Sources) {
     let Some(compose) = &sources.compose else { return };
     if options.compose.environment.is_none()
@@ -106,7 +106,7 @@ impl Comparison<'_> {
         self.files.as_ref().zip(file).is_some_and(|(files, file)| files.contains(&file))
     }
 
-    /// Asks for a choice if the current release has a further Compose file, such as an override, that is not read now.
+    /// Asks for a choice if the current release has an additional Compose file, such as an override, that is not read now.
     fn check_compose_files(&self) -> anyhow::Result<()> {
         let Some(compose) = &self.sources.compose else { return Ok(()) };
         if !has_directory(self.host, self.options) {
@@ -115,7 +115,7 @@ impl Comparison<'_> {
         let lists = self.record.objects.iter().filter_map(|entry| {
             serde_json::from_str::<Vec<PathBuf>>(typed::metadata(&entry.manifest).annotations.get(FILES)?).ok()
         });
-        // Only names count, since each run of a pipeline may have another directory.
+        // Only file names are compared, because each pipeline run may use a different directory.
         for file in lists.flat_map(|list| list.into_iter().skip(1)) {
             // `docker-compose.staging.yml` may have been renamed to `compose.staging.yaml`.
             let is_read = compose.project.compose_files.iter().any(|read| short_name(read) == short_name(&file));

@@ -9,8 +9,8 @@ use steersman_projects::typed;
 
 const CONTINUE: &str = "to keep a copy, run `steer backup save` first. To delete the data, add --delete-volumes";
 
-/// Asks about each namespace whose deletion would destroy volume data. A backup is no reason to skip the question,
-/// because it lacks the latest writes and it expires.
+/// Asks about each namespace whose deletion would destroy volume data. It asks even if there is a backup, because
+/// backups expire and lack the latest writes.
 ///
 /// # Errors
 /// If the user does not confirm, or nobody can answer.

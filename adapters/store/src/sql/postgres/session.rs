@@ -23,7 +23,7 @@ const SETTINGS: &str = "SET tcp_keepalives_idle = 10; SET tcp_keepalives_interva
 
 /// Identifies the running database and its tables. The result changes after a failover, and after any kind of restore. It
 /// also changes after a plain restart, which only costs a reload. The timeline would miss restored dumps and disk
-/// snapshots, and some hosted databases refuse to tell it.
+/// snapshots, and some hosted databases do not expose it.
 const INSTANCE: &str =
     "SELECT concat(extract(epoch FROM pg_postmaster_start_time()), ' ', to_regclass('steersman_head')::oid)";
 

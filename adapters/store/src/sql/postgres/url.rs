@@ -49,7 +49,7 @@ enum InvalidUrl {
     UnescapedCredentials,
 }
 
-/// Returns whether a libpq parameter makes a connection fail that would otherwise succeed, for the sake of security.
+/// Returns whether a libpq parameter is a security requirement, which would be dangerous to ignore.
 fn is_restriction(name: &str, value: &str) -> bool {
     match name {
         "channel_binding" | "gssencmode" | "sslcertmode" => value == "require",

@@ -24,7 +24,8 @@ impl<'a> Pod<'a> {
             return self.annotate(PIDS_LIMIT, &limit.to_string());
         }
         let place = if service.pids_limit.is_some() { service.keys.of("pids_limit") } else { limits.keys.of("pids") };
-        self.report.warn(place, "-1 does not lift the node's limit on processes: raise that with --pod-max-pids");
+        self.report
+            .warn(place, format!("{limit} does not lift the node's process limit: raise that with --pod-max-pids"));
     }
 
     fn add_ulimits(&mut self) {

@@ -14,7 +14,7 @@ use steersman_domain::{Capabilities, PodSecurityContext, SecurityContext, Shared
 /// The beginnings of the sysctls of which each pod has its own.
 const SYSCTLS_OF_PODS: [&str; 5] = ["net.", "kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue."];
 
-/// A pod's annotations may have 256 KiB in total. Docker's default profile takes about 10 KiB.
+/// A pod's annotations are limited to 256 KiB in total. Docker's default profile takes about 10 KiB.
 const MAX_PROFILE_KIB: usize = 128;
 
 impl Pod<'_> {

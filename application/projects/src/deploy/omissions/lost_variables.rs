@@ -48,10 +48,10 @@ pub(super) fn check(comparison: &Comparison<'_>) -> anyhow::Result<()> {
     )
 }
 
-/// Returns the variables files that the current release has read, and this one does not.
+/// Returns the variables files that the current release read, but this one does not.
 fn absent_files(comparison: &Comparison<'_>, sources: &VariableSources) -> Vec<PathBuf> {
     let missing = sources.missing_files.iter().filter(|file| comparison.was_read(file));
-    // A release that did not record its files has read every file that its services name.
+    // If a release did not record its files, assume that it read every file that its services refer to.
     let foreign = sources.foreign_files.iter().filter(|file| comparison.files.is_none() || comparison.was_read(file));
     missing.chain(foreign).filter(|file| !comparison.is_dropped(file)).cloned().collect()
 }
@@ -62,7 +62,7 @@ fn is_lost(name: &str, running: &str, service: &Service, sources: &VariableSourc
     match service.environment.get(name) {
         _ if running.is_empty() => false,
         None => lacks_file || place.is_some() || sources.unset_names.contains(name),
-        // A pipeline sets a secret that it does not know to empty text.
+        // CI systems expand an undefined secret to an empty string.
         Some(value) if value.is_empty() && place.is_some_and(|place| sources.empty.contains(place)) => true,
         Some(value) => lacks_file && value != running && place.is_some_and(|place| sources.defaulted.contains(place)),
     }

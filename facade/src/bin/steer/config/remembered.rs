@@ -160,7 +160,7 @@ impl NewStart<'_> {
             let was_written = last.file.as_ref().and_then(|file| file.settings.get(key));
             let is_written = file.as_ref().and_then(|file| file.settings.get(key));
             let is_given = matches!(self.source(arg), Some(ValueSource::CommandLine | ValueSource::EnvVariable));
-            // A line that a flag overrode last time is no new decision, unless it has been edited since.
+            // If a flag overrode a line last time, it still does, unless the line has been edited since.
             if is_given || is_written.is_some() && is_written != was_written {
                 continue;
             }

@@ -137,7 +137,7 @@ struct Service<'a> {
     network_mode: Option<&'a str>,
 }
 
-/// An entry of `env_file`. Unlike Compose, `docker run` knows no quotes, comments or interpolation in a value.
+/// An entry of `env_file`. Unlike Compose, `docker run` does not interpret quotes, comments or variables in a value.
 #[derive(Serialize)]
 struct EnvFile<'a> {
     path: &'a Path,

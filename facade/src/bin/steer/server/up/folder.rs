@@ -1,7 +1,7 @@
 //! The sources of `steer up`, whose default is the Compose file of the current directory.
 //!
 //! Releases up to 0.1.2 started an empty cluster in such a directory. Their clusters keep that behaviour, and so do
-//! services of systemd, whose directory no user has chosen. For the same reason, a start goes on without a Compose file
+//! services of systemd, whose directory no user has chosen. For the same reason, a start continues without a Compose file
 //! that cannot run, unless its command line asks for that file. With `--detach`, the command then still exits with an error.
 
 use super::{UpOptions, check};
