@@ -8,6 +8,8 @@ use anyhow::{Context as _, bail};
 pub(crate) use other_tools::refuse_project_file;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
+use steersman_compose::Purpose;
+use steersman_kubernetes::DoubledKey;
 use steersman_kubernetes::k4s::kind_of;
 
 /// The extensions of the manifests in a directory.
@@ -49,7 +51,7 @@ pub fn is_definition(document: &Document) -> bool {
 pub fn read(host: &Host, sources: &[PathBuf], recursive: bool) -> anyhow::Result<Vec<Document>> {
     let mut documents = Vec::new();
     for (origin, text) in texts(host, sources, recursive, ENDINGS)? {
-        documents.extend(parse(host, &origin, &text)?);
+        documents.extend(parse(host, &origin, &text, Purpose::Development)?);
     }
     if documents.is_empty() {
         return Err(no_objects(sources));
@@ -149,16 +151,25 @@ pub fn expand(host: &Host, source: &Path, recursive: bool, endings: &[&str]) -> 
     Ok(files)
 }
 
-pub fn parse(host: &Host, origin: &str, text: &str) -> anyhow::Result<Vec<Document>> {
-    documents(origin, values(host, origin, text)?)
+/// Parses the objects in a YAML or JSON file.
+pub fn parse(host: &Host, origin: &str, text: &str, purpose: Purpose) -> anyhow::Result<Vec<Document>> {
+    documents(origin, values(host, origin, text, purpose)?)
 }
 
-/// Parses YAML or JSON, and warns of doubled keys.
-pub fn values(host: &Host, origin: &str, text: &str) -> anyhow::Result<Vec<Value>> {
+/// Parses YAML or JSON. As in kubectl, the last value of a duplicate key wins, but not in a release, and not if that
+/// would hide a whole object.
+pub fn values(host: &Host, origin: &str, text: &str, purpose: Purpose) -> anyhow::Result<Vec<Value>> {
     let (values, duplicates) = steersman_kubernetes::yaml_documents_and_doubled_keys(text).map_err(|error| {
         let hint = detect_pasted_characters(text, error.line).map(|hint| format!(" ({hint})")).unwrap_or_default();
         anyhow::Error::new(error).context(format!("{origin} is malformed{hint}"))
     })?;
+    let starts_object = |duplicate: &&DoubledKey| ["apiVersion", "kind"].contains(&duplicate.key.as_str());
+    if let Some(DoubledKey { key, first, again }) = duplicates.iter().find(starts_object) {
+        bail!("{origin}: {key} appears on lines {first} and {again}, so an object would be lost: is a `---` missing?");
+    }
+    if let (Some(DoubledKey { key, first, again }), false) = (duplicates.first(), purpose == Purpose::Development) {
+        bail!("{origin}: {key} appears on lines {first} and {again}, so its first value would be lost: keep only one");
+    }
     duplicates.iter().for_each(|key| host.note(format!("Warning: {origin}: {key}")));
     Ok(values)
 }
@@ -227,7 +238,7 @@ mod tests {
     fn kinds(text: &str) -> anyhow::Result<Vec<String>> {
         let kind =
             |document: &Document| format!("{}: {}", document.origin, document.object["kind"].as_str().unwrap_or(""));
-        Ok(parse(&host(), "f", text)?.iter().map(kind).collect())
+        Ok(parse(&host(), "f", text, Purpose::Development)?.iter().map(kind).collect())
     }
 
     #[test]
@@ -258,9 +269,14 @@ mod tests {
     }
 
     #[test]
-    fn the_last_of_equal_keys_counts() {
-        let read = kinds("apiVersion: v1\nkind: A\nkind: B\nmetadata: {name: a, name: b}\n").expect("read");
-        assert_eq!(read, ["f: B"]);
+    fn the_last_of_equal_keys_counts_except_in_a_release_or_between_objects() {
+        let repeated = "apiVersion: v1\nkind: A\nmetadata:\n  name: a\n  name: b\n";
+        let read = parse(&host(), "f", repeated, Purpose::Development).expect("read");
+        assert_eq!(read[0].object["metadata"]["name"], "b");
+        let refused = parse(&host(), "f", repeated, Purpose::Release).expect_err("a release").to_string();
+        assert!(refused.starts_with("f: name appears on lines 4 and 5"), "{refused}");
+        let merged = kinds(&"apiVersion: v1\nkind: A\nmetadata: {name: a}\n".repeat(2)).expect_err("two objects");
+        assert!(merged.to_string().ends_with("is a `---` missing?"), "{merged}");
         let text = "a: 1\nb:\n  a: 2\n  \"c\": 3\n  \"c\": {a: 4, a: 5}\na: 6\na: 7\n";
         let (documents, duplicates) = steersman_kubernetes::yaml_documents_and_doubled_keys(text).expect("reads");
         assert_eq!(documents[0]["a"], 7);

@@ -153,7 +153,7 @@ impl Sources {
         options: &ComposeOptions,
         namespace: Option<&str>,
     ) -> anyhow::Result<Self> {
-        let (mut sources, project) = Self::find(host, paths, recursive)?;
+        let (mut sources, project) = Self::find(host, paths, recursive, options.purpose)?;
         sources.compose = project.load(options, namespace)?;
         Ok(sources)
     }
@@ -162,8 +162,14 @@ impl Sources {
     ///
     /// # Errors
     /// When a source cannot be read, a manifest is malformed, or the sources have no objects.
-    pub fn find(host: &Host, paths: &[PathBuf], recursive: bool) -> anyhow::Result<(Self, ProjectSources)> {
+    pub fn find(
+        host: &Host,
+        paths: &[PathBuf],
+        recursive: bool,
+        purpose: Purpose,
+    ) -> anyhow::Result<(Self, ProjectSources)> {
         let mut sources = Self::default();
+        sources.adjacent.purpose = purpose;
         let mut project = ProjectSources {
             files: Vec::new(),
             of_directories: BTreeSet::new(),
@@ -179,7 +185,7 @@ impl Sources {
                 if !host.is_dir(path) && (project.takes(path, &text) || is_default_file(host, path)) {
                     project.add_file(if path == Path::new("-") { Path::new(&origin) } else { path }, text)?;
                 } else {
-                    sources.manifests.extend(files::parse(host, &origin, &text)?);
+                    sources.manifests.extend(files::parse(host, &origin, &text, purpose)?);
                 }
             }
         }

@@ -44,7 +44,7 @@ impl Contents {
 
     fn add_file(&mut self, path: &Path) -> anyhow::Result<()> {
         for (origin, text) in files::texts(host::local(), &[path.to_owned()], false, ENDINGS)? {
-            self.add_text(&origin, &text)?;
+            self.add_text(&origin, &text, steersman_compose::Purpose::Development)?;
         }
         Ok(())
     }

@@ -13,6 +13,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use steersman_compose::PROJECT_LABEL;
+use steersman_compose::Purpose;
 
 /// The API groups of tools whose files look exactly like Kubernetes objects, including the metadata.
 const GROUPS_OF_TOOLS: [&str; 7] =
@@ -23,6 +24,7 @@ const REMEDY: &str = "If the file is not meant for the cluster, move it, or name
 #[derive(Debug, Default)]
 pub struct AdjacentManifests {
     files: Vec<AdjacentFile>,
+    pub(super) purpose: Purpose,
     /// The directories of kustomizations and charts, each with the message that names its tool.
     of_other_tools: Vec<(PathBuf, String)>,
     /// The files and directories that could not be read, each with the reason.
@@ -134,7 +136,7 @@ impl AdjacentManifests {
         let mut documents = Vec::new();
         for AdjacentFile { path, text } in files {
             let origin = path.display().to_string();
-            match files::parse(host, &origin, &text) {
+            match files::parse(host, &origin, &text, self.purpose) {
                 Ok(parsed) => documents.extend(without_converted(host, parsed, &origin)),
                 Err(error)
                     if steersman_kubernetes::yaml_documents(&text).is_ok_and(|all| !all.iter().any(is_object)) =>
@@ -295,10 +297,21 @@ mod tests {
 
     #[test]
     fn an_object_that_the_project_has_too_is_left_out() {
-        let project =
-            files::parse(&host(), "compose.yaml", &MANIFEST.replace("extra", "extra, namespace: shop")).expect("valid");
+        let project = files::parse(
+            &host(),
+            "compose.yaml",
+            &MANIFEST.replace("extra", "extra, namespace: shop"),
+            Purpose::Release,
+        )
+        .expect("valid");
         let count_kept = |text: &str, namespace: &str| {
-            without_clashes(&host(), files::parse(&host(), "a.yaml", text).expect("valid"), &project, namespace).len()
+            without_clashes(
+                &host(),
+                files::parse(&host(), "a.yaml", text, Purpose::Release).expect("valid"),
+                &project,
+                namespace,
+            )
+            .len()
         };
         assert_eq!(count_kept(MANIFEST, "shop"), 0);
         assert_eq!(count_kept(MANIFEST, "default"), 1);

@@ -85,7 +85,8 @@ pub(super) fn read(
     if options.wait && options.files.is_empty() {
         bail!("--wait needs manifests to wait for: add --filename");
     }
-    let (mut sources, project) = Sources::find(host::local(), &options.files, false)?;
+    let (mut sources, project) =
+        Sources::find(host::local(), &options.files, false, options.compose.options().purpose)?;
     let is_named = folder != Folder::Applied && (!project.is_of_directory() || sources.adjacent.paths().count() == 0);
     let has_flags = options.strict || options.watch || options.compose != ComposeFlags::default();
     let mut need = if is_named || has_flags { Need::Required } else { Need::Optional };
