@@ -49,6 +49,7 @@ pub(super) fn of_service(service: &Node) -> Templates {
         health_test: of_command(service.get("healthcheck").and_then(|check| check.get("test"))),
         post_start: of_command(first_hook("post_start")),
         pre_stop: of_command(first_hook("pre_stop")),
+        check_path: service.get("x-steersman").and_then(|extension| extension.get("check_path")).map(Node::to_template),
         schedules: schedules.map(|(name, schedule)| (name.clone(), of_command(schedule.get("command")))).collect(),
     }
 }

@@ -78,6 +78,7 @@ pub(crate) struct Templates {
     pub(crate) health_test: Vec<Template>,
     pub(crate) post_start: Vec<Template>,
     pub(crate) pre_stop: Vec<Template>,
+    pub(crate) check_path: Option<Template>,
     /// The commands of `x-steersman.schedules`, by name.
     pub(crate) schedules: BTreeMap<String, Vec<Template>>,
 }

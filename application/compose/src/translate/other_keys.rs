@@ -12,8 +12,11 @@ use steersman_domain::names::qualified_name;
 /// The only extension of a service that has an effect.
 pub(super) const EXTENSION: &str = "x-steersman";
 
-/// The options that users add to a short `volumes` entry to restrict it, although the syntax has no such options.
-const RESTRICTING_MOUNT_OPTIONS: [&str; 6] = ["noexec", "nosuid", "nodev", "readonly", "read_only", "rro"];
+/// Returns whether an unknown option of a short `volumes` entry is meant to restrict it, like `noexec`, `RO` or `readonly`.
+fn is_restricting(option: &str) -> bool {
+    let option = option.trim().to_lowercase();
+    option.starts_with("no") || option.starts_with('r') && !option.contains('w')
+}
 
 /// Reports the keys for which the model has no field, and extensions that look like a mistake.
 pub(super) fn report(project: &Project, report: &mut Report) {
@@ -34,7 +37,7 @@ pub(super) fn report(project: &Project, report: &mut Report) {
     }
     for warning in &project.warnings {
         if let Warning::UnknownMountOption { place, option } = warning
-            && RESTRICTING_MOUNT_OPTIONS.contains(&option.as_str())
+            && is_restricting(option)
         {
             let remedy = "write `ro` for a read-only mount. For other options, use a volume with \
                 `driver_opts: {type: none, o: 'bind,noexec', device: PATH}`";

@@ -14,6 +14,40 @@ pub(super) fn extension(labels: &BTreeMap<String, String>) -> Option<String> {
     })
 }
 
+/// The middlewares that never turn a client away.
+const HARMLESS_MIDDLEWARES: [&str; 10] = [
+    "addprefix",
+    "compress",
+    "headers",
+    "redirectregex",
+    "redirectscheme",
+    "replacepath",
+    "replacepathregex",
+    "retry",
+    "stripprefix",
+    "stripprefixregex",
+];
+
+/// Returns a label that may restrict access to a service, such as one that asks for a password.
+pub(super) fn restriction<'a>(project: &Project, labels: &'a BTreeMap<String, String>) -> Option<&'a str> {
+    let mut routers = labels.iter().filter(|(key, _)| key.starts_with("traefik.http.routers."));
+    let (key, _) = routers.find(|(key, value)| match key.rsplit_once('.') {
+        Some((_, "middlewares")) => value.split(',').any(|name| !is_harmless(project, name.trim())),
+        // TLS options can require client certificates.
+        _ => key.ends_with(".tls.options"),
+    })?;
+    Some(key)
+}
+
+/// Returns whether the project defines a middleware, and only with harmless settings.
+fn is_harmless(project: &Project, middleware: &str) -> bool {
+    let prefix = format!("traefik.http.middlewares.{}.", middleware.trim_end_matches("@docker"));
+    let keys = project.services.values().flat_map(|service| service.labels.keys());
+    let mut types = keys.filter_map(|key| key.strip_prefix(&prefix)?.split('.').next()).peekable();
+    middleware.is_empty()
+        || types.peek().is_some() && types.all(|name| HARMLESS_MIDDLEWARES.contains(&name.to_lowercase().as_str()))
+}
+
 /// Returns the values of the labels whose keys have this prefix and suffix.
 fn values<'a>(labels: &'a BTreeMap<String, String>, start: &str, end: &str) -> impl Iterator<Item = &'a String> {
     labels.iter().filter(move |(key, _)| key.starts_with(start) && key.ends_with(end)).map(|(_, value)| value)

@@ -6,6 +6,8 @@ use crate::model::{Place, Protocol};
 use crate::translate::Object;
 use crate::translate::extension::{Extension, Invalid, Site};
 use crate::translate::other_keys::EXTENSION;
+use crate::translate::traefik;
+use crate::translate::variables::secret_parts;
 use serde_json::{Value, json};
 use steersman_domain::views::ingress::CHECK_PATH;
 use steersman_domain::{ServicePort, ServiceSpec, Str};
@@ -39,6 +41,7 @@ impl Pod<'_> {
     }
 
     fn add_site(&mut self, place: &Place, site: &Site) {
+        self.refuse_leaks(place);
         let backend = self.add_backend(place, site.port);
         let holders = &self.context.certificate_holders;
         let mut secured = site.hosts.clone();
@@ -64,6 +67,28 @@ impl Pod<'_> {
             // Unlike 301, this status keeps the method and the body of a POST.
             redirect.annotate(REDIRECT_CODE, "308");
             self.objects.push(redirect);
+        }
+    }
+
+    /// Refuses a site that would lose its access rules, or show a secret to everyone who can read its Ingress.
+    fn refuse_leaks(&mut self, place: &Place) {
+        let service = self.service;
+        let project = self.context.project;
+        if let Some(label) = traefik::restriction(project, &service.labels) {
+            let message = format!(
+                "the site would be public, because no proxy reads the label {label}: replace {EXTENSION} with an \
+                 Ingress that has the access rules, or remove the label"
+            );
+            self.report.refuse(service.keys.of("labels"), message);
+        }
+        let check_path = service.templates.check_path.as_ref().map(|path| secret_parts(project, path));
+        let query = check_path.and_then(|path| Some(path.skip(path.text().find('?')?)));
+        if let Some((name, _)) = query.as_ref().and_then(|query| query.variables().next()) {
+            let message = format!(
+                "{EXTENSION}: check_path would show the value of {name} to everyone who can view the project: check a \
+                 path that needs no secret"
+            );
+            self.report.refuse(place, message);
         }
     }
 

@@ -42,10 +42,39 @@ fn the_refusal_of_the_socket_has_the_keys_that_replace_the_labels_of_traefik() {
 }
 
 #[test]
+fn a_site_is_refused_if_its_traefik_labels_may_restrict_access() {
+    let defined = "traefik.http.middlewares.zip.compress: 'true', traefik.http.middlewares.ask.basicAuth.users: 'a:b'";
+    for (label, is_refused) in [
+        ("middlewares: 'zip@docker'", false),
+        ("middlewares: 'zip, ask'", true),
+        ("middlewares: 'zip@file'", true),
+        ("tls.options: mutual", true),
+        ("tls.certresolver: public", false),
+    ] {
+        let labels = format!("labels: {{{defined}, traefik.http.routers.a.{label}}}");
+        assert!(translated(&web(&labels), &[], &Options::default()).is_ok(), "{label}");
+        let site = format!("{labels}\n    x-steersman: {{host: a.example, port: 80}}");
+        let refusal = translated(&web(&site), &[], &Options::default()).err().map(|refusal| refusal.to_string());
+        assert_eq!(refusal.is_some_and(|text| text.contains("the site would be public")), is_refused, "{label}");
+    }
+}
+
+#[test]
+fn a_secret_in_the_query_of_a_check_path_is_refused() {
+    for (path, is_refused) in [("/up?token=${A}", true), ("/${A}/up?full=1", false), ("/up?a=${B:-1}", false)] {
+        let site = format!("x-steersman: {{host: a.example, port: 80, check_path: '{path}'}}");
+        let refusal = translated(&web(&site), &[(".env", "A=marked")], &Options::default()).err();
+        assert_eq!(refusal.is_some_and(|it| it.to_string().contains("show the value of A")), is_refused, "{path}");
+    }
+}
+
+#[test]
 fn a_key_that_a_service_cannot_do_without_is_refused_with_its_line() {
     for (keys, words) in [
         ("volumes: ['/var/run/docker.sock:/var/run/docker.sock:ro']", "there is no Docker engine"),
         ("network_mode: 'container:vpn'", "one pod"),
+        ("volumes: ['./a:/a:RO']", "would lack its option RO"),
+        ("volumes: ['./a:/a:r']", "would lack its option r"),
         ("dns: ns.example\n    network_mode: host", "use an IP address"),
         ("entrypoint: []", "needs a `command`"),
         ("ports: ['127.0.0.1::80']\n    scale: 2", "requires a single replica"),
