@@ -8,16 +8,25 @@ const MAX_DATA_BYTES: usize = 1024 * 1024;
 
 const IMMUTABLE: &str = "field is immutable when `immutable` is set";
 
+/// The words in the ingress-nginx settings that restrict access to all sites. The gateway has only per-Ingress rules.
+const GATEWAY_RESTRICTIONS: [&str; 5] = ["source-range", "block-", "global-auth-url", "global-rate-limit", "-snippet"];
+
 /// Validates a ConfigMap.
 pub(super) fn config_map(map: &ConfigMap, errors: &mut Errors) {
     let root = Path::root();
     let data = root.field("data");
     let binary = root.field("binaryData");
+    let is_gateway_settings = map.metadata.namespace == "kube-system" && map.metadata.name == "steersman-gateway";
     let mut size = 0;
     for (key, value) in map.data.iter() {
         errors.check_name(&data.key(key), key, names::config_key(key));
         if map.binary_data.contains_key(key) {
             errors.invalid(&data.key(key), key.as_str(), "duplicate of key present in binaryData");
+        }
+        if is_gateway_settings && is_gateway_restriction(key, value) {
+            let detail = "the gateway cannot enforce this for all sites, so they would stay open: use the annotations \
+                          allowlist-source-range, denylist-source-range or auth-url on each Ingress";
+            errors.ratcheting(|errors| errors.forbidden(&data.key(key), detail));
         }
         size += value.len();
     }
@@ -25,6 +34,10 @@ pub(super) fn config_map(map: &ConfigMap, errors: &mut Errors) {
     if size > MAX_DATA_BYTES {
         errors.too_long(&root.field("data"), MAX_DATA_BYTES);
     }
+}
+
+fn is_gateway_restriction(key: &str, value: &str) -> bool {
+    !value.trim().is_empty() && GATEWAY_RESTRICTIONS.iter().any(|word| key.contains(word))
 }
 
 /// Validates keys and base64 values, and returns the decoded size.

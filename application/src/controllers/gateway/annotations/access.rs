@@ -42,25 +42,19 @@ struct ClientList {
     ipv6: AddressRanges,
 }
 
-/// Takes a list of clients. An invalid item spoils the list, unless it has a colon: earlier releases have skipped all
-/// such items, and an Ingress that they have served stays available.
+/// Takes a list of clients. An invalid item makes the whole list invalid.
 fn client_list(reader: &mut Reader<'_>, name: &str) -> Option<ClientList> {
     let text = reader.take(name, Some)?;
     let mut clients = ClientList::default();
-    let mut skipped = None;
     for item in list(text) {
         match parse_range(item).map(RangeInclusive::into_inner) {
             Some((IpAddr::V4(first), IpAddr::V4(last))) => clients.ipv4.push(first..=last),
             Some((first, last)) => clients.ipv6.0.push(first..=last),
-            None if item.contains(':') => skipped = Some(item),
             None => {
                 reader.reject(name, format!("{item:?} is not an IP address or CIDR range"));
                 return None;
             }
         }
-    }
-    if let Some(item) = skipped {
-        reader.warn(name, format!("{item:?} is not an IP address or CIDR range. The valid items apply"));
     }
     Some(clients)
 }

@@ -1,7 +1,7 @@
 //! The annotations that become filters of all rules of an Ingress.
 
 use super::access;
-use super::reader::{Reader, flag, header_text, list, number};
+use super::reader::{ALLOW_HTTP, Reader, flag, header_text, list, number};
 use crate::controllers::gateway::view::View;
 use crate::gateway::{Cors, Filter, HeaderChanges, Options};
 use steersman_domain::Str;
@@ -16,6 +16,8 @@ const CORS_MAX_AGE: u64 = 1_728_000;
 const ENTRY_POINTS: &str = "traefik.ingress.kubernetes.io/router.entrypoints";
 /// The annotation with which Traefik serves an Ingress only by TLS.
 const ROUTER_TLS: &str = "traefik.ingress.kubernetes.io/router.tls";
+/// The annotation with the protocols over which Kong serves an Ingress, such as `https` or `grpcs`.
+const KONG_PROTOCOLS: &str = "konghq.com/protocols";
 
 /// Returns the filters in the order in which nginx applies them. Those that can answer a request without its backend
 /// come before those that restrict access.
@@ -43,11 +45,14 @@ pub(super) fn read(reader: &mut Reader<'_>, view: &mut View<'_>, options: &mut O
 }
 
 fn redirect_to_tls(reader: &mut Reader<'_>) -> Option<Filter> {
-    let is_only_secure = reader.take_by_full_name(ENTRY_POINTS, has_only_secure_entry_point).unwrap_or(false);
-    let is_forced = reader.take("force-ssl-redirect", flag).unwrap_or(false) || is_only_secure;
-    if is_forced {
-        reader.take_by_full_name(ROUTER_TLS, |text| flag(text).filter(|is_on| *is_on));
-    }
+    let is_forced = [
+        reader.take("force-ssl-redirect", flag),
+        reader.take_by_full_name(ENTRY_POINTS, has_only_secure_entry_point),
+        reader.take_by_full_name(ROUTER_TLS, flag),
+        reader.take_by_full_name(ALLOW_HTTP, |text| flag(text).map(|allows| !allows)),
+        reader.take_by_full_name(KONG_PROTOCOLS, |text| Some(list(text).all(|name| name.ends_with('s')))),
+    ]
+    .contains(&Some(true));
     let is_enabled = reader.take("ssl-redirect", flag).unwrap_or(true);
     if is_forced || is_enabled { Some(Filter::RequireTls(is_forced)) } else { None }
 }

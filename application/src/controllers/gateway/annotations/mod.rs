@@ -22,7 +22,13 @@ use steersman_domain::{ObjectMeta, Str};
 /// An annotation may restrict access if its name contains one of these words.
 const RESTRICTIONS: &str = "auth snippet source-range allow-list deny-list allowlist denylist whitelist blacklist cidrs \
     middlewares plugins policies modsecurity owasp jwt proxy-ssl ssl-passthrough force-ssl-redirect entrypoints \
-    tls.options";
+    tls.options limit-rp limit-connections rate-limit ratelimit";
+
+/// With the value `internal`, AWS serves the Ingress only on a private network.
+const ALB_SCHEME: &str = "alb.ingress.kubernetes.io/scheme";
+
+/// These annotations of other controllers restrict access, although their names have no such word.
+const OTHER_RESTRICTIONS: [&str; 3] = [ALB_SCHEME, "ingress.pomerium.io/policy", "ingress.pomerium.io/allowed_"];
 
 /// These annotations have such a word, but restrict nothing. Without a cache, the server decides on each request,
 /// and without exceptions the rate limits apply to all clients.
@@ -90,6 +96,7 @@ impl Settings {
         for (name, usual) in BUILT_IN {
             reader.take_if(name, |value| value == usual);
         }
+        reader.take_by_full_name(ALB_SCHEME, |scheme| (scheme == "internet-facing").then_some(()));
         let mut options = Options { rate_limits: rate_limits::read(&mut reader), ..Options::default() };
         options.maintenance_page = maintenance::page_of(meta);
         entry.filters = filters::read(&mut reader, view, &mut options);
@@ -143,7 +150,8 @@ pub(super) fn reject(name: &str, reason: String, entry: &mut Entry) {
 fn report(ignored: &Ignored, entry: &mut Entry) {
     let Ignored { name, reason, is_harmless } = ignored;
     let short_name = name.split_once('/').map_or("", |(_, short_name)| short_name);
-    let may_restrict = RESTRICTIONS.split(' ').any(|word| short_name.contains(word));
+    let may_restrict = RESTRICTIONS.split(' ').any(|word| short_name.contains(word))
+        || OTHER_RESTRICTIONS.iter().any(|start| name.starts_with(start));
     if may_restrict && !is_harmless && !HARMLESS.contains(&short_name) {
         entry.filters = vec![Filter::Fail(503, "the route is disabled".into())];
         let message = format!(

@@ -7,8 +7,12 @@ use steersman_domain::{ObjectMeta, Str};
 /// The prefix of the annotations that are supported.
 pub(super) const PREFIX: &str = "nginx.ingress.kubernetes.io/";
 
-/// An annotation is meant for an ingress controller if its prefix contains one of these texts.
-const CONTROLLERS: [&str; 5] = ["ingress.kubernetes.io", "nginx.org", "nginx.com", "haproxy", "konghq.com"];
+/// An annotation is meant for an ingress controller if its prefix contains one of these texts. They are short, so that
+/// a typo elsewhere in the prefix does not hide a restriction.
+const CONTROLLERS: [&str; 5] = ["ingres", "nginx", "traefik", "haproxy", "konghq.com"];
+
+/// With the value `false`, GKE serves an Ingress only over TLS.
+pub(super) const ALLOW_HTTP: &str = "kubernetes.io/ingress.allow-http";
 
 /// An annotation that was not applied.
 pub(super) struct Ignored {
@@ -30,7 +34,7 @@ impl<'a> Reader<'a> {
         let mut unread = BTreeMap::new();
         for (name, value) in meta.annotations.iter() {
             if let Some((prefix, _)) = name.split_once('/')
-                && CONTROLLERS.iter().any(|controller| prefix.contains(controller))
+                && (name == ALLOW_HTTP || CONTROLLERS.iter().any(|controller| prefix.contains(controller)))
             {
                 unread.insert(name.as_str(), value.as_str());
             }

@@ -98,7 +98,11 @@ fn rate_limits_leave_the_entry_as_earlier_releases_read_it() {
     assert_eq!([limits.per_second, limits.per_minute, limits.burst_multiplier, limits.in_flight], [2, 0, 5, 3]);
     assert!(limits.exempt.contains("::1".parse().unwrap()));
 
-    for name in ["limit-rps", "limit-rpm", "limit-connections", "limit-burst-multiplier", "limit-allowlist"] {
+    for name in ["limit-rps", "limit-rpm", "limit-connections"] {
+        world.put("Ingress/a/x", annotated(ingress(&["x/=web"]), &[(name, "many")]));
+        assert_eq!(world.reasons("Ingress/a/x"), ["RouteDisabled"], "{name}");
+    }
+    for name in ["limit-burst-multiplier", "limit-allowlist"] {
         world.put("Ingress/a/x", annotated(ingress(&["x/=web"]), &[(name, "many")]));
         assert_eq!(world.get(["x/"]), ["a/web"], "{name}");
         assert_eq!(world.reasons("Ingress/a/x"), ["AnnotationIgnored"], "{name}");
@@ -108,11 +112,11 @@ fn rate_limits_leave_the_entry_as_earlier_releases_read_it() {
 #[test]
 fn lists_of_clients_have_ipv6_ranges() {
     let mut world = World::new();
-    let lists = [("allowlist-source-range", "10.0.0.1, 2001:db8::/32"), ("denylist-source-range", "2001:db8::9, a:b")];
+    let lists = [("allowlist-source-range", "10.0.0.1, 2001:db8::/32"), ("denylist-source-range", "2001:db8::9")];
     world.put("Ingress/a/x", annotated(ingress(&["x/=web"]), &lists));
     let options = world.options("Ingress/a/x");
     let lists = |address: &str| [true, false].map(|allows| options.lists_ipv6(allows, address.parse().unwrap()));
     assert_eq!(["2001:db8::1", "2001:db8::9", "::1"].map(lists), [[true, false], [true, true], [false, false]]);
     assert_eq!(world.get(["x/"]), ["a/web"]);
-    assert_eq!(world.reasons("Ingress/a/x"), ["AnnotationIgnored"]);
+    assert_eq!(world.reasons("Ingress/a/x"), [""; 0]);
 }
