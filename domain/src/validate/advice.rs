@@ -3,21 +3,15 @@
 
 use crate::certificates::{CertificateProjection, GENERATED_KEY_TYPES};
 use crate::restrictions::app_armor_profile;
-use crate::volume_settings::{ANY_NODE_PARAMETER, Setting, local_parameters};
-use crate::{
-    Container, Extra, KubernetesVersion, LOCAL_PROVISIONER, Map, Object, ObjectMeta, PodSpec, Quantity, StorageClass,
-    Str,
-};
+use crate::{Container, Extra, KubernetesVersion, LOCAL_PROVISIONER, Map, Object, ObjectMeta, PodSpec, Quantity, Str};
 use std::collections::BTreeMap;
 
 /// Returns an object's likely mistakes and their paths. Usually empty.
 pub fn advice(object: &Object) -> Vec<String> {
-    if let Object::StorageClass(class) = object {
-        let mut found = unknown_parameters(class);
-        if class.provisioner == LOCAL_PROVISIONER {
-            found.extend(unused_mount_options(&class.extra, "mountOptions"));
-        }
-        return found;
+    if let Object::StorageClass(class) = object
+        && class.provisioner == LOCAL_PROVISIONER
+    {
+        return Vec::from_iter(unused_mount_options(&class.extra, "mountOptions"));
     }
     if let Object::PersistentVolume(volume) = object
         && (volume.spec.local.is_some() || volume.spec.host_path.is_some())
@@ -62,16 +56,6 @@ fn check_restrictions(spec: &PodSpec, path: &str, found: &mut Vec<String>) {
             "{path}.resources.requests is stored but has no effect in Steersman: set requests on the containers"
         ));
     }
-}
-
-/// Warns of the parameters that a local class does not know, since a misspelt `standby` protects nothing.
-fn unknown_parameters(class: &StorageClass) -> Vec<String> {
-    let known = [Setting::ALL.map(Setting::parameter).as_slice(), &[ANY_NODE_PARAMETER]].concat();
-    let parameters = local_parameters(class);
-    let unknown = parameters.keys().filter(|name| !known.contains(&name.as_str()));
-    unknown
-        .map(|name| format!("parameters[{name}] has no effect: supported parameters are {}", known.join(", ")))
-        .collect()
 }
 
 /// Warns of the `mountOptions` of a directory, since a user may rely on one such as `noexec`.
@@ -188,18 +172,6 @@ mod tests {
         let path = "spec.template.spec.containers[0].resources.limits[memory]";
         let words = "is 0.512 bytes, because the suffix m means thousandths: did you mean \"512M\"?";
         assert_eq!(of(limits), [format!("{path}: \"512m\" {words}")]);
-    }
-
-    #[test]
-    fn a_misspelt_parameter_of_a_local_class_causes_a_warning() {
-        let of = |provisioner: &str| {
-            let class = json!({"provisioner": provisioner, "parameters": {"standBy": "5m", "maxPause": "1s"}});
-            advice(&Object::from_value(Kind::StorageClass, class).expect("decodes"))
-        };
-        let expected = "parameters[standBy] has no effect: supported parameters are standby, maxPause, onNodeLoss, maxLoss, \
-            standbyOnAnyNode";
-        assert_eq!(of("steersman.io/local"), [expected]);
-        assert!(of("example.com/disk").is_empty());
     }
 
     #[test]

@@ -188,7 +188,16 @@ pub(super) fn class(class: &StorageClass, errors: &mut Errors) {
     } else {
         errors.check_name(&provisioner, &class.provisioner, names::qualified_name(&class.provisioner.to_lowercase()));
     }
-    settings(&local_parameters(class), Setting::parameter, ANY_NODE_PARAMETER, &root.field("parameters"), errors);
+    let parameters = local_parameters(class);
+    let path = root.field("parameters");
+    settings(&parameters, Setting::parameter, ANY_NODE_PARAMETER, &path, errors);
+    // A misspelt `standby` would protect nothing.
+    let known = [Setting::ALL.map(Setting::parameter).as_slice(), &[ANY_NODE_PARAMETER]].concat();
+    for name in parameters.keys().filter(|name| !known.contains(&name.as_str())) {
+        errors.ratcheting(|errors| {
+            errors.forbidden(&path.key(name), format!("supported parameters are {}", known.join(", ")))
+        });
+    }
     if !class.reclaim_policy.is_empty() {
         errors.one_of(&root.field("reclaimPolicy"), &class.reclaim_policy, &["Delete", "Retain"]);
     }

@@ -58,6 +58,18 @@ fn ratcheting_cases() -> Vec<(Kind, Value, &'static str)> {
         ),
         (
             Kind::ConfigMap,
+            json!({"metadata": {"namespace": "kube-system", "name": "steersman-gateway"}, "data": {"block-cidrs": "::/0"}}),
+            "data[block-cidrs]: Forbidden: the gateway cannot enforce this",
+        ),
+        (Kind::ConfigMap, json!({"data": {"block-cidrs": "::/0"}}), ""),
+        (
+            Kind::StorageClass,
+            json!({"provisioner": "steersman.io/local", "parameters": {"standBy": "5m"}}),
+            "parameters[standBy]: Forbidden: supported parameters are standby, maxPause",
+        ),
+        (Kind::StorageClass, json!({"provisioner": "example.com/disk", "parameters": {"standBy": "5m"}}), ""),
+        (
+            Kind::ConfigMap,
             json!({"metadata": {"finalizers": ["hold"]}}),
             "metadata.finalizers[0]: Invalid value: \"hold\"",
         ),
