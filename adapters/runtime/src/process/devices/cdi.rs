@@ -3,7 +3,7 @@
 //! No hook is run (ADR 0038). The three that NVIDIA's tool has always written are built in, and all others are reported.
 
 use super::edits::Edits;
-use super::error::DeviceError;
+use super::error::{DeviceError, check_writable};
 use super::files;
 use crate::device_setting::DeviceFile;
 use crate::process::wire::{Link, MountPoint};
@@ -51,6 +51,8 @@ struct ContainerEdits {
 struct DeviceNode {
     path: PathBuf,
     host_path: Option<PathBuf>,
+    #[serde(default)]
+    permissions: String,
 }
 
 #[derive(Clone, Deserialize)]
@@ -146,6 +148,7 @@ impl CdiDevice {
 
 impl ContainerEdits {
     fn convert(&self) -> Result<Edits, DeviceError> {
+        self.device_nodes.iter().try_for_each(|node| check_writable(&node.path, &node.permissions))?;
         let wanted: Vec<DeviceFile> = self.device_nodes.iter().map(DeviceNode::file).collect();
         let mut edits = Edits::from(files::find(&wanted)?);
         edits.groups.extend(&self.additional_gids);

@@ -1,7 +1,7 @@
 //! The errors of devices.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use steersman_domain::Str;
 use steersman_domain::ports::RuntimeError;
 
@@ -27,6 +27,8 @@ pub(in crate::process) enum DeviceError {
     Plugin { resource: Str, reason: String },
     #[error("the node no longer offers {0}: add it to --devices, or recreate the pod")]
     Withdrawn(Str),
+    #[error("the device {} is meant to be read-only, which the node cannot enforce", .0.display())]
+    ReadOnly(PathBuf),
     #[error("cannot record the devices of a pod: {0}")]
     Record(io::Error),
 }
@@ -34,8 +36,13 @@ pub(in crate::process) enum DeviceError {
 impl From<DeviceError> for RuntimeError {
     fn from(error: DeviceError) -> Self {
         match error {
-            DeviceError::Withdrawn(_) => RuntimeError::Refused(error.to_string()),
+            DeviceError::Withdrawn(_) | DeviceError::ReadOnly(_) => RuntimeError::Refused(error.to_string()),
             _ => RuntimeError::Unavailable(error.to_string()),
         }
     }
+}
+
+/// Fails if a device's cgroup permissions, such as `rm`, do not allow writing. Empty permissions allow everything.
+pub(super) fn check_writable(device: &Path, permissions: &str) -> Result<(), DeviceError> {
+    if permissions.is_empty() || permissions.contains('w') { Ok(()) } else { Err(DeviceError::ReadOnly(device.into())) }
 }

@@ -4,7 +4,7 @@ use super::wire::Allocation;
 use crate::device_setting::DeviceFile;
 use crate::kubelet_directory::KubeletDirectory;
 use crate::process::devices::edits::Edits;
-use crate::process::devices::error::DeviceError;
+use crate::process::devices::error::{DeviceError, check_writable};
 use crate::process::devices::{cdi, files};
 use crate::process::wire::MountPoint;
 use std::path::{Path, PathBuf};
@@ -20,9 +20,7 @@ pub(super) fn edits(allocation: Allocation, kubelet: &KubeletDirectory) -> Resul
     for device in &allocation.devices {
         let target = if device.container_path.is_empty() { &device.host_path } else { &device.container_path };
         wanted.push(DeviceFile { source: on_host(&device.host_path), target: target.into() });
-        if !device.permissions.is_empty() && !device.permissions.contains('w') {
-            skipped.push(format!("the read-only permission of {target}"));
-        }
+        check_writable(Path::new(target), &device.permissions)?;
     }
     let mut edits = Edits::from(files::find(&wanted)?);
     edits.env.extend(allocation.envs);
