@@ -111,6 +111,8 @@ fn flags_override_variables_which_override_the_file() {
     assert!(
         !output.status.success() && text.contains("STEERSMAN_NODS is not a setting: did you mean STEERSMAN_NODES?")
     );
+    let (output, text) = steer("", &[("STEERSMAN_BACKUP_REPOSITRY", "/a")], &["up", "--listen=nowhere"]);
+    assert!(!output.status.success() && text.contains("did you mean STEERSMAN_BACKUP_REPOSITORY? Correct"), "{text}");
     let (output, text) = steer("", &[], &["config", "check", "/nowhere.toml"]);
     assert!(!output.status.success() && text.contains("/nowhere.toml"), "{text}");
 }

@@ -112,8 +112,23 @@ fn closest_setting(command: &Command, key: &str) -> Option<String> {
     }
 }
 
-/// Finds variables that look like settings but are not.
-fn unknown_variables(command: &Command) -> Vec<String> {
+/// A variable that looks like a setting but is not.
+#[derive(Debug, thiserror::Error)]
+#[error("{name} is not a setting{}", suggestion.as_ref().map(|name| format!(": did you mean {name}?")).unwrap_or_default())]
+struct UnknownVariable {
+    name: String,
+    /// The variable of the most similar setting.
+    suggestion: Option<String>,
+}
+
+impl UnknownVariable {
+    /// Returns whether the name differs from a setting's in at most one character in ten.
+    fn is_typo(&self) -> bool {
+        self.suggestion.as_ref().is_some_and(|known| strsim::damerau_levenshtein(known, &self.name) <= known.len() / 10)
+    }
+}
+
+fn unknown_variables(command: &Command) -> Vec<UnknownVariable> {
     let known = |name: &str| {
         let mut all = COMMANDS.iter().flat_map(|command_name| settings(subcommand(command, command_name)));
         let mut old = renamed::RENAMED.iter().map(|renamed| variable(renamed.old));
@@ -125,9 +140,7 @@ fn unknown_variables(command: &Command) -> Vec<String> {
         let key = name[variable("").len()..].to_lowercase().replace('_', "-");
         let suggestion =
             COMMANDS.iter().find_map(|command_name| closest_setting(subcommand(command, command_name), &key));
-        let suggestion =
-            suggestion.map(|suggestion| format!(": did you mean {}?", variable(&suggestion))).unwrap_or_default();
-        format!("{name} is not a setting{suggestion}")
+        UnknownVariable { name, suggestion: suggestion.map(|key| variable(&key)) }
     });
     warnings.collect()
 }
@@ -359,9 +372,15 @@ pub(crate) fn command_line<Cli: Parser>(
         file = settings_file(&command, name, args.to_mut())?;
         let mut errors = variable_errors(subcommand(&command, name));
         errors.extend(file.iter().flat_map(|file| file_errors(&command, file)));
+        for variable in unknown_variables(&command) {
+            // A typo could leave backups or a protection off. Other variables may belong to another program.
+            if variable.is_typo() {
+                errors.push(anyhow::anyhow!("{variable} Correct or unset it"));
+            } else {
+                steersman_cli::out::eprintln(format!("note: {variable}"));
+            }
+        }
         steersman_cli::errors::combine_errors(errors)?;
-        // Only a note, since the variables may belong to another program.
-        unknown_variables(&command).iter().for_each(|warning| steersman_cli::out::eprintln(format!("note: {warning}")));
         if let Some(file) = &file {
             command = with_file(command, name, file);
         }
