@@ -5,7 +5,7 @@ use crate::pod_security::POD_TEMPLATES;
 use crate::releases::{ACCESS_NAMESPACE, PREVIEW_OF};
 use crate::service_account::USER_PREFIX;
 use steersman_domain::views::rbac::{Permission, Role, Rule};
-use steersman_domain::{Key, Kind, ObjectMeta, Time};
+use steersman_domain::{Key, Kind, ObjectMeta, Str, Time};
 
 /// On a service account created by `steer access grant`: the namespace it can access. Absent if the grant covers all
 /// namespaces.
@@ -18,10 +18,15 @@ pub const UNTIL: &str = "steersman.io/access-until";
 /// `--allow-host-access`.
 pub const HOST_ACCESS: &str = "steersman.io/access-host";
 
+/// Returns the key of a user's service account, if the user is one.
+pub fn service_account_of(user: &str) -> Option<Key> {
+    let (namespace, name) = user.strip_prefix(USER_PREFIX)?.split_once(':')?;
+    Some(Key::new(Kind::ServiceAccount, namespace, name))
+}
+
 /// Returns the key of a user's service account, if the user is that of a grant.
 pub fn account_of(user: &str) -> Option<Key> {
-    let name = user.strip_prefix(USER_PREFIX)?.strip_prefix(ACCESS_NAMESPACE)?.strip_prefix(':')?;
-    Some(Key::new(Kind::ServiceAccount, ACCESS_NAMESPACE, name))
+    service_account_of(user).filter(|account| account.namespace == ACCESS_NAMESPACE)
 }
 
 /// Returns when the grant with this service account expires.
@@ -29,11 +34,16 @@ pub fn expiry(account: &ObjectMeta) -> Option<Time> {
     Time::parse(account.annotations.get(UNTIL)?).ok()
 }
 
+/// Returns the namespace of a grant, unless the grant covers all namespaces or allows host access.
+pub fn confinement(account: &ObjectMeta) -> Option<&Str> {
+    let allows_host_access = account.annotations.get(HOST_ACCESS).is_some_and(|allowed| allowed == "true");
+    if allows_host_access { None } else { account.annotations.get(IN_NAMESPACE) }
+}
+
 /// Returns whether a grant is for this namespace, or for the project that it previews, and does not allow host access.
 pub fn is_confined_to(account: &ObjectMeta, namespace: &ObjectMeta) -> bool {
-    let Some(granted) = account.annotations.get(IN_NAMESPACE) else { return false };
-    let is_covered = *granted == namespace.name || namespace.labels.get(PREVIEW_OF) == Some(granted);
-    is_covered && account.annotations.get(HOST_ACCESS).is_none_or(|allowed| allowed != "true")
+    confinement(account)
+        .is_some_and(|granted| *granted == namespace.name || namespace.labels.get(PREVIEW_OF) == Some(granted))
 }
 
 /// Returns whether a role lets its user decide what pods run, either directly or by acquiring another role.

@@ -191,13 +191,23 @@ pub enum RecordName {
 }
 
 impl RecordName {
-    /// Returns the names that the Secrets of this record may have, in order.
-    pub fn secret_names(self, release: &str) -> impl Iterator<Item = String> {
-        let name = match self {
+    fn as_str(self) -> &'static str {
+        match self {
             RecordName::Manifests => "manifests",
             RecordName::Before => "before",
-        };
-        (0..MAX_PARTS).map(move |part| format!("{release}.{name}.{part}"))
+        }
+    }
+
+    /// Returns the names that the Secrets of this record may have, in order.
+    pub fn secret_names(self, release: &str) -> impl Iterator<Item = String> {
+        (0..MAX_PARTS).map(move |part| format!("{release}.{}.{part}", self.as_str()))
+    }
+
+    /// Returns the release and the record to which a Secret with this name would belong.
+    pub fn of_secret(secret: &str) -> Option<(&str, Self)> {
+        let (release, name) = secret.rsplit_once('.')?.0.rsplit_once('.')?;
+        let record = [RecordName::Manifests, RecordName::Before].into_iter().find(|it| it.as_str() == name)?;
+        Some((release, record))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Releases, with the controllers and nodes that carry them out.
 
+mod grants;
 mod previews;
 mod project;
 mod sites;

@@ -151,7 +151,10 @@ impl Grant {
         let addresses = Addresses::of(&api, self.server.clone()).await;
         let mut remarks = Vec::from_iter(self.check_address(&addresses).await?);
         let found = find_role(&api, namespace, role).await?;
-        if let Some(namespace) = namespace.filter(|_| found.can_create_pods && !self.allow_host_access) {
+        if let Some(namespace) = namespace
+            && found.can_create_pods
+            && !self.allow_host_access
+        {
             host_access::check(&api, namespace, name).await?;
         }
         let until = Time::from_secs(out::now()).after(*ttl);

@@ -101,6 +101,10 @@ fn a_grant_that_can_create_pods_keeps_them_off_the_hosts() {
     let (ci, _) = grant(&up, dir.path(), "ci --role=edit --namespace=shop --allow-host-access");
     assert_eq!(level("shop"), "");
     ci.ok_with(&["apply", "-f", "-"], &pod);
+
+    admin.ok(&["label", "namespace", "default", "pod-security.kubernetes.io/enforce=privileged"]);
+    steer.fails(&["access", "grant", "bob", "--role=edit"], &["is labelled privileged", "--allow-host-access"]);
+    grant(&up, dir.path(), "bob --role=edit --allow-host-access");
 }
 
 #[test]

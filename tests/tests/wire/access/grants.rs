@@ -125,3 +125,80 @@ async fn a_grant_cannot_change_the_level_of_its_namespace() {
     }
     patch_as_ann(&env, NAMESPACE, &label("team", json!("shop"))).await.expect(200);
 }
+
+fn account(namespace: &str, name: &str) -> User {
+    User::new(&format!("system:serviceaccount:{namespace}:{name}"), &[])
+}
+
+/// Lets a user do anything in the namespace `default`.
+async fn allow(env: &TestEnv, user: &User) {
+    let name = user.name.replace(':', "-");
+    env.store_rbac(role("default", &name, &[rule("*", "*", "*")])).await;
+    env.store_rbac(binding("default", &format!("Role/{name}"), &format!("User/{}", user.name))).await;
+}
+
+async fn create_mounting_pod(env: &TestEnv, user: User) -> TestResponse {
+    let mut mounting = pod("a");
+    mounting["spec"]["volumes"] = host_path("/etc");
+    env.send_as(user, Method::POST, &format!("{PODS}?dryRun=All"), &mounting).await
+}
+
+#[tokio::test]
+async fn the_service_accounts_that_a_grant_can_use_get_no_host_access() {
+    let env = cluster().await;
+    for namespace in [
+        json!({"name": "default-preview-a", "labels": {"steersman.io/preview-of": "default"}}),
+        json!({"name": "operators"}),
+    ] {
+        env.post("/api/v1/namespaces", &json!({"metadata": namespace})).await.expect(201);
+    }
+    let bob = json!({"name": "bob", "annotations": {"steersman.io/access-namespace": "other"}});
+    env.post(ACCOUNTS, &json!({"metadata": bob})).await.expect(201);
+    for (user, code) in [
+        (account("default", "helper"), 403),
+        (account("default-preview-a", "helper"), 403),
+        (account("steersman-access", "bob"), 403),
+        (account("operators", "helper"), 201),
+        (User::new("carol", &[]), 201),
+    ] {
+        allow(&env, &user).await;
+        create_mounting_pod(&env, user).await.expect(code);
+    }
+    let helper = || account("default", "helper");
+    let label = json!({"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "privileged"}}});
+    let patch = env.request_as(helper(), Method::PATCH, NAMESPACE);
+    patch.body("application/merge-patch+json", label.to_string()).send().await.expect(403);
+    env.patch(NAMESPACE, "merge", &label).await.expect(200);
+    create_mounting_pod(&env, helper()).await.expect(403);
+
+    // An operator with rights in the whole cluster is an administrator.
+    env.store_rbac(role("", "operator", &[rule("*", "*", "*")])).await;
+    let mut operator = binding("", "ClusterRole/operator", "ServiceAccount/operator");
+    operator["subjects"][0]["namespace"] = json!("default");
+    env.store_rbac(operator).await;
+    create_mounting_pod(&env, account("default", "operator")).await.expect(201);
+
+    // A viewer cannot use the service accounts.
+    env.store_rbac(role("default", "reader", &[rule("get", "", "pods")])).await;
+    let reader = json!({"metadata": {"annotations": {"steersman.io/access-role": "reader"}}});
+    env.patch(&format!("{ACCOUNTS}/ann"), "merge", &reader).await.expect(200);
+    create_mounting_pod(&env, helper()).await.expect(201);
+}
+
+#[tokio::test]
+async fn a_grant_gets_no_host_access_through_a_revision_or_the_loopback_annotation() {
+    let env = cluster().await;
+    let mut revision = json!({"metadata": {"name": "a"}, "revision": 1, "data": deployment("web")});
+    let path = "/apis/apps/v1/namespaces/default/controllerrevisions?dryRun=All";
+    env.send_as(ann(), Method::POST, path, &revision).await.expect(201);
+    revision["data"]["spec"]["template"]["spec"]["volumes"] = host_path("/");
+    env.send_as(ann(), Method::POST, path, &revision).await.expect(403);
+
+    let annotations = json!({"steersman.io/host-loopback": "true"});
+    let mut opened = pod("opened");
+    opened["metadata"]["annotations"] = annotations.clone();
+    let message = env.send_as(ann(), Method::POST, PODS, &opened).await.failure(403, "Forbidden");
+    assert!(message.contains("the host's loopback interface"), "{message}");
+    env.send_as(ann(), Method::POST, PODS, &pod("plain")).await.expect(201);
+    patch_as_ann(&env, &format!("{PODS}/plain"), &json!({"metadata": {"annotations": annotations}})).await.expect(403);
+}

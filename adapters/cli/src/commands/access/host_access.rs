@@ -23,9 +23,18 @@ enum Level {
     Enforced,
 }
 
-/// Fails if the namespace has no level, and `baseline` would reject the pods of a workload in it or in its previews.
+/// Fails if the namespace is labelled `privileged`, or if it has no level and `baseline` would reject the pods of a
+/// workload in it or in its previews.
 pub(super) async fn check(api: &Api, namespace: &str, user: &str) -> anyhow::Result<()> {
-    let Some(Level::Unset { owner }) = level(api, namespace).await? else { return Ok(()) };
+    let owner = match level(api, namespace).await? {
+        Some(Level::Unset { owner }) => owner,
+        Some(Level::Privileged) => bail!(
+            "{user} could take control of the hosts, because the namespace {namespace} is labelled privileged. To \
+             prevent that, run `{}`. If you trust {user} with the hosts, add --allow-host-access",
+            relabel(namespace, "baseline")
+        ),
+        Some(Level::Enforced) | None => return Ok(()),
+    };
     let previews =
         api.list(&ApiRequest::get(NAMESPACES).query("labelSelector", format!("{PREVIEW_OF}={owner}"))).await?;
     let mut lines = Vec::new();
@@ -49,7 +58,6 @@ pub(super) async fn check(api: &Api, namespace: &str, user: &str) -> anyhow::Res
 
 /// Sets `baseline` on a namespace without a level, unless host access is allowed. An existing level is never changed.
 pub(super) async fn settle(api: &Api, namespace: &str, user: &str, allows_host_access: bool) -> anyhow::Result<()> {
-    let relabel = |level: &str| format!("kubectl label --overwrite namespace {namespace} {ENFORCE}={level}");
     match (level(api, namespace).await?, allows_host_access) {
         (Some(Level::Unset { owner }), false) => {
             let patch = json!({"metadata": {"labels": {ENFORCE: "baseline"}}});
@@ -58,19 +66,17 @@ pub(super) async fn settle(api: &Api, namespace: &str, user: &str, allows_host_a
                 .with_context(|| format!("cannot set the Pod Security level that keeps {user} away from the hosts"))?;
             out::eprintln(format!("namespace/{owner} now enforces the Pod Security level baseline"));
         }
-        (Some(Level::Privileged), false) => out::eprintln(format!(
-            "warning: {user} controls the hosts, because the namespace {namespace} is labelled privileged. To prevent that, \
-             run `{}`",
-            relabel("baseline")
-        )),
         (Some(Level::Enforced), true) => out::eprintln(format!(
-            "warning: the Pod Security level of the namespace {namespace} still forbids host access. To allow it for all \
-             of the namespace's users, run `{}`",
-            relabel("privileged")
+            "warning: the Pod Security level of the namespace {namespace} still forbids host access. To allow it, run `{}`",
+            relabel(namespace, "privileged")
         )),
-        (Some(Level::Unset { .. } | Level::Privileged), true) | (Some(Level::Enforced), false) | (None, _) => {}
+        (Some(Level::Unset { .. }), true) | (Some(Level::Enforced), false) | (Some(Level::Privileged) | None, _) => {}
     }
     Ok(())
+}
+
+fn relabel(namespace: &str, level: &str) -> String {
+    format!("kubectl label --overwrite namespace {namespace} {ENFORCE}={level}")
 }
 
 /// Returns the level of a namespace, or `None` if the namespace does not exist.

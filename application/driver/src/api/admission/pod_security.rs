@@ -8,7 +8,6 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use steersman_application::client::ApiError;
-use steersman_application::grants;
 use steersman_application::pod_security::{POD_TEMPLATES, Standard, Subject};
 use steersman_domain::container_network::NO_HOST_LOOPBACK;
 use steersman_domain::object::from_value;
@@ -25,7 +24,7 @@ pub(super) fn template_pointer(key: &Key) -> Option<&'static str> {
 }
 
 /// Returns whether an update of a pod leaves its programs as they are. Such a pod may stay.
-pub(super) fn keeps_programs(new: &Object, old: Option<&Object>) -> bool {
+fn keeps_programs(new: &Object, old: Option<&Object>) -> bool {
     let images = |spec: &PodSpec| -> Vec<Str> {
         let debuggers = spec.ephemeral_containers().into_iter().map(|container| container.image.clone());
         spec.init_containers.iter().chain(&spec.containers).map(|it| it.image.clone()).chain(debuggers).collect()
@@ -82,9 +81,7 @@ fn describe(subject: &Subject, standard: Standard) -> Option<String> {
 impl WriteBatch<'_> {
     /// Refuses a pod or endpoint that its namespace does not allow, and new errors in the labels of a namespace.
     pub(crate) async fn check_pod_security(&mut self, new: &Object, old: Option<&Object>) -> Result<(), ApiError> {
-        if let Some(account) = grants::account_of(&self.user) {
-            Box::pin(self.check_grant(&account, new, old)).await?;
-        }
+        self.check_grants(new, old).await?;
         let settings = &self.api.pod_security;
         let key = new.key();
         if let Object::Namespace(_) = new {
@@ -143,9 +140,15 @@ fn unreadable(error: impl ToString) -> ApiError {
 
 impl Api {
     /// Returns what is checked of an object, unless its runtime class is exempt.
-    pub(super) async fn subject(&self, object: &Object) -> Result<Option<Subject>, ApiError> {
+    async fn subject(&self, object: &Object) -> Result<Option<Subject>, ApiError> {
+        let Some(pointer) = template_pointer(&object.key()) else { return Ok(None) };
+        self.subject_at(object, pointer).await
+    }
+
+    /// Works like [`Api::subject`] for the template at a JSON pointer.
+    pub(super) async fn subject_at(&self, object: &Object, pointer: &str) -> Result<Option<Subject>, ApiError> {
         let mut whole: Value = serde_json::from_slice(&object.manifest()).map_err(unreadable)?;
-        let template = template_pointer(&object.key()).and_then(|pointer| whole.pointer_mut(pointer));
+        let template = whole.pointer_mut(pointer);
         let Some(mut template) = template.map(Value::take).filter(|it| it["spec"].is_object()) else { return Ok(None) };
         if object.kind() == Kind::Pod {
             copy_unconfined_profiles(&mut template);

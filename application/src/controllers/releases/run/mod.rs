@@ -12,7 +12,7 @@ use super::target::{Stamp, Target};
 use super::{records, waiting_rollback};
 use crate::controllers::cluster::api_access::ApiBoard;
 use crate::controllers::{Moment, Outcome};
-use crate::releases::{DEFAULT_TIMEOUT_SECONDS, Phase, RecordName, Release, Status, name_of};
+use crate::releases::{DEFAULT_TIMEOUT_SECONDS, Phase, RecordName, Release, Status, UNDO_SUFFIX, name_of};
 use crate::snapshot::Snapshot;
 pub(super) use memory::Memory;
 use std::sync::Arc;
@@ -148,7 +148,7 @@ impl<'a> Run<'a> {
         let mark = self.release.mark();
         if self.status.phase == Phase::Undoing {
             let cause = format!("undo of release {}", spec.number);
-            return Stamp { mark: format!("{mark}/undo"), cause, undoes: Some(mark) };
+            return Stamp { mark: format!("{mark}{UNDO_SUFFIX}"), cause, undoes: Some(mark) };
         }
         let rollback = spec.rollback_to.map(|number| format!(", a rollback to {number}")).unwrap_or_default();
         let commit = spec.commit.as_ref().map(|commit| format!(", commit {commit}")).unwrap_or_default();
