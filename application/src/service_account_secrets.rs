@@ -1,7 +1,7 @@
 //! The Secrets that a service account allows its pods to use.
 
 use serde::Deserialize;
-use steersman_domain::{IMAGE_PULL_SECRETS, Kind, Pod, ServiceAccount, Str};
+use steersman_domain::{Container, IMAGE_PULL_SECRETS, Kind, Pod, ServiceAccount, Str};
 
 /// The annotation with which an account limits its pods to the Secrets that it lists.
 const ENFORCE: &str = "kubernetes.io/enforce-mountable-secrets";
@@ -21,22 +21,37 @@ struct Reference {
     name: Str,
 }
 
-/// Checks a new pod's Secret volumes, variables and pull Secrets, as Kubernetes' ServiceAccount admission does.
+/// The part of a pod to check.
+#[derive(Clone, Copy, Debug)]
+pub enum Checked {
+    /// The Secret volumes, variables and pull Secrets of a new pod.
+    NewPod,
+    /// The variables of the debug containers. The rest of the pod may be older than the account's list.
+    EphemeralContainers,
+}
+
+/// Checks a pod's Secrets, as Kubernetes' ServiceAccount admission does.
 ///
 /// # Errors
 /// With the first Secret that the account does not allow.
-pub fn check(pod: &Pod, account: &ServiceAccount) -> Result<(), UnlistedSecret> {
+pub fn check(pod: &Pod, checked: Checked, account: &ServiceAccount) -> Result<(), UnlistedSecret> {
     let value = account.metadata.annotations.get(ENFORCE).map_or("", Str::as_str);
     // These are the spellings that Go parses as true.
     if !matches!(value, "true" | "True" | "TRUE" | "t" | "T" | "1") {
         return Ok(());
     }
     let spec = &pod.spec;
-    let containers = spec.init_containers.iter().chain(&spec.containers);
-    let references = containers.flat_map(|container| container.env_references(&pod.metadata.namespace));
-    let mut used: Vec<Str> = references.filter(|key| key.kind == Kind::Secret).map(|key| key.name).collect();
-    used.extend(spec.volumes.iter().filter_map(|volume| Some(volume.secret.as_ref()?.secret_name.clone())));
-    for (list, secrets) in [("secrets", used), (IMAGE_PULL_SECRETS, spec.image_pull_secrets())] {
+    let mut used = Vec::new();
+    let mut pull_secrets = Vec::new();
+    match checked {
+        Checked::NewPod => {
+            used.extend(spec.init_containers.iter().chain(&spec.containers).flat_map(|it| secrets_of(it)));
+            used.extend(spec.volumes.iter().filter_map(|volume| Some(volume.secret.as_ref()?.secret_name.clone())));
+            pull_secrets = spec.image_pull_secrets();
+        }
+        Checked::EphemeralContainers => used.extend(spec.ephemeral_containers().iter().flat_map(|it| secrets_of(it))),
+    }
+    for (list, secrets) in [("secrets", used), (IMAGE_PULL_SECRETS, pull_secrets)] {
         let listed: Vec<Reference> =
             account.extra.get(list).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
         if let Some(secret) = secrets.into_iter().find(|secret| listed.iter().all(|it| it.name != *secret)) {
@@ -44,4 +59,9 @@ pub fn check(pod: &Pod, account: &ServiceAccount) -> Result<(), UnlistedSecret> 
         }
     }
     Ok(())
+}
+
+/// Returns the Secrets from which a container gets variables.
+fn secrets_of(container: &Container) -> Vec<Str> {
+    container.env_references("").into_iter().filter(|key| key.kind == Kind::Secret).map(|key| key.name).collect()
 }

@@ -40,4 +40,14 @@ async fn an_account_can_limit_its_pods_to_the_secrets_that_it_lists() {
             env.post(PODS, &manifest).await.expect(code);
         }
     }
+    let path = format!("{PODS}/volume/ephemeralcontainers");
+    let variable = json!({"name": "A", "valueFrom": {"secretKeyRef": {"name": "other", "key": "a"}}});
+    for (field, source, code) in [
+        ("env", variable, 403),
+        ("envFrom", json!({"secretRef": {"name": "other"}}), 403),
+        ("envFrom", json!({"secretRef": {"name": "own"}}), 200),
+    ] {
+        let spec = json!({"ephemeralContainers": [{"name": "debug", "image": "debug", field: [source]}]});
+        env.patch(&path, "merge", &json!({"spec": spec})).await.expect(code);
+    }
 }

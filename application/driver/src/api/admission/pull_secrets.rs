@@ -5,18 +5,18 @@ use serde_json::value::RawValue;
 use std::sync::Arc;
 use steersman_application::client::ApiError;
 use steersman_application::service_account::account_of;
-use steersman_application::service_account_secrets;
+use steersman_application::service_account_secrets::{self, Checked};
 use steersman_domain::{IMAGE_PULL_SECRETS, Pod, Resource as _, ServiceAccount};
 
 impl WriteBatch<'_> {
     /// Rejects a pod that uses a Secret that its account does not allow.
-    pub(crate) async fn check_account_secrets(&mut self, pod: &Pod) -> Result<(), ApiError> {
+    pub(crate) async fn check_account_secrets(&mut self, pod: &Pod, checked: Checked) -> Result<(), ApiError> {
         if !self.api.admits_service_accounts() {
             return Ok(());
         }
         let stored = self.get_cached(&account_of(pod)).await?;
         let Some(account) = stored.as_ref().and_then(|stored| stored.typed::<ServiceAccount>()) else { return Ok(()) };
-        service_account_secrets::check(pod, account)
+        service_account_secrets::check(pod, checked, account)
             .map_err(|unlisted| ApiError::Forbidden { key: pod.key(), message: unlisted.to_string() })
     }
 

@@ -14,6 +14,7 @@ use std::time::Duration;
 use steersman_application::client::{ApiError, Part};
 use steersman_application::controllers::nodes::node_lifecycle::LEASE_NAMESPACE;
 use steersman_application::limits::TooLarge;
+use steersman_application::service_account_secrets::Checked;
 use steersman_domain::dynamic::{builtin, definition};
 use steersman_domain::healing::HealingRule;
 use steersman_domain::ledger::{Resources, host_port_conflict, host_port_keys};
@@ -88,7 +89,7 @@ impl WriteBatch<'_> {
         self.admit_storage(&mut object).await?;
         if let Object::Pod(pod) = &mut object {
             self.add_token_volume(pod).await?;
-            self.check_account_secrets(pod).await?;
+            self.check_account_secrets(pod, Checked::NewPod).await?;
             self.inherit_pull_secrets(pod).await?;
             self.confine(pod).await?;
             self.admit_classes(pod, old.and_then(Stored::typed::<Pod>).map(|old| &**old)).await?;

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use steersman_application::client::{ApiError, Part};
 use steersman_application::limits::TooLarge;
 use steersman_application::pod::config::TOKEN_VOLUME;
+use steersman_application::service_account_secrets::Checked;
 use steersman_domain::container_network::NO_HOST_LOOPBACK;
 use steersman_domain::validate::{
     FieldError, FieldErrorKind, validate_ephemeral_update, validate_resize_in, validate_update_in,
@@ -42,9 +43,13 @@ impl WriteBatch<'_> {
         !self.user.is_empty() && !self.user.starts_with("system:node:")
     }
 
-    /// Refuses an update that violates Pod Security, or that removes an image without choosing another runtime.
-    async fn check_host_access(&mut self, new: &Object, old: &Object) -> Result<(), ApiError> {
+    /// Refuses an update that violates Pod Security, that gives a debug container a forbidden Secret, or that removes an
+    /// image without choosing another runtime.
+    async fn check_access(&mut self, new: &Object, old: &Object) -> Result<(), ApiError> {
         self.check_pod_security(new, Some(old)).await?;
+        if let (Object::Pod(pod), Fields::EphemeralContainers) = (new, self.fields()) {
+            self.check_account_secrets(pod, Checked::EphemeralContainers).await?;
+        }
         let errors = self.missing_images(new, Some(old)).await?;
         if errors.is_empty() { Ok(()) } else { Err(ApiError::Invalid { key: key_of(new), errors }) }
     }
@@ -103,7 +108,7 @@ impl WriteBatch<'_> {
             self.admit_expansion(new, old).await?;
         }
         if part == Part::Main || key.kind == Kind::Namespace {
-            self.check_host_access(&new, &old.object).await?;
+            self.check_access(&new, &old.object).await?;
         }
         if is_removable(&new) {
             return self.plan_removal(old).await;
