@@ -11,6 +11,7 @@
 //! | `POST /session` | signs in; `GET` returns the user, `DELETE` signs out |
 //! | `/cluster` | all objects that the pages show, then their changes, in one stream |
 //! | `/logs` | the logs of several pods in one stream |
+//! | `POST /rollback` | rolls a project back, or prepares the undo of a Deployment |
 //! | `/machines/…` | adds or deletes a node, if the server has [`Machines`] |
 //! | `/api/…`, `/apis/…` | the API. Of its streams to pods, only `exec` as a WebSocket |
 //! | `/yaml/api/…`, `/yaml/apis/…` | the same, with the object as YAML for the editor |
@@ -28,6 +29,7 @@ mod machines;
 mod members;
 mod rejection;
 mod remote;
+mod rollbacks;
 mod sessions;
 mod site;
 mod tls;

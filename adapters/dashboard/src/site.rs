@@ -11,6 +11,7 @@ use crate::machines::{self, Machines};
 use crate::members;
 use crate::rejection::{Rejection, json_response};
 use crate::remote::Remote;
+use crate::rollbacks;
 use crate::sessions::{SESSION_LIFETIME, Sessions};
 use futures_util::stream::{self, StreamExt as _};
 use http::header::{self, HeaderName};
@@ -138,7 +139,7 @@ impl Site {
         }
         let is_api = forward::is_api(&path);
         let machine = self.1.clone().zip(path.strip_prefix("/machines/"));
-        if !is_api && path != "/cluster" && path != "/logs" && machine.is_none() {
+        if !is_api && !matches!(&*path, "/cluster" | "/logs" | "/rollback") && machine.is_none() {
             return self.file(&request);
         }
         self.check_origin(&request)?;
@@ -150,6 +151,9 @@ impl Site {
         let api = self.0.api.of_user(&user);
         if is_api {
             return forward::respond(&api, request).await;
+        }
+        if path == "/rollback" {
+            return rollbacks::respond(api, request).await;
         }
         let query = request.uri().query().unwrap_or_default();
         match (request.method(), &*path) {

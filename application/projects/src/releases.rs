@@ -1,5 +1,6 @@
 //! A project's releases: their `history`, the `progress` of a running one, the `diff` between two, and `rollback`
-//! with its `kept_values`. `guard` protects a released project from development commands, and `one_off` runs a command in it.
+//! with its `kept_values`, which the `undo` of a single workload keeps too. `guard` protects a released project from
+//! development commands, and `one_off` runs a command in it.
 
 pub(crate) mod diff;
 pub mod guard;
@@ -9,11 +10,12 @@ pub mod one_off;
 pub(crate) mod progress;
 mod rollback;
 pub mod scope;
+pub mod undo;
 pub(crate) mod verdict;
 
 use anyhow::{Context as _, bail};
 use history::History;
-pub use rollback::{RollbackOptions, SecretChoice, rollback};
+pub use rollback::{RollbackOptions, SecretChoice, rollback, start_rollback};
 use steersman_application::releases::{Release, current};
 
 /// The reminder that goes with every rollback.

@@ -4,7 +4,7 @@ import {now} from './cluster.js';
 import {h, own, plural, sentence} from './dom.js';
 import {pathOf} from './history.js';
 import {address, alive} from './parts.js';
-import {rollBack} from './releases.js';
+import {rollBack, sendRollback} from './releases.js';
 import {user} from './sign-in.js';
 
 const MERGE = 'application/merge-patch+json';
@@ -23,17 +23,19 @@ const wait = ms =>
 
 const CHANGE_CAUSE = 'kubernetes.io/change-cause';
 
-/** The template of the revision before the current one, as `kubectl rollout undo` takes it. */
+/** The template of the revision before the current one, as `steer rollout undo` takes it. */
 async function former(ns, name) {
   const [deployment, sets] = await Promise.all([get(pathOf('Deployment', ns, name)), get(pathOf('ReplicaSet', ns))]);
   const revision = ({metadata}) => +metadata.annotations?.['deployment.kubernetes.io/revision'] || 0;
   const own = sets.items.filter(({metadata}) => metadata.ownerReferences?.some(({uid}) => uid === deployment.metadata.uid));
   const set = own.sort((a, b) => revision(b) - revision(a))[1];
   if (!set) throw new Refused(404, 'There is no previous revision.');
-  const template = structuredClone(set.spec.template);
-  const labels = template.metadata?.labels ?? {};
+  const earlier = structuredClone(set.spec.template);
+  const labels = earlier.metadata?.labels ?? {};
   delete labels['pod-template-hash'];
-  return {revision: revision(set), template, now: deployment.spec.template, cause: set.metadata.annotations?.[CHANGE_CAUSE]};
+  const current = deployment.spec.template;
+  const {template, note} = await sendRollback({of: 'deployment', namespace: ns, name, current, earlier});
+  return {revision: revision(set), template, note, now: current, cause: set.metadata.annotations?.[CHANGE_CAUSE]};
 }
 
 const imageOf = ({spec}) => spec.containers.map(({image, command}) => image || command?.join(' ')).join(', ');
@@ -135,11 +137,11 @@ const ACTIONS = {
       yes: 'Roll back',
       done: `Rollback requested: ${name}`,
       look: () => former(ns, name),
-      text: (_, {revision, template, now}) => {
+      text: (_, {revision, template, note, now}) => {
         const [from, to] = [now, template].map(imageOf);
         const images = from === to ? '' : `: ${from} → ${to}`;
         return (
-          `This restores the pod template from revision ${revision}${images}. ` + rollout(workload(kind, ns, name))
+          `This restores the pod template from revision ${revision}${images}. ` + rollout(workload(kind, ns, name)) + note
         );
       },
       send: (dry, _, {template, cause}) =>

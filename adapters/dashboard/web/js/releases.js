@@ -1,6 +1,6 @@
 // The releases of projects, and the rollback to one. Only their numbers, authors, images and results are shown.
-import {get, Refused, send} from './api.js';
-import {h, plural, span} from './dom.js';
+import {get, send} from './api.js';
+import {h, plural, sentence, span} from './dom.js';
 import {pathIn, useList, useLists} from './kinds.js';
 import {exact, filterBox, head, mark, page, projectPage, rows, section} from './parts.js';
 
@@ -107,36 +107,28 @@ export function releases(world, _, filter) {
   );
 }
 
+/** Sends a rollback to the server, which keeps the current secrets. Its `note` becomes a sentence for a dialog. */
+export async function sendRollback(body) {
+  const {note, template} = await (await send('/rollback', {method: 'POST', body})).json();
+  return {template, note: note ? ` ${sentence(note.replace(/^note: /, ''))}` : ''};
+}
+
 /** The action that returns a project to a release. The new release takes the next number, so that two cannot begin at once. */
 export function rollBack(ns, name, target) {
-  const path = pathIn(RELEASES, ns);
-  const busy = () => new Refused(409, `Another release of ${name} has started. Check its result first.`);
+  const start = (number, dryRun) => sendRollback({of: 'project', namespace: ns, name, target, number, dryRun});
   return {
     title: `Roll back ${name} to release ${target}`,
     yes: 'Roll back',
     done: `Rollback requested: ${name}`,
     async look() {
-      const list = newestFirst((await get(path)).items.filter(({spec}) => spec.project === name));
-      if (!list.some(({spec}) => spec.number === target)) throw new Refused(404, `Release ${target} no longer exists.`);
-      if (runningOf(list)) throw busy();
-      return {number: list[0].spec.number + 1};
+      const list = newestFirst((await get(pathIn(RELEASES, ns))).items.filter(({spec}) => spec.project === name));
+      const number = (list[0]?.spec.number ?? 0) + 1;
+      return {number, ...(await start(number, true))};
     },
-    text: (_, {number}) =>
+    text: (_, {number, note}) =>
       `This restores the whole project to the images and configuration of release ${target}, as release ${number}. ` +
-      'Passwords and other secrets get their old values too: to keep the current ones, run steer rollback instead. ' +
-      'Data is not rolled back: volumes and databases stay as they are, including changes made by later migrations.',
-    async send(dry, _, {number}) {
-      const body = {
-        apiVersion: 'steersman.io/v1',
-        kind: 'Release',
-        metadata: {name: `${name}-${number}`},
-        spec: {project: name, number, rollbackTo: target},
-      };
-      try {
-        await send(`${path}?fieldManager=dashboard${dry ? '&dryRun=All' : ''}`, {method: 'POST', body});
-      } catch (error) {
-        throw error.code === 409 ? busy() : error;
-      }
-    },
+      `Data is not rolled back: volumes and databases stay as they are, including changes made by later migrations.${note}`,
+    // `look` has already done the dry run.
+    send: (dry, _, {number}) => dry || start(number, false),
   };
 }

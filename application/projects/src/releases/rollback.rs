@@ -163,6 +163,31 @@ impl RollbackPlan {
         Ok(RollbackPlan { record, ..plan })
     }
 
+    /// Creates the rollback to `target` as release `number`. Returns `None` if another client has taken that number.
+    async fn start(
+        &self,
+        history: History<'_>,
+        target: u64,
+        number: u64,
+        options: &RollbackOptions,
+    ) -> anyhow::Result<Option<Release>> {
+        let observe = options.observe.or(self.warning.is_some().then_some(OBSERVE_OLD_SECRETS));
+        let spec = Spec {
+            observe_seconds: observe.unwrap_or_default().as_secs(),
+            project: history.project.to_owned(),
+            number,
+            rollback_to: Some(target),
+            timeout_seconds: Some(options.timeout.as_secs()),
+            ..Spec::default()
+        };
+        let flags: &[&str] = if self.is_edited { &[KEEPS_VALUES] } else { &[] };
+        let Some(release) = history.create_with_flags(&spec, &options.waivers, flags).await? else { return Ok(None) };
+        if self.is_edited {
+            history.send(&release, &self.record).await?;
+        }
+        Ok(Some(release))
+    }
+
     fn show(&self, host: &Host) {
         self.changes.iter().for_each(|line| host.show(&format!("  {line}")));
         self.note.iter().chain(&self.warning).for_each(|text| host.note(text));
@@ -254,20 +279,7 @@ pub async fn rollback(
             plan.show(host);
             return Ok(());
         }
-        let observe = options.observe.or(plan.warning.is_some().then_some(OBSERVE_OLD_SECRETS));
-        let spec = Spec {
-            observe_seconds: observe.unwrap_or_default().as_secs(),
-            project: history.project.to_owned(),
-            number: next_number(&all),
-            rollback_to: Some(number),
-            timeout_seconds: Some(options.timeout.as_secs()),
-            ..Spec::default()
-        };
-        let flags: &[&str] = if plan.is_edited { &[KEEPS_VALUES] } else { &[] };
-        let Some(release) = history.create_with_flags(&spec, &options.waivers, flags).await? else { continue };
-        if plan.is_edited {
-            history.send(&release, &plan.record).await?;
-        }
+        let Some(release) = plan.start(history, number, next_number(&all), options).await? else { continue };
         for aborted in unfinished {
             host.show(&format!("aborting release {} by {}", aborted.metadata.name, author(aborted)));
         }
@@ -276,6 +288,31 @@ pub async fn rollback(
         host.note(format!("note: {DATA_NOTE}"));
         return conclude(history, &release, &options.waivers, interrupt).await;
     }
+}
+
+/// Starts a rollback to `target` that keeps the current secrets, and does not wait for it. Returns the note that lists
+/// those secrets, if any have changed.
+///
+/// The rollback becomes release `number`, so it cannot override a release that the user has not seen. A dry run fails for
+/// the same reasons as a real one.
+///
+/// # Errors
+/// When another release has started, `target` differs only in secrets, or the rollback would put data at risk.
+pub async fn start_rollback(
+    history: History<'_>,
+    target: u64,
+    number: u64,
+    is_dry_run: bool,
+) -> anyhow::Result<Option<String>> {
+    let busy = || format!("Another release of {} has started. Check its result first.", history.project);
+    let all = history.list().await?;
+    ensure!(next_number(&all) == number && all.iter().all(|release| release.phase().is_final()), busy());
+    let options = RollbackOptions { secrets: SecretChoice::Keep, ..RollbackOptions::default() };
+    let plan = RollbackPlan::new(history, &all, numbered(&all, target)?, &options).await?;
+    if !is_dry_run {
+        plan.start(history, target, number, &options).await?.with_context(busy)?;
+    }
+    Ok(plan.note)
 }
 
 /// Waits for a rollback, and then checks its sites as a deploy does.

@@ -11,6 +11,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const ROWS: &str = "[...document.querySelectorAll('tbody tr')]";
 /// `first-password` in base64.
 const FIRST_PASSWORD: &str = "Zmlyc3QtcGFzc3dvcmQ=";
+/// `third-password` in base64.
+const THIRD_PASSWORD: &str = "dGhpcmQtcGFzc3dvcmQ=";
 
 /// Starts `steer dashboard`, and signs in by its link.
 async fn open(steer: &Kubectl, words: &[&str], page: &mut Page) -> Running {
@@ -67,6 +69,14 @@ async fn a_grant_opens_the_dashboard_of_its_namespace_and_rolls_back() {
     viewer.wait_text("ours").await;
     assert_eq!(status(&mut viewer, "GET", "/api/v1/namespaces/shop/secrets").await, 403);
     assert_eq!(status(&mut viewer, "DELETE", "/api/v1/namespaces/shop/pods/ours").await, 403);
+    let rollback =
+        json!({"of": "project", "namespace": "shop", "name": "shop", "target": 2, "number": 5, "dryRun": false});
+    k.ok(&["delete", "release", "shop-5"]);
+    let request = format!("api.send('/rollback', {{method: 'POST', body: {rollback}}})");
+    assert_eq!(
+        viewer.eval(&format!("import('/js/api.js').then(api => {request}).catch(error => error.code)")).await,
+        403
+    );
     viewer.navigate("#/releases").await;
     viewer.wait_text("Succeeded, current").await;
     assert!(!viewer.contains("Roll back").await);
@@ -75,11 +85,13 @@ async fn a_grant_opens_the_dashboard_of_its_namespace_and_rolls_back() {
     assert_eq!(status(&mut page, "GET", "/api/v1/namespaces/shop/pods").await, 401);
 }
 
-/// Releases a project that has only a Secret.
-fn deploy(steer: &Kubectl, password: &str) {
+/// Releases a project that has only a Secret and a ConfigMap.
+fn deploy(steer: &Kubectl, version: &str) {
     let dir = tempfile::tempdir().expect("a folder");
-    let secret =
-        json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db"}, "stringData": {"password": password}});
+    let data = json!({"password": format!("{version}-password")});
+    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db"}, "stringData": data});
+    let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "app"}, "data": {"mode": version}});
+    std::fs::write(dir.path().join("map.json"), map.to_string()).expect("written");
     std::fs::write(dir.path().join("secret.json"), secret.to_string()).expect("written");
     steer.ok(&["deploy", "--project=shop", "--observe=0s", "-f", dir.path().to_str().expect("UTF-8")]);
 }
@@ -88,8 +100,8 @@ async fn check_releases(page: &mut Page, steer: &Kubectl, k: &Kubectl) {
     // The server lacks the kind until the first release.
     page.navigate("#/releases").await;
     page.wait_text("No releases yet").await;
-    deploy(steer, "first-password");
-    deploy(steer, "second-password");
+    deploy(steer, "first");
+    deploy(steer, "second");
     page.wait_text("2 releases of 1 project.").await;
     page.until(&format!("{ROWS}[0].textContent.includes('current')")).await;
     let rows =
@@ -103,7 +115,7 @@ async fn check_releases(page: &mut Page, steer: &Kubectl, k: &Kubectl) {
     page.click("Roll back").await;
     page.wait_text("Data is not rolled back").await;
     page.wait_text("The dry run succeeded.").await;
-    deploy(steer, "third-password");
+    deploy(steer, "third");
     page.click("Roll back").await;
     page.wait_text("Another release of shop has started.").await;
     page.click("Close").await;
@@ -111,9 +123,25 @@ async fn check_releases(page: &mut Page, steer: &Kubectl, k: &Kubectl) {
     page.until(&format!("{ROWS}.length === 3 && !{ROWS}[2].querySelector('button').disabled")).await;
     page.eval(&format!("{ROWS}[2].querySelector('button').click()")).await;
     page.wait_text("of release 1, as release 4").await;
+    page.wait_text("These secrets keep their current values: secret/db.").await;
     page.click("Roll back").await;
     page.until(&format!("/back to 1.*current/.test({ROWS}[0].textContent)")).await;
-    k.wait_for(TIMEOUT, "secret/db", "{.data.password}", FIRST_PASSWORD);
+    k.wait_for(TIMEOUT, "configmap/app", "{.data.mode}", "first");
+    k.wait_for(TIMEOUT, "secret/db", "{.data.password}", THIRD_PASSWORD);
+
+    // The undo of a Deployment also gets its template from the server.
+    k.ok(&["create", "deployment", "idle", "--image=one", "--replicas=0"]);
+    let revision = r"{.metadata.annotations.deployment\.kubernetes\.io/revision}";
+    k.wait_for(TIMEOUT, "deployment/idle", revision, "1");
+    k.ok(&["set", "image", "deployment/idle", "*=two"]);
+    k.wait_for(TIMEOUT, "deployment/idle", revision, "2");
+    page.navigate("#/workload/Deployment/shop/idle").await;
+    page.wait_text("Restart").await;
+    page.click("Roll back").await;
+    page.wait_text("The dry run succeeded.").await;
+    page.click("Roll back").await;
+    k.wait_for(TIMEOUT, "deployment/idle", "{.spec.template.spec.containers[0].image}", "one");
+    page.navigate("#/releases").await;
 
     // This release waits for its objects.
     let pending = json!({"apiVersion": "steersman.io/v1", "kind": "Release", "metadata": {"name": "shop-5"},

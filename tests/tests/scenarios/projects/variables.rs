@@ -10,6 +10,7 @@ use steersman_http::{ApiService, ServiceConfig};
 use steersman_projects::api::ApiRequest;
 use steersman_projects::memory::{MemoryOutput, MemoryWorkspace};
 use steersman_projects::project::containers::Container;
+use steersman_projects::releases::undo::Undo;
 use steersman_projects::releases::{RollbackOptions, SecretChoice, compare};
 use steersman_projects::{ApiClient, History, Host, rollback, typed};
 
@@ -88,6 +89,34 @@ fn a_rollback_restores_the_release_but_keeps_the_current_secrets() {
         let all = RollbackOptions { secrets: SecretChoice::Restore, ..first };
         rollback(history(&api), &all, pending()).await.expect("rolled back");
         assert!(!running(&api).await.contains("new-"));
+    };
+    check(Setup { life, ..Setup::default() }, scenario, |_| {});
+}
+
+#[test]
+fn the_undo_of_a_workload_keeps_the_current_secrets() {
+    let scenario = async |env: &mut TestEnv| {
+        let output = Arc::<MemoryOutput>::default();
+        let api = client(env, SHOP, FIRST, &output);
+        let mut templates = Vec::new();
+        for variables in [FIRST, SECOND, &SECOND.replace("new-hunter", "next-hunter")] {
+            release(&client(env, SHOP, variables, &output)).await.expect("released");
+            let web = api.json(ApiRequest::get("/apis/apps/v1/namespaces/shop/deployments/web")).await.expect("found");
+            templates.push(web["spec"]["template"].clone());
+        }
+        let undo = Undo { api: &api, namespace: "shop", kind: "Deployment", name: "web" };
+        let mut undone = templates[0].clone();
+        let note = undo.keep_secrets(&templates[2], &mut undone).await.expect("kept").expect("a note");
+        assert!(note.contains("values: LICENCE, STRIPE_SK. To get") && note.contains("--restore-secrets"), "{note}");
+        let variable = |template: &serde_json::Value, name: &str| {
+            let variables = template["spec"]["containers"][0]["env"].as_array().expect("a list");
+            variables.iter().find(|variable| variable["name"] == name).expect("a variable").clone()
+        };
+        for (name, revision) in [("STRIPE_SK", 2), ("STEER_VAR_LICENCE", 2), ("DEBUG", 0), ("TAG", 0)] {
+            assert_eq!(variable(&undone, name), variable(&templates[revision], name));
+        }
+        let error = undo.keep_secrets(&templates[2], &mut templates[1].clone()).await.expect_err("only secrets differ");
+        assert!(error.to_string().starts_with("nothing was rolled back"), "{error}");
     };
     check(Setup { life, ..Setup::default() }, scenario, |_| {});
 }

@@ -11,6 +11,7 @@ use steersman_application::rollout::REVISION;
 use steersman_domain::views::{VerbatimTemplate, decode};
 use steersman_domain::{Kind, Map, Object, ObjectMeta, PodTemplateSpec, Str};
 use steersman_projects::follow::rollout::CHANGE_CAUSE;
+use steersman_projects::releases::undo;
 use steersman_projects::typed;
 
 const TEMPLATE_HASH: &str = "pod-template-hash";
@@ -43,6 +44,9 @@ pub struct Undo {
     /// Revision to roll back to; 0 means the previous revision
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
     to_revision: i64,
+    /// Give a Compose service's secret variables their old values too. By default they keep their current values
+    #[arg(long)]
+    restore_secrets: bool,
 }
 
 /// A ReplicaSet or a ControllerRevision.
@@ -130,8 +134,13 @@ pub(super) async fn undo(undo: Undo) -> anyhow::Result<()> {
         if workload.paused() {
             bail!("you cannot rollback a paused deployment; resume it first with 'steer rollout resume' and try again");
         }
-        let revisions = revisions(&workload, &api).await?;
+        let mut revisions = revisions(&workload, &api).await?;
         let wanted = choose(&revisions, undo.to_revision)?;
+        if !undo.restore_secrets
+            && let Some(target) = revisions.iter_mut().find(|revision| revision.number == wanted)
+        {
+            keep_secrets(&api, &workload, &mut target.template).await?;
+        }
         let named = workload.resource.object_ref(&workload.name);
         match rollback(&workload.json, &revisions, wanted)? {
             None => {
@@ -143,6 +152,14 @@ pub(super) async fn undo(undo: Undo) -> anyhow::Result<()> {
             }
         }
     }
+    Ok(())
+}
+
+async fn keep_secrets(api: &Api, workload: &Workload, earlier: &mut Value) -> anyhow::Result<()> {
+    let kind = workload.object.kind().to_string();
+    let undo = undo::Undo { api, namespace: &workload.namespace, kind: &kind, name: &workload.name };
+    let note = undo.keep_secrets(&bare_template(decode(&workload.json)), earlier).await?;
+    note.iter().for_each(out::eprintln);
     Ok(())
 }
 

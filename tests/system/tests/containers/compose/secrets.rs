@@ -162,7 +162,7 @@ fn the_values_of_variables_reach_the_containers_and_nobody_else() {
         }
     }
 
-    project.ok("rollout undo deployment/web -n shop --to-revision 1");
+    project.ok("rollout undo deployment/web -n shop --to-revision 1 --restore-secrets");
     let stripe = || project.run("exec -n shop deployment/web -- sh -c", &["echo $STRIPE_SK"], "").stdout;
     until(TIMEOUT, "the first revision has its own value", || stripe() == b"MARKED-1-stripe\n", String::new);
 }
