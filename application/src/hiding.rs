@@ -4,7 +4,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use steersman_domain::{Container, PodSpec, Secret};
+use steersman_domain::compose::FILES;
+use steersman_domain::compose::variables::IN_SECRETS;
+use steersman_domain::{Container, EnvVar, ObjectMeta, PodSpec, Secret};
 
 /// The text in place of a hidden value.
 pub const HIDDEN: &str = "***";
@@ -123,6 +125,17 @@ pub fn confidential_variables(spec: &PodSpec) -> impl Iterator<Item = &str> {
         let variables = container.env.iter().filter_map(|it| confidential_part(&it.name, &it.value));
         variables.chain(confidential_flags(container).into_iter().map(|(_, value)| value))
     })
+}
+
+/// Returns whether a Compose workload, or one of its revisions, was stored with the values of its variables in its pod
+/// template. Nothing records where those values came from, so any of them may be a secret.
+pub fn exposes_variables(workload: &ObjectMeta) -> bool {
+    workload.annotations.contains_key(FILES) && !workload.annotations.contains_key(IN_SECRETS)
+}
+
+/// Returns the variables whose values are written in a pod's spec.
+pub fn literal_variables(spec: &PodSpec) -> impl Iterator<Item = &EnvVar> {
+    spec.containers.iter().flat_map(|container| &container.env).filter(|variable| !variable.value.is_empty())
 }
 
 /// Returns flags such as `--requirepass VALUE` and `--password=VALUE` with their values, even within a shell script.

@@ -172,6 +172,7 @@ fn run_checks(scene: &Scene, subject: &Subject) -> Round {
     findings.extend(checks::usage_of_mounted_claims(&view));
     findings.extend(checks::check_unkept_volumes(&view));
     checks::note_failed_releases(&view);
+    checks::note_exposed_variables(&view);
     let findings = checks::fold_consequences(&view, merge(findings));
     let mut findings = Vec::from_iter(findings.into_iter().map(|it| checks::add_alterations(&view, it)));
     let accepted = remove_accepted(&view, &mut findings);

@@ -2,6 +2,7 @@
 //!
 //! A value is recognised by its [`Place`] in an object, or because it is [`KnownSecrets`] from the objects of its namespace.
 
+mod exposed;
 mod known;
 mod places;
 

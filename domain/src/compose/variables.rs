@@ -11,6 +11,10 @@ use serde_json::Value;
 /// be used to test a guessed password.
 pub const SALT: &str = "steersman.io/checksum-salt";
 
+/// On a Compose project's workloads, with the value `true`: the values of its variables are in Secrets, so the values in its
+/// pod template come from the Compose file itself.
+pub const IN_SECRETS: &str = "steersman.io/variables-in-secrets";
+
 /// The prefix of helper variables. For example, `${TOKEN}` in a command becomes `$(STEER_VAR_TOKEN)`.
 pub const HELPER_PREFIX: &str = "STEER_VAR_";
 /// The number of hexadecimal digits at the end of a key.

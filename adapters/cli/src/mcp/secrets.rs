@@ -95,7 +95,7 @@ impl Source<'_> {
             Output::Object => {
                 let mut object: Value = parse(printed)?;
                 let mut known = self.known(&[Some(namespace)]).await?;
-                known.add_object(object.clone());
+                known.add_live_object(object.clone());
                 known.filter().hide(&mut object, Place::default());
                 out::yaml(&object)
             }
@@ -168,8 +168,8 @@ impl Changes {
         // An earlier password of a variable may also stand in the earlier command.
         self.for_each(subject, |values, place| {
             if let Values::Shown { from, to } = values {
-                known.add_part(from, place);
-                known.add_part(to, place);
+                known.add_changed_part(from, place);
+                known.add_changed_part(to, place);
             }
         });
         let filter = known.filter();

@@ -9,7 +9,13 @@ const RETRY_INTERVAL = 5000; // ms
 const FORBIDDEN_RETRY_INTERVAL = 60e3; // ms; each attempt is a line in the audit log
 const LAST_APPLIED = 'kubectl.kubernetes.io/last-applied-configuration';
 // Annotations that repeat the object, or describe the release rather than the object.
-const OMITTED = [LAST_APPLIED, 'kubernetes.io/change-cause', 'steersman.io/compose-files', 'steersman.io/compose-lines'];
+const OMITTED = [
+  LAST_APPLIED,
+  'kubernetes.io/change-cause',
+  'steersman.io/compose-files',
+  'steersman.io/compose-lines',
+  'steersman.io/variables-in-secrets',
+];
 const SHOWN_ANNOTATIONS = ['steersman.io/image-id', 'steersman.io/image-source'];
 // Compose interpolates variables into commands, and a ConfigMap can supply environment variables.
 const CONFIDENTIAL_FIELDS = ['command', 'args', 'data', 'stringData', 'binaryData', 'volumeAttributes', 'options'];

@@ -148,6 +148,11 @@ fn is_password_of_pod(view: &View<'_>, key: &Key, field: &Field) -> bool {
     setting_of(&field.path).is_some_and(|name| view.is_password_of_pod(key, name))
 }
 
+/// Returns whether a field may contain the value of a Compose variable.
+fn may_have_variable(view: &View<'_>, key: &Key, field: &Field) -> bool {
+    [".env", ".command", ".args"].iter().any(|part| field.path.contains(part)) && view.exposes_variables(key)
+}
+
 fn is_protection(view: &View<'_>, key: &Key, field: &Field) -> bool {
     key.kind == Kind::Secret
         || field.path.contains("securityContext")
@@ -324,7 +329,7 @@ impl Clues {
         let mask = (!is_of_other_namespace(key, &self.namespace)).then(|| edit.mask());
         let mut sentences = Vec::new();
         for (field, _) in self.ranked_fields(key, edit) {
-            let is_withheld = is_password_of_pod(view, key, field);
+            let is_withheld = is_password_of_pod(view, key, field) || may_have_variable(view, key, field);
             sentences.push(field.sentence(key, if is_withheld { None } else { mask.as_ref() }));
         }
         sentences

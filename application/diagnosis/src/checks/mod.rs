@@ -35,6 +35,7 @@ use steersman_domain::{Key, Kind, Object, Resource};
 pub(crate) use storage::claim_usage::usage_of_mounted_claims;
 pub(crate) use storage::unkept_volumes::check_unkept_volumes;
 use storage::{backups, claims};
+pub(crate) use workloads::exposed_variables::note_exposed_variables;
 pub(crate) use workloads::pending::pending_rollouts;
 pub(crate) use workloads::releases::{note_failed_releases, recently_failed_releases};
 use workloads::{batch, budgets, creation, rollouts, scaling};

@@ -7,7 +7,10 @@ use crate::finding::{Finding, one_line};
 use crate::scene::Want;
 use std::collections::BTreeSet;
 use std::rc::Rc;
-use steersman_application::hiding::{HIDDEN, Mask, confidential_part, confidential_variables, is_confidential};
+use steersman_application::hiding::{
+    HIDDEN, Mask, confidential_part, confidential_variables, exposes_variables, is_confidential, literal_variables,
+};
+use steersman_domain::compose::PROJECT_LABEL;
 use steersman_domain::compose::variables::stored_at;
 use steersman_domain::{ConfigMap, Key, Kind, Pod, Resource as _};
 
@@ -63,7 +66,7 @@ impl<'a> View<'a> {
         if let Some(mask) = self.masks.borrow().get(&pod.key()) {
             return mask.clone();
         }
-        let mut values: Vec<&str> = confidential_variables(&pod.spec).collect();
+        let mut values: Vec<&str> = confidential_variables(&pod.spec).chain(self.exposed_values(pod)).collect();
         for key in pod.references() {
             if key.kind == Kind::Secret {
                 values.extend(self.secret_values(&key).iter().map(|(_, value)| value.as_str()));
@@ -86,10 +89,26 @@ impl<'a> View<'a> {
         let objects =
             if namespace.is_empty() { Vec::new() } else { self.peek_all(&Key::new(Kind::Pod, namespace, "")) };
         let pods = Vec::from_iter(objects.into_iter().filter_map(Pod::from_object).map(|pod| &**pod));
-        let values = pods.iter().flat_map(|pod| confidential_variables(&pod.spec));
+        let exposed = pods.iter().flat_map(|pod| self.exposed_values(pod)).filter(|it| it.len() >= MIN_SHARED_VALUE);
+        let values = pods.iter().flat_map(|pod| confidential_variables(&pod.spec)).chain(exposed);
         let mask = self.new_mask(namespace, values.chain(self.long_stored_values(namespace, &pods)).collect(), &pods);
         self.masks.borrow_mut().insert(key, mask.clone());
         mask
+    }
+
+    /// Returns whether an object is a Compose workload that has the values of its variables in its pod template.
+    pub(crate) fn exposes_variables(&self, workload: &Key) -> bool {
+        self.scene.snapshot.object(workload).is_some_and(|workload| exposes_variables(workload.meta()))
+    }
+
+    /// Returns the values of all variables, if the pod belongs to such a workload.
+    fn exposed_values<'p>(&self, pod: &'p Pod) -> Vec<&'p str> {
+        let workload =
+            if pod.metadata.labels.contains_key(PROJECT_LABEL) { self.peek(&self.workload(pod)) } else { None };
+        if !workload.is_some_and(|workload| exposes_variables(workload.meta())) {
+            return Vec::new();
+        }
+        literal_variables(&pod.spec).map(|variable| variable.value.as_str()).collect()
     }
 
     /// Returns the values that some pods get from their Compose variables, except for short ones such as `info`.

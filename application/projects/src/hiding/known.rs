@@ -1,6 +1,7 @@
 //! The confidential values of a namespace, as far as the user may read them.
 
 use super::Filter;
+use super::exposed::ExposedVariables;
 use super::places::{Place, visit};
 use crate::api::{ApiClient, ApiRequest, encode, has_status};
 use crate::{lists, typed};
@@ -40,6 +41,7 @@ pub struct KnownSecrets {
     bytes: usize,
     /// The names of objects and images, and their words. A Secret often has the name of a host or a database as a value.
     public: BTreeSet<String>,
+    exposed: ExposedVariables,
     are_secrets_used: bool,
     are_secrets_unread: bool,
 }
@@ -76,7 +78,7 @@ impl KnownSecrets {
     async fn read_list(&mut self, api: &ApiClient, request: ApiRequest) -> anyhow::Result<()> {
         let mut chunks = api.in_chunks(request);
         while let Some(chunk) = chunks.next().await? {
-            lists::items(&chunk).into_iter().for_each(|object| self.add_object(object));
+            lists::items(&chunk).into_iter().for_each(|object| self.add_live_object(object));
         }
         Ok(())
     }
@@ -84,6 +86,25 @@ impl KnownSecrets {
     /// Notes that the objects come from a source without the values of Secrets, such as a mirror.
     pub fn note_unread_secrets(&mut self) {
         self.are_secrets_unread = true;
+    }
+
+    /// Works like [`Self::add_object`], and also adds all the variables of a Compose workload that does not record their
+    /// origin. That is too strict for a rollback, which would keep every setting.
+    pub fn add_live_object(&mut self, object: Value) {
+        self.exposed.add(&object);
+        self.add_object(object);
+    }
+
+    /// Adds the values in a part of an object's earlier or later version.
+    pub fn add_changed_part(&mut self, part: &mut Value, place: Place<'_>) {
+        visit(part, place, &mut |value, place| {
+            if let Some(text) = value.as_str()
+                && place.variable().is_some_and(|name| self.exposed.has_name(name))
+            {
+                self.add(text);
+            }
+        });
+        self.add_part(part, place);
     }
 
     /// Adds the values of an object of any kind.
@@ -113,7 +134,7 @@ impl KnownSecrets {
     }
 
     /// Adds the values in the part of an object that is at a place.
-    pub fn add_part(&mut self, part: &mut Value, place: Place<'_>) {
+    fn add_part(&mut self, part: &mut Value, place: Place<'_>) {
         visit(part, place, &mut |value, place| {
             let Some(text) = value.as_str() else { return };
             if let Some(password) = url_password(text) {
@@ -142,7 +163,8 @@ impl KnownSecrets {
     }
 
     pub fn filter(&self) -> Filter {
-        let mask = Mask::with_limit(self.values.iter().map(|(_, value)| value.as_str()), MAX_LINES);
+        let values = self.values.iter().map(|(_, value)| value.as_str()).chain(self.exposed.values());
+        let mask = Mask::with_limit(values, MAX_LINES);
         let known = mask.except(|value| self.is_public(value));
         Filter { known, lacks_secrets: self.are_secrets_used && self.are_secrets_unread }
     }

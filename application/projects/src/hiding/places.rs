@@ -85,6 +85,11 @@ impl<'a> Place<'a> {
         IDENTIFIERS.contains(&self.field.text) && !DATA.contains(&self.owner.text)
     }
 
+    /// Returns the name of the list item, such as a variable, whose `value` this is.
+    pub(super) fn variable(self) -> Option<&'a str> {
+        (self.field.text == "value" && self.owner.is_item).then_some(self.owner.text)
+    }
+
     pub(super) fn is_termination_message(self) -> bool {
         self.owner.text == "terminated" && self.field.text == "message"
     }

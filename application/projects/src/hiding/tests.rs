@@ -86,3 +86,30 @@ fn paths_of_differences_lead_to_the_same_places() {
     }
     assert!(Place::of_path("metadata.annotations[example.com/copy]", true).is_confidential(&json!("x")));
 }
+
+#[test]
+fn the_variables_of_a_compose_workload_are_hidden_until_their_origin_is_known() {
+    let spec = |variables: &[(&str, &str)]| {
+        let variables = Vec::from_iter(variables.iter().map(|(name, value)| json!({"name": name, "value": value})));
+        json!({"template": {"spec": {"containers": [{"name": "web", "env": variables}]}}})
+    };
+    let old = spec(&[("STRIPE_SK", "sk_live_1"), ("MODE", "careful")]);
+    let files = json!({"annotations": {"steersman.io/compose-files": "[]"}});
+    let set = json!({"kind": "ReplicaSet", "metadata": files, "spec": old});
+    let revision = json!({"kind": "ControllerRevision", "metadata": files, "data": {"spec": old}});
+    let plain = json!({"kind": "ReplicaSet", "spec": old});
+    let mut applied = json!({"kind": "StatefulSet", "metadata": files, "spec": spec(&[("MODE", "careful")])});
+    applied["metadata"]["annotations"]["steersman.io/variables-in-secrets"] = json!("true");
+    for (objects, expected) in [
+        (vec![&set], "*** *** ***"),
+        (vec![&revision], "*** *** ***"),
+        (vec![&revision, &applied], "*** *** careful"),
+        (vec![&plain], "sk_live_0 sk_live_1 careful"),
+    ] {
+        let mut known = KnownSecrets::default();
+        objects.into_iter().for_each(|object| known.add_live_object(object.clone()));
+        let place = Place::of_path("spec.template.spec.containers[web].env[STRIPE_SK].value", false);
+        known.add_changed_part(&mut json!("sk_live_0"), place);
+        assert_eq!(known.filter().text("sk_live_0 sk_live_1 careful"), expected);
+    }
+}

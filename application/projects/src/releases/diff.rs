@@ -10,7 +10,7 @@ use steersman_application::releases::{Entry, Record, Reference};
 use steersman_compose::CHECKSUM;
 use steersman_domain::EnvVar;
 use steersman_domain::compose::FILES;
-use steersman_domain::compose::variables::{SALT, involves_stored_value, stored_at};
+use steersman_domain::compose::variables::{IN_SECRETS, SALT, involves_stored_value, stored_at};
 use steersman_domain::object::from_value;
 use steersman_kubernetes::{Difference, differences};
 
@@ -18,7 +18,7 @@ use steersman_kubernetes::{Difference, differences};
 const MAX_VALUE_CHARS: usize = 200;
 const REPLICAS: &str = "/spec/replicas";
 /// Annotations that describe the release rather than the object.
-const OMITTED: [&str; 3] = ["kubernetes.io/change-cause", FILES, SALT];
+const OMITTED: [&str; 4] = ["kubernetes.io/change-cause", FILES, IN_SECRETS, SALT];
 
 /// Returns the lines for all objects that differ: `+` added, `-` removed, `~` changed.
 pub(super) fn lines(from: &Record, to: &Record, shows_variables: bool) -> Vec<String> {

@@ -57,7 +57,10 @@ impl Keep<'_> {
             Part::Variable { old, current } => vec![old.name.as_str(), name_of(old), name_of(current)],
             Part::CommandLine { .. } => Vec::new(),
         };
-        self.includes(&names, reverted.effect != Effect::RevertsSetting)
+        // An unchanged value must not leave its Secret for a pod template, where viewers could read it.
+        let was_written = !matches!(&reverted.part, Part::Variable { old, .. } if old.value_from.is_some());
+        (reverted.effect == Effect::Moves && was_written)
+            || self.includes(&names, reverted.effect != Effect::RevertsSetting)
     }
 
     fn includes_key(self, key: &str) -> bool {

@@ -157,6 +157,14 @@ fn a_rollback_to_a_release_with_written_values_keeps_those_that_are_now_secrets(
         let web = api.json(ApiRequest::get("/apis/apps/v1/namespaces/shop/deployments/web")).await.expect("found");
         let public = format!("{diff}{}{web}", output.take());
         assert!(!public.contains("hunter"), "{public}");
+
+        // A value that has not changed stays in its Secret, even if the rollback restores secrets.
+        release(&client(env, &compose("web:3", "${SK}"), "SK=old-hunter", &output)).await.expect("released");
+        let restore = RollbackOptions { number: Some(1), secrets: SecretChoice::Restore, ..RollbackOptions::default() };
+        rollback(history(&api), &restore, pending()).await.expect("rolled back");
+        assert_eq!(running(&api).await, "web:1 cli -a old-hunter DSN=x-old-hunter SK=old-hunter");
+        let web = api.json(ApiRequest::get("/apis/apps/v1/namespaces/shop/deployments/web")).await.expect("found");
+        assert!(!web.to_string().contains("hunter"), "{web}");
     };
     check(Setup { life, ..Setup::default() }, scenario, |_| {});
 }

@@ -4,6 +4,7 @@ pub(super) mod batch;
 pub(super) mod budgets;
 pub(super) mod creation;
 pub(super) mod dependencies;
+pub(super) mod exposed_variables;
 pub(super) mod pending;
 pub(super) mod releases;
 pub(super) mod rollouts;

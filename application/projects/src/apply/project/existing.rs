@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use std::path::PathBuf;
 use steersman_compose::{PROJECT_LABEL, SERVICE_LABEL, project_label};
 pub use steersman_domain::compose::FILES;
+use steersman_domain::compose::variables::IN_SECRETS;
 use steersman_domain::{ObjectMeta, Str};
 
 pub const CLAIM: &str = "PersistentVolumeClaim";
@@ -100,12 +101,13 @@ impl LiveObject {
     }
 }
 
-/// Writes the Compose files of a project on its workloads, along with each service's lines.
+/// Writes the Compose files of a project on its workloads, along with each service's lines and where its variables are.
 pub(super) fn record_files(compose: &mut Compose) {
     let paths: Vec<_> = compose.project.compose_files.iter().map(|path| path.to_string_lossy()).collect();
     let paths = json!(paths).to_string();
     for workload in compose.translation.objects.iter_mut().filter(|object| object.is_workload()) {
         workload.annotate(FILES, &paths);
+        workload.annotate(IN_SECRETS, "true");
     }
     steersman_compose::record_lines(&compose.project, &mut compose.translation);
 }
