@@ -228,7 +228,7 @@ fn has_started(pod: &Pod) -> bool {
 }
 
 /// Returns the directories in a pod's [`VOLUMES_KEPT`] condition. Nodes list them only in its message, as in "… its
-/// image's VOLUME /data, /logs are lost on …".
+/// image's VOLUME /data, /logs are lost when …".
 fn unkept_paths(pod: &Pod) -> impl Iterator<Item = &str> {
     let message = condition(&pod.status.conditions, VOLUMES_KEPT).map_or("", |it| it.message.as_str());
     let lists = message.split("VOLUME ").skip(1).filter_map(|rest| Some(rest.split_once(" are lost")?.0));

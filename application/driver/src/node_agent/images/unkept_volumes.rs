@@ -51,8 +51,8 @@ impl UnkeptVolumes {
         let name = &container.name;
         let directories = directories.join(", ");
         let cause = format!(
-            "files that container {name} writes to its image's VOLUME {directories} are lost on an update or `steer \
-             down`"
+            "files that container {name} writes to its image's VOLUME {directories} are lost when its pod is \
+             replaced"
         );
         context.record_event(EventRecord::warning(UNLISTED_VOLUME, name, format!("{cause}. {UNLISTED_VOLUME_REMEDY}")));
         self.0.lock().insert(cause);

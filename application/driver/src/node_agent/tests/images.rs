@@ -296,7 +296,7 @@ async fn a_pod_that_relies_on_the_volumes_of_its_image_gets_a_warning() {
     let (fixture, images) = fixture();
     let volumes = ["/data", "/database", "/data/logs/"].map(Str::from).to_vec();
     images.publish("app:1".parse().unwrap(), PublishedImage { volumes, ..PublishedImage::default() });
-    let cause = "files that container a writes to its image's VOLUME /database are lost on an update or `steer down`";
+    let cause = "files that container a writes to its image's VOLUME /database are lost when its pod is replaced";
     let container = json!({"name": "a", "image": "app:1", "volumeMounts": [{"name": "v", "mountPath": "/data"}]});
     for (name, asks, policy, expected) in
         [("plain", "false", "Always", None), ("job", "true", "Never", None), ("service", "true", "Always", Some(cause))]
