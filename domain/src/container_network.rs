@@ -28,6 +28,10 @@ pub const LOW_PORT_OFFSET: u16 = 10_000;
 /// Distance of the second octets of 10.216.0.0/13 and 127.72.0.0/13, the range of processes.
 const RANGE_DISTANCE: u8 = 216 - 72;
 
+/// The loopback addresses that stand for containers: 127.192.0.0/10.
+const SOURCES: u32 = Ipv4Addr::new(127, 192, 0, 0).to_bits();
+const SOURCE_MASK: u32 = (1 << 22) - 1;
+
 /// Returns whether an address is in 10.216.0.0/13, the default [`ClusterCidr`].
 pub fn is_container_address(ip: Ipv4Addr) -> bool {
     ClusterCidr::default().contains(ip)
@@ -52,6 +56,22 @@ pub fn is_metadata_service(remote: std::net::SocketAddrV4) -> bool {
 /// Returns the first address in a pod's /24. It represents the pod's node, and is never assigned to a pod.
 pub fn range_of(pod: Ipv4Addr) -> Ipv4Addr {
     Ipv4Addr::from(pod.to_bits() & !0xff)
+}
+
+/// Returns the loopback address that stands for a container. Connections on its behalf come from that address, so that
+/// the DNS server and the proxy know their client.
+pub fn source_of(container: Ipv4Addr) -> Ipv4Addr {
+    Ipv4Addr::from_bits(SOURCES | container.to_bits() & SOURCE_MASK)
+}
+
+/// Returns the container that a client's address belongs to, or [stands for](source_of).
+pub fn container_behind(client: Ipv4Addr, cluster: ClusterCidr) -> Option<Ipv4Addr> {
+    let address = if client.to_bits() & !SOURCE_MASK == SOURCES {
+        Ipv4Addr::from_bits(cluster.network().to_bits() & !SOURCE_MASK | client.to_bits() & SOURCE_MASK)
+    } else {
+        client
+    };
+    (cluster.contains(address) && address != range_of(address)).then_some(address)
 }
 
 /// Returns a node's container range, given its process range.
@@ -86,6 +106,22 @@ pub fn seen_from_host(in_container: Ipv4Addr) -> Ipv4Addr {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_container_is_recognised_by_its_source_in_any_range() {
+        for (cluster, container) in
+            [("10.216.0.0/13", "10.217.3.4"), ("10.0.0.0/8", "10.0.3.4"), ("192.168.7.0/24", "192.168.7.4")]
+        {
+            let cluster: ClusterCidr = cluster.parse().unwrap();
+            let container: Ipv4Addr = container.parse().unwrap();
+            for client in [container, source_of(container)] {
+                assert_eq!(container_behind(client, cluster), Some(container));
+            }
+            for client in [range_of(container), Ipv4Addr::LOCALHOST, Ipv4Addr::new(192, 0, 2, 1)] {
+                assert_eq!(container_behind(client, cluster), None);
+            }
+        }
+    }
 
     #[test]
     fn translations_are_reversible() {

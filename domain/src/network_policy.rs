@@ -1,7 +1,9 @@
 //! NetworkPolicy rules, expressed as addresses and ports. A host's packet filter, its proxy and `steer why` all follow
 //! [`allows`].
 
+use crate::container_network::range_of;
 use crate::{Cidr, Protocol};
+use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -14,8 +16,8 @@ pub const ROUTER_UNAVAILABLE: &str = "RouterUnavailable";
 /// The reason on that condition if a host program has neither enabled the router nor chosen to ignore policies.
 pub const ROUTER_NOT_ENABLED: &str = "RouterNotEnabled";
 
-/// On a NetworkPolicy, with the value `true`: the policy only separates containers on routed nodes, and gives way to
-/// any other policy that restricts the pod's incoming traffic. Its pods also start on nodes without a router. A Compose
+/// On a NetworkPolicy, with the value `true`: the policy only separates containers from each other, and gives way to
+/// any other policy that restricts the pod's incoming traffic. Even nodes without a router enforce it. A Compose
 /// project's default network consists of such policies.
 pub const FALLBACK_POLICY: &str = "steersman.io/fallback-policy";
 
@@ -30,7 +32,7 @@ pub const GATEWAY_LABEL: &str = "steersman.io/gateway";
 pub const CLUSTER_DNS: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(169, 254, 1, 0), 53);
 
 /// A set of addresses. Clones are cheap.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AddressSet(Arc<[(u32, u32)]>);
 
 impl AddressSet {
@@ -91,7 +93,7 @@ pub fn parse_cidr(text: &str) -> Option<RangeInclusive<Ipv4Addr>> {
 }
 
 /// Ports of one protocol.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PortRange {
     /// The protocol.
     pub protocol: Protocol,
@@ -102,7 +104,7 @@ pub struct PortRange {
 }
 
 /// Traffic that a policy allows in one direction.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Rule {
     /// The other ends.
     pub peers: AddressSet,
@@ -129,6 +131,40 @@ pub struct Isolation {
     pub ingress: Option<Vec<Rule>>,
     /// Connections from the pod.
     pub egress: Option<Vec<Rule>>,
+}
+
+/// What a proxy knows about the client of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// A container with its own network, at this address.
+    Container(Ipv4Addr),
+    /// The gateway of any node.
+    Gateway,
+    /// Any other client.
+    Unknown,
+}
+
+/// A container's ingress rules for connections that do not arrive through a router, because one of the two nodes has
+/// none.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct UnroutedIngress {
+    /// The rules of its [fallback policies](FALLBACK_POLICY), if those are what restricts its incoming traffic.
+    pub fallback: Option<Vec<Rule>>,
+    /// The rules whose selectors match the gateway.
+    pub gateway: Vec<Rule>,
+}
+
+impl UnroutedIngress {
+    /// Returns whether fallback policies keep the container `from` out of the container `to`. `port` is `None` for ICMP.
+    pub fn blocks(&self, from: Ipv4Addr, to: Ipv4Addr, port: Option<(Protocol, u16)>) -> bool {
+        from != to && self.fallback.as_ref().is_some_and(|rules| !rules.iter().any(|rule| rule.matches(from, port)))
+    }
+
+    /// Returns whether a rule opens a port of the container to the gateways of all nodes.
+    pub fn admits_gateway(&self, to: SocketAddrV4) -> bool {
+        self.gateway.iter().any(|rule| rule.matches(range_of(*to.ip()), Some((Protocol::Tcp, to.port()))))
+    }
 }
 
 /// One end of a connection.

@@ -27,15 +27,12 @@ use steersman_driver::spawner::Task;
 use steersman_driver::supervision::Supervisor;
 use steersman_gateway::{Gateway, Limits};
 use steersman_http::tunnel::serve_port;
-use steersman_network::dns::{DnsServer, Zone};
+use steersman_network::dns::{DnsServer, RESOLV_CONF, Zone};
 use steersman_network::proxy::{Proxy, ProxyConfig};
 use steersman_system::spawn;
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
-
-/// Lists the DNS resolvers of this host.
-const RESOLV_CONF: &str = "/etc/resolv.conf";
 
 /// Maximum wait of a shutdown for the threads that have the listeners.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);

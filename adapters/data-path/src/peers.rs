@@ -80,6 +80,7 @@ impl Tunnel for Peers {
             pod: target.pod.to_string(),
             address: target.address,
             datagrams: target.protocol == Protocol::Udp,
+            origin: target.origin,
         };
         let detour = || self.mesh.as_ref()?.way_to(node).map(|(socket, ip)| (socket, (ip, address.port()).into()));
         match self.client.open_with(node, address, &request, &detour).await {
@@ -94,7 +95,8 @@ impl Tunnel for Peers {
 pub(crate) async fn accept_tunnel(proxy: Arc<Proxy>, call: Call) {
     let request = call.target();
     let protocol = if request.datagrams { Protocol::Udp } else { Protocol::Tcp };
-    let target = Target { pod: PodUid::from(request.pod.as_str()), address: request.address, protocol };
+    let target =
+        Target { pod: PodUid::from(request.pod.as_str()), address: request.address, protocol, origin: request.origin };
     match proxy.accept_inbound(&target).await {
         Ok(visit) => match call.accept() {
             Ok(stream) => visit.relay(stream).await,

@@ -8,7 +8,7 @@ use super::trials::Trials;
 use super::{PathPorts, project_names};
 use async_trait::async_trait;
 use parking_lot::{Mutex, RwLock};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -133,7 +133,7 @@ impl LocalPods {
             let following = async move { pods.follow(selection, &*client, &*clock, listed).await };
             (spawn(self.supervisor.once("network-pods", Box::pin(following))), is_listed)
         };
-        own.chain(policies.into_iter().filter(|_| self.is_routed()).map(all_in)).map(follow).unzip()
+        own.chain(policies.into_iter().map(all_in)).map(follow).unzip()
     }
 
     /// Follows pods, policies or their peers until its future is dropped. `listed` is dropped after the first list.
@@ -185,7 +185,7 @@ impl LocalPods {
     /// Takes objects with whether they exist.
     fn apply(&self, objects: &[(&Object, bool)]) {
         let mut state = self.state.lock();
-        let mut namespaces = std::collections::BTreeSet::new();
+        let mut namespaces = BTreeSet::new();
         for (object, exists) in objects {
             let Object::Pod(pod) = object else {
                 namespaces.extend(state.policies.apply(object, *exists));
@@ -219,7 +219,9 @@ impl LocalPods {
     }
 
     fn isolate(&self, state: &mut State, pod: &Arc<Pod>, address: Ipv4Addr) -> std::io::Result<()> {
-        let Ok(Routing { router, .. }) = &self.routing else { return Ok(()) };
+        if !self.is_routed() && !self.cluster_cidr.contains(address) {
+            return Ok(());
+        }
         let replaced = state.pods.insert(address, pod.clone());
         if let Some(before) = &replaced
             && state.addresses.get(&before.metadata.uid) == Some(&address)
@@ -231,7 +233,9 @@ impl LocalPods {
             state.addresses.insert(pod.metadata.uid.clone(), address).filter(|before| *before != address)
         {
             state.pods.remove(&before);
-            router.isolate(before, Isolation::default())?;
+            if let Ok(Routing { router, .. }) = &self.routing {
+                router.isolate(before, Isolation::default())?;
+            }
         }
         if self.cluster_cidr.contains(address) {
             self.zone.write().projects.set_pod(address, project_names::of_pod(pod));
@@ -244,7 +248,7 @@ impl LocalPods {
         self.filter(&state.policies, pod, address)
     }
 
-    /// Gives the router the current rules for all pods of a namespace.
+    /// Applies the current rules to all pods of a namespace.
     fn filter_namespace(&self, state: &State, namespace: &Str) {
         for (address, pod) in state.pods.iter().filter(|(_, pod)| pod.metadata.namespace == *namespace) {
             self.filter(&state.policies, pod, *address)
@@ -252,8 +256,16 @@ impl LocalPods {
         }
     }
 
-    /// Gives the router the current rules for one pod.
+    /// Gives one pod's current rules to the proxy, and to the router or else to the pod's shim.
     fn filter(&self, policies: &Policies, pod: &Pod, address: Ipv4Addr) -> std::io::Result<()> {
+        if self.cluster_cidr.contains(address) {
+            let rules = policies.unrouted_ingress(pod);
+            self.proxy.set_ingress(address, rules.clone());
+            // Until everything is listed, the rules that the shim already has are more complete.
+            if !self.is_routed() && *self.has_taken_over.borrow() {
+                steersman_runtime::set_ingress_rules(address, &pod.metadata.uid, rules)?;
+            }
+        }
         let Ok(Routing { router, .. }) = &self.routing else { return Ok(()) };
         let mut isolation = policies.isolation(pod);
         let uses_fallback = policies.uses_fallback(pod);
@@ -268,7 +280,7 @@ impl LocalPods {
         router.isolate(address, isolation)
     }
 
-    /// Loads the router's rules, once everything is listed.
+    /// Loads the rules into the router or the shims, once everything is listed.
     pub(crate) async fn take_over(&self) {
         while let Ok(Routing { router, .. }) = &self.routing
             && let Err(error) = self.adopt(router).await
@@ -277,6 +289,11 @@ impl LocalPods {
             tokio::time::sleep(LOAD_RETRY_INTERVAL).await;
         }
         self.has_taken_over.send_replace(true);
+        if !self.is_routed() {
+            let state = self.state.lock();
+            let namespaces = BTreeSet::from_iter(state.pods.values().map(|pod| &pod.metadata.namespace));
+            namespaces.into_iter().for_each(|namespace| self.filter_namespace(&state, namespace));
+        }
     }
 
     /// Resolves after [`LocalPods::take_over`].
@@ -360,9 +377,9 @@ impl TrafficDrain for LocalPods {
     }
 
     async fn attach(&self, pod: &Arc<Pod>, address: Ipv4Addr) -> std::io::Result<()> {
-        let Ok(Routing { router, .. }) = &self.routing else { return Ok(()) };
         self.taken_over().await;
         self.isolate(&mut self.state.lock(), pod, address)?;
+        let Ok(Routing { router, .. }) = &self.routing else { return Ok(()) };
         plug(router, pod, address).await
     }
 

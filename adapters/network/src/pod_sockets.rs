@@ -8,7 +8,7 @@ use crate::descriptors;
 use socket2::{Domain, SockAddr, Socket, Type};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
-use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use steersman_domain::container_network::ClusterCidr;
 use tokio::io::Interest;
@@ -34,12 +34,14 @@ pub enum Wanted {
     Routing = b'R',
     /// A netlink socket that lists the pod's connections.
     Diagnosis = b'C',
+    /// Not a request for a descriptor: it comes with a file that holds the pod's ingress rules, and gets no response.
+    Filtering = b'F',
 }
 
 impl Wanted {
     /// Returns the request that a byte stands for.
     pub fn from_byte(byte: u8) -> Option<Self> {
-        [Wanted::Tcp, Wanted::TcpV6, Wanted::Udp, Wanted::Device, Wanted::Routing, Wanted::Diagnosis]
+        [Wanted::Tcp, Wanted::TcpV6, Wanted::Udp, Wanted::Device, Wanted::Routing, Wanted::Diagnosis, Wanted::Filtering]
             .into_iter()
             .find(|wanted| *wanted as u8 == byte)
     }
@@ -62,12 +64,17 @@ pub fn connect_to_shim(pod: Ipv4Addr) -> io::Result<UnixStream> {
 
 /// Sends a request to the shim of a pod, without blocking. Returns the connection for the response.
 pub fn request(pod: Ipv4Addr, wanted: Wanted) -> io::Result<UnixStream> {
+    request_with(pod, wanted, None)
+}
+
+/// Like [`request`], and passes a file to the shim.
+pub fn request_with(pod: Ipv4Addr, wanted: Wanted, file: Option<BorrowedFd<'_>>) -> io::Result<UnixStream> {
     let socket = connect_to_shim(pod)?;
     #[cfg(target_os = "linux")]
     if !is_same_user(&socket) {
         return Err(io::Error::new(io::ErrorKind::ConnectionRefused, "the pod belongs to another user"));
     }
-    descriptors::send(socket.as_fd(), &[wanted as u8], None).map(|()| socket)
+    descriptors::send(socket.as_fd(), &[wanted as u8], file).map(|()| socket)
 }
 
 pub(crate) async fn socket_in(pod: Ipv4Addr, wanted: Wanted) -> io::Result<OwnedFd> {

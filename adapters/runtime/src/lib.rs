@@ -54,7 +54,7 @@ pub use log_archive::LogArchive;
 pub use process::ProcessRuntime;
 pub use process::{
     LocalNodes, LocalNodesConfig, NodeConfig, OpenError, ProcessConfig, claimed_addresses, hold_router, init,
-    kill_if_hung, open, open_in_node, running_pods, serve_as_first_process, shim_main,
+    kill_if_hung, open, open_in_node, running_pods, serve_as_first_process, set_ingress_rules, shim_main,
 };
 pub use process_metrics::ProcessMetrics;
 #[doc(hidden)]

@@ -3,7 +3,6 @@
 use super::{NO_HOST_LOOPBACK, is_private_to_host, seen_from_host};
 use crate::Pod;
 use crate::compose::{EXTRA_HOSTS, extra_host, items};
-use crate::network_policy::CLUSTER_DNS;
 use std::net::{IpAddr, SocketAddrV4};
 
 /// On a pod, with the value `true`: its containers can reach the programs that listen on their host's loopback
@@ -36,13 +35,15 @@ impl HostLoopback {
         }
     }
 
-    /// Returns whether the pod is kept from a destination, given as its containers see it.
-    pub fn blocks(self, to: SocketAddrV4) -> bool {
+    /// Returns whether the pod is kept from a destination, given as its containers see it. `is_resolver` tells
+    /// whether the host sends its own DNS queries to an address.
+    pub fn blocks(self, to: SocketAddrV4, is_resolver: impl FnOnce(SocketAddrV4) -> bool) -> bool {
         let HostLoopback::Closed { api_port } = self else { return false };
+        let on_host = SocketAddrV4::new(seen_from_host(*to.ip()), to.port());
         // The host treats a connection to 0.0.0.0 as one to 127.0.0.1.
-        let is_on_loopback = is_private_to_host(seen_from_host(*to.ip())) || to.ip().is_unspecified();
+        let is_on_loopback = is_private_to_host(*on_host.ip()) || to.ip().is_unspecified();
         // A pod with `dnsPolicy: Default` queries the host's resolver, which often listens there.
-        is_on_loopback && to.port() != CLUSTER_DNS.port() && Some(to.port()) != api_port
+        is_on_loopback && Some(to.port()) != api_port && !is_resolver(on_host)
     }
 }
 
@@ -79,14 +80,17 @@ mod tests {
     #[test]
     fn a_closed_loopback_still_leads_to_the_api_the_resolver_and_the_cluster() {
         let closed = HostLoopback::Closed { api_port: Some(6443) };
-        for to in ["169.254.1.1:5432", "169.254.1.53:80", "127.0.1.1:80", "127.200.0.1:80", "0.0.0.0:80"] {
+        let is_resolver = |address: SocketAddrV4| address.to_string() == "127.0.0.53:53";
+        for to in
+            ["169.254.1.1:5432", "169.254.1.1:53", "169.254.1.53:80", "127.0.1.1:80", "127.200.0.1:80", "0.0.0.0:80"]
+        {
             let to = to.parse().unwrap();
-            assert!(closed.blocks(to) && !HostLoopback::Open.blocks(to), "{to}");
+            assert!(closed.blocks(to, is_resolver) && !HostLoopback::Open.blocks(to, is_resolver), "{to}");
         }
         for to in
             ["169.254.1.1:6443", "169.254.1.53:53", "127.64.0.5:80", "127.72.0.5:80", "127.128.0.1:80", "192.0.2.1:80"]
         {
-            assert!(!closed.blocks(to.parse().unwrap()), "{to}");
+            assert!(!closed.blocks(to.parse().unwrap(), is_resolver), "{to}");
         }
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client as _, Selection, WriteOptions};
 use steersman_application::image_sharing::{TRUST_LABEL, TRUSTED};
+use steersman_domain::network_policy::Origin;
 use steersman_domain::ports::Scope;
 use steersman_domain::{Key, Kind, MicroTime};
 use steersman_http::auth::pki::Identity;
@@ -168,7 +169,12 @@ async fn the_node_of_a_server_is_neither_revoked_nor_replaced() {
 #[tokio::test]
 async fn tunnels_from_and_to_a_revoked_node_are_closed_and_refused() {
     let served = TestServer::new().await;
-    let target = TunnelTarget { pod: "p".into(), address: "127.72.0.2:80".parse().expect("valid"), datagrams: false };
+    let target = TunnelTarget {
+        pod: "p".into(),
+        address: "127.72.0.2:80".parse().expect("valid"),
+        datagrams: false,
+        origin: Origin::Unknown,
+    };
     let mut ends = Vec::new();
     for name in ["stays", "goes"] {
         let identity = join(&served, name).await.expect("joins");

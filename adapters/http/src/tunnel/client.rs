@@ -4,7 +4,7 @@
 use super::keys::{TunnelKeys, server_name};
 use super::link::{Link, PROTOCOL, buffered};
 use super::stream::TunnelStream;
-use super::{CONNECTION_WINDOW, POD_HEADER, PROTOCOL_HEADER, STREAM_WINDOW, TunnelTarget};
+use super::{CONNECTION_WINDOW, ORIGIN_HEADER, POD_HEADER, PROTOCOL_HEADER, STREAM_WINDOW, TunnelTarget};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use h2::client::SendRequest;
@@ -107,6 +107,9 @@ impl TunnelClient {
             .map_err(|_| OpenFailure::Refused("the pod UID is not a valid header value".into()))?;
         request.headers_mut().insert(POD_HEADER, pod);
         request.headers_mut().insert(PROTOCOL_HEADER, target.protocol());
+        if let Some(origin) = target.origin_header() {
+            request.headers_mut().insert(ORIGIN_HEADER, origin);
+        }
         let (response, send) = sender.send_request(request, false).map_err(failed)?;
         let response = response.await.map_err(failed)?;
         let (head, receive) = response.into_parts();

@@ -27,12 +27,16 @@ pub use server::{Call, serve_node, serve_tunnel};
 #[doc(hidden)]
 pub use server::{Pages, serve_port};
 use std::net::SocketAddrV4;
+use steersman_domain::network_policy::Origin;
 pub use stream::TunnelStream;
 
 /// Header with the UID of the pod.
 const POD_HEADER: &str = "steersman-pod";
 /// Header with the protocol, `tcp` or `udp`.
 const PROTOCOL_HEADER: &str = "steersman-protocol";
+/// Optional header with the client: a container's address, or [`GATEWAY_ORIGIN`].
+const ORIGIN_HEADER: &str = "steersman-origin";
+const GATEWAY_ORIGIN: &str = "gateway";
 
 /// Flow-control window of a stream and of a connection, in bytes. It limits what a node buffers for
 /// a slow pod.
@@ -52,11 +56,21 @@ pub struct TunnelTarget {
     pub address: SocketAddrV4,
     /// True if the stream carries datagrams, each with a two-byte length prefix.
     pub datagrams: bool,
+    /// The client, for the pod's NetworkPolicies.
+    pub origin: Origin,
 }
 
 impl TunnelTarget {
     fn protocol(&self) -> HeaderValue {
         HeaderValue::from_static(if self.datagrams { "udp" } else { "tcp" })
+    }
+
+    fn origin_header(&self) -> Option<HeaderValue> {
+        match self.origin {
+            Origin::Container(address) => HeaderValue::from_str(&address.to_string()).ok(),
+            Origin::Gateway => Some(HeaderValue::from_static(GATEWAY_ORIGIN)),
+            Origin::Unknown => None,
+        }
     }
 
     /// Parses the target in a request, or returns what is invalid.
@@ -69,6 +83,11 @@ impl TunnelTarget {
             Some(b"udp") => true,
             _ => return Err("the protocol must be tcp or udp"),
         };
-        Ok(TunnelTarget { pod, address, datagrams })
+        let origin = match headers.get(ORIGIN_HEADER).and_then(|value| value.to_str().ok()) {
+            Some(GATEWAY_ORIGIN) => Origin::Gateway,
+            Some(text) => text.parse().map_or(Origin::Unknown, Origin::Container),
+            None => Origin::Unknown,
+        };
+        Ok(TunnelTarget { pod, address, datagrams, origin })
     }
 }

@@ -9,7 +9,12 @@ use tokio::net::TcpListener;
 use tokio::task::AbortHandle;
 
 fn target(pod: &str) -> TunnelTarget {
-    TunnelTarget { pod: pod.into(), address: "127.72.0.2:8080".parse().expect("an address"), datagrams: false }
+    TunnelTarget {
+        pod: pod.into(),
+        address: "127.72.0.2:8080".parse().expect("an address"),
+        datagrams: false,
+        origin: Origin::Unknown,
+    }
 }
 
 fn authority() -> Authority {

@@ -19,8 +19,7 @@ mod zone;
 mod tests;
 
 pub use custom::{CustomNames, InvalidLine};
-pub(crate) use projects::source_of;
 pub use projects::{ProjectPod, ProjectService, Projects};
-pub use resolv_conf::nameserver;
+pub use resolv_conf::{RESOLV_CONF, is_host_resolver, nameserver};
 pub use server::DnsServer;
 pub use zone::{NamedEndpoint, NamedPort, NamedService, Zone};

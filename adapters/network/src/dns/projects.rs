@@ -6,15 +6,7 @@
 use crate::proxy::ServiceKey;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
-
-/// The loopback addresses that stand for containers: 127.192.0.0/10.
-const SOURCES: u32 = Ipv4Addr::new(127, 192, 0, 0).to_bits();
-const SOURCE_MASK: u32 = (1 << 22) - 1;
-
-/// Returns the address from which the queries of a container reach the server.
-pub(crate) fn source_of(container: Ipv4Addr) -> Ipv4Addr {
-    Ipv4Addr::from_bits(SOURCES | container.to_bits() & SOURCE_MASK)
-}
+use steersman_domain::container_network::source_of;
 
 /// A pod of a project, as a client of the server.
 #[derive(Clone, Debug, PartialEq, Eq)]

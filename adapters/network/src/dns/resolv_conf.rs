@@ -1,10 +1,12 @@
 //! The resolvers in the host's `resolv.conf`, in the forms that glibc reads.
 
 use super::upstream::Resolvers;
-use std::net::{Ipv4Addr, SocketAddr, SocketAddrV6};
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, SocketAddrV6};
 use std::path::Path;
 use std::time::Duration;
 
+/// Lists the DNS resolvers of this host.
+pub const RESOLV_CONF: &str = "/etc/resolv.conf";
 /// DNS port.
 const PORT: u16 = 53;
 /// Maximum number of resolvers, as in the C library.
@@ -29,6 +31,11 @@ pub(super) fn resolvers(file: &Path) -> Resolvers {
         }
     }
     found
+}
+
+/// Returns whether the host sends its DNS queries to an address.
+pub fn is_host_resolver(address: SocketAddrV4) -> bool {
+    address.port() == PORT && resolvers(Path::new(RESOLV_CONF)).addresses.contains(&address.into())
 }
 
 /// Returns the resolver in a line of a `resolv.conf`. Whatever follows the address is ignored.

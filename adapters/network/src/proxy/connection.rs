@@ -15,6 +15,7 @@ use std::sync::{Arc, Weak};
 use std::task::Context;
 use std::time::Duration;
 use steersman_domain::container_network::ClusterCidr;
+use steersman_domain::network_policy::Origin;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
@@ -37,7 +38,8 @@ type Dialed = (Lease, Upstream);
 
 /// Serves `client` until the connection ends. Drop the future to close it.
 pub(super) async fn serve(client: TcpStream, from: IpAddr, port: Arc<Port>) {
-    if !port.clients.lock().contains(from) {
+    let is_container = matches!(port.shared.origin_of(from), Origin::Container(_));
+    if !port.clients.lock().contains(from) || (is_container && port.is_denied_to(from)) {
         port.counters.refuse();
         return drop(client.set_zero_linger());
     }
@@ -134,7 +136,8 @@ pub(super) async fn dial(port: &Port, from: IpAddr) -> Result<Dialed, usize> {
         if !tried.is_empty() || local_failures > 0 {
             port.counters.retry();
         }
-        match timeout(port.shared.config.dial_timeout, connect_backend(port, from, &lease.backend)).await {
+        let connecting = connect_backend(port, from, port.shared.origin_of(from), &lease.backend);
+        match timeout(port.shared.config.dial_timeout, connecting).await {
             Ok(Ok(endpoint)) => {
                 lease.backend.clear_suspicion();
                 return Ok((lease, endpoint));
@@ -166,7 +169,12 @@ async fn connect_on(socket: TcpSocket, address: SocketAddrV4) -> io::Result<TcpS
 }
 
 /// Connects to an endpoint on this or another node.
-pub(super) async fn connect_backend(port: &Port, from: IpAddr, backend: &Backend) -> io::Result<Upstream> {
+pub(super) async fn connect_backend(
+    port: &Port,
+    from: IpAddr,
+    origin: Origin,
+    backend: &Backend,
+) -> io::Result<Upstream> {
     let Some(node) = &backend.node else {
         return Ok(Upstream::Local(match port.routed_socket(from, backend) {
             Some(socket) => connect_on(TcpSocket::from_std_stream(socket?.into()), backend.address).await?,
@@ -174,7 +182,8 @@ pub(super) async fn connect_backend(port: &Port, from: IpAddr, backend: &Backend
         }));
     };
     let tunnel = port.shared.tunnel.as_ref().ok_or(io::ErrorKind::NetworkUnreachable)?;
-    let target = Target { pod: backend.pod.uid.clone(), address: backend.address, protocol: port.binding.protocol };
+    let target =
+        Target { pod: backend.pod.uid.clone(), address: backend.address, protocol: port.binding.protocol, origin };
     tunnel.open(node, &target).await.map(Upstream::Remote).map_err(|error| {
         tracing::debug!(service = %port.binding.service, %error, "cannot reach a pod on another node");
         io::Error::other(error)

@@ -11,6 +11,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_domain::network_policy::Origin;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout};
 
@@ -111,7 +112,7 @@ impl Exchange {
     pub async fn connect(&self) -> io::Result<(Box<dyn PodStream>, OwnedSemaphorePermit)> {
         let shared = &self.port.shared;
         let permit = shared.budget.try_take(1).ok_or_else(|| io::Error::from_raw_os_error(libc::EMFILE))?;
-        let connecting = connect_backend(&self.port, Ipv4Addr::LOCALHOST.into(), &self.lease.backend);
+        let connecting = connect_backend(&self.port, Ipv4Addr::LOCALHOST.into(), Origin::Gateway, &self.lease.backend);
         match timeout(shared.config.dial_timeout, connecting).await.map_err(io::Error::from).flatten() {
             Ok(Upstream::Local(stream)) => Ok((Box::new(stream), permit)),
             Ok(Upstream::Remote(stream)) => Ok((stream, permit)),

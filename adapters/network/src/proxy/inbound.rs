@@ -111,10 +111,7 @@ impl Proxy {
             .await
             .map_err(|_| InboundError::Unknown(target.clone()))?;
         let cluster = self.shared.config.cluster_cidr;
-        // The stream does not say who its client is, so a policy must admit everyone.
-        if self.shared.router.get().is_some_and(|router| {
-            cluster.contains(*target.address.ip()) && !router.admits_everyone(target.address, target.protocol.into())
-        }) {
+        if !self.shared.admits_unrouted(target.origin, target.address, target.protocol) {
             return Err(InboundError::NotAccepted {
                 target: target.clone(),
                 reason: "blocked by a NetworkPolicy".into(),

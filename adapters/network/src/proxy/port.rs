@@ -7,12 +7,12 @@ use super::clients::Clients;
 use super::metrics::Counters;
 use super::shared::Shared;
 use super::spec::{PodUid, Protocol};
-use crate::dns;
 use parking_lot::Mutex;
 use socket2::{Domain, Socket, Type};
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
+use steersman_domain::container_network::source_of;
 use steersman_domain::network_policy::CLUSTER_DNS;
 use tokio::time::Instant;
 
@@ -60,7 +60,11 @@ impl Port {
     }
 
     fn allows(&self, client: IpAddr, backend: &Backend) -> bool {
-        let Some(router) = self.shared.router.get() else { return true };
+        let Some(router) = self.shared.router.get() else {
+            // The node of a remote pod applies that pod's rules.
+            return backend.node.is_some()
+                || self.shared.admits_unrouted(self.shared.origin_of(client), backend.address, self.binding.protocol);
+        };
         let address = if *backend.pod.uid.0 == *PodUid::DNS { CLUSTER_DNS } else { backend.address };
         let protocol = self.binding.protocol.into();
         match client {
@@ -84,7 +88,7 @@ impl Port {
         let kind = if self.binding.protocol == Protocol::Tcp { Type::STREAM } else { Type::DGRAM };
         let socket = Socket::new(Domain::IPV4, kind, None)?;
         socket.set_nonblocking(true)?;
-        socket.bind(&SocketAddrV4::new(dns::source_of(container), 0).into())?;
+        socket.bind(&SocketAddrV4::new(source_of(container), 0).into())?;
         Ok(socket)
     }
 

@@ -165,7 +165,7 @@ impl Proxy {
             }
             // The port is published for programs on the host, so a pod that may use it connects as one of them. That
             // would bypass the pod's own egress rules, if it has any.
-            if on_host.port() != CLUSTER_DNS.port() && !router.restricts_egress(*from.ip()) {
+            if !router.restricts_egress(*from.ip()) {
                 return Destination::Outside(on_host);
             }
         }

@@ -23,7 +23,7 @@ use std::os::fd::OwnedFd;
 use std::sync::{Arc, Weak};
 use steersman_domain::DNS_SERVICE;
 use steersman_domain::container_network::is_proxied_address;
-use steersman_domain::network_policy::CLUSTER_DNS;
+use steersman_domain::network_policy::{CLUSTER_DNS, UnroutedIngress};
 use steersman_domain::ports::{Meter, Page};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
@@ -92,6 +92,7 @@ impl Proxy {
             tunnel,
             reports,
             router: Default::default(),
+            ingress: Default::default(),
             handler: Default::default(),
             halt: Default::default(),
             retired: Default::default(),
@@ -186,6 +187,11 @@ impl Proxy {
     /// Connects to containers through a router. Call it before any Service is applied.
     pub fn use_router(&self, router: Arc<Router>) {
         self.shared.router.get_or_init(|| router);
+    }
+
+    /// Sets the rules of the container at an address on this host.
+    pub fn set_ingress(&self, container: Ipv4Addr, rules: UnroutedIngress) {
+        self.shared.ingress.write().insert(container, rules);
     }
 
     /// Sets the handler. Call it before any Service is applied.

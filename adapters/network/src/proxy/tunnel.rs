@@ -7,6 +7,7 @@ use std::io;
 use std::net::SocketAddrV4;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use steersman_domain::network_policy::Origin;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
@@ -20,6 +21,8 @@ pub struct Target {
     /// The transport protocol. Datagrams are sent as frames with a two-byte big-endian length
     /// prefix.
     pub protocol: Protocol,
+    /// The client.
+    pub origin: Origin,
 }
 
 /// A connection to a pod on another node. If it is dropped before its shutdown, the other side gets

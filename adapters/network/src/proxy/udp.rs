@@ -183,7 +183,7 @@ impl Session {
             }
             (Some(node), _) => {
                 let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.ok()?;
-                let bridge = bridge(port, node, &backend, &socket).await?;
+                let bridge = bridge(port, client, node, &backend, &socket).await?;
                 (socket, Some(bridge))
             }
         };
@@ -193,8 +193,9 @@ impl Session {
 }
 
 /// Connects the socket to one that relays its datagrams to a pod on another node.
-async fn bridge(port: &Port, node: &str, backend: &Backend, socket: &UdpSocket) -> Option<Bridge> {
-    let target = Target { pod: backend.pod.uid.clone(), address: backend.address, protocol: Protocol::Udp };
+async fn bridge(port: &Port, client: IpAddr, node: &str, backend: &Backend, socket: &UdpSocket) -> Option<Bridge> {
+    let origin = port.shared.origin_of(client);
+    let target = Target { pod: backend.pod.uid.clone(), address: backend.address, protocol: Protocol::Udp, origin };
     let opened =
         timeout(port.shared.config.dial_timeout, port.shared.tunnel.as_ref()?.open(node, &target)).await.ok()?;
     let mut stream = match opened {

@@ -346,7 +346,7 @@ impl Router {
 
     /// Returns whether a destination is on the host's loopback interface, and closed to a client.
     pub(crate) fn blocks_loopback(&self, from: Ipv4Addr, to: SocketAddrV4) -> bool {
-        self.access.read().get(&from).is_some_and(|pod| pod.host_loopback.blocks(to))
+        self.access.read().get(&from).is_some_and(|pod| pod.host_loopback.blocks(to, crate::dns::is_host_resolver))
     }
 
     /// Returns whether policies restrict a pod's outgoing connections.

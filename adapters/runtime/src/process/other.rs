@@ -93,6 +93,18 @@ pub fn claimed_addresses() -> std::io::Result<Vec<std::net::Ipv4Addr>> {
     Ok(Vec::new())
 }
 
+/// Does nothing, since no container runs on this system.
+///
+/// # Errors
+/// Never.
+pub fn set_ingress_rules(
+    _: std::net::Ipv4Addr,
+    _: &steersman_domain::Uid,
+    _: steersman_domain::network_policy::UnroutedIngress,
+) -> std::io::Result<()> {
+    Ok(())
+}
+
 /// Fails, since this system has no data directories of nodes.
 ///
 /// # Errors

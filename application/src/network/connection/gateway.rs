@@ -202,7 +202,7 @@ impl Passage {
         };
         let mut finding = paths.filtered(peer, target.port);
         if !finding.works {
-            if finding.reason == "IngressDenied" && paths.source.is_routed() {
+            if finding.reason == "IngressDenied" {
                 let peer = format!("podSelector: {{matchLabels: {{{SERVICE_LABEL}: \"true\"}}}}");
                 finding.message.push_str(&format!("; a rule with the peer `{peer}` would allow it"));
             }

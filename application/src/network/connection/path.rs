@@ -7,7 +7,7 @@ use crate::network::node_addresses::published_address;
 use crate::network::pod_ranges::{assigned_range, provisional_range};
 use crate::network::policy::{Policies, is_enforced_on};
 use crate::snapshot::Snapshot;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use steersman_domain::network_policy::{AddressSet, CLUSTER_DNS, End, Rule, allows};
 use steersman_domain::{Key, Node, Pod, Protocol};
 
@@ -148,8 +148,12 @@ impl Paths<'_> {
             }
             let direction = if is_egress { "egress" } else { "ingress" };
             let rules = format!("{direction} rule of NetworkPolicy {}", names.join(" or "));
-            let is_exempt = !is_egress && self.policies.uses_fallback(pod) && !self.is_identified_by(to);
-            if !is_filtered || is_exempt || !peer.is_routed() {
+            let is_enforced = if !is_egress && self.policies.uses_fallback(pod) {
+                !from.is_on_host() && (peer.is_routed() || peer.attachment == Attachment::Container)
+            } else {
+                peer.is_routed()
+            };
+            if !is_enforced || !is_filtered {
                 finding.message.push_str(&format!("; no {rules} is enforced on this path"));
                 continue;
             }
@@ -191,23 +195,22 @@ impl Paths<'_> {
         Some(Finding { policies: vec![policy], ..Finding::stop("EgressDenied", message) })
     }
 
-    /// Returns whether a peer's node sees the client as the pod that it is.
-    fn is_identified_by(&self, to: &Peer<'_>) -> bool {
-        !self.source.is_on_host() && !self.is_anonymous_to(to)
-    }
-
-    /// Returns whether a connection reaches a container through a tunnel, which does not say who its client is.
+    /// Returns whether a connection reaches a container through a tunnel, where only fallback policies consider the
+    /// client's address.
     fn is_anonymous_to(&self, to: &Peer<'_>) -> bool {
-        to.attachment == Attachment::Container && !self.source.is_routed() && !self.shares_host(to)
+        let is_tunnelled = to.attachment == Attachment::Container && !self.source.is_routed() && !self.shares_host(to);
+        is_tunnelled && !to.pod.is_some_and(|pod| self.policies.uses_fallback(pod))
     }
 
     /// Returns whether the rules of one end's pod allow a connection.
     fn is_allowed(&self, pod: &Pod, is_egress: bool, to: &Peer<'_>, port: u16) -> bool {
         let isolation = self.policies.isolation(pod);
+        let address = SocketAddrV4::new(to.own_address, port);
         let port = Some((self.protocol, port));
         if !is_egress && self.is_anonymous_to(to) {
             let is_open = |rule: &Rule| rule.peers == AddressSet::all() && rule.matches(to.own_address, port);
-            return isolation.ingress.iter().flatten().any(is_open);
+            return isolation.ingress.iter().flatten().any(is_open)
+                || (self.source.is_built_in && self.policies.unrouted_ingress(pod).admits_gateway(address));
         }
         let source = End { address: self.source.source_address, isolation: is_egress.then_some(&isolation) };
         let destination = End { address: to.own_address, isolation: (!is_egress).then_some(&isolation) };
@@ -218,7 +221,7 @@ impl Paths<'_> {
     fn causes_of_denial(&self, pod: &Pod, is_egress: bool, to: &Peer<'_>) -> String {
         let from = &self.source;
         let mut text = String::new();
-        if !is_egress && self.is_anonymous_to(to) {
+        if !is_egress && self.is_anonymous_to(to) && !from.is_built_in {
             text.push_str("; the client's node has no router, so only a rule for all addresses can allow this client");
         } else if from.is_on_host() && from.pod.is_some() {
             text.push_str(&format!("; {} connects from its node's address, {}", from.name, from.source_address));

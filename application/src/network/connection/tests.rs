@@ -256,7 +256,8 @@ fn a_policy_closes_the_ways_from_the_gateways_of_other_hosts() {
     let selector = json!({"matchLabels": {"name": "b-container"}});
     for (from, closed) in [
         (json!([{"podSelector": {}}]), &["a", "old"][..]),
-        (json!([{"namespaceSelector": {}}]), &["old"]),
+        (json!([{"ipBlock": {"cidr": "10.216.0.0/16"}}]), &["old"]),
+        (json!([{"namespaceSelector": {}}]), &[]),
         (json!([]), &[]),
     ] {
         fixture.policy(json!({"podSelector": selector, "ingress": [{"from": from}]}));
@@ -265,7 +266,7 @@ fn a_policy_closes_the_ways_from_the_gateways_of_other_hosts() {
         for (finding, node) in reachability.derived.iter().zip(closed) {
             let start = format!("no ingress rule of NetworkPolicy d/p allows the gateway of node {node} to reach");
             assert!(finding.message.starts_with(&start), "{finding:?}");
-            assert_eq!(finding.message.contains("steersman.io/gateway"), *node == "a", "{finding:?}");
+            assert!(finding.message.contains("steersman.io/gateway"), "{finding:?}");
         }
         assert_eq!(targets_of(&reachability).len(), 9 - closed.len());
     }
@@ -320,13 +321,20 @@ fn a_denial_says_that_a_policy_is_too_large() {
 }
 
 #[test]
-fn a_fallback_policy_only_stops_containers_on_routed_nodes() {
+fn a_fallback_policy_only_stops_containers_with_or_without_a_router() {
     let mut fixture = Fixture::with_service();
     let metadata = json!({"namespace": "d", "name": "p", "annotations": {FALLBACK_POLICY: "true"}});
     let policy = json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata});
     fixture.store(NETWORK_POLICY.object(policy).unwrap());
     let way_to_b = |client| fixture.ways_to_service(client, Protocol::Tcp).derived.remove(1);
-    let denial = way_to_b("a-container");
-    assert!(!denial.works && denial.message.contains("shared network"), "{denial:?}");
-    assert!(way_to_b("old-container").works && way_to_b("a-process").works);
+    for denial in ["a-container", "old-container"].map(way_to_b) {
+        assert!(!denial.works && denial.message.contains("shared network"), "{denial:?}");
+    }
+    assert!(way_to_b("old-process").works && way_to_b("a-process").works);
+
+    let mut neighbour = Pod::clone(fixture.0.get::<Pod>("d", "old-container").unwrap());
+    neighbour.metadata.name = "old-neighbour".into();
+    neighbour.status.pod_ip = "10.216.2.2".into();
+    fixture.store(Object::Pod(neighbour.into()));
+    assert_eq!(fixture.reasons("old-neighbour", "old-container", 8080), "IngressDenied");
 }

@@ -37,6 +37,7 @@ use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::meta::condition;
 use steersman_domain::network_policy::{
     AddressSet, CLUSTER_DNS, Isolation, POD_NETWORK, PortRange, ROUTER_NOT_ENABLED, ROUTER_UNAVAILABLE, Rule,
+    UnroutedIngress,
 };
 use steersman_domain::{Condition, EndpointSlice, Node, Object, Pod, Protocol, Str};
 
@@ -190,7 +191,7 @@ impl Policies {
     }
 
     /// Returns whether fallback policies are what restricts a pod's incoming traffic. The pod then accepts every client
-    /// that is not a container on a routed node.
+    /// that is not a container.
     pub fn uses_fallback(&self, pod: &Pod) -> bool {
         self.policies_of(pod).any(|(_, policy)| policy.is_fallback && policy.ingress.is_some())
     }
@@ -232,6 +233,23 @@ impl Policies {
             rules.retain(|rule| rule.peers.ranges().next().is_some());
         }
         Isolation { ingress: direction(|policy| policy.ingress.as_ref()), egress }
+    }
+
+    /// Returns a pod's rules for connections that do not arrive through a router.
+    pub fn unrouted_ingress(&self, pod: &Pod) -> UnroutedIngress {
+        if self.uses_fallback(pod) {
+            return UnroutedIngress { fallback: self.isolation(pod).ingress, gateway: Vec::new() };
+        }
+        let mut gateway = Vec::new();
+        for clause in self.policies_of(pod).filter_map(|(_, policy)| policy.ingress.as_ref()).flatten() {
+            if let Clause::Peers { pods, ports, .. } = clause
+                && pods.iter().any(Query::selects_gateway)
+            {
+                let ports = ports.as_ref().map(|ports| port_ranges(ports, pod));
+                gateway.push(Rule { peers: self.addresses_of(pods, pod), ports });
+            }
+        }
+        UnroutedIngress { fallback: None, gateway }
     }
 
     /// Returns the rule for the cluster's DNS, if an egress rule names port 53 or selects the DNS.

@@ -480,3 +480,41 @@ fn a_neighbour_on_the_same_host_is_admitted_before_the_slices_list_it() {
         assert_eq!(fixture.tcp("10.216.0.9", "a/db", 5432), is_admitted, "{labelled_like}");
     }
 }
+
+#[test]
+fn without_a_router_only_fallback_policies_block_containers() {
+    let mut fixture = Fixture::new();
+    let blocked = |fixture: &Fixture| {
+        let rules = fixture.node.unrouted_ingress(&fixture.get("a/db").unwrap());
+        let db = Ipv4Addr::new(10, 216, 0, 2);
+        [([10, 216, 0, 1], 5432), ([10, 216, 1, 1], 5432), ([10, 216, 1, 1], 80)]
+            .map(|(from, port)| rules.blocks(from.into(), db, Some((Protocol::Tcp, port))))
+    };
+    let spec = json!({"ingress": [{"from": [{"podSelector": {}}]}, {"ports": [{"port": 80}]}]});
+    fixture.annotated_policy("fallback", &json!({FALLBACK_POLICY: "true"}), spec);
+    assert!(fixture.tcp("a/web", "a/db", 5432));
+    assert_eq!(blocked(&fixture), [false, true, false]);
+    fixture.policy("closed", json!({}));
+    assert!(!fixture.tcp("a/web", "a/db", 5432));
+    assert_eq!(blocked(&fixture), [false; 3]);
+}
+
+#[test]
+fn the_gateway_of_an_unrouted_node_needs_a_selector_that_matches_it() {
+    let mut fixture = with_gateway();
+    let controllers = json!({
+        "namespaceSelector": {"matchExpressions": [{"key": "team", "operator": "In", "values": ["platform"]}]},
+        "podSelector": {"matchExpressions": [{"key": "app.kubernetes.io/name", "operator": "In", "values": ["traefik"]}]},
+    });
+    for (peer, is_admitted) in [
+        (controllers, true),
+        (json!({"podSelector": {}}), false),
+        (json!({"ipBlock": {"cidr": "10.216.9.0/32"}}), false),
+    ] {
+        fixture.policy("p", json!({"ingress": [{"from": [peer], "ports": [{"port": 80}]}]}));
+        assert!(!fixture.tcp("b/web", "a/db", 80));
+        let rules = fixture.node.unrouted_ingress(&fixture.get("a/db").unwrap());
+        let admitted = ["10.216.9.2:80", "10.216.9.2:81"].map(|to| rules.admits_gateway(to.parse().unwrap()));
+        assert_eq!(admitted, [is_admitted, false], "{peer}");
+    }
+}

@@ -3,6 +3,7 @@
 use super::*;
 use async_trait::async_trait;
 use std::sync::OnceLock;
+use steersman_domain::network_policy::Origin;
 use tokio::net::UdpSocket;
 
 /// A tunnel to the one other node, without a network.
@@ -83,7 +84,8 @@ async fn inbound_connections_reach_only_known_pod_addresses() {
     let net = Net(61);
     let _pod = net.echo_pod(0).await;
     let (_near, far) = nodes(&ProxyConfig::default());
-    let target = |index: u8| Target { pod: uid(0), address: net.pod(index), protocol: Protocol::Tcp };
+    let target =
+        |index: u8| Target { pod: uid(0), address: net.pod(index), protocol: Protocol::Tcp, origin: Origin::Unknown };
     // The spec with the pod arrives while the connection waits.
     let known = target(0);
     let (early, ()) = tokio::join!(far.accept_inbound(&known), async {
@@ -93,7 +95,7 @@ async fn inbound_connections_reach_only_known_pod_addresses() {
     early.unwrap();
     assert_eq!(far.accept_inbound(&target(1)).await.unwrap_err(), InboundError::Unknown(target(1)));
     far.apply(&with_remote_pods(net.service([1]), &[1])).unwrap();
-    let there = Target { pod: uid(1), address: net.pod(1), protocol: Protocol::Tcp };
+    let there = Target { pod: uid(1), address: net.pod(1), protocol: Protocol::Tcp, origin: Origin::Unknown };
     assert_eq!(far.accept_inbound(&there).await.unwrap_err(), InboundError::Unknown(there), "a pod of a third node");
 }
 

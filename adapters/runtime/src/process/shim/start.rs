@@ -84,8 +84,10 @@ fn become_shim(dir: &Path) -> io::Result<state::Shim> {
         let files = rustix::process::getrlimit(Resource::Nofile);
         rustix::process::setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files })?;
         namespaces = Some(isolation::PodNamespaces::enter(dir, &sandbox.spec.hostname, &isolation.options)?);
-        network =
-            address.take().map(|listener| network::Network::create(sandbox.ip, isolation, listener)).transpose()?;
+        network = address
+            .take()
+            .map(|listener| network::Network::create(&sandbox.spec.uid, sandbox.ip, isolation, listener))
+            .transpose()?;
     }
     let locks = [lock.into()].into_iter().chain(address.map(Into::into)).collect();
     let mut shim = state::Shim::new(PathBuf::from(dir), sandbox, listener, locks)?;

@@ -30,7 +30,7 @@ impl RouterLink {
         *self.is_attached.lock().await = false;
     }
 
-    /// Connects the sandbox to the router, once.
+    /// Isolates the sandbox and connects it to the router, once.
     pub(crate) async fn attach(
         &self,
         traffic: &dyn TrafficDrain,
@@ -38,7 +38,7 @@ impl RouterLink {
         address: Ipv4Addr,
     ) -> std::io::Result<()> {
         let mut is_attached = self.is_attached.lock().await;
-        if !*is_attached && traffic.is_routed() && traffic.cluster_cidr().contains(address) {
+        if !*is_attached && traffic.cluster_cidr().contains(address) {
             traffic.attach(pod, address).await?;
         }
         *is_attached = true;

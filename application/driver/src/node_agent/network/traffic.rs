@@ -44,7 +44,7 @@ pub trait TrafficDrain: Send + Sync + 'static {
         None
     }
 
-    /// Connects a sandbox to the router, behind the pod's NetworkPolicies, unless it is connected. Its
+    /// Applies the pod's NetworkPolicies to its sandbox, and connects the sandbox to the router if there is one. Its
     /// containers start afterwards.
     async fn attach(&self, _pod: &Arc<Pod>, _address: Ipv4Addr) -> std::io::Result<()> {
         Ok(())

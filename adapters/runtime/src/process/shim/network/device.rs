@@ -17,6 +17,17 @@ pub(super) fn hardware_address(ip: Ipv4Addr) -> [u8; 6] {
     [0x0a, 0x58, a, b, c, d]
 }
 
+/// Reads a frame. Returns `None` unless it has a valid IPv4 packet.
+pub(super) fn read_packet<'a>(
+    source: BorrowedFd<'_>,
+    buffer: &'a mut [u8],
+) -> io::Result<Option<Ipv4Packet<&'a [u8]>>> {
+    let length = rustix::io::read(source, &mut *buffer)?;
+    let parts =
+        buffer[..length].split_at_checked(FRAME_HEADER_BYTES).filter(|(header, _)| header.ends_with(&IPV4_TYPE));
+    Ok(parts.and_then(|(_, packet)| Ipv4Packet::new_checked(packet).ok()))
+}
+
 /// A connection of the pod, by TCP or UDP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Flow {
@@ -52,10 +63,7 @@ impl Device {
     /// Reads a frame. Returns `None` unless it has a valid packet from the pod's own address to a
     /// single other one.
     pub(super) fn receive<'a>(&self, buffer: &'a mut [u8]) -> io::Result<Option<Ipv4Packet<&'a [u8]>>> {
-        let length = rustix::io::read(&self.tap, &mut *buffer)?;
-        let parts =
-            buffer[..length].split_at_checked(FRAME_HEADER_BYTES).filter(|(header, _)| header.ends_with(&IPV4_TYPE));
-        let packet = parts.and_then(|(_, packet)| Ipv4Packet::new_checked(packet).ok());
+        let packet = read_packet(self.tap.as_fd(), buffer)?;
         let is_unicast = |ip: Ipv4Addr| !ip.is_multicast() && !ip.is_broadcast() && !ip.is_unspecified();
         Ok(packet.filter(|packet| packet.src_addr() == self.ip && is_unicast(packet.dst_addr())))
     }

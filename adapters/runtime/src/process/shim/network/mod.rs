@@ -5,7 +5,7 @@
 //!
 //! | Destination of a packet | Way |
 //! |---|---|
-//! | a container on this host | written unchanged to the device of that pod (`peers`) |
+//! | a container on this host | written unchanged to the device of that pod (`peers`), if its rules allow that (`filter`) |
 //! | any other, by TCP | ends in a TCP stack here, and continues on a socket of the host (`tcp`) |
 //! | any other, by UDP or as `ping` | continues on a socket of the host (`udp`) |
 //!
@@ -15,6 +15,7 @@
 //! A routed pod has only those sockets here: the node's router creates its `eth0`.
 
 mod device;
+mod filter;
 mod namespace;
 mod peers;
 mod poller;
@@ -22,21 +23,25 @@ mod socket_server;
 mod tcp;
 mod udp;
 
+use crate::process::ingress_rules;
 use crate::process::record::Isolation;
 use device::{Device, Flow, MAX_FRAME_BYTES};
+use filter::Filter;
 pub(super) use namespace::open_tun;
 use peers::Peers;
 use poller::{Poller, Source};
 use smoltcp::wire::{Icmpv4DstUnreachable, IpProtocol};
-use socket_server::SocketServer;
-use std::io;
+use socket_server::{Offer, SocketServer};
+use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixListener;
 use std::time::Instant;
+use steersman_domain::Uid;
 use steersman_domain::container_network::{
     ClusterCidr, HostLoopback, LOW_PORT_OFFSET, NODE_LOOPBACK, is_metadata_service, is_proxied_address, seen_from_host,
 };
+use steersman_network::dns::is_host_resolver;
 use steersman_network::echo;
 use steersman_network::packets::is_error;
 use tcp::TcpRelay;
@@ -47,6 +52,7 @@ const MAX_PACKETS_PER_TURN: usize = 256;
 
 /// The network of one pod.
 pub(super) struct Network {
+    pod: Uid,
     namespace: OwnedFd,
     poller: Poller,
     socket_server: SocketServer,
@@ -58,6 +64,7 @@ pub(super) struct Network {
 struct Tap {
     device: Device,
     peers: Peers,
+    filter: Filter,
     tcp: TcpRelay,
     udp: UdpRelay,
     cluster_cidr: ClusterCidr,
@@ -75,11 +82,12 @@ impl std::fmt::Debug for Network {
 
 impl Network {
     /// Creates the namespace. `listener` has the name of the pod's address.
-    pub(super) fn create(ip: Ipv4Addr, isolation: &Isolation, listener: UnixListener) -> io::Result<Self> {
+    pub(super) fn create(pod: &Uid, ip: Ipv4Addr, isolation: &Isolation, listener: UnixListener) -> io::Result<Self> {
         let (namespace, tap) = namespace::create(ip, &isolation.options)?;
         let poller = Poller::new()?;
         let tap = tap.map(|tap| Device::new(tap, ip)).map(|device| Tap {
             peers: Peers::default(),
+            filter: Filter::default(),
             tcp: TcpRelay::new(&device),
             udp: UdpRelay::default(),
             cluster_cidr: isolation.options.cluster_cidr,
@@ -89,7 +97,7 @@ impl Network {
             device,
         });
         tap.iter().try_for_each(|tap| poller.add(&tap.device, Source::Device))?;
-        Ok(Network { socket_server: SocketServer::new(listener, &poller)?, namespace, poller, tap })
+        Ok(Network { pod: pod.clone(), socket_server: SocketServer::new(listener, &poller)?, namespace, poller, tap })
     }
 
     pub(super) fn namespace(&self) -> BorrowedFd<'_> {
@@ -117,16 +125,36 @@ impl Network {
         for (source, flags) in self.poller.ready() {
             match (source, &mut self.tap) {
                 (Source::Listener, _) => self.socket_server.accept(&self.poller),
-                (Source::SocketClient(id), tap) => {
-                    self.socket_server.respond(id, self.namespace.as_fd(), tap.as_ref().map(|tap| &tap.device))
+                (Source::SocketClient(id), _) => {
+                    if let Err(error) = self.respond(id) {
+                        let _no_log = writeln!(io::stderr(), "cannot apply the pod's ingress rules: {error}");
+                    }
                 }
                 (_, None) => {}
                 (Source::Device, Some(tap)) => tap.forward_packets(&self.poller),
                 (Source::Peer(ip), Some(tap)) => tap.peers.receive(ip, &tap.device),
                 (Source::Tcp(id), Some(tap)) => tap.tcp.socket_ready(id, flags, &tap.device),
                 (Source::Udp(id), Some(tap)) => tap.udp.socket_ready(id, &tap.device, &mut tap.buffer),
+                (Source::Inbox, Some(tap)) => tap.filter.deliver(&tap.device, &mut tap.buffer),
             }
         }
+    }
+
+    /// Handles a request to the socket server, and applies any rules that it brings.
+    fn respond(&mut self, id: u32) -> io::Result<()> {
+        let offer = Offer {
+            namespace: self.namespace.as_fd(),
+            device: self.tap.as_ref().map(|tap| &tap.device),
+            inbox: self.tap.as_ref().and_then(|tap| tap.filter.inbox()),
+        };
+        if let Some(file) = self.socket_server.respond(id, offer)
+            && let Some(tap) = &mut self.tap
+            && let Some(rules) = ingress_rules::read(file, &self.pod)?
+            && let Some(inbox) = tap.filter.set_rules(rules, &self.poller)?
+        {
+            self.socket_server.announce_inbox(inbox);
+        }
+        Ok(())
     }
 }
 
@@ -136,6 +164,7 @@ impl Tap {
             let Ok(received) = self.device.receive(&mut self.buffer) else { return };
             let Some(packet) = received else { continue };
             if self.cluster_cidr.contains(packet.dst_addr()) {
+                self.filter.note_outgoing(&packet);
                 self.peers.forward(&packet, &self.device, poller);
                 continue;
             }
@@ -143,7 +172,7 @@ impl Tap {
                 api_on_host(flow.remote, self.host_loopback)
                     .unwrap_or_else(|| destination_on_host(flow.remote, self.lowest_service_port))
             };
-            let is_open = |to| !is_metadata_service(to) && !self.host_loopback.blocks(to);
+            let is_open = |to| !is_metadata_service(to) && !self.host_loopback.blocks(to, is_host_resolver);
             match (packet.next_header(), Flow::of(&packet).filter(|flow| is_open(flow.remote))) {
                 (IpProtocol::Tcp, Some(flow)) => {
                     self.tcp.forward(flow, destination(flow), &packet, &self.device, poller)

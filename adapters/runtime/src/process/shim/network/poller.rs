@@ -20,6 +20,7 @@ pub(super) enum Source {
     /// Reports changes of both directions, unlike the others, which report that they are readable.
     Tcp(u32),
     Udp(u32),
+    Inbox,
 }
 
 impl Source {
@@ -31,6 +32,7 @@ impl Source {
             Source::Peer(ip) => (3, ip.to_bits()),
             Source::Tcp(id) => (4, id),
             Source::Udp(id) => (5, id),
+            Source::Inbox => (6, 0),
         };
         kind << 32 | u64::from(id)
     }
@@ -42,7 +44,8 @@ impl Source {
             (2, id) => Source::SocketClient(id),
             (3, ip) => Source::Peer(ip.into()),
             (4, id) => Source::Tcp(id),
-            (_, id) => Source::Udp(id),
+            (5, id) => Source::Udp(id),
+            _ => Source::Inbox,
         }
     }
 }

@@ -1,13 +1,14 @@
 //! The shim's side of [`steersman_network::pod_sockets`]: hands out sockets of the pod's namespace, and its device.
 
 use super::device::Device;
+use super::filter::INBOX_MESSAGE;
 use super::namespace::on_thread;
 use super::poller::{Poller, Source};
 use crate::process::user_namespace::is_in_user_namespace;
 use rustix::net::{AddressFamily, Protocol, SocketFlags, SocketType, netlink};
 use rustix::process::Pid;
 use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, Read as _};
+use std::io::{self, BufRead as _, BufReader};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::time::{Duration, Instant};
@@ -19,10 +20,33 @@ const SOCKET_BATCH: usize = 16;
 /// Time for which a process ID is taken to mean the same process.
 const VERIFIED_PERIOD: Duration = Duration::from_secs(1);
 
+/// What a pod has for its clients.
+#[derive(Clone, Copy)]
+pub(super) struct Offer<'a> {
+    pub(super) namespace: BorrowedFd<'a>,
+    /// `None` if the pod is routed.
+    pub(super) device: Option<&'a Device>,
+    /// `None` unless the shim filters the pod's incoming packets.
+    pub(super) inbox: Option<BorrowedFd<'a>>,
+}
+
+#[derive(Debug)]
+struct Client {
+    stream: UnixStream,
+    /// True for the shim of another pod that has received the device.
+    has_device: bool,
+}
+
+impl Client {
+    fn send_inbox(&self, inbox: BorrowedFd<'_>) -> io::Result<()> {
+        descriptors::send(self.stream.as_fd(), &[INBOX_MESSAGE], Some(inbox))
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct SocketServer {
     listener: UnixListener,
-    connections: slab::Slab<UnixStream>,
+    connections: slab::Slab<Client>,
     spare_sockets: Vec<OwnedFd>,
     /// The last process that was found on the host, and when.
     verified: Option<(Pid, Instant)>,
@@ -44,7 +68,7 @@ impl SocketServer {
         let entry = self.connections.vacant_entry();
         let source = Source::SocketClient(entry.key() as u32);
         if connection.set_nonblocking(true).and_then(|()| poller.add(&connection, source)).is_ok() {
-            entry.insert(connection);
+            entry.insert(Client { stream: connection, has_device: false });
         }
     }
 
@@ -62,21 +86,39 @@ impl SocketServer {
         is_on_host
     }
 
-    pub(super) fn respond(&mut self, id: u32, namespace: BorrowedFd<'_>, device: Option<&Device>) {
-        match self.try_respond(id as usize, namespace, device) {
-            Ok(Wanted::Device) => {}
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-            Ok(_) | Err(_) => drop(self.connections.try_remove(id as usize)),
+    /// Handles a request. Returns the file with the pod's new ingress rules, if the request has one.
+    pub(super) fn respond(&mut self, id: u32, offer: Offer<'_>) -> Option<OwnedFd> {
+        let id = id as usize;
+        let mut request = [0];
+        let (length, file) = match descriptors::receive(self.connections.get(id)?.stream.as_fd(), &mut request) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return None,
+            received => received.unwrap_or_default(),
+        };
+        let wanted = if length == 0 { None } else { Wanted::from_byte(request[0]) };
+        let is_served = wanted.is_some_and(|wanted| self.send(id, wanted, offer).is_ok());
+        if is_served && wanted == Some(Wanted::Device) {
+            self.connections[id].has_device = true;
+        } else {
+            self.connections.remove(id);
         }
+        if wanted == Some(Wanted::Filtering) { file } else { None }
     }
 
-    fn try_respond(&mut self, id: usize, namespace: BorrowedFd<'_>, device: Option<&Device>) -> io::Result<Wanted> {
-        let connection = self.connections.get_mut(id).ok_or(io::ErrorKind::NotFound)?;
-        let mut request = [0];
-        connection.read_exact(&mut request)?;
-        let wanted = Wanted::from_byte(request[0]).ok_or(io::ErrorKind::InvalidData)?;
+    /// Passes a new inbox to the shims that already have the device. One that does not get it loses the device.
+    pub(super) fn announce_inbox(&mut self, inbox: BorrowedFd<'_>) {
+        self.connections.retain(|_, client| !client.has_device || client.send_inbox(inbox).is_ok());
+    }
+
+    fn send(&mut self, id: usize, wanted: Wanted, offer: Offer<'_>) -> io::Result<()> {
+        let Offer { namespace, device, inbox } = offer;
+        let client = &self.connections[id];
         let socket = match wanted {
-            Wanted::Device => None,
+            Wanted::Filtering => return Ok(()),
+            Wanted::Device => {
+                // The inbox goes first, so that no packet skips it.
+                inbox.into_iter().try_for_each(|inbox| client.send_inbox(inbox))?;
+                None
+            }
             Wanted::Routing if device.is_some() => return Err(io::ErrorKind::InvalidInput.into()),
             Wanted::Routing => Some(create_netlink(namespace, None)?),
             Wanted::Diagnosis => Some(create_netlink(namespace, Some(netlink::SOCK_DIAG))?),
@@ -91,7 +133,7 @@ impl SocketServer {
             }
         };
         let descriptor = socket.as_ref().map(OwnedFd::as_fd).or(device.map(Device::as_fd));
-        descriptors::send(connection.as_fd(), &request, descriptor).map(|()| wanted)
+        descriptors::send(client.stream.as_fd(), &[wanted as u8], descriptor)
     }
 }
 

@@ -7,6 +7,7 @@
 
 use super::device::{Device, Flow};
 use super::poller::{Poller, Source};
+use crate::process::sys::namespaces::defer_port;
 use rustix::event::epoll::EventFlags;
 use smoltcp::iface::{Config, Interface, SocketHandle, SocketSet};
 use smoltcp::phy::{self, Checksum, DeviceCapabilities, Medium};
@@ -15,9 +16,10 @@ use smoltcp::wire::{HardwareAddress, Icmpv4DstUnreachable, IpCidr, Ipv4Packet, T
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, Read as _, Write as _};
-use std::net::{Shutdown, SocketAddrV4};
+use std::net::{Ipv4Addr, Shutdown, SocketAddrV4};
+use std::os::fd::AsFd as _;
 use std::time::{Duration, Instant};
-use steersman_domain::container_network::HOST_ALIAS;
+use steersman_domain::container_network::{HOST_ALIAS, is_proxied_address, source_of};
 use steersman_network::liveness::{CHECK_INTERVAL, Liveness, ServerWatch};
 
 /// Size of each of the two buffers of a connection.
@@ -250,7 +252,7 @@ impl TcpRelay {
         }
         let id = std::iter::successors(Some(self.last_id), |id| Some(id.wrapping_add(1)));
         let id = id.skip(1).find(|id| !self.connections.contains_key(id)).unwrap_or_default();
-        match connect(to).and_then(|socket| poller.add(&socket, Source::Tcp(id)).map(|()| socket)) {
+        match connect(device.ip, to).and_then(|socket| poller.add(&socket, Source::Tcp(id)).map(|()| socket)) {
             Ok(socket) => {
                 let watch = ServerWatch::start(&socket2::SockRef::from(&socket), to);
                 let outside = Outside {
@@ -355,9 +357,13 @@ fn is_empty(packet: &Ipv4Packet<&[u8]>) -> bool {
     TcpPacket::new_checked(packet.payload()).is_ok_and(|segment| segment.segment_len() == 0 && !segment.rst())
 }
 
-fn connect(to: SocketAddrV4) -> io::Result<socket2::Socket> {
+fn connect(pod: Ipv4Addr, to: SocketAddrV4) -> io::Result<socket2::Socket> {
     let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM.nonblocking(), None)?;
     socket.set_tcp_nodelay(true)?;
+    if is_proxied_address(*to.ip()) {
+        defer_port(socket.as_fd())?;
+        socket.bind(&SocketAddrV4::new(source_of(pod), 0).into())?;
+    }
     match socket.connect(&to.into()) {
         Err(error) if error.raw_os_error() != Some(libc::EINPROGRESS) => Err(error),
         Ok(()) | Err(_) => Ok(socket),

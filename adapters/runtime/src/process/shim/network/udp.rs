@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
 use std::time::{Duration, Instant};
+use steersman_domain::container_network::{is_proxied_address, source_of};
 use steersman_network::echo::{self, Echo};
 use steersman_network::packets;
 
@@ -33,8 +34,14 @@ pub(super) struct UdpRelay {
     next_expiry: Option<Instant>,
 }
 
-fn connect(to: SocketAddrV4) -> io::Result<UdpSocket> {
-    let source = if to.ip().is_loopback() { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED };
+fn connect(pod: Ipv4Addr, to: SocketAddrV4) -> io::Result<UdpSocket> {
+    let source = if is_proxied_address(*to.ip()) {
+        source_of(pod)
+    } else if to.ip().is_loopback() {
+        Ipv4Addr::LOCALHOST
+    } else {
+        Ipv4Addr::UNSPECIFIED
+    };
     let socket = UdpSocket::bind((source, 0))?;
     socket.set_nonblocking(true)?;
     socket.connect(to).map(|()| socket)
@@ -50,7 +57,8 @@ impl UdpRelay {
         poller: &Poller,
     ) {
         let Ok(datagram) = UdpPacket::new_checked(packet.payload()) else { return };
-        let id = self.ids.get(&flow).copied().map_or_else(|| self.open(flow, connect(to)?, None, poller), Ok);
+        let id =
+            self.ids.get(&flow).copied().map_or_else(|| self.open(flow, connect(device.ip, to)?, None, poller), Ok);
         let sent = id.and_then(|id| {
             let session = &mut self.sessions[id];
             session.last_used = Instant::now();
