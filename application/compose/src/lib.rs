@@ -33,6 +33,6 @@ pub use translate::{
     HEALTHY_WITHIN, ImageCheck, InvalidCommand, NamedVolume, ONE_OFF, Object, OneOffCommand, Options, PROJECT_LABEL,
     PULL_SECRET_KEY, Problem, PublishedPort, Refusal, SERVICE_KEY, SERVICE_LABEL, ServiceImage, Translation,
     VOLUME_NAME, add_secret_variables, checksum, claim_manifest, image_claim, image_name, namespace_of, object_name,
-    one_off, one_off_template, pod_selector, project_label, project_selector, pull_secret_name, record_lines,
-    split_command, translate,
+    one_off, one_off_policy, one_off_template, pod_selector, policy_name, project_label, project_selector,
+    pull_secret_name, record_lines, split_command, translate,
 };

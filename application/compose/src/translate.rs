@@ -39,6 +39,7 @@ pub use object::Object;
 pub use one_off::{InvalidCommand, ONE_OFF, OneOffCommand, one_off, one_off_template, split_command};
 pub use options::{Carry, EDITION, Edition, ImageCheck, Options, ServiceImage};
 use pod::{Pod, ProjectContext};
+pub use policies::{one_off_policy, policy_name};
 pub use pull_secret::{PULL_SECRET_KEY, pull_secret_name};
 use relations::Relations;
 use report::Report;

@@ -87,6 +87,8 @@ pub(super) struct Pod<'a> {
     pub(super) published: Vec<PublishedPort>,
     /// The ports that are open to clients outside of the pod's networks.
     pub(super) public_ports: BTreeSet<(u16, Protocol)>,
+    /// The port of its site, which is open to the gateway.
+    pub(super) site_port: Option<u16>,
     /// The time in which its health check has to pass.
     pub(super) healthy_within: Option<Duration>,
     pub(super) schedules: Vec<Schedule>,
@@ -128,6 +130,7 @@ impl<'a> Pod<'a> {
             devices: Vec::new(),
             published: Vec::new(),
             public_ports: BTreeSet::new(),
+            site_port: None,
             healthy_within: None,
             schedules: Vec::new(),
             schedule_arguments: BTreeMap::new(),

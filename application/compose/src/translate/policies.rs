@@ -12,7 +12,6 @@ use super::report::Report;
 use super::{Object, names};
 use crate::model::{Network, Project, Protocol, Service};
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
 use steersman_domain::compose::{NETWORK_LABEL_PREFIX, PROJECT_LABEL, SERVICE_LABEL};
 use steersman_domain::network_policy::{FALLBACK_POLICY, GATEWAY_LABEL};
 
@@ -87,33 +86,82 @@ pub(super) fn of_networks(project: &Project, report: &mut Report) -> Vec<Object>
     policies
 }
 
-/// Returns the ingress rule that opens ports to every client, if there are any ports.
-fn public_rule(ports: &BTreeSet<(u16, Protocol)>) -> Option<Value> {
-    let listed = ports.iter().map(|(port, protocol)| json!({"port": port, "protocol": protocol_name(*protocol)}));
-    (!ports.is_empty()).then(|| json!({"ports": listed.collect::<Value>()}))
+/// Returns the ingress rules that open the published ports to every client, and the site's port to the gateway.
+fn port_rules(pod: &Pod<'_>) -> Vec<Value> {
+    let port = |(port, protocol): &(u16, Protocol)| json!({"port": port, "protocol": protocol_name(*protocol)});
+    let mut rules = Vec::new();
+    if !pod.public_ports.is_empty() {
+        rules.push(json!({"ports": pod.public_ports.iter().map(port).collect::<Value>()}));
+    }
+    if let Some(number) = pod.site_port {
+        rules.push(json!({"from": [ingress_controllers()], "ports": [port(&(number, Protocol::Tcp))]}));
+    }
+    rules
+}
+
+/// Returns the peer for ingress-nginx and Traefik in their usual namespaces, so that converted manifests also work on
+/// Kubernetes. It matches the gateway, which policies see as Traefik in `kube-system`.
+fn ingress_controllers() -> Value {
+    let namespaces = ["ingress-nginx", "kube-system", "traefik"];
+    json!({
+        "namespaceSelector": {
+            "matchExpressions": [{"key": "kubernetes.io/metadata.name", "operator": "In", "values": namespaces}],
+        },
+        "podSelector": {"matchExpressions": [
+            {"key": SERVICE_LABEL, "operator": "In", "values": ["ingress-nginx", "traefik"]},
+            {"key": PROJECT_LABEL, "operator": "DoesNotExist"},
+        ]},
+    })
+}
+
+/// Returns the name of the policy for a service, or for a one-off container.
+#[must_use]
+pub fn policy_name(service: &str) -> String {
+    format!("service-{}", names::object_name(service))
 }
 
 fn service_policy(key: &str, service: &Service, spec: &Value) -> Object {
-    Object::of_networking(&service.keys.place, "NetworkPolicy", &format!("service-{}", names::object_name(key)), spec)
+    Object::of_networking(&service.keys.place, "NetworkPolicy", &policy_name(key), spec)
+}
+
+/// Returns the selector for the pods of a service and its schedules.
+fn pods_of(pod: &Pod<'_>) -> Value {
+    let schedules = pod.schedules.iter().map(|schedule| names::schedule_name(&pod.name, &schedule.name));
+    let workloads: Vec<String> = [pod.name.clone()].into_iter().chain(schedules).collect();
+    json!({
+        "matchLabels": {PROJECT_LABEL: names::project_label(&pod.project.name)},
+        "matchExpressions": [{"key": SERVICE_LABEL, "operator": "In", "values": workloads}],
+    })
+}
+
+/// Returns the policy for the one-off container `name`, given the policy of its service. The container gets the same
+/// restrictions, but none of the service's open ports.
+#[must_use]
+pub fn one_off_policy(of_service: &Value, project: &str, name: &str) -> Value {
+    let labels = json!({PROJECT_LABEL: names::project_label(project), SERVICE_LABEL: names::object_name(name)});
+    let mut spec = of_service["spec"].clone();
+    spec["podSelector"] = json!({"matchLabels": labels});
+    if let Some(rules) = spec.get_mut("ingress").and_then(Value::as_array_mut) {
+        rules.retain(|rule| rule.get("ports").is_none());
+    }
+    let mut metadata = json!({"name": policy_name(name), "labels": labels});
+    if let Some(value) = of_service["metadata"]["annotations"].get(FALLBACK_POLICY) {
+        metadata["annotations"] = json!({FALLBACK_POLICY: value});
+    }
+    json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec})
 }
 
 /// Returns the fallback policy of a service and its schedules. It admits the project, the manifests in the project's
 /// namespace, and the nodes, which includes the gateway.
 fn of_default_network(pod: &Pod<'_>) -> Object {
     let project = names::project_label(&pod.project.name);
-    let schedules = pod.schedules.iter().map(|schedule| names::schedule_name(&pod.name, &schedule.name));
-    let workloads: Vec<String> = [pod.name.clone()].into_iter().chain(schedules).collect();
-    let selector = json!({
-        "matchLabels": {PROJECT_LABEL: project},
-        "matchExpressions": [{"key": SERVICE_LABEL, "operator": "In", "values": workloads}],
-    });
     let peers = json!([
         {"podSelector": {"matchLabels": {PROJECT_LABEL: project}}},
         {"podSelector": {"matchExpressions": [{"key": PROJECT_LABEL, "operator": "DoesNotExist"}]}},
         {"podSelector": {"matchLabels": {GATEWAY_LABEL: "true"}}},
     ]);
-    let ingress: Vec<Value> = [json!({"from": peers})].into_iter().chain(public_rule(&pod.public_ports)).collect();
-    let spec = json!({"podSelector": selector, "policyTypes": ["Ingress"], "ingress": ingress});
+    let ingress: Vec<Value> = [json!({"from": peers})].into_iter().chain(port_rules(pod)).collect();
+    let spec = json!({"podSelector": pods_of(pod), "policyTypes": ["Ingress"], "ingress": ingress});
     let mut policy = service_policy(pod.key, pod.service, &spec);
     policy.annotate(FALLBACK_POLICY, "true");
     policy
@@ -124,6 +172,9 @@ pub(super) fn of_service(pod: &Pod<'_>) -> Option<Object> {
     let Pod { project, key, service, .. } = *pod;
     let networks = networks_of(project, service);
     let mut spec = json!({"podSelector": {"matchLabels": names::pod_labels(project, key)}});
+    if !pod.schedules.is_empty() {
+        spec["podSelector"] = pods_of(pod);
+    }
     let mut types = Vec::new();
     if service.network_mode.as_deref() == Some("none") {
         types = vec!["Ingress", "Egress"];
@@ -132,9 +183,10 @@ pub(super) fn of_service(pod: &Pod<'_>) -> Option<Object> {
     } else if !has_policies(project) || networks.is_empty() {
         return Some(of_default_network(pod));
     } else {
-        if let Some(rule) = public_rule(&pod.public_ports) {
+        let rules = port_rules(pod);
+        if !rules.is_empty() {
             types.push("Ingress");
-            spec["ingress"] = json!([rule]);
+            spec["ingress"] = json!(rules);
         }
         if networks.iter().all(|network| network.internal) {
             let peers: Vec<Value> = networks.into_iter().map(peer).collect();

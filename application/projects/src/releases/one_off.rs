@@ -4,7 +4,7 @@ use super::guard::releases_of;
 use super::history::History;
 use super::kept_values::{Keep, RevertedValues};
 use super::numbered;
-use crate::api::{ApiRequest, path_of};
+use crate::api::{ApiRequest, encode, path_of};
 use crate::project::Project;
 use crate::typed;
 use anyhow::{Context as _, bail};
@@ -12,7 +12,7 @@ use serde_json::json;
 use steersman_application::releases::{Entry, KEEPS_VALUES, Record, Release, current};
 use steersman_compose::{
     EDITION, ONE_OFF, OneOffCommand, PROJECT_LABEL, SERVICE_KEY, SERVICE_LABEL, add_secret_variables, object_name,
-    one_off_template, project_label,
+    one_off_policy, one_off_template, policy_name, project_label,
 };
 use steersman_domain::compose::AWAIT_ATTACH;
 use steersman_domain::compose::variables::SALT;
@@ -57,6 +57,7 @@ impl ReleasedProject {
             template.metadata.annotations.insert(AWAIT_ATTACH, "true".into());
         }
         self.store_variables(&mut template, &job_name, command).await?;
+        self.copy_policy(service, name).await?;
 
         let mut job = Job::default();
         job.metadata.name = job_name.as_str().into();
@@ -72,6 +73,20 @@ impl ReleasedProject {
         job.spec.template = Shared::new(template);
         let call = ApiRequest::post(path_of(Kind::Job, Some(&self.project.namespace)), &json!(job));
         self.project.api.json(call.idempotent().query("fieldManager", "steer")).await.map(drop)
+    }
+
+    /// Gives the Job a copy of its service's NetworkPolicy, which does not select the Job's pod. The copy has the labels
+    /// of the Job, so it is removed with it.
+    async fn copy_policy(&self, service: &str, name: &str) -> anyhow::Result<()> {
+        let api = &self.project.api;
+        let mut policies = "/apis/networking.k8s.io/v1/namespaces/".to_owned();
+        encode(&self.project.namespace, &mut policies);
+        let path = |owner: &str| format!("{policies}/networkpolicies/{}", policy_name(owner));
+        let Some(policy) = api.find(ApiRequest::get(path(service))).await? else { return Ok(()) };
+        // A Job that was deleted by hand leaves its policy behind, so the name may be taken.
+        let copy = one_off_policy(&policy, &self.project.name, name);
+        let call = ApiRequest::patch(path(name), "application/apply-patch+yaml", &copy);
+        api.json(call.idempotent().query("fieldManager", "steer").query("force", "true")).await.map(drop)
     }
 
     /// Adds the command's own variables to its pod. Their Secret has the labels of the Job, so it is removed with it.

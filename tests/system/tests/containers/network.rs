@@ -3,7 +3,7 @@
 use crate::{TIMEOUT, catalog, get_until, has, options, pod, shell, shell_until, start, try_shell};
 use serde_json::{Value, json};
 use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::process::Command;
 use steersman_domain::container_network::HOST_LOOPBACK;
 use steersman_tests::agent::Agent;
@@ -170,7 +170,37 @@ fn pods_of_two_hosts_have_addresses_in_the_ranges_of_their_nodes() {
         shell_until(&k, "b", "echo from $(wget -qO- a:8080)", "from a");
         start(&k, &[service("b", json!([{"port": 8080, "targetPort": 80}]))]);
         shell_until(&k, "a", "echo from $(wget -qO- b:8080)", "from b");
+        check_policies_between_modes(&k, hosts.address(0));
     });
+}
+
+/// Checks the policies that apply between pod `a`, whose host has no router, and the routed pod `b`.
+fn check_policies_between_modes(k: &Kubectl, unrouted_host: IpAddr) {
+    let admit = |is_fallback: bool, labels: Value| {
+        let metadata = json!({"name": "p", "annotations": {"steersman.io/fallback-policy": is_fallback.to_string()}});
+        let spec = json!({"podSelector": {}, "ingress": [{"from": [{"podSelector": {"matchLabels": labels}}]}]});
+        let policy =
+            json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec});
+        crate::apply(k, &[policy]);
+    };
+    let expect = |from: &str, to: &str, response: &str| {
+        shell_until(k, from, &format!("echo \"[$(wget -qO- {to}:8080)]\""), &format!("[{response}]"));
+    };
+    for (admitted, other) in [("a", "b"), ("b", "a")] {
+        admit(true, json!({"app": admitted}));
+        expect(other, admitted, "");
+        expect(admitted, other, other);
+    }
+
+    admit(false, json!({"steersman.io/gateway": "true"}));
+    expect("a", "b", "");
+    let spec = json!({"defaultBackend": {"service": {"name": "b", "port": {"number": 8080}}}});
+    let metadata = json!({"name": "b"});
+    crate::apply(
+        k,
+        &[json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": metadata, "spec": spec})],
+    );
+    get_until((unrouted_host, 80).into(), "\r\n\r\nb");
 }
 
 fn in_both_networks(check: fn(&Kubectl)) {

@@ -100,7 +100,7 @@ impl Pod<'_> {
         if published.is_none() {
             self.container.ports.push(declared_port(port, Protocol::Tcp));
         }
-        self.public_ports.insert((port, Protocol::Tcp));
+        self.site_port = Some(port);
 
         let backend = format!("{}-http", self.name);
         let app_protocol = published.and_then(|published| published.app_protocol.as_ref()).map(Str::from);

@@ -1,6 +1,7 @@
 //! The failed connections that are peculiar to a Compose project. Its services declare no ports, and its networks are
 //! labels.
 
+use super::network_policies::is_closed_by_project;
 use crate::compose::{ComposeService, field_with};
 use crate::facts::addresses::possible_addresses;
 use crate::facts::observed::{Explanation, Observed, container_statuses};
@@ -86,8 +87,9 @@ fn shares_no_network<'a>(view: &View<'a>, pod: &Pod, own: ComposeService<'a>, pe
     let server = peer.service;
     let ours = networks(own);
     let theirs = networks(server);
-    // A published port is open to all.
-    let is_open = declared_ports(server).any(|it| peer.port.is_none_or(|port| it.container_port == i32::from(port)));
+    // A published port is open to all. A site's port is also declared, but only the gateway can use it.
+    let is_open = declared_ports(server).any(|it| peer.port.is_none_or(|port| it.container_port == i32::from(port)))
+        && !server.pod(view).is_some_and(|target| is_closed_by_project(view, pod, target, peer.port));
     if ours.is_empty() || is_open || ours.iter().any(|network| theirs.contains(network)) {
         return None;
     }

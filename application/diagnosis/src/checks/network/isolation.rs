@@ -5,6 +5,7 @@ use super::network_policies::{CONNECTION_DENIED, is_closed_by_project};
 use crate::facts::addresses::{Address, configured_addresses, evident_addresses, possible_addresses};
 use crate::facts::blame;
 use crate::facts::calls::Call;
+use crate::facts::ports::target_port;
 use crate::finding::Finding;
 use crate::logs::lines::is_failed_connection;
 use crate::messages::mentions;
@@ -12,12 +13,12 @@ use crate::view::View;
 use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 use steersman_application::network::policy::{Policies, is_enforced_on};
-use steersman_domain::compose::{NETWORK_LABEL_PREFIX, PROJECT_LABEL};
+use steersman_domain::compose::{NETWORK_LABEL_PREFIX, PROJECT_LABEL, SERVICE_LABEL};
 use steersman_domain::container_network::{
     HOST_ALIAS_NAME, HOST_LOOPBACK, HostLoopback, NO_HOST_LOOPBACK, seen_from_host,
 };
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
-use steersman_domain::{Node, Pod};
+use steersman_domain::{Node, Pod, Protocol, Service};
 
 /// The words for the error that a blocked connection to the host gets.
 const NO_ROUTE: &[&str] = &["no route to host", "host is unreachable", "ehostunreach"];
@@ -99,6 +100,9 @@ pub(super) fn blocked_call(view: &View<'_>, client: &Pod, call: Call<'_>) -> Opt
     let policies = Policies::from_iter(view.dynamic(&NETWORK_POLICY, &client.metadata.namespace));
     let called = format!("{}.{}", meta.name, meta.namespace);
     let (cause, remedy) = if policies.denying(client, &meta.namespace).is_some() {
+        if !is_on_enforcing_node(view, client) {
+            return None;
+        }
         (
             format!("the program calls {called}, but a preview cannot connect to its project's namespace"),
             format!(
@@ -107,21 +111,37 @@ pub(super) fn blocked_call(view: &View<'_>, client: &Pod, call: Call<'_>) -> Opt
             ),
         )
     } else {
-        // The name of a Compose service leads directly to its pods.
-        let project = project.filter(|_| call.service.is_headless())?;
-        let server =
-            view.selected(&meta.namespace, &call.service.spec.selector).into_iter().find(|it| it.is_ready())?;
-        if !is_closed_by_project(view, client, server, call.port) {
-            return None;
-        }
+        let project = project?;
+        let server = closed_server(view, client, call)?;
         let port = call.port.map(|port| format!(":{port}")).unwrap_or_default();
         let cause =
             format!("the program calls {called}{port}, but only project {project} can use its unpublished ports");
-        (cause, shared_network_remedy(client, &meta.name))
+        (cause, shared_network_remedy(client, server.metadata.labels.get(SERVICE_LABEL).unwrap_or(&meta.name)))
     };
-    let node = view.get::<Node>("", &client.spec.node_name);
-    let is_enforced = node.is_none_or(is_enforced_on);
-    is_enforced.then(|| blame::of_pod(view, client, CONNECTION_DENIED, cause).remedy(remedy).part(called))
+    Some(blame::of_pod(view, client, CONNECTION_DENIED, cause).remedy(remedy).part(called))
+}
+
+fn is_on_enforcing_node(view: &View<'_>, pod: &Pod) -> bool {
+    view.get::<Node>("", &pod.spec.node_name).is_none_or(is_enforced_on)
+}
+
+/// Returns the pod that a call leads to, if its project's policies keep the client out.
+fn closed_server<'a>(view: &View<'a>, client: &Pod, call: Call<'_>) -> Option<&'a Pod> {
+    let Service { metadata, spec, .. } = call.service;
+    let server = view.selected(&metadata.namespace, &spec.selector).into_iter().find(|it| it.is_ready())?;
+    // The name of a Compose service leads directly to its pods.
+    let port = if call.service.is_headless() {
+        call.port
+    } else {
+        let served = spec.ports.iter().find(|port| call.port.is_none_or(|called| port.port == i32::from(called)))?;
+        if served.protocol != Protocol::Tcp {
+            return None;
+        }
+        Some(target_port(served, server)?)
+    };
+    let policies = Policies::from_iter(view.dynamic(&NETWORK_POLICY, &metadata.namespace));
+    let is_enforced = policies.uses_fallback(server) || is_on_enforcing_node(view, server);
+    (is_enforced && is_closed_by_project(view, client, server, port)).then_some(server)
 }
 
 fn shared_network_remedy(client: &Pod, server: &str) -> String {

@@ -97,7 +97,7 @@ impl Filter {
     }
 
     fn admits(&self, packet: &Ipv4Packet<&[u8]>) -> bool {
-        let is_expected = |flow| self.expected.get(&flow).is_some_and(|sent| sent.elapsed() < RESPONSE_TIMEOUT);
+        let is_expected = |flow: Flow| self.expected.get(&flow).is_some_and(|sent| sent.elapsed() < RESPONSE_TIMEOUT);
         let port = match (packet.next_header(), Flow::of(packet)) {
             (IpProtocol::Udp, Some(flow)) if is_expected(flow) => return true,
             (IpProtocol::Udp, Some(flow)) => Some((Protocol::Udp, flow.to.port())),
