@@ -122,10 +122,14 @@ impl Guard<'_> {
         Ok(())
     }
 
-    /// Returns whether a bind mount gets another directory that already has files, as after its folder was renamed.
+    /// Returns whether a bind mount's files were moved to its new path, as after the project's folder was renamed.
     fn has_moved_with_folder(self, risk: &rule::Risk<'_>) -> bool {
-        let (Storage::Host(_), Storage::Host(new)) = (&risk.from.storage, &risk.to.storage) else { return false };
-        match self.api.host.workspace.read_dir(new) {
+        let (Storage::Host(old), Storage::Host(new)) = (&risk.from.storage, &risk.to.storage) else { return false };
+        let workspace = &self.api.host.workspace;
+        if !workspace.file_kind(old).is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound) {
+            return false;
+        }
+        match workspace.read_dir(new) {
             // A checkout has placeholders such as `.gitkeep` in its data directories.
             Ok(entries) => entries.iter().filter_map(|it| it.file_name()?.to_str()).any(|it| !it.starts_with(".git")),
             // A database closes its directory to other users, and a bind mount can also be a single file.

@@ -76,8 +76,8 @@ fn copy_remedy(risk: &Risk<'_>) -> String {
     let target = shell_quote(&format!("{}:{path}", risk.new.title));
     let volume = if risk.to.storage.is_persistent() { "" } else { "mount a named volume there, " };
     format!(
-        "To keep the files, save them with `steer compose cp {source} saved`, {volume}apply the change, and run `steer \
-         compose cp saved/. {target}`. If they are disposable, add `tmpfs: [{path}]` to the service"
+        "To keep the files, save them with `steer compose cp {source} saved`, {volume}apply the change with \
+         --allow-volume-change, and run `steer compose cp saved/. {target}`, each time with your usual -e or -p. If they are disposable, add `tmpfs: [{path}]` to the service"
     )
 }
 

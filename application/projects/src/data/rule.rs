@@ -97,7 +97,8 @@ fn risks_of_mount<'a>(old: &'a Workload, new: &'a Workload, mount: &'a Mount) ->
     };
     let whole = risk(&mount.path);
     if mount.location.storage == Storage::Anonymous {
-        return if new.replaces_pods { vec![whole] } else { Vec::new() };
+        // A `tmpfs` says that the files are disposable.
+        return if new.replaces_pods && whole.to.storage != Storage::Scratch { vec![whole] } else { Vec::new() };
     }
     if whole.from != whole.to {
         let is_uploaded = matches!(whole.from.storage, Storage::Host(_)) && whole.to.storage == Storage::Provided;

@@ -68,6 +68,7 @@ fn ordinary_edits_are_not_refused() {
         (DB, "web: {image: web}"),
         (DB, "db: {image: db, volumes: ['data:/d'], scale: 0}"),
         ("db: {image: db, tmpfs: [/d]}", DB),
+        ("a: {build: ., volumes: [/d]}", "a: {build: ., tmpfs: [/d]}"),
         ("db: {image: db, volumes: ['/srv/conf:/d:ro']}", "db: {image: db}"),
         ("db: {image: redis}", "db: {image: 'redis:8'}"),
         ("a: {build: ., volumes: [/a/node_modules]}", "a: {build: ., volumes: [/a/node_modules], user: a}"),
