@@ -4,10 +4,10 @@
 //! setting cannot be kept, because its value was not recorded, the start is refused.
 
 use super::start::{self, FileRecord, Flags, Start, is_secret, words};
-use super::{File, origin, settings};
+use super::{File, origin, settings, subcommand};
 use anyhow::{Context as _, bail};
 use clap::parser::ValueSource;
-use clap::{Arg, ArgMatches, Command};
+use clap::{Arg, ArgMatches, Command, CommandFactory as _};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use steersman_cli::local::{self, shell_quote};
@@ -46,13 +46,15 @@ pub(crate) fn server_setting(data_dir: &Path, key: &str) -> anyhow::Result<Optio
     if last.is_withheld(key) {
         bail!("the cluster was last started with --{key}, whose value was not saved: pass it to this command too");
     }
-    match last.path(CONFIG_FLAG).filter(|path| path.exists() && std::env::var_os(variable(CONFIG_FLAG)).is_none()) {
-        Some(path) => {
-            let entry = File::read(&path)?.entries.into_iter().find(|entry| !entry.for_agent && entry.key == key);
-            Ok(entry.and_then(|entry| entry.values.into_iter().next()))
-        }
-        None => setting(key),
-    }
+    let path = last.file.as_ref().map(|file| file.path.clone()).or(last.path(CONFIG_FLAG));
+    let Some(path) = path.filter(|path| path.exists() && std::env::var_os(variable(CONFIG_FLAG)).is_none()) else {
+        return setting(key);
+    };
+    let entry = File::read(&path)?.entries.into_iter().find(|entry| !entry.for_agent && entry.key == key);
+    let values = entry.map(|entry| entry.values).unwrap_or_default();
+    let command = crate::cli::Cli::command();
+    let arg = settings(subcommand(&command, "up")).find(|(name, _)| *name == key);
+    Ok(arg.and_then(|(_, arg)| start::absolute(key, arg, &values, &last.directory).into_iter().next()))
 }
 
 /// A parsed start, with the settings file that it reads.
@@ -92,7 +94,7 @@ impl NewStart<'_> {
         let Some(data_dir) = self.data_dir() else { return Ok(None) };
         match Start::read(&data_dir) {
             Ok(last) => Ok(last.filter(|last| (last.command == AGENT) == (self.command.get_name() == AGENT))),
-            Err(error) if error.is::<serde_json::Error>() && !self.forgets_all() => bail!(
+            Err(error) if Start::exists(&data_dir) && !self.forgets_all() => bail!(
                 "{error:#}. Nothing was started, because the settings of the last start would be lost: pass all of \
                  them again, and add --forget"
             ),

@@ -191,6 +191,11 @@ impl Start {
         }
     }
 
+    /// Returns whether a data directory has a record, even an unreadable one.
+    pub(super) fn exists(data_dir: &Path) -> bool {
+        data_dir.join(FILE).exists()
+    }
+
     /// Stores the record. Call it once the start has succeeded, so that a mistake is not remembered.
     pub(crate) fn save(&self, data_dir: &Path) {
         let saved = steersman::write_whole(&data_dir.join(FILE), |file| Ok(serde_json::to_writer_pretty(file, self)?));

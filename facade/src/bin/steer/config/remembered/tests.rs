@@ -1,7 +1,5 @@
-use super::super::subcommand;
 use super::*;
 use crate::cli::Cli;
-use clap::CommandFactory as _;
 
 fn parse(line: &str) -> (Command, ArgMatches) {
     let words: Vec<&str> = line.split(' ').collect();
@@ -166,6 +164,12 @@ fn a_restore_finds_the_store_of_the_last_start() {
     let file = write(&dir.path().join("a.toml"), "store = 'sqlite:/b'");
     let line = format!("up --config {}", file.path.display());
     assert_eq!(store_after(&line).expect("known").as_deref(), Some("sqlite:/b"));
+
+    let file = write(&dir.path().join("a.toml"), "store = 'sqlite:c'");
+    let mut last = record("up", Some(&file));
+    last.directory = "/started/here".into();
+    last.save(dir.path());
+    assert_eq!(server_setting(dir.path(), "store").expect("known").as_deref(), Some("sqlite:/started/here/c"));
 }
 
 #[test]
