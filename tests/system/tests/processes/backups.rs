@@ -165,6 +165,33 @@ fn backups_are_listed_pruned_and_restored() {
     restart(data, &[]).kubectl().ok(&["get", "configmap", "early", "late"]);
 }
 
+#[test]
+fn commands_use_the_settings_that_the_server_was_started_with() {
+    let disk = tempfile::tempdir().expect("a folder");
+    let copies = disk.path().join("copies");
+    let flags = [
+        format!("--backup-dir={}", text(&copies)),
+        format!("--store=sqlite:{}", text(&disk.path().join("objects.db"))),
+        format!("--encryption-keys={}", text(&disk.path().join("keys"))),
+        "--backup-retention=1".to_owned(),
+    ];
+    let mut up = restart(Arc::new(tempfile::tempdir().expect("a folder")), &flags.each_ref().map(String::as_str));
+    let data = up.data();
+    let record = data.path().join("last-start.json");
+    until(TIMEOUT, "the start is recorded", || record.exists(), || up.output());
+    up.kubectl().ok(&["create", "secret", "generic", "egg", "--from-literal=name=canary"]);
+    let run = |up: &SteerUp, words: &[&str]| {
+        ok(&command(up, words).env("STEERSMAN_DATA_DIR", data.path()).output().expect("it starts"))
+    };
+    run(&up, &["save"]);
+    up.stop(Signal::TERM);
+    ok(&backup(&up, &["save", "--data-dir", &text(data.path())]));
+    let [older, newer] = &names(&copies)[..] else { panic!("{:?}", names(&copies)) };
+    assert_eq!(run(&up, &["prune"]).trim(), format!("{older} removed"));
+    assert!(run(&up, &["list"]).contains(newer));
+    run(&up, &["restore", newer]);
+}
+
 /// Kills the restore once it has begun to change files, until one attempt was really interrupted.
 #[test]
 fn an_interrupted_restore_blocks_the_start_and_can_be_repeated() {

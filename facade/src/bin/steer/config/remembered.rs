@@ -4,10 +4,10 @@
 //! setting cannot be kept, because its value was not recorded, the start is refused.
 
 use super::start::{self, FileRecord, Flags, Start, is_secret, words};
-use super::{File, origin, settings, subcommand};
+use super::{File, origin, settings};
 use anyhow::{Context as _, bail};
 use clap::parser::ValueSource;
-use clap::{Arg, ArgMatches, Command, CommandFactory as _};
+use clap::{Arg, ArgMatches, Command};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use steersman_cli::local::{self, shell_quote};
@@ -46,15 +46,19 @@ pub(crate) fn server_setting(data_dir: &Path, key: &str) -> anyhow::Result<Optio
     if last.is_withheld(key) {
         bail!("the cluster was last started with --{key}, whose value was not saved: pass it to this command too");
     }
-    let path = last.file.as_ref().map(|file| file.path.clone()).or(last.path(CONFIG_FLAG));
-    let Some(path) = path.filter(|path| path.exists() && std::env::var_os(variable(CONFIG_FLAG)).is_none()) else {
-        return setting(key);
-    };
-    let entry = File::read(&path)?.entries.into_iter().find(|entry| !entry.for_agent && entry.key == key);
-    let values = entry.map(|entry| entry.values).unwrap_or_default();
-    let command = crate::cli::Cli::command();
-    let arg = settings(subcommand(&command, "up")).find(|(name, _)| *name == key);
-    Ok(arg.and_then(|(_, arg)| start::absolute(key, arg, &values, &last.directory).into_iter().next()))
+    last.file_values(key)?.map_or_else(|| setting(key), |values| Ok(values.into_iter().next()))
+}
+
+/// Like [`server_setting`], for a command whose `--data-dir` is optional. The settings file and the variables do not
+/// apply to some other directory in which no server has started.
+///
+/// # Errors
+/// As [`server_setting`].
+pub(crate) fn cluster_setting(data_dir: Option<&Path>, key: &str) -> anyhow::Result<Option<String>> {
+    let configured = local::data_dir(None).ok();
+    let Some(data_dir) = data_dir.or(configured.as_deref()) else { return setting(key) };
+    let applies = configured == Some(std::path::absolute(data_dir)?) || matches!(Start::read(data_dir), Ok(Some(_)));
+    if applies { server_setting(data_dir, key) } else { Ok(None) }
 }
 
 /// A parsed start, with the settings file that it reads.

@@ -3,10 +3,11 @@
 //! `steer restart` repeats all of it, and `remembered` decides what another start keeps. The settings file is read again
 //! on every start. Its record only serves to notice what has changed.
 
-use super::{File, settings};
+use super::{File, settings, subcommand};
+use crate::cli::Cli;
 use anyhow::Context as _;
 use clap::parser::ValueSource;
-use clap::{Arg, ArgMatches, Command, ValueHint};
+use clap::{Arg, ArgMatches, Command, CommandFactory as _, ValueHint};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -243,6 +244,27 @@ impl Start {
         self.flags.get(key).or(self.unused.get(key)).map(Vec::as_slice)
     }
 
+    /// Returns a setting's current values in the settings file of this start, with paths as the start resolved them.
+    /// Returns `None` if there is no such file, or a variable overrides the file or the setting.
+    ///
+    /// # Errors
+    /// When the file cannot be read.
+    pub(crate) fn file_values(&self, key: &str) -> anyhow::Result<Option<Vec<String>>> {
+        let is_overridden = std::env::var_os(variable(CONFIG_FLAG)).is_some()
+            || std::env::var_os(variable(key)).is_some_and(|value| !value.is_empty());
+        let path = self.file.as_ref().map(|file| file.path.clone()).or(self.path(CONFIG_FLAG));
+        let Some(path) = path.filter(|path| path.exists()) else { return Ok(None) };
+        if is_overridden {
+            return Ok(None);
+        }
+        let file = File::read(&path)?;
+        let cli = Cli::command();
+        let command = subcommand(&cli, if self.command == AGENT { AGENT } else { "up" });
+        let values = written(command, &file, key).unwrap_or_default();
+        let arg = settings(command).find(|(name, _)| *name == key).map(|(_, arg)| arg);
+        Ok(Some(arg.map_or_else(|| values.to_vec(), |arg| absolute(key, arg, values, &self.directory))))
+    }
+
     /// Returns whether an earlier start had all settings of this one.
     pub(crate) fn is_covered_by(&self, earlier: &Start) -> bool {
         !self.has_forgotten
@@ -258,10 +280,7 @@ impl Start {
 
 #[cfg(test)]
 mod tests {
-    use super::super::subcommand;
     use super::*;
-    use crate::cli::Cli;
-    use clap::CommandFactory as _;
 
     fn parse(line: &str) -> (Command, ArgMatches) {
         let words: Vec<&str> = line.split(' ').collect();

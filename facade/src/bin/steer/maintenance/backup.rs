@@ -6,6 +6,7 @@ mod repository;
 pub(crate) mod repository_restore;
 mod sources;
 
+use crate::config::{cluster_setting, server_setting};
 use crate::maintenance::state::{StoreOptions, download_state};
 use crate::server::repository_flags::RepositoryFlags;
 use anyhow::Context as _;
@@ -152,22 +153,16 @@ pub(crate) async fn run(backup: Backup) -> anyhow::Result<()> {
     }
 }
 
-/// Returns a path from a flag or from the settings.
-fn path_setting(flag: Option<&PathBuf>, key: &str) -> anyhow::Result<Option<PathBuf>> {
-    let flag = flag
-        .cloned()
-        .map_or_else(|| Ok(steersman_cli::settings::setting(key)?.map(PathBuf::from)), |path| anyhow::Ok(Some(path)));
-    Ok(flag?.map(std::path::absolute).transpose()?)
-}
-
+/// Returns the backup directory that a flag selects, or else the one that the server uses.
 fn resolve_backup_dir(backups: Option<&PathBuf>, data: Option<&PathBuf>) -> anyhow::Result<BackupFolder> {
-    // `backup-dir` in the settings is not for another data directory.
-    let path = match (backups, data) {
-        (None, Some(data)) => Some(data.join(Backups::FOLDER)),
-        (backups, _) => path_setting(backups, "backup-dir")?,
+    let path = match backups {
+        Some(path) => path.clone(),
+        None => match cluster_setting(data.map(PathBuf::as_path), "backup-dir")? {
+            Some(path) => path.into(),
+            None => local::data_dir(data.cloned())?.join(Backups::FOLDER),
+        },
     };
-    let path = path.map_or_else(|| Ok(local::data_dir(data.cloned())?.join(Backups::FOLDER)), anyhow::Ok)?;
-    Ok(BackupFolder::new(path))
+    Ok(BackupFolder::new(std::path::absolute(path)?))
 }
 
 impl BackupDirArgs {
@@ -259,7 +254,8 @@ fn print_lacks(backup: &str, lacks: &[String]) {
 async fn prune_series(prune: &Prune) -> anyhow::Result<()> {
     let dir = prune.folder.open()?;
     let from_settings = || {
-        anyhow::Ok(steersman_cli::settings::setting("backup-retention")?.map(|text| text.parse::<usize>()).transpose()?)
+        let text = cluster_setting(prune.folder.data_dir.as_deref(), "backup-retention")?;
+        text.map(|text| text.parse::<usize>()).transpose().context("backup-retention")
     };
     let retention = prune.backup_retention.map_or_else(from_settings, |flag| Ok(Some(flag.into())))?;
     let retention = BackupRetention::last(retention.unwrap_or(Backups::RETENTION));
@@ -286,7 +282,7 @@ async fn existing_volumes(store: &FolderStore, all: &[RepositoryBackup]) -> Opti
 /// Returns the cluster that `up` and `server` would start with these flags and settings.
 pub(super) fn cluster_builder(store_options: &StoreOptions) -> anyhow::Result<ClusterBuilder> {
     let data_dir = local::data_dir(store_options.data_dir.clone())?;
-    let setting = |key: &str| crate::config::server_setting(&data_dir, key);
+    let setting = |key: &str| server_setting(&data_dir, key);
     let from_settings = || anyhow::Ok(setting("store")?.map(|text| text.parse::<Storage>()).transpose()?);
     let storage = store_options.store.clone().map_or_else(from_settings, |store| Ok(Some(store)))?;
     let builder = Cluster::builder().data_dir(data_dir.clone());
@@ -323,9 +319,9 @@ async fn restore(arguments: Restore) -> anyhow::Result<()> {
         return restore_file(&file, &choices, only_missing, &place).await;
     }
     let may_be_in_repository = name == LATEST || split_name(&name).is_some();
+    let data_dir = local::data_dir(place.data_dir.clone())?;
     anyhow::ensure!(
-        repository.is_set()
-            || (may_be_in_repository && steersman_cli::settings::setting("backup-repository")?.is_some()),
+        repository.is_set() || (may_be_in_repository && server_setting(&data_dir, "backup-repository")?.is_some()),
         "{} does not exist: see `steer backup list`, or name a repository with --backup-repository",
         file.display()
     );

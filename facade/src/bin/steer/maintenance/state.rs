@@ -4,6 +4,7 @@
 mod diff;
 mod recover;
 
+use crate::config::cluster_setting;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -13,8 +14,7 @@ use std::process::ExitCode;
 use steersman::domain::ports::SavedSecrets;
 use steersman::{BackupFolder, Cluster, ClusterBuilder, KeyRing, StateFile, Storage, write_whole};
 use steersman_cli::client::{Api, ApiRequest, ClientFlags};
-use steersman_cli::local::default_state_dir;
-use steersman_cli::out;
+use steersman_cli::{local, out};
 
 /// Subcommands of `state`.
 #[derive(Debug, Subcommand)]
@@ -77,10 +77,10 @@ pub(crate) struct StoreOptions {
     /// The cluster's data directory
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
-    /// The cluster's store. Default: the store in the data directory
+    /// The cluster's store. Default: the configured store, or the one in the data directory
     #[arg(long, value_name = "STORE")]
     pub(crate) store: Option<Storage>,
-    /// Key file for encrypted Secrets. Default: the key file in the data directory
+    /// Key file for encrypted Secrets. Default: the configured file, or the one in the data directory
     #[arg(long, value_name = "FILE")]
     pub(crate) encryption_keys: Option<PathBuf>,
 }
@@ -91,21 +91,36 @@ impl StoreOptions {
     }
 
     fn data_dir(&self) -> anyhow::Result<PathBuf> {
-        self.data_dir.clone().map_or_else(default_state_dir, Ok)
+        local::data_dir(self.data_dir.clone())
+    }
+
+    fn storage(&self) -> anyhow::Result<Storage> {
+        if let Some(store) = &self.store {
+            return Ok(store.clone());
+        }
+        let configured = cluster_setting(self.data_dir.as_deref(), "store")?;
+        Ok(configured.map(|text| text.parse()).transpose()?.unwrap_or_default())
+    }
+
+    fn key_file(&self) -> anyhow::Result<Option<PathBuf>> {
+        match &self.encryption_keys {
+            Some(file) => Ok(Some(file.clone())),
+            None => Ok(cluster_setting(self.data_dir.as_deref(), "encryption-keys")?.map(PathBuf::from)),
+        }
     }
 
     /// Returns a builder for the new cluster.
     fn new_cluster(self) -> anyhow::Result<ClusterBuilder> {
-        let builder = Cluster::builder().data_dir(self.data_dir()?).storage(self.store.unwrap_or_default());
-        Ok(self.encryption_keys.iter().fold(builder, ClusterBuilder::encryption_keys))
+        let builder = Cluster::builder().data_dir(self.data_dir()?).storage(self.storage()?);
+        Ok(self.key_file()?.into_iter().fold(builder, ClusterBuilder::encryption_keys))
     }
 
-    /// Returns a builder for the stopped cluster. With an explicit store, the data directory is not
+    /// Returns a builder for the stopped cluster. With an explicit database, the data directory is not
     /// touched, since a server may use it.
     pub(crate) fn stopped_cluster(self) -> anyhow::Result<ClusterBuilder> {
-        let Some(store) = self.store.clone() else { return self.new_cluster() };
-        let keys = match &self.encryption_keys {
-            Some(keys) => keys.clone(),
+        let Some(store) = self.store.clone().filter(|store| *store != Storage::Raft) else { return self.new_cluster() };
+        let keys = match self.key_file()? {
+            Some(keys) => keys,
             None => self.data_dir()?.join(KeyRing::FILE),
         };
         Ok(Cluster::builder().storage(store).encryption_keys(keys))

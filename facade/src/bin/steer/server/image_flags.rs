@@ -65,7 +65,8 @@ impl ImageFlags {
             if let Some(values) = start.as_ref().and_then(|start| start.values(key)) {
                 return Ok(values.to_vec());
             }
-            let own = settings::command_values(key, is_agent)?;
+            let in_file = start.as_ref().map(|start| start.file_values(key)).transpose()?.flatten();
+            let own = in_file.map_or_else(|| settings::command_values(key, is_agent), Ok)?;
             // The registries of a server on the same host serve as a default. Its images are elsewhere.
             if own.is_empty() && key != "image-dir" { settings::setting_values(key) } else { Ok(own) }
         };

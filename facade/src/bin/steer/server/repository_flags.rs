@@ -1,10 +1,11 @@
 //! The flags that name the repository for backups, for servers and for `steer backup repository`.
 
+use crate::config::server_setting;
 use anyhow::{Context as _, ensure};
 use clap::Args;
 use std::path::PathBuf;
 use steersman::BackupRepository;
-use steersman_cli::settings::setting;
+use steersman_cli::{local, settings};
 
 /// A restic repository, and the means to open it.
 #[derive(Debug, Args)]
@@ -43,11 +44,15 @@ impl RepositoryFlags {
         Ok(Some(repository))
     }
 
-    /// Returns the repository of a command other than a server. The settings stand in for missing flags.
+    /// Returns the repository of a command other than a server. Missing flags default to the settings of the server
+    /// in `data_dir`, or of this machine's server.
     ///
     /// # Errors
     /// As [`RepositoryFlags::repository`], and when there is none.
-    pub(crate) fn or_settings(self) -> anyhow::Result<BackupRepository> {
+    pub(crate) fn or_settings(self, data_dir: Option<PathBuf>) -> anyhow::Result<BackupRepository> {
+        let data_dir = local::data_dir(data_dir).ok();
+        let setting =
+            |key: &str| data_dir.as_ref().map_or_else(|| settings::setting(key), |dir| server_setting(dir, key));
         let flags = RepositoryFlags {
             backup_repository: self.backup_repository.or(setting("backup-repository")?),
             backup_key_file: self.backup_key_file.or(setting("backup-key-file")?.map(PathBuf::from)),

@@ -1,5 +1,7 @@
+use super::super::subcommand;
 use super::*;
 use crate::cli::Cli;
+use clap::CommandFactory as _;
 
 fn parse(line: &str) -> (Command, ArgMatches) {
     let words: Vec<&str> = line.split(' ').collect();
@@ -170,6 +172,19 @@ fn a_restore_finds_the_store_of_the_last_start() {
     last.directory = "/started/here".into();
     last.save(dir.path());
     assert_eq!(server_setting(dir.path(), "store").expect("known").as_deref(), Some("sqlite:/started/here/c"));
+}
+
+#[test]
+fn a_command_reads_the_settings_file_of_the_last_start_from_any_directory() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let file = write(&dir.path().join("a.toml"), "backup-dir = 'copies'\nbackup-retention = 9");
+    let value = |key: &str| cluster_setting(Some(dir.path()), key).expect("known");
+    assert_eq!(value("backup-dir"), None);
+    let mut last = record("up --backup-retention 30", Some(&file));
+    last.directory = "/srv".into();
+    last.save(dir.path());
+    assert_eq!(value("backup-dir").as_deref(), Some("/srv/copies"));
+    assert_eq!(value("backup-retention").as_deref(), Some("30"));
 }
 
 #[test]

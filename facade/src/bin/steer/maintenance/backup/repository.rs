@@ -168,7 +168,7 @@ pub(super) async fn run(command: Command) -> anyhow::Result<()> {
 }
 
 async fn init(flags: RepositoryFlags) -> anyhow::Result<()> {
-    let repository = flags.or_settings()?;
+    let repository = flags.or_settings(None)?;
     let key_file = repository.key_file();
     let is_new_key = !key_file.try_exists().with_context(|| key_file.display().to_string())?;
     if is_new_key {
@@ -197,7 +197,7 @@ fn write_key(path: &Path) -> anyhow::Result<()> {
 
 async fn list(List { volumes, repository, client }: List) -> anyhow::Result<()> {
     let backups = match repository.is_set() {
-        true => ResticStore::new(&repository.or_settings()?, Arc::new(Terminal)).backups().await?,
+        true => ResticStore::new(&repository.or_settings(None)?, Arc::new(Terminal)).backups().await?,
         false => ask(&client, &RepositoryRequest::List).await?,
     };
     if backups.is_empty() {

@@ -89,7 +89,8 @@ pub(super) async fn restore_stopped(
 ) -> anyhow::Result<()> {
     let data_dir = local::data_dir(place.data_dir.clone())?;
     let builder = super::cluster_builder(place)?;
-    match Box::pin(restore_cluster(&repository.or_settings()?, name, choices, builder, &data_dir)).await? {
+    let repository = repository.or_settings(Some(data_dir.clone()))?;
+    match Box::pin(restore_cluster(&repository, name, choices, builder, &data_dir)).await? {
         _ if choices.dry_run => Ok(()),
         Some(node) => out::println(format!("start the server again with --node-name {node}, or its pods cannot start")),
         None => out::println("start the server again"),
