@@ -7,6 +7,7 @@ use super::protocol::RestoreRequest;
 use super::recorded_binds;
 use super::restore::Present;
 use super::restore::cluster::{ClusterPlan, Files};
+use super::restore::copy::json_of;
 use super::restore::locate::{self, Answer, Location};
 use super::restore::objects;
 use super::restore::plan::Plan;
@@ -21,10 +22,11 @@ use steersman_domain::backups::{
     BackupRetention, Bind, FillStage, ImageCopy, PlaceState, RepositoryBackup, StandbyMoment, VolumeCopy,
 };
 use steersman_domain::compose::{
-    DEPENDS_ON, IMAGE_ID, IMAGE_SOURCE, ONE_OFF, PROJECT_LABEL, SERVICE_LABEL, pinned_name,
+    DEPENDS_ON, IMAGE_ID, IMAGE_SOURCE, NETWORKS, ONE_OFF, PROJECT_LABEL, SERVICE_LABEL, pinned_name,
 };
 use steersman_domain::cron::Cron;
-use steersman_domain::dynamic::builtin::ROLE_BINDING;
+use steersman_domain::dynamic::builtin::{NETWORK_POLICY, ROLE_BINDING};
+use steersman_domain::network_policy::{DENIED_NAMESPACE, POD_NETWORK};
 use steersman_domain::volume_copies::{Copies, StandbyRecord};
 use steersman_domain::{
     DIRECTORY, JOB_CONTROLLER_UID, Job, Key, Kind, Node, Object, PersistentVolume, Pod, Resource as _, Time, Uid,
@@ -270,6 +272,56 @@ fn a_copy_of_a_namespace_starts_no_second_writer() {
 }
 
 #[test]
+fn a_copy_of_a_namespace_repeats_none_of_the_originals_work() {
+    let all = [
+        saved(Kind::CronJob, "bill", json!({})),
+        saved(Kind::CronJob, "paused", json!({"spec": {"suspend": true}})),
+        saved(Kind::Job, "import", json!({})),
+        saved(Kind::Pod, "once", json!({"spec": {"restartPolicy": "Never"}})),
+        saved(Kind::Pod, "server", json!({})),
+    ];
+    let suspended = |planned: &objects::Objects| {
+        Vec::from_iter(planned.objects.iter().map(|new| json_of(&new.object)["spec"]["suspend"] == true))
+    };
+    assert_eq!(suspended(&objects::plan(&all, "shop")), [false, true, false, false, false]);
+    let copy = objects::plan(&all, "trial");
+    assert_eq!(suspended(&copy), [true, true, true, false]);
+    let [bill, import, once] = &copy.warnings[..] else { panic!("{:?}", copy.warnings) };
+    assert!(bill.contains(r#"`kubectl patch cronjobs.batch/bill -n trial -p '{"spec":{"suspend":false}}'`"#), "{bill}");
+    assert!(import.contains("import is suspended") && once.contains("once is left out"));
+}
+
+#[test]
+fn a_copy_of_a_namespace_gets_its_own_networks_and_cannot_reach_the_original() {
+    let long = format!("network.steersman.io/{}", "n".repeat(63));
+    let labels = json!({"network.steersman.io/company": "true", long: "true", "app": "web"});
+    let expression = json!({"key": "network.steersman.io/company", "operator": "Exists"});
+    let selector = json!({"matchLabels": labels, "matchExpressions": [expression]});
+    let policy = json!({"apiVersion": "networking.k8s.io/v1", "metadata": {"name": "net", "namespace": "shop"},
+        "spec": {"podSelector": selector}});
+    let all = vec![
+        NETWORK_POLICY.object(policy).expect("valid"),
+        saved(Kind::Service, "web", json!({"metadata": {"annotations": {NETWORKS: "company"}}})),
+        saved(Kind::Deployment, "web", json!({"spec": {"template": {"metadata": {"labels": labels}}}})),
+    ];
+    let backup = RepositoryBackup::new("manual", hours(0), "");
+    let objects_in = |copy| {
+        let plan = plan_of("shop", &json!({}), &backup, all.clone(), copy).expect("planned");
+        Vec::from_iter(plan.objects.iter().map(|new| json_of(&new.object)))
+    };
+    assert_eq!(objects_in(None)[2]["spec"]["template"]["metadata"]["labels"], labels);
+
+    let [isolation, policy, service, deployment] = &objects_in(Some("trial"))[..] else { panic!("four objects") };
+    assert_eq!(isolation["metadata"]["annotations"][DENIED_NAMESPACE], "shop");
+    assert!(service["metadata"]["annotations"][NETWORKS].is_null());
+    let renamed = &deployment["spec"]["template"]["metadata"]["labels"];
+    let own = "network.steersman.io/company-in-trial";
+    assert!(renamed[own] == "true" && renamed["app"] == "web" && !renamed.to_string().contains("nnn"), "{renamed}");
+    let selector = &policy["spec"]["podSelector"];
+    assert!(selector["matchLabels"] == *renamed && selector["matchExpressions"][0]["key"] == own, "{selector}");
+}
+
+#[test]
 fn objects_return_without_what_has_ended_unless_a_service_waits_for_it() {
     let owner = json!({"ownerReferences": [{"kind": "Service", "name": "db", "uid": "db", "controller": true}]});
     let job = json!({"selector": {"matchLabels": {JOB_CONTROLLER_UID: "old"}}});
@@ -393,7 +445,7 @@ fn plan_of(
     let request =
         RestoreRequest { namespace: name.into(), new_name: copy.map(Into::into), ..RestoreRequest::default() };
     let node = json!({"metadata": {"name": "b", "annotations": {VOLUMES_DIRECTORY: "/volumes"}},
-        "status": {"conditions": [{"type": "Ready", "status": "True"}]}});
+        "status": {"conditions": [{"type": "Ready", "status": "True"}, {"type": POD_NETWORK, "status": "True"}]}});
     let nodes = [("b".into(), Arc::new(serde_json::from_value(node).expect("a node")))].into();
     let selected = Selected::of(backup, all, &request).map_err(|refusal| refusal.to_string())?;
     Plan::new(&selected, &Present { nodes, ..Present::default() }, &Uid::default).map_err(|refusal| refusal.to_string())

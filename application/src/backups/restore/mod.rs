@@ -8,6 +8,7 @@
 
 mod claims;
 pub mod cluster;
+pub(super) mod copy;
 pub mod locate;
 pub mod objects;
 pub mod plan;

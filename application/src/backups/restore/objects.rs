@@ -1,6 +1,6 @@
 //! The objects of a namespace, other than its claims, as a restore creates them.
 
-use crate::backups::binds::written_by;
+use super::copy;
 use crate::releases::{PREVIEW, Phase, RELEASE, Release, Status, WRITTEN_BY};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -219,34 +219,7 @@ pub fn repin(workload: &mut Object, node: &Str) {
     }
 }
 
-/// Returns the paths outside of claims that the pods of an object write to.
-fn shared_paths(object: &Object) -> Vec<String> {
-    if builtin::of(&object.key()).is_some_and(|kind| *kind == builtin::REPLICATION_CONTROLLER) {
-        let mut content: serde_json::Value = serde_json::from_slice(&object.encode()).unwrap_or_default();
-        let spec = content.pointer_mut("/spec/template/spec").map(serde_json::Value::take).unwrap_or_default();
-        return written_by(&serde_json::from_value(spec).unwrap_or_default()).into_iter().map(|it| it.path).collect();
-    }
-    if phase(&object.key()) != RestorePhase::Workloads {
-        return Vec::new();
-    }
-    let written = object.pod_spec().map(|(_, spec)| written_by(spec)).unwrap_or_default();
-    written.into_iter().map(|outside| outside.path).collect()
-}
-
-/// Keeps the copy of a workload from starting pods. Returns what was done, or `None` if its kind has no means for that.
-fn stop(workload: &mut Object) -> Option<&'static str> {
-    match workload {
-        Object::Deployment(deployment) => Arc::make_mut(deployment).spec.replicas = Some(0),
-        Object::StatefulSet(set) => Arc::make_mut(set).spec.replicas = Some(0),
-        Object::ReplicaSet(set) => Arc::make_mut(set).spec.replicas = Some(0),
-        Object::Job(job) => Arc::make_mut(job).spec.suspend = Some(true),
-        Object::CronJob(job) => Arc::make_mut(job).spec.suspend = Some(true),
-        _ => return None,
-    }
-    Some(if matches!(workload, Object::Job(_) | Object::CronJob(_)) { "is suspended" } else { "is scaled to 0" })
-}
-
-/// Plans the objects of a namespace. In a copy beside the original, no pod may become a second writer of a directory.
+/// Plans the objects of a namespace, which is a copy unless it is the one that they were saved in.
 pub(in crate::backups) fn plan(saved: &[Object], namespace: &str) -> Objects {
     let awaited = awaited_jobs(saved);
     let mut wanted: Vec<&Object> = saved.iter().filter(|object| is_wanted(object, saved, &awaited)).collect();
@@ -256,27 +229,9 @@ pub(in crate::backups) fn plan(saved: &[Object], namespace: &str) -> Objects {
         let mut object = new_object(former, namespace);
         let end = hold_finished_job(&mut object).or_else(|| hold_release(&mut object));
         let meta = former.meta();
-        let paths = if meta.namespace != namespace && end.is_none() { shared_paths(former) } else { Vec::new() };
-        if !paths.is_empty() {
-            let key = object.key();
-            let measure = stop(&mut object);
-            planned.warnings.push(format!(
-                "{}/{} {}, since it would write to {} alongside the original: change its paths first",
-                key.qualified_plural(),
-                key.object_name(),
-                measure.unwrap_or("is left out"),
-                paths.join(", ")
-            ));
-            if measure.is_none() {
-                continue;
-            }
-        }
-        if meta.namespace != namespace && builtin::of(&former.key()).is_some_and(|kind| *kind == builtin::INGRESS) {
-            planned.warnings.push(format!(
-                "ingress/{} has the same hostnames as the original, and takes over its visitors if the original is \
-                 deleted: after a rehearsal, run `steer delete namespace {namespace}`",
-                meta.name
-            ));
+        if meta.namespace != namespace && end.is_none() {
+            let Some(adapted) = copy::adapt(object, &mut planned.warnings) else { continue };
+            object = adapted;
         }
         planned.objects.push(NewObject {
             object,

@@ -3,12 +3,13 @@
 use super::claims::{self, SavedClaim};
 use super::objects::{self, NewObject};
 use super::request::Selected;
-use super::{PlannedFill, Present, fill, older_files};
+use super::{PlannedFill, Present, copy, fill, older_files};
 use crate::backups::Refusal;
 use crate::backups::binds;
 use crate::backups::contents::is_skipped;
 use crate::backups::recorded_binds::BIND_MOUNTS;
 use crate::client::Write;
+use crate::network::policy::is_enforced_on;
 use crate::releases::{ACCESS_NAMESPACE, PREVIEW_OF};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -43,7 +44,9 @@ pub struct Plan {
 impl Selected {
     /// Returns the keys of the objects that a plan creates unless they exist.
     pub fn object_keys(&self) -> Vec<Key> {
-        objects::plan(&self.objects, &self.target).objects.iter().map(|new| new.object.key()).collect()
+        let saved = objects::plan(&self.objects, &self.target).objects;
+        let isolation = self.is_copy().then(|| copy::isolation(&self.target, &self.request.namespace).key());
+        saved.iter().map(|new| new.object.key()).chain(isolation).collect()
     }
 }
 
@@ -84,8 +87,10 @@ impl Plan {
         for claim in &selected.claims {
             planner.add_claim(claim)?;
         }
-        // The original keeps its bind mounts.
-        if !selected.is_copy() {
+        if selected.is_copy() {
+            // The original keeps its bind mounts.
+            planner.isolate_copy();
+        } else {
             for (bind, copy) in &selected.binds {
                 planner.add_bind(bind, copy.as_ref())?;
             }
@@ -124,6 +129,23 @@ struct Planner<'a> {
 }
 
 impl Planner<'_> {
+    /// Blocks a copy's connections to the original. If no node enforces policies, that would keep its pods from starting.
+    fn isolate_copy(&mut self) {
+        let Selected { request, target, .. } = self.selected;
+        let original = &request.namespace;
+        if !self.present.nodes.values().any(|node| is_enforced_on(node)) {
+            let warning = format!("{target} can connect to {original}, because no node enforces NetworkPolicies");
+            return self.plan.warnings.push(warning);
+        }
+        let object = copy::isolation(target, original);
+        self.plan.steps.push(format!(
+            "namespace {target}: keep it off shared networks, and block its connections to {original} with \
+             networkpolicy/{}",
+            object.meta().name
+        ));
+        self.plan.objects.insert(0, NewObject { object, former_uid: Uid::default(), owners: Vec::new(), end: None });
+    }
+
     fn add_claim(&mut self, saved: &PersistentVolumeClaim) -> Result<(), Refusal> {
         let Selected { request, backup, target, volumes, .. } = self.selected;
         let claim = claims::unbound(saved, target, self.selected.claim_name(saved));

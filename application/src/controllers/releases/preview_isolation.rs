@@ -6,8 +6,8 @@
 use crate::client::Write;
 use crate::controllers::Outcome;
 use crate::controllers::cluster::cleanup::delete;
+use crate::network::policy::denial;
 use crate::snapshot::Snapshot;
-use serde_json::json;
 use steersman_domain::Key;
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::network_policy::DENIED_NAMESPACE;
@@ -25,17 +25,7 @@ pub(super) fn provide(project: &str, namespace: &str, snapshot: &Snapshot, outco
         Some(live) if live.meta().is_deleting() => {}
         Some(live) if live.meta().annotations.get(DENIED_NAMESPACE).is_some_and(|it| it == project) => return true,
         Some(live) => outcome.writes.push(delete(live)),
-        None => {
-            // No pod has this label, so the policy changes nothing on a node that does not know the annotation.
-            let no_pods = json!({"matchExpressions": [{"key": DENIED_NAMESPACE, "operator": "Exists"}]});
-            let policy = NETWORK_POLICY.object(json!({
-                "apiVersion": "networking.k8s.io/v1",
-                "kind": "NetworkPolicy",
-                "metadata": {"name": POLICY_NAME, "namespace": namespace, "annotations": {DENIED_NAMESPACE: project}},
-                "spec": {"podSelector": no_pods, "policyTypes": ["Egress"]},
-            }));
-            outcome.writes.push(Write::Create(policy.expect("the manifest is a well-formed NetworkPolicy")));
-        }
+        None => outcome.writes.push(Write::Create(denial(POLICY_NAME, namespace, project))),
     }
     false
 }

@@ -34,6 +34,19 @@ pub fn is_fallback(policy: &Object) -> bool {
     policy.meta().annotations.get(FALLBACK_POLICY).is_some_and(|value| value == "true")
 }
 
+/// Returns a policy that keeps the containers in `namespace` from connecting to the namespace `denied`.
+pub(crate) fn denial(name: &str, namespace: &str, denied: &str) -> Object {
+    // No pod has this label, so the policy changes nothing on a node that does not know the annotation.
+    let no_pods = serde_json::json!({"matchExpressions": [{"key": DENIED_NAMESPACE, "operator": "Exists"}]});
+    let policy = NETWORK_POLICY.object(serde_json::json!({
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "NetworkPolicy",
+        "metadata": {"name": name, "namespace": namespace, "annotations": {DENIED_NAMESPACE: denied}},
+        "spec": {"podSelector": no_pods, "policyTypes": ["Egress"]},
+    }));
+    policy.expect("the manifest is a well-formed NetworkPolicy")
+}
+
 /// A part of a rule.
 #[derive(Clone, Debug)]
 pub(super) enum Clause {
