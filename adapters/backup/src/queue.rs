@@ -103,6 +103,9 @@ impl DiskQueue {
     fn write(&self, directory: &Path, fill: &Fill, stage: FillStage) -> io::Result<()> {
         write_whole(&details_of(directory, &fill.volume), |file| Ok(serde_json::to_writer(file, fill)?))?;
         let to = file_of(directory, &fill.volume, stage);
+        if fill.lacks_archive() {
+            return write_whole(&to, |_| Ok(()));
+        }
         if let Some(repository) = &*self.repository.lock() {
             let source = SnapshotSource::new(repository, &fill.snapshot);
             return write_whole(&to, |file| Ok(serde_json::to_writer(file, &source)?));

@@ -5,13 +5,13 @@ use super::contents::{Contents, Extent, Item, SKIP};
 use super::health::{Health, PARTIAL, ServerTrouble};
 use super::protocol::RestoreRequest;
 use super::recorded_binds;
-use super::restore::Present;
 use super::restore::cluster::{ClusterPlan, Files};
 use super::restore::copy::json_of;
 use super::restore::locate::{self, Answer, Location};
 use super::restore::objects;
 use super::restore::plan::Plan;
 use super::restore::request::Selected;
+use super::restore::{PlannedFill, Present};
 use super::selection::expired;
 use super::timetable::Timetable;
 use crate::releases::{PREVIEW_OF, Phase, RELEASE, WRITTEN_BY};
@@ -252,6 +252,32 @@ fn the_restore_of_a_cluster_replaces_only_volumes_and_only_on_request() {
     assert_eq!(stages(Files::Untouched), []);
     assert_eq!(stages(Files::Missing), [FillStage::IfMissing, FillStage::IfMissing]);
     assert_eq!(stages(Files::Replaced), [FillStage::Staged, FillStage::IfMissing]);
+}
+
+#[test]
+fn pods_wait_for_a_bind_mount_that_the_backup_lacks() {
+    let objects = project(json!({"labels": {PROJECT_LABEL: "shop"}}));
+    let backup = RepositoryBackup::new("manual", hours(0), "");
+    let holds = |fills: &[PlannedFill]| fills.iter().filter(|it| it.fill.lacks_archive()).count();
+    for (files, expected) in [(Files::Missing, 1), (Files::OwnReplaced, 1), (Files::Replaced, 1), (Files::Untouched, 0)]
+    {
+        assert_eq!(holds(&ClusterPlan::of(&backup, &objects, files).fills), expected, "{files:?}");
+    }
+    let removed = [namespace_after(&[pod_of("web", &writer())]), claim_of_project("shop")];
+    assert_eq!(holds(&ClusterPlan::of(&backup, &removed, Files::Missing).fills), 0);
+
+    let held = |present: Present| holds(&plan_into(present, &backup, objects.clone()).fills);
+    assert_eq!(held(Present::default()), 1);
+    assert_eq!(held(Present { has_files: [(name_of("a", "/srv/uploads"), true)].into(), ..Present::default() }), 0);
+    assert_eq!(held(Present { objects: [Key::new(Kind::Pod, "shop", "web")].into(), ..Present::default() }), 0);
+}
+
+/// Plans the restore of the namespace `shop`, into a cluster that still has the node `a`.
+fn plan_into(mut present: Present, backup: &RepositoryBackup, mut all: Vec<Object>) -> Plan {
+    all.push(namespace_after(&[]));
+    present.nodes.insert("a".into(), Arc::default());
+    let request = RestoreRequest { namespace: "shop".into(), ..RestoreRequest::default() };
+    Plan::new(&Selected::of(backup, all, &request).expect("selected"), &present, &Uid::default).expect("planned")
 }
 
 #[test]

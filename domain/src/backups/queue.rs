@@ -52,6 +52,14 @@ pub struct Fill {
     pub group: Option<Str>,
 }
 
+impl Fill {
+    /// Returns whether this is a bind mount that the backup has no files for. If its node lacks them too, its pods are held
+    /// back, so that they do not start on an empty directory.
+    pub fn lacks_archive(&self) -> bool {
+        self.bind.is_some() && self.snapshot.is_empty()
+    }
+}
+
 /// Stores [`Fill`]s and their stages. Each change is on disk by the time its call returns.
 #[async_trait]
 pub trait RestoreQueue: Send + Sync {

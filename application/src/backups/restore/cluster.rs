@@ -1,6 +1,6 @@
 //! The files that follow the objects of a whole cluster.
 
-use super::{PlannedFill, fill, older_files};
+use super::{PlannedFill, fill, hold, older_files};
 use crate::backups::contents::{Contents, Extent};
 use steersman_domain::Object;
 use steersman_domain::backups::{FillStage, RepositoryBackup};
@@ -40,6 +40,12 @@ impl ClusterPlan {
             let title = item.title();
             let Some(copy) = backup.copy_of(&item.name) else {
                 plan.warnings.push(format!("not included: {title}: its files will not be restored"));
+                let is_needed = files != Files::Untouched && !contents.unused_binds.contains(&item.name);
+                if is_needed && let Some(bind) = item.bind() {
+                    let (fill, step) = hold(bind.clone());
+                    plan.fills.push(fill);
+                    plan.steps.push(step);
+                }
                 continue;
             };
             let is_replaced = files == Files::Replaced || (files == Files::OwnReplaced && copy.backup == backup.name);

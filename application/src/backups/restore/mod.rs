@@ -14,6 +14,7 @@ pub mod objects;
 pub mod plan;
 pub mod request;
 
+use super::binds;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use steersman_domain::backups::{Bind, CopyContent, Fill, FillStage, RepositoryBackup, VolumeCopy};
@@ -59,6 +60,14 @@ fn fill(volume: &str, copy: &VolumeCopy, bind: Option<Bind>, group: Option<&Str>
         time: copy.time(),
         bind,
     }
+}
+
+/// Plans to hold back the pods of a bind mount that the backup lacks, unless its node has the files. Returns the step too.
+fn hold(bind: Bind) -> (PlannedFill, String) {
+    let title = binds::title(&bind);
+    let step = format!("{title}: if its files are missing, keep its pods from starting on an empty directory");
+    let fill = Fill { volume: binds::name_of(&bind.node, &bind.path), bind: Some(bind), ..Fill::default() };
+    (PlannedFill { title, fill, stage: FillStage::IfMissing }, step)
 }
 
 /// Returns the warning for a copy that an earlier backup has made, or that lacks the files of an earlier one.

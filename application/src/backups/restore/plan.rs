@@ -3,7 +3,7 @@
 use super::claims::{self, SavedClaim};
 use super::objects::{self, NewObject};
 use super::request::Selected;
-use super::{PlannedFill, Present, copy, fill, older_files};
+use super::{PlannedFill, Present, copy, fill, hold, older_files};
 use crate::backups::Refusal;
 use crate::backups::binds;
 use crate::backups::contents::is_skipped;
@@ -212,6 +212,7 @@ impl Planner<'_> {
         let Some(copy) = copy else {
             let title = binds::title(saved);
             self.plan.warnings.push(format!("not included: {title}: its files will not be restored"));
+            self.hold_new_pods(saved);
             return Ok(());
         };
         let bind = self.selected.bind_target(saved, self.present)?;
@@ -249,6 +250,28 @@ impl Planner<'_> {
         let fill = self.fill(&name, copy, Some(bind));
         self.plan.fills.push(PlannedFill { title, fill, stage });
         Ok(())
+    }
+
+    /// Keeps the workloads that the plan creates from starting on a bind mount that neither the backup nor the node has.
+    fn hold_new_pods(&mut self, saved: &Bind) {
+        let mut created = self.plan.objects.iter().filter(|new| !self.present.objects.contains(&new.object.key()));
+        let is_mounted = created.any(|new| {
+            new.object
+                .pod_spec()
+                .is_some_and(|(_, spec)| binds::written_by(spec).iter().any(|it| it.path == saved.path))
+        });
+        // Without a node to restore to, the pods stay pinned to the lost one.
+        let Ok(bind) = self.selected.bind_target(saved, self.present) else { return };
+        let name = binds::name_of(&bind.node, &bind.path);
+        if !is_mounted || self.present.has_files.get(&name) == Some(&true) {
+            return;
+        }
+        if !self.present.volumes.contains_key(&name) {
+            self.plan.writes.push(Write::Create(Object::PersistentVolume(Arc::new(binds::stand_in(&bind)))));
+        }
+        let (fill, step) = hold(bind);
+        self.plan.fills.push(fill);
+        self.plan.steps.push(step);
     }
 
     /// Returns the queue entry for a copy. Its group includes the target, since a copy may be restored beside its original.

@@ -165,3 +165,23 @@ fn bind_mounts_are_saved_after_compose_down_for_as_long_as_the_volumes_exist() {
     assert_eq!(run("cat data/file"), "upload\n");
     has(&run("steer compose down --volumes; steer backup repository save"), "0 of 0 volumes saved");
 }
+
+#[test]
+#[ignore = "needs root"]
+fn a_service_waits_for_a_bind_mount_that_the_restored_backup_lacks() {
+    let repository = Repository::new();
+    let mut up = repository.start(options(&[]));
+    let project = "{name: shop, services: {db: {image: 'busybox:1', command: \"sh -c 'cat /pg/*; exec sleep 600'\", \
+        volumes: ['./pg:/pg'], restart: always, stop_grace_period: 0s}}}";
+    fs::write(repository.0.path().join("compose.yaml"), project).unwrap();
+    repository.shell(&up, "mkdir pg; echo rows > pg/file; steer compose up --wait");
+    repository.shell(&up, "steer backup save --without-volumes --backup-dir copies");
+    up.stop(Signal::TERM);
+    repository.shell(&up, "mv pg saved; steer backup restore copies/*.gz");
+
+    let up = repository.start(Options { data: Some(up.data()), ..options(&[]) });
+    let why = || repository.shell(&up, "steer why -n shop || true");
+    until(TIMEOUT, "the pod waits", || why().contains("the backup does not contain its files"), why);
+    repository.shell(&up, "test ! -e pg; mv saved pg; steer delete $(kubectl get pv -o name)");
+    up.kubectl().wait_for_output(TIMEOUT, &["logs", "--namespace=shop", "db-0"], &["rows"]);
+}

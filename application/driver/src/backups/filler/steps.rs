@@ -32,6 +32,8 @@ enum End {
     Restored,
     /// The files stay as they are, for this reason.
     Skipped(String),
+    /// Neither the backup nor the node has the files of a bind mount. Its pods wait until the user decides.
+    Lost,
     Cancelled,
 }
 
@@ -160,6 +162,7 @@ impl Steps<'_> {
             None => locate::find(volume, &ask_all(self.server(), volume).await?, self.fill.time),
         };
         let reason = match found {
+            Location::Backup if self.fill.lacks_archive() => return Ok(Next::End(End::Lost)),
             Location::Backup => return Ok(Next::Stage(FillStage::Staged)),
             Location::Recorded => {
                 // An interrupted correction of the record may have left them.
@@ -345,11 +348,20 @@ impl Steps<'_> {
         if self.filler.fills.is_replaced(&self.fill.volume) {
             return Ok(());
         }
-        self.release().await?;
+        match end {
+            End::Lost => self.show(&self.lost_files()).await,
+            _ => self.release().await?,
+        }
         self.filler.fills.queue.advance(&self.fill.volume, stage, None).await?;
         let (reason, result) = match end {
             End::Restored => (RESTORED, [&["is restored".to_owned()], remarks].concat().join("; ")),
             End::Skipped(cause) => (RESTORE_SKIPPED, format!("was left unchanged, because {cause}")),
+            End::Lost => {
+                let state = self.lost_files();
+                self.announce(volume, "Warning", RESTORE_FAILED, &format!("was not restored: {state}")).await;
+                self.set_progress(Progress::Failed(state));
+                return Ok(());
+            }
             End::Cancelled => {
                 self.discard(volume).await;
                 self.set_progress(Progress::Failed("the restore was cancelled".into()));
@@ -359,6 +371,15 @@ impl Steps<'_> {
         self.announce(volume, "Normal", reason, &result).await;
         self.set_progress(Progress::Done(result));
         Ok(())
+    }
+
+    /// Returns the state and the remedy for [`End::Lost`].
+    fn lost_files(&self) -> String {
+        format!(
+            "the directory is missing or empty, and the backup does not contain its files: restore them from another \
+             backup, or copy them there and run `steer delete pv {}`. To start empty, run only that command",
+            self.fill.volume
+        )
     }
 
     /// Asks the node to remove what it has unpacked. A node that is away does so at the next restore.

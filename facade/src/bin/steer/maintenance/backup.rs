@@ -341,7 +341,7 @@ async fn restore_file(
     let is_rollback = data_dir.join("kubeconfig").exists() && !only_missing;
     let files = choices.files(if is_rollback { Files::OwnReplaced } else { Files::Missing });
     let plan = plan::show(&context(), &FolderStore::describe_for_restore(file, state.time), &state, files)?;
-    for archive in plan.fills.iter().map(|planned| &planned.fill.snapshot) {
+    for archive in plan.fills.iter().filter(|it| !it.fill.lacks_archive()).map(|planned| &planned.fill.snapshot) {
         FolderStore::verify(archive.as_ref()).with_context(|| {
             format!(
                 "{archive} is damaged: move that archive elsewhere and restore without it, or use \

@@ -72,7 +72,7 @@ pub(super) fn end_dry_run() -> anyhow::Result<()> {
 
 /// Says what is left to the server.
 pub(super) fn print_rest(plan: &ClusterPlan) -> anyhow::Result<()> {
-    if plan.fills.is_empty() {
+    if plan.fills.iter().all(|planned| planned.fill.lacks_archive()) {
         return Ok(());
     }
     out::println("the files are restored after the server starts; `steer why` shows the pods that are waiting for them")
