@@ -32,12 +32,15 @@ fn normal(path: &str) -> String {
     Path::new(path).components().collect::<std::path::PathBuf>().display().to_string()
 }
 
+/// Returns whether a path of the host may hold an application's data, unlike a socket or a device.
+pub(super) fn may_hold_data(host: &HostPathVolumeSource) -> bool {
+    !matches!(host.kind.as_str(), "Socket" | "CharDevice" | "BlockDevice")
+        && !WITHOUT_DATA.iter().any(|system| Path::new(host.path.as_str()).starts_with(system))
+}
+
 fn outside(spec: &PodSpec, volume: &Volume) -> Option<Outside> {
     let (path, is_nfs) = match &volume.host_path {
-        Some(host) if matches!(host.kind.as_str(), "Socket" | "CharDevice" | "BlockDevice") => return None,
-        Some(host) if WITHOUT_DATA.iter().any(|system| Path::new(host.path.as_str()).starts_with(system)) => {
-            return None;
-        }
+        Some(host) if !may_hold_data(host) => return None,
         Some(host) => (normal(&host.path), false),
         None => {
             let export = volume.nfs().filter(|export| !export.read_only)?;

@@ -137,6 +137,38 @@ pub struct LeftOut {
     pub text: String,
 }
 
+/// A claim whose data is on a node's disk, but in a directory that backups cannot read.
+#[derive(Clone, Debug)]
+pub struct Unsupported {
+    /// The name of its volume.
+    pub volume: Str,
+    /// Its name in messages.
+    pub title: String,
+    /// The cause and the remedy.
+    pub reason: String,
+}
+
+impl Unsupported {
+    /// Describes a claim whose volume no node has provisioned. Returns `None` if there is nothing to protect, or the data
+    /// is in a storage system with its own backups.
+    fn of(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Option<Self> {
+        let spec = &volume.spec;
+        let host_path = spec.host_path.as_ref().filter(|host| binds::may_hold_data(host)).map(|host| &host.path);
+        let path = spec.local.as_ref().map(|local| &local.path).or(host_path)?;
+        if is_skipped(claim) || matches!(&spec.access_modes[..], [only] if only == "ReadOnlyMany") {
+            return None;
+        }
+        let namespace = &claim.metadata.namespace;
+        let name = &claim.metadata.name;
+        let reason = format!(
+            "backups read only the volumes that nodes provision, and its data is in {path}. Move the data to a claim of \
+             the default StorageClass, or back it up with other tools and run `kubectl annotate pvc {name} -n \
+             {namespace} {SKIP}=true`"
+        );
+        Some(Unsupported { volume: volume.metadata.name.clone(), title: format!("claim {namespace}/{name}"), reason })
+    }
+}
+
 /// The files of a cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Contents {
@@ -145,6 +177,8 @@ pub struct Contents {
     pub groups: Vec<Vec<Item>>,
     /// The data that is not saved.
     pub left_out: BTreeSet<LeftOut>,
+    /// The data that should be saved and cannot be. It makes the backup incomplete.
+    pub unsupported: Vec<Unsupported>,
     /// The names of the bind mounts whose services were removed, for example by `compose down`.
     pub unused_binds: BTreeSet<Str>,
     /// The namespaces and paths of the workloads without a pod on a node.
@@ -244,7 +278,10 @@ impl Contents {
             let claim_name = claim.map(|claim| format!("{namespace}/{}", claim.metadata.name));
             let title = volume_title(&meta.name, claim_name.as_deref());
             match node {
-                None => self.leave_out(namespace, &title, "no node has provisioned it"),
+                None => match claim.and_then(|claim| Unsupported::of(volume, claim)) {
+                    Some(unsupported) if extent != Extent::Objects => self.unsupported.push(unsupported),
+                    _ => self.leave_out(namespace, &title, "no node has provisioned it"),
+                },
                 Some(_) if claim.is_some_and(|claim| is_skipped(claim)) => {
                     self.leave_out(namespace, &title, &format!("it has the annotation {SKIP}"));
                 }

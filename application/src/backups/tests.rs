@@ -108,6 +108,28 @@ fn a_writable_path_is_saved_with_the_claims_of_its_pod_or_named_with_the_reason(
 }
 
 #[test]
+fn a_claim_in_a_directory_that_no_node_provisioned_is_missed_unless_it_is_skipped() {
+    let local = json!({"local": {"path": "/srv/db"}});
+    let skipped = saved(Kind::PersistentVolumeClaim, "data", json!({"metadata": {"annotations": {SKIP: "true"}}}));
+    for (mut spec, claim, extent, is_missed) in [
+        (local.clone(), claim(), Extent::Volumes, true),
+        (json!({"hostPath": {"path": "/srv/db"}}), claim(), Extent::VolumesAndBinds, true),
+        (local.clone(), skipped, Extent::Volumes, false),
+        (local.clone(), saved(Kind::PersistentVolumeClaim, "other", json!({})), Extent::Volumes, false),
+        (local, claim(), Extent::Objects, false),
+        (json!({"local": {"path": "/srv/db"}, "accessModes": ["ReadOnlyMany"]}), claim(), Extent::Volumes, false),
+        (json!({"hostPath": {"path": "/run/app"}}), claim(), Extent::Volumes, false),
+        (json!({"nfs": {"server": "nas", "path": "/db"}}), claim(), Extent::Volumes, false),
+    ] {
+        spec["claimRef"] = json!({"name": "data", "namespace": "shop", "uid": "data"});
+        let volume = saved(Kind::PersistentVolume, "v", json!({"spec": spec}));
+        let contents = Contents::of(&[volume, claim], extent, "");
+        let counts = [contents.unsupported.len(), contents.left_out.len()];
+        assert_eq!(counts, [is_missed, !is_missed].map(usize::from), "{spec}");
+    }
+}
+
+#[test]
 fn a_backup_names_the_images_that_no_registry_has() {
     let id = format!("sha256:{}", "a".repeat(64));
     let pulled = format!("web@sha256:{}", "b".repeat(64));

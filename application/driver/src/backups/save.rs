@@ -7,7 +7,7 @@ use crate::api::saves::{FilesCommand, Measured};
 use crate::overlap::Running;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
-use steersman_application::backups::contents::{Contents, Item};
+use steersman_application::backups::contents::{Contents, Item, Unsupported};
 use steersman_application::backups::health::first_of;
 use steersman_application::backups::selection;
 use steersman_application::claims::last_backup::{BackupPlace, LastBackup};
@@ -186,6 +186,12 @@ impl<'a> Save<'a> {
                     }
                 }
             }
+        }
+        for Unsupported { volume, title, reason } in &contents.unsupported {
+            let gap = format!("{title} was not saved: {reason}");
+            self.report.warn(gap.clone());
+            gaps.push(gap);
+            backup.missing.push(volume.to_string());
         }
         let state_bytes = self.store.commit(&backup, state).await?;
         for item in contents.items().filter(|item| item.volume().is_some()) {

@@ -74,6 +74,9 @@ impl ClusterPlan {
             plan.steps
                 .push("images: restore the missing ones when the server starts with the repository's settings".into());
         }
+        for claim in &contents.unsupported {
+            plan.warnings.push(format!("not included: {}: its files will not be restored", claim.title));
+        }
         plan.warnings.extend(contents.left_out.iter().map(|left| format!("not included: {}", left.text)));
         plan
     }
