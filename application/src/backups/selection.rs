@@ -32,6 +32,23 @@ pub fn by_name<'a>(backups: &[&'a RepositoryBackup], name: &str) -> Result<&'a R
     }
 }
 
+/// Returns the backup that `--restore NAME` asks for, if it belongs to another cluster than the one in the data directory.
+///
+/// A cluster that was started by mistake may have written backups too. So for `latest`, or a name that has expired, this
+/// looks for a cluster whose backups ended before those of `cluster` began.
+pub fn of_other_cluster<'a>(
+    backups: &'a [RepositoryBackup],
+    cluster: &str,
+    name: &str,
+) -> Option<&'a RepositoryBackup> {
+    if let Some(named) = backups.iter().find(|backup| backup.name == name) {
+        return (named.cluster != cluster).then_some(named);
+    }
+    let first = backups.iter().position(|backup| backup.cluster == cluster).unwrap_or(backups.len());
+    let (earlier, later) = backups.split_at(first);
+    earlier.iter().rfind(|backup| later.iter().all(|other| other.cluster != backup.cluster))
+}
+
 /// Returns those of some backups that have expired. The retention applies to each series.
 pub fn expired(backups: &[RepositoryBackup], retention: &BackupRetention, now: Time) -> Vec<RepositoryBackup> {
     let all_series: BTreeSet<&str> = backups.iter().map(|backup| backup.series.as_str()).collect();

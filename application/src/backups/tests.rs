@@ -12,7 +12,7 @@ use super::restore::objects;
 use super::restore::plan::Plan;
 use super::restore::request::Selected;
 use super::restore::{PlannedFill, Present};
-use super::selection::expired;
+use super::selection::{expired, of_other_cluster};
 use super::timetable::Timetable;
 use crate::releases::{PREVIEW_OF, Phase, RELEASE, WRITTEN_BY};
 use serde_json::{Value, json};
@@ -292,6 +292,53 @@ fn pods_wait_for_a_bind_mount_that_the_backup_lacks() {
     assert_eq!(held(Present::default()), 1);
     assert_eq!(held(Present { has_files: [(name_of("a", "/srv/uploads"), true)].into(), ..Present::default() }), 0);
     assert_eq!(held(Present { objects: [Key::new(Kind::Pod, "shop", "web")].into(), ..Present::default() }), 0);
+}
+
+#[test]
+fn a_restore_fails_if_it_changes_nothing_or_keeps_a_claim_that_has_started_over() {
+    let settings = saved(Kind::ConfigMap, "settings", json!({}));
+    let all = vec![Object::PersistentVolume(Arc::new(volume())), claim(), settings.clone()];
+    let mut backup = RepositoryBackup::new("manual", hours(0), "");
+    backup.copies.push(VolumeCopy::new("v", &backup.name));
+    for (volume_name, has_settings, lacks_images, expected) in [
+        ("v", true, false, Some("nothing was restored")),
+        ("v", false, false, None),
+        ("v", true, true, None),
+        ("pvc-data", false, false, Some("claim shop/data was not restored")),
+        ("pvc-of-an-interrupted-restore", false, false, None),
+    ] {
+        let claim = json!({"metadata": {"name": "data", "uid": "data"}, "spec": {"volumeName": volume_name}});
+        let present = Present {
+            claims: [("data".into(), Arc::new(serde_json::from_value(claim).expect("a claim")))].into(),
+            volumes: [(volume_name.into(), Arc::new(volume()))].into(),
+            objects: has_settings.then(|| settings.key()).into_iter().collect(),
+            lacks_images,
+            ..Present::default()
+        };
+        let shortfall = plan_into(present, &backup, all.clone()).shortfall;
+        assert_eq!(shortfall.as_deref().and_then(|text| text.split(',').next()), expected, "{volume_name}");
+        assert!(shortfall.is_none_or(|text| text.contains(&format!("{} -n shop --replace`", backup.name))));
+    }
+}
+
+#[test]
+fn a_start_with_a_backup_notices_that_the_data_directory_has_another_cluster() {
+    // Each letter is the cluster of one backup, and the data directory has the cluster `a`.
+    for (clusters, named, expected) in [
+        ("", None, None),
+        ("aa", None, None),
+        ("bb", None, Some(1)),
+        ("bba", None, Some(1)),
+        ("aab", None, None),
+        ("bab", None, None),
+        ("bab", Some(0), Some(0)),
+        ("ba", Some(1), None),
+    ] {
+        let of_cluster = |(hour, letter): (i64, char)| RepositoryBackup::new("daily", hours(hour), &letter.to_string());
+        let backups: Vec<_> = (0..).zip(clusters.chars()).map(of_cluster).collect();
+        let name = named.map_or("latest", |index: usize| backups[index].name.as_str());
+        assert_eq!(of_other_cluster(&backups, "a", name), expected.map(|index: usize| &backups[index]), "{clusters}");
+    }
 }
 
 /// Plans the restore of the namespace `shop`, into a cluster that still has the node `a`.

@@ -176,6 +176,15 @@ impl Images<'_> {
         failures
     }
 
+    /// Returns whether a namespace lacks any of these images.
+    pub(super) async fn lacks_any(&self, namespace: &str, wanted: &[ImageCopy]) -> bool {
+        if wanted.is_empty() {
+            return false;
+        }
+        let present = self.present_names(namespace, wanted).await;
+        wanted.iter().any(|image| !present.contains(&image.name))
+    }
+
     async fn present_names(&self, namespace: &str, wanted: &[ImageCopy]) -> BTreeSet<Str> {
         let names = wanted.iter().filter_map(|image| image.name.parse().ok()).collect();
         self.of(namespace).local_images(&names).await.unwrap_or_default().into_iter().map(|image| image.name).collect()

@@ -50,7 +50,7 @@ impl Restore<'_> {
             failures += self.carry_out(&plan).await?;
         }
         match failures {
-            0 => Ok(()),
+            0 => plan.shortfall.map_or(Ok(()), |shortfall| Err(BackupError::Incomplete(shortfall))),
             count => Err(BackupError::Incomplete(format!("failed to fully restore {count} objects"))),
         }
     }
@@ -66,12 +66,17 @@ impl Restore<'_> {
         Ok(plan)
     }
 
+    fn images(&self) -> Images<'_> {
+        Images { server: self.server, store: self.store, report: self.report }
+    }
+
     async fn present(&self, selected: &Selected) -> Result<Present, ApiError> {
         let server = self.server;
         let mut present = Present {
             claims: by_name(server.all(Some(selected.target().clone())).await?),
             volumes: by_name(server.all(None).await?),
             nodes: by_name(server.all(None).await?),
+            lacks_images: self.images().lacks_any(selected.target(), &selected.images()).await,
             ..Present::default()
         };
         if let Some(preview) = selected.preview() {
@@ -113,8 +118,7 @@ impl Restore<'_> {
         }
         let progress = self.fills.watch();
         self.fills.add(&plan.fills).await?;
-        let mut failures =
-            Images { server: self.server, store: self.store, report: self.report }.restore(&plan.images).await;
+        let mut failures = self.images().restore(&plan.images).await;
         failures += objects::create(self.server, &plan.objects, self.report).await;
         for (workload, node) in &plan.moved {
             change(client, workload, Part::Main, &options, &|object| repin(object, node)).await?;

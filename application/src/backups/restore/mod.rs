@@ -35,6 +35,8 @@ pub struct Present {
     pub has_files: BTreeMap<Str, bool>,
     /// The names of the volumes whose standby its node does not have, whatever their record says.
     pub lost_standbys: BTreeSet<Str>,
+    /// Whether the namespace lacks any of the backup's images.
+    pub lacks_images: bool,
     /// Whether the Preview exists that the namespace belongs to.
     pub has_preview: bool,
 }

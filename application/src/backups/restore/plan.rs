@@ -39,6 +39,8 @@ pub struct Plan {
     pub warnings: Vec<String>,
     /// The number of claims that have to wait, since the backup lacks their files.
     pub failures: usize,
+    /// Why the plan does not bring back the data that the user most likely wants, with the command that would.
+    pub shortfall: Option<String>,
 }
 
 impl Selected {
@@ -82,6 +84,7 @@ impl Plan {
             steps: Vec::new(),
             warnings: others.warnings,
             failures: 0,
+            shortfall: None,
         };
         let mut planner = Planner { selected, present, new_uid, plan, kept: Vec::new(), restored: Vec::new() };
         for claim in &selected.claims {
@@ -96,6 +99,7 @@ impl Plan {
             }
         }
         planner.warn_of_split_groups();
+        planner.plan.shortfall = planner.shortfall();
         let mut plan = planner.plan;
         let images: BTreeSet<&Str> = plan.images.iter().map(|image| &image.id).collect();
         if !images.is_empty() {
@@ -290,6 +294,51 @@ impl Planner<'_> {
                 self.plan.steps.push(format!("{name}: move it from the lost node {} to node {node}", saved.node));
             }
         }
+    }
+
+    /// Returns the error for a plan that changes nothing, or that keeps the files of a claim that has started over.
+    fn shortfall(&self) -> Option<String> {
+        let Selected { request, backup, target, claims, .. } = self.selected;
+        let is_kept =
+            |saved: &&Arc<PersistentVolumeClaim>| self.kept.iter().any(|(it, _)| *it == saved.spec.volume_name);
+        let kept: Vec<_> = claims.iter().filter(is_kept).collect();
+        let has_work = !self.plan.writes.is_empty()
+            || !self.plan.fills.is_empty()
+            || self.present.lacks_images
+            || self.plan.objects.iter().any(|new| !self.present.objects.contains(&new.object.key()));
+        let problem = match kept.iter().find(|saved| self.has_started_over(saved)) {
+            Some(claim) => format!(
+                "claim {target}/{} was not restored, because it was created again after the backup and has new files",
+                claim.metadata.name
+            ),
+            None if has_work => return None,
+            None => format!("nothing was restored, because nothing is missing from namespace {target}"),
+        };
+        let command = format!("steer backup restore {} -n {}", backup.name, request.namespace);
+        let new_name = if self.selected.is_copy() { format!(" --as {target}") } else { String::new() };
+        let mut remedies = Vec::new();
+        if !kept.is_empty() {
+            remedies.push(format!("To replace the claims' files, run `{command}{new_name} --replace`"));
+        }
+        if self.kept.len() > kept.len() {
+            remedies.push(format!("To replace a bind mount, run `{command} --path PATH --replace`"));
+        }
+        remedies.push(match remedies.is_empty() {
+            true => "To restore an object that still exists, delete it first".to_owned(),
+            false => {
+                "If this backup is newer than the loss, choose another from `steer backup repository list`".to_owned()
+            }
+        });
+        Some(format!("{problem}. {}", remedies.join(". ")))
+    }
+
+    /// Returns whether a saved claim now has another volume that began empty. The provisioner names a volume after its
+    /// claim's UID, and a restore does not.
+    fn has_started_over(&self, saved: &PersistentVolumeClaim) -> bool {
+        self.present.claims.get(&saved.metadata.name).is_some_and(|claim| {
+            let volume = &claim.spec.volume_name;
+            *volume != saved.spec.volume_name && *volume == claims::volume_name(&claim.metadata.uid)
+        })
     }
 
     /// Warns if the plan takes only a part of a group back in time.

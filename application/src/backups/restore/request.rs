@@ -183,7 +183,7 @@ impl Selected {
     }
 
     /// Returns the images to restore, under the names that the target namespace looks for.
-    pub(super) fn images(&self) -> Vec<ImageCopy> {
+    pub fn images(&self) -> Vec<ImageCopy> {
         let source = self.request.namespace.as_str();
         let mut images = Vec::new();
         if self.request.claim.is_some() || self.request.path.is_some() {

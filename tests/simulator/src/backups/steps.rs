@@ -118,6 +118,8 @@ impl World {
                 self.cluster().await?;
                 match timeout(&self.sim.clock, Duration::from_millis(200), &mut result).await {
                     Some(Ok(Ok(()))) => return Ok(()),
+                    // The files may be in place, or an interrupted attempt may have finished. The ledger checks which.
+                    Some(Ok(Err(error))) if error.starts_with("nothing was restored") => return Ok(()),
                     Some(ended) => break format!("{ended:?}"),
                     None if self.sim.clock.monotonic() < deadline => {}
                     None => {

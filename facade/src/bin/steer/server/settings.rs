@@ -162,7 +162,7 @@ pub(crate) struct Serve {
     /// Whether scheduled backups and repository backups include Compose projects' writable bind mounts. Default: true
     #[arg(long, value_name = "BOOL")]
     backup_bind_mounts: Option<bool>,
-    /// Start from this repository backup, or from `latest`, unless the data directory already contains a cluster
+    /// Start from this repository backup, or from `latest`, unless the data directory already contains that cluster
     #[arg(long, value_name = "BACKUP")]
     restore: Option<String>,
 }

@@ -244,6 +244,7 @@ fn claims_and_namespaces_are_restored_into_the_running_cluster_or_by_restic_alon
     write_word(&tables, "late");
     let restore = |words: &[&str]| ask(&up, &[&["restore", "--namespace=shop"], words].concat());
     refused(&restore(&["--claim=tables"]), "already exists and keeps its files");
+    refused(&restore(&[]), "-n shop --replace`");
     let second = join(&up, "second");
     assert!(ok(&restore(&["--claim=tables", "--as=copy", "--node=second"])).contains("claim shop/copy is restored"));
     let copy = directory_of(&k, "copy");
@@ -340,6 +341,12 @@ fn a_new_machine_starts_from_the_scheduled_backups_and_one_key() {
     assert_eq!(fs::read(data.path().join("ca.key")).expect("restored"), authority);
     k.ok(&["create", "configmap", "later"]);
     up.stop(Signal::TERM);
+    repository.set_fault("gone");
+    let mut up = repository.start(&["--restore", "latest"], Some(data.clone()));
+    up.stop(Signal::TERM);
+    // The directory of an earlier release has no record of its restore.
+    repository.set_fault("none");
+    fs::remove_file(data.path().join("restored-from")).expect("the restore has written it");
     let up = repository.start(&["--restore", "latest"], Some(data));
     up.kubectl().ok(&["get", "configmap", "later"]);
 }

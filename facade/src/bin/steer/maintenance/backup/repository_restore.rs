@@ -6,7 +6,7 @@ use super::sources::Terminal;
 use crate::maintenance::state::StoreOptions;
 use crate::server::repository_flags::RepositoryFlags;
 use crate::server::settings::ServeOptions;
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use std::fs::{self, DirBuilder, File};
 use std::io::Write as _;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -18,12 +18,16 @@ use steersman::{
     BackupRepository, Cluster, ClusterArchive, ClusterBuilder, RepositoryBackup, StateFile, SystemClock, write_whole,
 };
 use steersman_application::backups::restore::cluster::Files;
+use steersman_application::backups::selection::{LATEST, of_other_cluster};
 use steersman_backup::{DiskQueue, ResticStore, objects_of};
 use steersman_cli::{local, out};
 use steersman_serving::BACKGROUND_ENV;
 
 /// The file that exists while the directory has only some of the authority, the objects and the list of volumes.
 const MARKER: &str = "restore-cluster.unfinished";
+
+/// The file with the name of a backup whose cluster the directory is known to contain.
+const RESTORED_FROM: &str = "restored-from";
 
 /// The marker's content if the restore replaces the authority. A repeated restore can no longer tell from the objects.
 const REPLACES_AUTHORITY: &str = "replaces the authority";
@@ -36,10 +40,10 @@ fn has_cluster(data_dir: &Path) -> bool {
     ClusterArchive::has_authority(data_dir) && !data_dir.join(MARKER).exists()
 }
 
-/// Carries out `--restore`. A directory with a cluster is left alone, so that the setting may stay for later starts.
+/// Carries out `--restore`. A directory with the backup's cluster is left alone, so that the setting may stay for later starts.
 ///
 /// # Errors
-/// When the restore fails, or an earlier one was interrupted and is not repeated.
+/// When the restore fails, the directory has another cluster, or an earlier restore was interrupted and is not repeated.
 pub(crate) async fn before_start(options: &ServeOptions) -> anyhow::Result<()> {
     let data_dir = &options.data_dir;
     let shown = data_dir.display();
@@ -50,21 +54,71 @@ pub(crate) async fn before_start(options: &ServeOptions) -> anyhow::Result<()> {
         );
         return Ok(());
     };
-    if has_cluster(data_dir) {
-        // With `--detach`, the process in the foreground has been here first.
-        if std::env::var_os(BACKGROUND_ENV).is_none() {
-            out::eprintln(format!(
-                "note: nothing was restored because {shown} already contains a cluster: to replace it, run `steer \
-                 backup restore {backup}`"
-            ));
-        }
-        return Ok(());
-    }
     let mut builder = Cluster::builder().data_dir(data_dir).storage(options.store.clone());
     if let Some(keys) = &options.encryption_keys {
         builder = builder.encryption_keys(keys);
     }
-    Box::pin(restore_cluster(repository, backup, &RestoreChoices::default(), builder, data_dir)).await.map(drop)
+    if !has_cluster(data_dir) {
+        return Box::pin(restore_cluster(repository, backup, &RestoreChoices::default(), builder, data_dir))
+            .await
+            .map(drop);
+    }
+    // With `--detach`, the process in the foreground has been here first.
+    if std::env::var_os(BACKGROUND_ENV).is_none() {
+        Box::pin(ensure_same_cluster(repository, backup, builder, data_dir)).await?;
+        out::eprintln(format!(
+            "note: nothing was restored because {shown} already contains this cluster: to return it to the backup, run \
+             `steer backup restore {backup}`"
+        ));
+    }
+    Ok(())
+}
+
+/// Fails unless a data directory has the cluster of the backup `name`. The answer is recorded, so that later starts do not
+/// depend on the repository.
+async fn ensure_same_cluster(
+    repository: &BackupRepository,
+    name: &str,
+    builder: ClusterBuilder,
+    data_dir: &Path,
+) -> anyhow::Result<()> {
+    if fs::read_to_string(data_dir.join(RESTORED_FROM)).is_ok_and(|recorded| recorded == name || name == LATEST) {
+        return Ok(());
+    }
+    let shown = data_dir.display();
+    let store = ResticStore::new(repository, Arc::new(Terminal));
+    let unknown =
+        || format!("cannot check that {shown} contains the backup's cluster (to start it as it is, remove --restore)");
+    let other = match Box::pin(cluster_in(builder)).await {
+        Ok(Some(cluster)) => of_other_cluster(&store.backups().await.with_context(unknown)?, &cluster, name).cloned(),
+        // The objects cannot be read while the server is running.
+        Ok(None) | Err(_) => {
+            let (backup, archive) = store.read(name).await.with_context(unknown)?;
+            archive.differs_from_authority_in(data_dir).then_some(backup)
+        }
+    };
+    if let Some(RepositoryBackup { name, .. }) = other {
+        bail!(
+            "nothing was restored, because {shown} already contains a different cluster than the backup {name}. To \
+             replace that cluster, stop it and run `steer backup restore {name}` with the same data directory and \
+             repository settings. To keep it, remove --restore"
+        );
+    }
+    record_origin(data_dir, name)
+}
+
+fn record_origin(data_dir: &Path, backup: &str) -> anyhow::Result<()> {
+    let path = data_dir.join(RESTORED_FROM);
+    write_whole(&path, |file| file.write_all(backup.as_bytes()))
+        .with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// Returns the identity of a stopped cluster, as backups record it.
+async fn cluster_in(builder: ClusterBuilder) -> anyhow::Result<Option<String>> {
+    let chunks: Vec<_> = builder.save_state(SavedSecrets::Encrypted).await?.collect();
+    let state = StateFile::read(&String::from_utf8(chunks.concat())?)?;
+    let namespaces = objects_of(&state, |kind| kind == Kind::Namespace)?;
+    Ok(namespaces.iter().find(|it| it.meta().name == "kube-system").map(|it| it.meta().uid.to_string()))
 }
 
 /// Allows starts again, once a restore is complete.
@@ -104,13 +158,7 @@ async fn holds_other_cluster(builder: ClusterBuilder, data_dir: &Path, backup: &
     if fs::read_to_string(data_dir.join(MARKER)).is_ok_and(|decided| decided == REPLACES_AUTHORITY) {
         return Some(true);
     }
-    let identity = async {
-        let chunks: Vec<_> = builder.save_state(SavedSecrets::Encrypted).await?.collect();
-        let namespaces =
-            objects_of(&StateFile::read(&String::from_utf8(chunks.concat())?)?, |kind| kind == Kind::Namespace)?;
-        anyhow::Ok(namespaces.iter().find(|it| it.meta().name == "kube-system").map(|it| it.meta().uid.to_string()))
-    };
-    Box::pin(identity).await.ok().map(|identity| identity.is_some_and(|identity| identity != backup.cluster))
+    Box::pin(cluster_in(builder)).await.ok().map(|identity| identity.is_some_and(|identity| identity != backup.cluster))
 }
 
 /// Restores the objects of a backup, and leaves its volumes to the next start of the server. Returns the node name
@@ -167,6 +215,7 @@ async fn restore_cluster(
     }
     DiskQueue::new(data_dir, Some(repository.clone())).stage(&plan::entries(&plan)).with_context(context)?;
     let node_name = node_names::keep(&archive.state, data_dir)?;
+    record_origin(data_dir, &backup.name)?;
     finish(data_dir)?;
     out::println(format!("restored {} objects from {}", archive.state.objects.len(), backup.name))?;
     super::print_former(&restored)?;
