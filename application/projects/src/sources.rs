@@ -203,11 +203,12 @@ impl Sources {
     /// Moves the adjacent manifests that are objects of this cluster to the start of the manifests.
     ///
     /// # Errors
-    /// When an adjacent manifest cannot be used, or the cluster does not serve the kind of any manifest.
+    /// When an adjacent manifest cannot be used or redefines an object, or the cluster does not serve the kind of any
+    /// manifest.
     pub(crate) fn take_adjacent(&mut self, host: &Host, discovery: &Discovery, namespace: &str) -> anyhow::Result<()> {
         let documents = self.documents();
-        let served = self.adjacent.take_served(host, discovery, &documents, namespace)?;
-        self.manifests.splice(0..0, served);
+        let served = self.adjacent.take_served(host, discovery, &documents)?;
+        self.manifests.splice(0..0, adjacent::without_repeats(host, served, &documents, namespace)?);
         host.combine_errors(adjacent::unknown_kinds(discovery, &self.manifests, &[]).map(|(_, error)| error).collect())
     }
 

@@ -291,10 +291,9 @@ async fn prepare_project(how: &DeleteFlags, api: &Arc<Api>, compose: &mut Compos
 
 async fn select_by_files(delete: &Delete, api: &Arc<Api>, discovery: &Discovery) -> anyhow::Result<Vec<ObjectAddress>> {
     let mut sources = sources(delete, api).await?;
-    let namespace = delete.scope.target.namespace(&api.namespace);
     let named = sources.documents();
     // Report mistakes in the manifests before any service is stopped.
-    let adjacent = sources.adjacent.take_served(&api.host, discovery, &named, &namespace)?;
+    let adjacent = sources.adjacent.take_served(&api.host, discovery, &named)?;
     if let Some(compose) = &mut sources.compose {
         Box::pin(prepare_project(&delete.how, api, compose)).await?;
     }
@@ -318,7 +317,12 @@ async fn select_by_files(delete: &Delete, api: &Arc<Api>, discovery: &Discovery)
     }
     // A definition takes its objects with it, so it goes last.
     documents.sort_by_key(files::is_definition);
-    documents.iter().map(|document| address(document, delete, api, discovery)).collect()
+    let addresses = documents.iter().map(|document| address(document, delete, api, discovery));
+    let mut addresses = addresses.collect::<anyhow::Result<Vec<_>>>()?;
+    // Two files may describe the same object.
+    let mut paths = std::collections::BTreeSet::new();
+    addresses.retain(|address| paths.insert(address.path()));
+    Ok(addresses)
 }
 
 fn address(

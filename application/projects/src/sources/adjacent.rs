@@ -8,6 +8,7 @@ use crate::api::Discovery;
 use crate::errors::format_causes;
 use crate::files::{self, Document};
 use crate::host::Host;
+use crate::manifest::reference;
 use anyhow::anyhow;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -86,7 +87,7 @@ impl AdjacentManifests {
     }
 
     /// Removes and returns the objects of the kinds that the cluster serves, or that a definition among them or the
-    /// `others` adds. Prints the reason for all that is left out. `namespace` is that of the objects that name none.
+    /// `others` adds. Prints the reason for all that is left out.
     ///
     /// # Errors
     /// When a manifest cannot be read, is malformed, has an unknown kind, or belongs to a kustomization or a chart.
@@ -95,10 +96,9 @@ impl AdjacentManifests {
         host: &Host,
         discovery: &Discovery,
         others: &[Document],
-        namespace: &str,
     ) -> anyhow::Result<Vec<Document>> {
         let mut problems = Vec::new();
-        let documents = without_clashes(host, self.take_documents(host, &mut problems), others, namespace);
+        let documents = self.take_documents(host, &mut problems);
         let mut served = documents.clone();
         for (document, error) in unknown_kinds(discovery, &documents, others) {
             if is_object(&document.object) {
@@ -214,17 +214,35 @@ fn is_converted(document: &Document) -> bool {
     document.object["metadata"]["labels"].get(PROJECT_LABEL).is_some()
 }
 
-/// Drops the objects that one of the `others` describes too, since the two would replace each other in every apply.
-fn without_clashes(host: &Host, mut documents: Vec<Document>, others: &[Document], namespace: &str) -> Vec<Document> {
+/// Drops the documents that merely repeat one of the `others`. `namespace` is that of the objects that name none.
+///
+/// # Errors
+/// When one of the `others` describes the same object differently. Only one version could apply, and the other may be
+/// the one that restricts access.
+pub(super) fn without_repeats(
+    host: &Host,
+    mut documents: Vec<Document>,
+    others: &[Document],
+    namespace: &str,
+) -> anyhow::Result<Vec<Document>> {
     // A manifest may add labels to the namespace of the project.
     let others = others.iter().filter(|other| other.object["kind"] != "Namespace");
-    let origins: BTreeMap<_, _> = others.map(|other| (identity(other, namespace), &other.origin)).collect();
+    let others: BTreeMap<_, _> = others.map(|other| (identity(other, namespace), other)).collect();
+    let mut clashes = Vec::new();
     documents.retain(|document| {
-        let Some(other) = origins.get(&identity(document, namespace)) else { return true };
-        host.note(format!("Warning: skipping {} because {other} describes the same object", document.origin));
+        let Some(other) = others.get(&identity(document, namespace)) else { return true };
+        if other.object != document.object {
+            clashes.push(anyhow!(
+                "{}: {} is also defined by {}, so the settings of one would be lost. Change its `metadata.name`, or \
+                 remove one of the two definitions",
+                document.origin,
+                reference(&document.object),
+                other.origin
+            ));
+        }
         false
     });
-    documents
+    host.combine_errors(clashes).map(|()| documents)
 }
 
 /// Returns the API version, kind, namespace and name of an object.
@@ -262,7 +280,7 @@ mod tests {
         let mut discovery = Discovery::default();
         let resources = serde_json::json!([{"name": "configmaps", "kind": "ConfigMap", "verbs": ["get"]}]);
         discovery.add("", "v1", &serde_json::json!({"resources": resources}));
-        let served = neighbours.take_served(&host, &discovery, &[], "shop")?;
+        let served = neighbours.take_served(&host, &discovery, &[])?;
         Ok(served.iter().map(|document| document.origin.replace(&prefix, "")).collect())
     }
 
@@ -296,26 +314,18 @@ mod tests {
     }
 
     #[test]
-    fn an_object_that_the_project_has_too_is_left_out() {
-        let project = files::parse(
-            &host(),
-            "compose.yaml",
-            &MANIFEST.replace("extra", "extra, namespace: shop"),
-            Purpose::Release,
-        )
-        .expect("valid");
+    fn a_second_definition_of_an_object_is_refused() {
+        let named = MANIFEST.replace("extra", "extra, namespace: shop");
+        let project = files::parse(&host(), "compose.yaml", &named, Purpose::Release).expect("valid");
         let count_kept = |text: &str, namespace: &str| {
-            without_clashes(
-                &host(),
-                files::parse(&host(), "a.yaml", text, Purpose::Release).expect("valid"),
-                &project,
-                namespace,
-            )
-            .len()
+            let documents = files::parse(&host(), "a.yaml", text, Purpose::Release).expect("valid");
+            without_repeats(&host(), documents, &project, namespace).map(|kept| kept.len()).map_err(|it| it.to_string())
         };
-        assert_eq!(count_kept(MANIFEST, "shop"), 0);
-        assert_eq!(count_kept(MANIFEST, "default"), 1);
-        assert_eq!(count_kept(&MANIFEST.replace("ConfigMap", "Secret"), "shop"), 1);
+        let error = count_kept(MANIFEST, "shop").expect_err("a clash");
+        assert!(error.starts_with("a.yaml: configmap/extra is also defined by compose.yaml"), "{error}");
+        assert_eq!(count_kept(&named, "shop"), Ok(0));
+        assert_eq!(count_kept(MANIFEST, "default"), Ok(1));
+        assert_eq!(count_kept(&MANIFEST.replace("ConfigMap", "Secret"), "shop"), Ok(1));
     }
 
     #[test]

@@ -188,3 +188,20 @@ fn a_preview_has_its_own_variables_and_runs_no_schedules() {
     };
     check(Setup { life, ..Setup::default() }, scenario, |_| {});
 }
+
+#[test]
+fn a_manifest_does_not_give_way_to_a_generated_object() {
+    let scenario = async |env: &mut TestEnv| {
+        let policy = POLICY.replace("closed", "service-web");
+        let files = [WEB, ("policy.yaml", &policy)];
+        release(env, &[WEB], &options()).await;
+        assert_refused(env, &files, &options(), "networkpolicy/service-web is also defined by").await;
+
+        let api = checkout(env, &files, &Arc::default());
+        let mut sources = Sources::read(&api.host, &[".".into()], false, &Default::default(), None).expect("found");
+        let error =
+            apply(&api, &mut sources, Some("shop"), &NoImageStore, ApplyOptions::PLAIN).await.expect_err("a clash");
+        assert!(error.to_string().contains("is also defined by"), "{error}");
+    };
+    check(Setup { life, ..Setup::default() }, scenario, |_| {});
+}
