@@ -137,5 +137,5 @@ async fn an_unprepared_volume_is_an_error() {
     assert!(error.to_string().contains("volume nothing has not been prepared"), "{error}");
     let missing = VolumeContent::Host { path: "/no/such/host/dir".into(), create: false };
     let error = fixture.runtime().prepare_volume(&pod.uid, "host", &missing).await.unwrap_err();
-    assert!(error.to_string().contains("DirectoryOrCreate"), "{error}");
+    assert!(error.to_string().contains("does not exist on the host"), "{error}");
 }

@@ -189,7 +189,7 @@ fn ensure_host_path(path: &Path, create: bool) -> Result<()> {
     }
     if !create {
         return Err(RuntimeError::Unavailable(format!(
-            "hostPath {} does not exist: create it, or set type DirectoryOrCreate",
+            "{} does not exist on the host: mount its disk, or create it",
             path.display()
         )));
     }

@@ -105,6 +105,17 @@ impl Pod<'_> {
         foreign.find(|path| disk.entry(path).is_ok_and(|entry| matches!(entry.kind, EntryKind::File { .. })))
     }
 
+    /// Returns the `hostPath` type for a path that must exist. A Steersman node checks only that it does, but Kubernetes
+    /// also compares the type.
+    fn required_kind(&self, path: &Path) -> &'static str {
+        match self.context.disk.entry(path).map(|entry| entry.kind) {
+            Ok(EntryKind::File { .. }) => "File",
+            Ok(EntryKind::Special) if path.starts_with("/dev") => "CharDevice",
+            Ok(EntryKind::Special) => "Socket",
+            Ok(EntryKind::Directory(_)) | Err(_) => "Directory",
+        }
+    }
+
     fn mount_host_path(&mut self, written: &Mount, path: &str, read_only: bool) {
         if let Some(file) = self.foreign_file_in(Path::new(path)) {
             let problem =
@@ -113,7 +124,8 @@ impl Pod<'_> {
             self.report.refuse(&written.keys.place, format!("{problem}: {remedy}"));
         }
         self.has_storage |= !read_only;
-        let name = self.volumes.add(last_part(path), volumes::host_path(path), false);
+        let kind = if written.bind.create_host_path { "" } else { self.required_kind(Path::new(path)) };
+        let name = self.volumes.add(last_part(path), volumes::host_path(path, kind), false);
         let mut mount = mount(&name, &written.target, read_only);
         match written.bind.propagation.as_deref() {
             Some("slave" | "rslave") => set_field(&mut mount.extra, "mountPropagation", "HostToContainer"),

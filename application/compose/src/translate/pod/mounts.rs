@@ -115,7 +115,8 @@ impl Pod<'_> {
             Backing::Claim(claim) => self.use_claim(claim),
             Backing::HostPath(path) => {
                 self.use_host_path(volume.keys.of("driver_opts"));
-                volumes::host_path(path)
+                // The directory is missing if its disk is not mounted, and a database must not start on a new one.
+                volumes::host_path(path, "Directory")
             }
             Backing::Nfs { server, path } => volumes::nfs(server, path),
             Backing::Memory => {

@@ -54,8 +54,10 @@ pub(super) fn claim(name: &str) -> Volume {
     Volume { persistent_volume_claim: Some(source), ..Volume::default() }
 }
 
-pub(super) fn host_path(path: &str) -> Volume {
-    Volume { host_path: Some(HostPathVolumeSource { path: path.into(), ..Default::default() }), ..Volume::default() }
+/// Returns a path of the node. The node creates a missing path only if `kind` is empty.
+pub(super) fn host_path(path: &str, kind: &str) -> Volume {
+    let source = HostPathVolumeSource { path: path.into(), kind: kind.into(), ..Default::default() };
+    Volume { host_path: Some(source), ..Volume::default() }
 }
 
 pub(super) fn empty_directory() -> Volume {

@@ -72,3 +72,18 @@ fn any_other_mount_of_a_machine_without_a_node_gets_its_remedy() {
         assert_eq!(on_node.template("web")["spec"]["nodeSelector"]["kubernetes.io/hostname"], "here");
     }
 }
+
+#[test]
+fn a_node_creates_only_the_paths_that_docker_would_create() {
+    for (mount, kind) in [
+        ("'./conf:/a'", Value::Null),
+        ("{type: bind, source: ./conf, target: /a, bind: {create_host_path: true}}", Value::Null),
+        ("{type: bind, source: /disk/data, target: /a, bind: {create_host_path: false}}", json!("Directory")),
+        ("{type: bind, source: ./conf, target: /a}", json!("Directory")),
+        ("{type: bind, source: ./conf/sites/b.conf, target: /a}", json!("File")),
+    ] {
+        let compose = web(&format!("volumes: [{mount}]"));
+        let shop = translated(&compose, &CONF, &options(Carry::Never, Some("here"))).expect("translated");
+        assert_eq!(shop.template("web")["spec"]["volumes"][0]["hostPath"]["type"], kind, "{mount}");
+    }
+}

@@ -34,7 +34,7 @@ volumes:
 ",
     );
     let volumes = json!([
-        {"name": "dir", "hostPath": {"path": "/srv/dir"}},
+        {"name": "dir", "hostPath": {"path": "/srv/dir", "type": "Directory"}},
         {"name": "share", "nfs": {"server": "192.0.2.1", "path": "/export"}},
         {"name": "named", "persistentVolumeClaim": {"claimName": "old-data"}},
     ]);

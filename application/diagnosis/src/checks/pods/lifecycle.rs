@@ -45,6 +45,10 @@ impl FailedStep {
                 action: "attach its volume",
                 remedy: "See `kubectl get volumeattachments`, and the log of the driver's attacher.",
             },
+            "FailedMount" if warning.message.contains("does not exist on the host") => FailedStep {
+                action: "mount a volume",
+                remedy: "If the path is on another disk, mount that disk. To start without its files, create the path.",
+            },
             "FailedMount" | "FailedAttachVolume" => {
                 FailedStep { action: "mount a volume", remedy: "Check the volume's source and its driver." }
             }

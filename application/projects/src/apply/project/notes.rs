@@ -27,7 +27,6 @@ pub(super) fn check_host_paths(compose: &Compose) -> anyhow::Result<()> {
         return Ok(());
     }
     for mount in compose.project.services.values().flat_map(|service| &service.volumes) {
-        // A node creates any missing path as a directory.
         if let Some(path) = &mount.source
             && mount.kind == MountKind::Bind
             && !mount.bind.create_host_path
