@@ -6,6 +6,7 @@
 mod changes;
 mod checkout;
 mod images;
+mod leftovers;
 mod migrations;
 mod omissions;
 mod plan;
@@ -36,7 +37,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
-use steersman_application::releases::{Image, Release, SOURCE_FILES, Spec, preview_namespace};
+use steersman_application::releases::{Image, OTHER_OBJECTS, Release, SOURCE_FILES, Spec, preview_namespace};
 use steersman_compose::{Purpose, namespace_of};
 use steersman_domain::{Kind, Namespace};
 
@@ -75,6 +76,8 @@ pub struct DeployOptions {
     pub dropped_files: Vec<PathBuf>,
     /// The variables that may lose the value that they have in the current release.
     pub dropped_variables: Vec<String>,
+    /// The objects that may stay in the cluster although the files no longer have them, such as `rolebinding/bob`.
+    pub kept_objects: Vec<String>,
 }
 
 impl Default for DeployOptions {
@@ -95,6 +98,7 @@ impl Default for DeployOptions {
             allow_volume_change: false,
             dropped_files: Vec::new(),
             dropped_variables: Vec::new(),
+            kept_objects: Vec::new(),
         }
     }
 }
@@ -167,7 +171,8 @@ pub async fn deploy(
             ..Spec::default()
         };
         let files = json!(omissions::source_files(&api.host, options, &candidate.sources)).to_string();
-        let annotations = [(SOURCE_FILES, files)].into();
+        let others = json!(leftovers::other_objects(&candidate.sources)).to_string();
+        let annotations = [(SOURCE_FILES, files), (OTHER_OBJECTS, others)].into();
         if let Some(release) = candidate.history().create_annotated(&spec, &options.waivers, annotations).await? {
             break (release, plan);
         }
@@ -286,6 +291,7 @@ impl<'a> Candidate<'a> {
             let earlier = wait_for_earlier_releases(history).await?;
             checkout::check_commit(&api.host, options, &earlier).await?;
             Box::pin(omissions::check(history, options, &self.sources, &earlier)).await?;
+            Box::pin(leftovers::check(history, &self.discovery, options, &self.sources, &earlier)).await?;
             Box::pin(keep_builds(&api.host, &mut self.sources, self.store, options.builds)).await?;
             if let Some(plan) = Box::pin(planner.plan(&mut self.sources, &earlier)).await? {
                 return Ok((plan, earlier));

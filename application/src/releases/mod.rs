@@ -52,6 +52,9 @@ pub const KEEPS_VALUES: &str = "steersman.io/keeps-values";
 /// On a Release: a JSON list of the manifests and env files that it was made from. `steer deploy` stops if it cannot
 /// read one of them the next time, instead of removing what the file defined.
 pub const SOURCE_FILES: &str = "steersman.io/source-files";
+/// On a Release: a JSON list of the objects in its manifests that a release cannot undo or delete, such as RoleBindings.
+/// The next `steer deploy` uses it to find those that were removed from the files.
+pub const OTHER_OBJECTS: &str = "steersman.io/other-objects";
 /// On a Job's pod template: the UID of the completed Job that it replaces because a dependency got a new volume.
 pub const REPLACES_JOB: &str = "steersman.io/replaces-job";
 

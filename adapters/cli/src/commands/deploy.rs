@@ -42,6 +42,10 @@ pub struct Deploy {
     /// Allow these variables to lose the values that they have in the current release; can be repeated
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     drop_variable: Vec<String>,
+    /// Leave these objects in the cluster although the files no longer have them, such as rolebinding/bob; can be
+    /// repeated
+    #[arg(long, value_name = "KIND/NAME,...", value_delimiter = ',')]
+    keep_object: Vec<String>,
     /// Do not build images. Services with `build` run the image that the cluster or its registry already has
     #[arg(long)]
     no_build: bool,
@@ -94,6 +98,7 @@ pub async fn run(deploy: Deploy, images: &dyn NodeImages) -> anyhow::Result<()> 
         allow_volume_change: deploy.volumes.allow_volume_change,
         dropped_files: deploy.drop_file,
         dropped_variables: deploy.drop_variable,
+        kept_objects: deploy.keep_object,
         waivers: Waivers { dropped_hosts: deploy.drop_host, no_site_checks: deploy.no_site_checks },
     };
     steersman_projects::deploy(&api, images, &options, host::ctrl_c()).await

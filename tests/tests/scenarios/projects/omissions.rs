@@ -205,3 +205,32 @@ fn a_manifest_does_not_give_way_to_a_generated_object() {
     };
     check(Setup { life, ..Setup::default() }, scenario, |_| {});
 }
+
+#[test]
+fn a_removed_grant_stops_the_release_until_it_is_deleted_or_kept() {
+    let role =
+        |name: &str| format!("apiVersion: rbac.authorization.k8s.io/v1\nkind: Role\nmetadata: {{name: {name}}}\n");
+    let limits = "apiVersion: v1\nkind: LimitRange\nmetadata: {name: limits}\nspec: {limits: []}\n";
+    let scenario = async |env: &mut TestEnv| {
+        let [ann, bob] = ["ann", "bob"].map(role);
+        release(env, &[WEB, ("ann.yaml", &ann), ("limits.yaml", limits)], &options()).await;
+        // The roles of a failed release are applied too.
+        let broken = ("compose.yaml", "services: {web: {image: 'web:broken'}}");
+        let files = [broken, ("ann.yaml", &ann), ("bob.yaml", &bob), ("limits.yaml", limits)];
+        try_release(env, &files, &options()).await.expect_err("undone");
+        let command = "`steer delete role.rbac.authorization.k8s.io/bob -n shop -e production`";
+        assert_refused(env, &[WEB, ("renamed.yaml", &ann)], &in_production(), command).await;
+
+        let output = Arc::<MemoryOutput>::default();
+        let api = checkout(env, &[WEB], &output);
+        let path = "/apis/rbac.authorization.k8s.io/v1/namespaces/shop/roles/bob";
+        api.json(ApiRequest::delete(path, &serde_json::json!({}))).await.expect("deleted");
+        assert_refused(env, &[WEB], &options(), "`--keep-object role/ann`").await;
+        let keeping = DeployOptions { kept_objects: vec!["role/ann".into()], ..options() };
+        Box::pin(deploy(&api, &NoImageStore, &keeping, pending())).await.expect("released");
+        let printed = output.take();
+        assert!(printed.contains("stay in the cluster: role/ann, limitrange/limits"), "{printed}");
+        release(env, &[WEB], &options()).await;
+    };
+    check(Setup { life, ..Setup::default() }, scenario, |_| {});
+}
