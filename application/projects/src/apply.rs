@@ -3,6 +3,7 @@
 
 mod applier;
 mod dry_run;
+mod override_file;
 mod placement;
 pub mod project;
 mod three_way;
@@ -19,6 +20,7 @@ use anyhow::Context as _;
 use applier::Applier;
 pub(crate) use applier::{AppliedObject, Effect};
 pub(crate) use dry_run::DryRun;
+pub use override_file::check_override_file;
 use serde_json::Value;
 use std::time::Duration;
 

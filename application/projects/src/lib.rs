@@ -73,6 +73,7 @@ pub use deploy::{DeployOptions, deploy, plan};
 pub use environment::Environment;
 pub use host::Host;
 pub use images::build;
+pub use local_node::may_be_tunnelled;
 pub use releases::history::History;
 pub use releases::rollback;
 pub use shell::shell_quote;

@@ -1,6 +1,7 @@
 //! The node of a cluster that runs on this machine. Pods that mount its folders or publish ports on it must run there.
 
-use crate::api::{ApiClient, ApiRequest};
+use crate::api::{ApiClient, ApiRequest, has_status};
+use crate::typed;
 use anyhow::Context as _;
 use std::net::IpAddr;
 use steersman_domain::Node;
@@ -19,6 +20,21 @@ pub(crate) async fn local_node(api: &ApiClient) -> anyhow::Result<Option<String>
     let listed = listed.context("cannot find out which node runs on this machine")?;
     let nodes: Vec<Node> = listed.into_iter().filter_map(|node| serde_json::from_value(node).ok()).collect();
     Ok(choose(&nodes, &boot_id, |address| workspace.has_address(address)))
+}
+
+/// Returns whether a cluster on a loopback address may be at the other end of a tunnel. That is the case if all of its
+/// nodes are on other machines, or if the user may not list them.
+pub async fn may_be_tunnelled(api: &ApiClient) -> bool {
+    match api.list(&ApiRequest::get("/api/v1/nodes")).await {
+        Ok(listed) => {
+            let own = api.host.workspace.boot_id().unwrap_or_default();
+            let boot_ids = listed.iter().map(|node| typed::resource::<Node>(node).status.node_info.boot_id.clone());
+            let boot_ids: Vec<_> = boot_ids.filter(|id| !id.is_empty()).collect();
+            !boot_ids.is_empty() && boot_ids.iter().all(|id| *id != own.as_str())
+        }
+        // Any other error also fails the command's next request.
+        Err(error) => has_status(&error, 403),
+    }
 }
 
 /// Of several nodes on this machine it takes the oldest, so that the choice lasts when another one joins.

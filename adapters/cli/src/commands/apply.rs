@@ -1,7 +1,7 @@
 //! `steer apply`: brings the cluster to the state in the manifests, like kubectl's client-side
 //! apply. An annotation keeps the last manifest, so that the next apply can detect removed fields.
 
-use crate::client::{Api, ApiClient, ClientFlags, TargetFlags};
+use crate::client::{Api, ApiClient, ClientFlags, TargetFlags, is_loopback};
 use crate::compose_flags::{ComposeFlags, ReleasedFlag};
 use crate::develop::{self, watch_project};
 use crate::host;
@@ -11,12 +11,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 use steersman_compose::Purpose;
 use steersman_projects::addresses::{Promise, show_addresses, verify_addresses};
-use steersman_projects::apply::{ApplyOptions, FieldValidation};
+use steersman_projects::apply::{ApplyOptions, FieldValidation, check_override_file};
 use steersman_projects::follow::Source;
 use steersman_projects::images::find_images;
+use steersman_projects::may_be_tunnelled;
 use steersman_projects::ports::NodeImages;
 use steersman_projects::project::Project;
-use steersman_projects::sources::Sources;
+use steersman_projects::sources::{Sources, is_project};
 use steersman_projects::watchdog::OnStall;
 
 /// The arguments of `apply`.
@@ -103,21 +104,41 @@ enum Validate {
     Ignore,
 }
 
+/// Selects the cluster and reads the sources. An environment or a remote cluster gets a release's stricter rules.
+async fn load(apply: &Apply) -> anyhow::Result<(Api, Sources)> {
+    let paths = &apply.files.files;
+    let mut options = apply.compose.options_for(apply.client());
+    // A mistake in a file is reported even if there is no cluster.
+    let api = Api::new(apply.client());
+    let is_remote = match &api {
+        Ok(api) if options.environment.is_none() => {
+            let has_project = paths.iter().any(|path| is_project(&api.host, path));
+            !is_loopback(api.server()) || has_project && may_be_tunnelled(api).await
+        }
+        Ok(_) | Err(_) => false,
+    };
+    if is_remote || options.environment.is_some() {
+        options.purpose = Purpose::Release;
+    }
+    let namespace = apply.target.namespace.as_deref();
+    let sources = Sources::read(host::local(), paths, apply.files.recursive, &options, namespace)?;
+    let api = api?;
+    if let Some(compose) = &sources.compose {
+        compose.note_devices();
+        if is_remote {
+            check_override_file(&api, compose, paths).await?;
+        }
+    }
+    Ok((api, sources))
+}
+
 /// Runs `apply` for all documents, even when one fails. `images` receives the results of builds.
 ///
 /// # Errors
 /// The error itself when there is one, else the number of errors, each already printed.
 pub async fn run(apply: Apply, images: &dyn NodeImages) -> anyhow::Result<()> {
     let requested = apply.target.namespace.as_deref();
-    let mut options = apply.compose.options_for(apply.client());
-    if options.environment.is_some() {
-        options.purpose = Purpose::Release;
-    }
-    let mut sources = Sources::read(host::local(), &apply.files.files, apply.files.recursive, &options, requested)?;
-    if let Some(compose) = &sources.compose {
-        compose.note_devices();
-    }
-    let api = Api::new(&apply.target.client)?;
+    let (api, mut sources) = load(&apply).await?;
     if !apply.how.dry_run {
         api.announce(
             &sources.namespace(&apply.target.namespace(&api.namespace)),

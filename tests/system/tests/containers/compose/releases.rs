@@ -258,3 +258,23 @@ exit 1
     write_script(&project.path().join("docker"), &script);
     has(&project.ok("deploy --observe 0"), "release shop-2 succeeded");
 }
+
+#[test]
+#[ignore = "needs root"]
+fn an_apply_from_elsewhere_follows_the_rules_of_a_release() {
+    let (up, _) = cluster();
+    let web = "{image: 'busybox:1', command: sleep 600, stop_grace_period: 0s, environment: {P: '${PASSWORD}'}}";
+    let project = with_grants(&up, &format!("name: shop\nservices: {{web: {web}}}"));
+    project.write("compose.override.yaml", "services: {web: {environment: {DEBUG: 'on'}}}");
+    let is_debugging = || project.ok("get deployment web -n shop -o yaml").contains("DEBUG");
+    let remote_apply = "apply -n shop --kubeconfig ci -f";
+    has(&project.error(&format!("{remote_apply} .")), "PASSWORD");
+    project.ok("apply -n shop -f .");
+    assert!(is_debugging());
+
+    project.write(".env", "PASSWORD=secret");
+    has(&project.error(&format!("{remote_apply} .")), "add `-f compose.override.yaml`");
+    project.ok(&format!("{remote_apply} compose.yaml"));
+    project.ok(&format!("{remote_apply} ."));
+    assert!(!is_debugging());
+}
