@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use steersman_domain::compose::ImagePin;
-use steersman_domain::ports::{HeldImage, ImageBlob};
+use steersman_domain::ports::{HeldImage, Image, ImageBlob, ImageDetails};
 use steersman_domain::sent_images::{MissingBlob, stored_name, written_name};
 use steersman_domain::{Container, ImageReference, Pod, Str, Time};
 
@@ -20,6 +20,45 @@ pub struct SentImages {
     pub architecture: Option<Str>,
     /// Ordered by name.
     pub images: Vec<HeldImage>,
+}
+
+/// When the lookup of an image contacts its registry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum LookupPull {
+    /// The image must be on the node.
+    Never,
+    /// If the node lacks the image.
+    Missing,
+    /// Even if the node has an image with that name.
+    Always,
+}
+
+impl LookupPull {
+    /// Returns the value of the query parameter `pull`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            LookupPull::Never => "never",
+            LookupPull::Missing => "missing",
+            LookupPull::Always => "always",
+        }
+    }
+
+    /// Parses that value. The default is `Never`.
+    pub fn named(name: &str) -> Self {
+        [LookupPull::Missing, LookupPull::Always]
+            .into_iter()
+            .find(|it| it.as_str() == name)
+            .unwrap_or(LookupPull::Never)
+    }
+}
+
+/// The image that a name stands for in a namespace.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct FoundImage {
+    /// Its ID and its digest.
+    pub image: Image,
+    /// Its settings.
+    pub details: ImageDetails,
 }
 
 /// An image on its way to a namespace.

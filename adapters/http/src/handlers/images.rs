@@ -13,7 +13,7 @@ use std::io::Read as _;
 use steersman_apiserver::access::attributes::{Attributes, Decision};
 use steersman_apiserver::status::Failure;
 use steersman_application::client::ApiError;
-use steersman_application::image_sharing::sent::Upload;
+use steersman_application::image_sharing::sent::{LookupPull, Upload};
 use steersman_domain::ports::ImageBlob;
 use steersman_domain::sent_images::{CHUNK_BYTES, UploadError};
 use steersman_driver::api::sent_images::NamespaceImages;
@@ -72,10 +72,10 @@ impl Call<'_> {
             }
             (true, "lookup") => {
                 let name = self.query.get("name").to_owned();
-                let may_pull = self.query.get("pull") == "true";
+                let pull = LookupPull::named(self.query.get("pull"));
                 let secret = serde_json::from_slice(&body.read().await?)
                     .map_err(|_| Failure::bad_request("the body must be a pull secret, or null"))?;
-                return Ok(when_done(async move { json!(images.look_up(&name, secret, may_pull).await) }));
+                return Ok(when_done(async move { json!(images.look_up(&name, secret, pull).await) }));
             }
             (true, "remove") => images.remove(self.query.get("name")).await.map(|existed| json!(existed)),
             _ => return Err(Failure::no_such_path()),

@@ -5,9 +5,8 @@ use anyhow::{Context as _, bail};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::collections::BTreeSet;
-use steersman_application::image_sharing::sent::SentImages;
+use steersman_application::image_sharing::sent::{FoundImage, LookupPull, SentImages};
 use steersman_domain::ImageReference;
-use steersman_domain::ports::ImageDetails;
 use steersman_domain::sent_images::UploadError;
 
 /// The endpoint of the images of one namespace.
@@ -42,17 +41,17 @@ impl ImageEndpoint<'_> {
         }
     }
 
-    /// Returns the details of the image that the namespace's pods would get under a name, if the cluster can tell.
+    /// Returns the image that the namespace's pods would get under a name, if the cluster can tell.
     /// `pull_secret` is the manifest of a Secret, or null.
     pub(crate) async fn look_up(
         self,
         name: &str,
         pull_secret: &Value,
-        may_pull: bool,
-    ) -> anyhow::Result<Option<ImageDetails>> {
+        pull: LookupPull,
+    ) -> anyhow::Result<Option<FoundImage>> {
         let request = ApiRequest::post(self.path("/lookup"), pull_secret).query("name", name);
-        let request = request.query("pull", if may_pull { "true" } else { "" });
-        Ok(self.call::<Result<Option<ImageDetails>, UploadError>>(request).await??)
+        let request = request.query("pull", pull.as_str());
+        Ok(self.call::<Result<Option<FoundImage>, UploadError>>(request).await??)
     }
 
     /// Returns the names that the pods and revisions of the namespace refer to, with their pins.

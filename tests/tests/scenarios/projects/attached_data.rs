@@ -45,7 +45,8 @@ impl Transport for WithImages {
         }
         let asked = IMAGES.iter().filter(|(name, _)| request.target().contains(&name.replace(':', "%3A")));
         let volumes: Vec<&str> = asked.filter_map(|(_, volume)| *volume).collect();
-        Ok(json!({"Ok": {"volumes": volumes}}).to_string().into())
+        let image = json!({"name": "", "id": "", "digest": "", "size_bytes": 0, "is_loaded": true});
+        Ok(json!({"Ok": {"image": image, "details": {"volumes": volumes}}}).to_string().into())
     }
 
     async fn stream(&self, request: &ApiRequest) -> Result<ByteStream, TransportError> {

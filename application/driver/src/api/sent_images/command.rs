@@ -30,7 +30,7 @@ pub(crate) enum SentCommand {
     List { namespace: Str },
     /// Replies with the details of a listed image.
     Details { image: HeldImage },
-    /// The input is a [`Lookup`](super::lookup::Lookup). Replies with the details of its image, if the node has it.
+    /// The input is a [`Lookup`](super::lookup::Lookup). Replies with its image, if the node has it.
     Lookup,
     /// Replies with the blobs to write.
     Begin { namespace: Str, blobs: Vec<ImageBlob>, quota: u64 },

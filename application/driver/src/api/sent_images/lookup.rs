@@ -6,8 +6,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::atomic::Ordering;
 use steersman_application::client::{ApiError, Client as _};
+use steersman_application::image_sharing::sent::{FoundImage, LookupPull};
 use steersman_application::pod::config::pull_credentials;
-use steersman_domain::ports::{ImageDetails, StreamInput};
+use steersman_domain::ports::StreamInput;
 use steersman_domain::sent_images::{UploadError, owner};
 use steersman_domain::{
     IMAGE_PULL_SECRETS, ImageReference, Key, Kind, Object, ObjectMeta, PodSpec, Secret, ServiceAccount, Str,
@@ -18,8 +19,7 @@ use steersman_domain::{
 pub(crate) struct Lookup {
     pub(crate) namespace: Str,
     pub(crate) image: Str,
-    /// True to pull the image if the node does not have it.
-    pub(crate) may_pull: bool,
+    pub(crate) pull: LookupPull,
     /// See [`PullRequest::is_confined`](steersman_domain::ports::PullRequest::is_confined).
     pub(crate) is_confined: bool,
     pub(crate) logins: Vec<Login>,
@@ -35,15 +35,15 @@ pub(crate) struct Login {
 }
 
 impl NamespaceImages {
-    /// Returns the details of an image, which a trusted node pulls with the rights of the namespace's pods.
+    /// Returns an image, which a trusted node pulls with the rights of the namespace's pods.
     /// `pull_secret` need not be stored yet. Returns `None` if no node can look, or if the image is missing and
-    /// `may_pull` is false.
+    /// may not be pulled.
     pub async fn look_up(
         &self,
         name: &str,
         pull_secret: Option<Secret>,
-        may_pull: bool,
-    ) -> Reply<Option<ImageDetails>> {
+        pull: LookupPull,
+    ) -> Reply<Option<FoundImage>> {
         let image = name.parse::<ImageReference>().map_err(|error| UploadError::Refused(error.to_string()))?;
         if owner(&image).is_some() {
             return Err(UploadError::Refused(format!("{name} is an internal name: use the name that pods write")));
@@ -51,7 +51,7 @@ impl NamespaceImages {
         let lookup = Lookup {
             namespace: self.namespace.clone(),
             image: image.to_string().into(),
-            may_pull,
+            pull,
             is_confined: self.confines_pulls().await?,
             logins: self.logins(&image, pull_secret).await?,
         };
@@ -65,7 +65,7 @@ impl NamespaceImages {
         result
     }
 
-    async fn ask(&self, node: &str, lookup: &Lookup) -> Reply<Option<ImageDetails>> {
+    async fn ask(&self, node: &str, lookup: &Lookup) -> Reply<Option<FoundImage>> {
         let asking = async {
             let mut stream = SentCommand::Lookup.open(&self.api, node).await?;
             stream.input.send(StreamInput::Data(json!(lookup).to_string().into())).await;

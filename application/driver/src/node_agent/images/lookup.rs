@@ -5,12 +5,13 @@ use crate::api::sent_images::command::Reply;
 use crate::api::sent_images::lookup::{Login, Lookup};
 use crate::replies;
 use std::sync::Arc;
-use steersman_domain::ImageReference;
+use steersman_application::image_sharing::sent::{FoundImage, LookupPull};
 use steersman_domain::ports::{
-    Image, ImageDetails, ImageStore, PodStream, PullProgress, PullRequest, RegistryCredential, RuntimeError,
-    StreamInput, StreamSender,
+    Image, ImageStore, PodStream, PullProgress, PullRequest, RegistryCredential, RuntimeError, StreamInput,
+    StreamSender,
 };
 use steersman_domain::sent_images::{UploadError, stored_name};
+use steersman_domain::{ImageReference, PullPolicy};
 use tokio::sync::oneshot;
 
 /// Maximum size of a [`Lookup`], which is mostly the content of a Secret.
@@ -24,16 +25,19 @@ pub(super) fn open(store: Arc<dyn ImageStore>) -> PodStream {
     PodStream { input, output: replies::later(work).output }
 }
 
-async fn look_up(store: &dyn ImageStore, input: &[u8]) -> Reply<Option<ImageDetails>> {
+async fn look_up(store: &dyn ImageStore, input: &[u8]) -> Reply<Option<FoundImage>> {
     let lookup: Lookup =
         serde_json::from_slice(input).map_err(|_| UploadError::Unavailable("the lookup was interrupted".into()))?;
     let name = lookup.image.parse::<ImageReference>().map_err(|error| UploadError::Refused(error.to_string()))?;
+    // As for a pod, a loaded `latest` takes precedence over the registry.
+    let is_final = |image: &Image| image.is_loaded && PullPolicy::Always.accepts_loaded(&name);
     let image = match find(store, &name, &lookup).await? {
-        Some(image) => image,
-        None if lookup.may_pull => guarded(store.pull(&pull_request(name, lookup), &|_: PullProgress| {})).await?,
-        None => return Ok(None),
+        Some(image) if lookup.pull != LookupPull::Always || is_final(&image) => image,
+        None if lookup.pull == LookupPull::Never => return Ok(None),
+        Some(_) | None => guarded(store.pull(&pull_request(name, lookup), &|_: PullProgress| {})).await?,
     };
-    Ok(Some(guarded(store.details(&image)).await?))
+    let details = guarded(store.details(&image)).await?;
+    Ok(Some(FoundImage { image, details }))
 }
 
 /// Returns the image that the node has for the namespace. One that was sent to the namespace comes first, and one that
@@ -99,18 +103,19 @@ mod tests {
         let credential = Some(RegistryCredential { username: "ada".into(), password: "secret".into() });
         let image = PublishedImage { credential, volumes: vec!["/data".into()], ..PublishedImage::default() };
         store.publish("db:1".parse().unwrap(), image);
-        let volumes = async |namespace: &str, password: &str, may_pull: bool| {
+        let volumes = async |namespace: &str, password: &str, pull: LookupPull| {
             let secret = format!("{namespace}/registry").into();
             let logins = vec![Login { secret, username: "ada".into(), password: password.into() }];
-            let lookup =
-                Lookup { namespace: namespace.into(), image: "db:1".into(), may_pull, is_confined: false, logins };
+            let lookup = Lookup { namespace: namespace.into(), image: "db:1".into(), pull, is_confined: false, logins };
             let found = look_up(&store, json!(lookup).to_string().as_bytes()).await;
-            found.map(|found| found.map(|details| details.volumes.join(" ")))
+            found.map(|found| found.map(|found| found.details.volumes.join(" ")))
         };
-        assert_eq!(volumes("shop", "secret", false).await, Ok(None));
-        assert_eq!(volumes("shop", "secret", true).await, Ok(Some("/data".to_owned())));
-        assert_eq!(volumes("shop", "secret", true).await, Ok(Some("/data".to_owned())));
+        assert_eq!(volumes("shop", "secret", LookupPull::Never).await, Ok(None));
+        assert_eq!(volumes("shop", "secret", LookupPull::Missing).await, Ok(Some("/data".to_owned())));
+        assert_eq!(volumes("shop", "secret", LookupPull::Missing).await, Ok(Some("/data".to_owned())));
         assert_eq!(store.pulls(), 1);
-        assert!(volumes("other", "guess", true).await.is_err());
+        assert_eq!(volumes("shop", "secret", LookupPull::Always).await, Ok(Some("/data".to_owned())));
+        assert_eq!(store.pulls(), 2);
+        assert!(volumes("other", "guess", LookupPull::Missing).await.is_err());
     }
 }

@@ -1,11 +1,13 @@
 //! The image of each service, known by its ID.
 //!
 //! The store of the node on this machine decides what a name stands for. The image also gets a name with its ID there,
-//! which stays for as long as a revision of a workload refers to it. Without such a node, only the results of builds
-//! are known by their IDs, and the cluster is asked for the `declared_volumes` of the others.
+//! which stays for as long as a revision of a workload refers to it. Without such a node, the cluster is asked about the
+//! images that this command has not built.
+
+mod remote;
 
 use super::ReconcileOptions;
-use super::declared_volumes::RemoteImage;
+use crate::api::ApiClient;
 use crate::images::{ImageEndpoint, from_builder, pin, reference};
 use crate::ports::NodeImages;
 use crate::project::Project;
@@ -32,6 +34,14 @@ pub enum Pull {
     Missing,
     /// None
     Never,
+}
+
+/// What is known about the images, by the names of their services.
+#[derive(Default)]
+struct Resolution {
+    images: BTreeMap<String, ServiceImage>,
+    /// The services whose nodes have to check the image's volumes.
+    unread: BTreeSet<String>,
 }
 
 /// A service whose image is to be found.
@@ -84,25 +94,24 @@ fn image_volumes(key: &str, spec: &PodSpec) -> Vec<String> {
     paths.filter(|path| claims.contains(image_claim(key, path).as_str())).collect()
 }
 
-/// Finds the images of the services, and puts them into the options of the project. Returns those that this machine
-/// cannot read.
+/// Finds the images of the services, and puts them into the options of the project.
 ///
 /// # Errors
-/// When the store fails. For `compose up`, also when an image cannot be had.
+/// When the store fails, or the cluster cannot check for a newer image. For `compose up`, also when an image cannot be had.
 pub(super) async fn resolve(
+    api: &ApiClient,
     compose: &mut Compose,
     services: &[Service],
     store: &dyn NodeImages,
     intent: &ReconcileOptions,
     is_dry_run: bool,
-) -> anyhow::Result<BTreeMap<String, RemoteImage>> {
+) -> anyhow::Result<()> {
     let services: BTreeMap<&str, &Service> = services.iter().map(|service| (service.name(), service)).collect();
     let has_store = compose.options.node.is_some() && store.is_available();
     let remote_store = store.remote_store(&compose.translation.namespace);
     let store = remote_store.as_deref().unwrap_or(store);
-    let mut resolved = BTreeMap::new();
-    let mut unread = BTreeSet::new();
-    let mut remote: BTreeMap<String, RemoteImage> = BTreeMap::new();
+    let mut resolution = Resolution::default();
+    let mut elsewhere: BTreeMap<ImageReference, Vec<Wanted<'_>>> = BTreeMap::new();
     let mut by_name: BTreeMap<ImageReference, Vec<Wanted<'_>>> = BTreeMap::new();
     for (key, service) in &compose.project.services {
         let workload = object_name(key);
@@ -115,37 +124,24 @@ pub(super) async fn resolve(
         };
         let earlier = services.get(workload.as_str()).copied();
         let wanted = Wanted { key, name: image_name(&compose.project, key), earlier, pull };
-        resolved.extend(wanted.as_before().map(|image| (key.clone(), image)));
+        resolution.images.extend(wanted.as_before().map(|image| (key.clone(), image)));
         if wanted.was_unread() {
-            unread.insert(key.clone());
+            resolution.unread.insert(key.clone());
         }
         // The node reports a name that is not valid.
         let Ok(name) = reference(&compose.project, key) else { continue };
         let is_here =
             compose.built.contains_key(&name) || has_store && is_for_this_machine(service.platform.as_deref());
-        if !is_here && intent.selects(Some(&workload)) {
-            let image = remote.entry(wanted.name.clone()).or_default();
-            image.services.push(key.clone());
-            if wanted.unchanged().is_none() {
-                image.new_users.push(key.clone());
-            }
-            image.may_pull |= pull != Pull::Never;
-        }
-        if is_here && intent.selects(Some(&workload)) {
-            by_name.entry(name).or_default().push(wanted);
-        } else if pull == Pull::Always && wanted.unchanged().is_some() && intent.selects(Some(&workload)) {
-            compose.host().note(format!(
-                "Warning: {}: cannot check for a newer image of {key}, because no node runs on this machine: use \
-                 another tag, or run `steer rollout restart`",
-                service.keys.of("pull_policy")
-            ));
+        if intent.selects(Some(&workload)) {
+            let images = if is_here { &mut by_name } else { &mut elsewhere };
+            images.entry(name).or_default().push(wanted);
         }
     }
     let found =
         join_all(by_name.iter().map(|(name, users)| find(name, users, compose, store, intent, is_dry_run))).await;
     for ((name, users), image) in by_name.iter().zip(found) {
         let Some(image) = image? else {
-            unread.extend(users.iter().filter(|it| it.unchanged().is_none()).map(|it| it.key.to_owned()));
+            resolution.unread.extend(users.iter().filter(|it| it.unchanged().is_none()).map(|it| it.key.to_owned()));
             continue;
         };
         if !is_dry_run && let Some(pinned) = pinned_name(name, &compose.translation.namespace, &image.id) {
@@ -160,13 +156,15 @@ pub(super) async fn resolve(
         for wanted in users {
             let Some(source) = source_of(wanted, name, &image, compose) else { continue };
             let volumes = details.volumes.iter().map(Str::to_string).collect();
-            resolved
+            resolution
+                .images
                 .insert(wanted.key.to_owned(), ServiceImage { id: Some(image.id.to_string()), source, volumes, check });
         }
     }
-    compose.options.images = resolved;
-    compose.options.unread_images = unread;
-    Ok(remote)
+    remote::resolve(api, compose, elsewhere, &mut resolution).await?;
+    compose.options.images = resolution.images;
+    compose.options.unread_images = resolution.unread;
+    Ok(())
 }
 
 fn is_for_this_machine(platform: Option<&str>) -> bool {

@@ -5,7 +5,6 @@
 
 mod actions;
 mod cause;
-mod declared_volumes;
 mod existing;
 mod file_secrets;
 pub mod images;
@@ -251,8 +250,7 @@ async fn prepare(
     compose.translate()?;
     notes::check_host_paths(compose)?;
     notes::check_other_projects(compose, &before, &foreign)?;
-    let remote_images = images::resolve(compose, &before, images, intent, options.dry_run).await?;
-    declared_volumes::resolve(&project.api, compose, &remote_images).await;
+    images::resolve(&project.api, compose, &before, images, intent, options.dry_run).await?;
     compose.translate()?;
     existing::record_files(compose);
     // A project that an apply, a release or an earlier version created keeps coming back after a reboot.

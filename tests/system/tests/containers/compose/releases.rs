@@ -278,3 +278,35 @@ fn an_apply_from_elsewhere_follows_the_rules_of_a_release() {
     project.ok(&format!("{remote_apply} ."));
     assert!(!is_debugging());
 }
+
+#[test]
+#[ignore = "needs root"]
+fn a_machine_without_a_node_releases_and_rolls_back_a_moved_tag() {
+    let (up, _) = cluster();
+    let registry = Registry::start();
+    let push = |version: &str| registry.push("app:prod", &busybox().with(Layer::new().file("version", version)));
+    let image = push("one");
+    let service = |policy: &str| {
+        format!(
+            "{{image: '{image}', pull_policy: {policy}, command: sleep 600, stop_grace_period: 0s, volumes: [/data]}}"
+        )
+    };
+    let project =
+        Project::new(&up, &format!("name: shop\nservices: {{web: {}, db: {}}}", service("always"), service("missing")));
+    up.kubectl().ok(&["create", "namespace", "shop"]);
+    // A confined namespace may not pull from a registry on the host.
+    project.write("ci", &project.ok("access grant ci --role edit -n shop --allow-host-access"));
+    project.ok(DEPLOY);
+    has(&project.ok(DEPLOY), "changes nothing");
+
+    push("two");
+    let printed = project.ok(DEPLOY);
+    assert!(printed.contains("statefulset/web") && !printed.contains("changes statefulset/db"), "{printed}");
+    project.wait_in("web", "cat /version", "two");
+    project.ok("rollback --kubeconfig ci");
+    project.wait_in("web", "cat /version", "one");
+    project.wait_in("db", "cat /version", "one");
+
+    registry.filter(|_, _| Response::error(404, "manifest unknown"));
+    has(&project.error(DEPLOY), "cannot check for a newer");
+}
