@@ -64,6 +64,8 @@ pub struct DeployOptions {
     pub preview: Option<String>,
     /// The preview's lifetime. The default is a week.
     pub expires: Option<Duration>,
+    /// The files from which a preview may get secret values of the live project.
+    pub shared_files: Vec<PathBuf>,
     /// [`Builds::None`] releases the existing images of services with a `build` section.
     pub builds: Builds,
     /// The checks to waive.
@@ -92,6 +94,7 @@ impl Default for DeployOptions {
             observe: Duration::from_secs(30),
             preview: None,
             expires: None,
+            shared_files: Vec::new(),
             builds: Builds::All,
             waivers: Waivers::default(),
             allow_stale_checkout: false,
@@ -257,6 +260,7 @@ impl<'a> Candidate<'a> {
         let preview = options.preview.as_deref().map(|name| Preview::new(name, &namespace)).transpose()?;
         if let Some(preview) = &preview {
             preview.separate(host, &mut sources)?;
+            preview.check_secrets(api, &sources, &options.shared_files).await?;
             namespace = preview.provide(api, options.expires).await?;
         }
         if let Some(compose) = &mut sources.compose {

@@ -64,6 +64,10 @@ pub struct Deploy {
     /// How long until the preview and its volumes are deleted. Each deploy resets the timer. Default: 7d
     #[arg(long, requires = "preview", value_name = "SPAN", value_parser = spans::read, help_heading = "Previews")]
     expires: Option<Duration>,
+    /// Give the preview this env file, secret file or Secret manifest even though the live project uses the same secret
+    /// values; can be repeated
+    #[arg(long, requires = "preview", value_name = "FILE", help_heading = "Previews")]
+    share_file: Vec<PathBuf>,
     #[command(flatten)]
     target: TargetFlags,
     #[command(flatten)]
@@ -93,6 +97,7 @@ pub async fn run(deploy: Deploy, images: &dyn NodeImages) -> anyhow::Result<()> 
         observe: deploy.observe,
         preview: deploy.preview,
         expires: deploy.expires,
+        shared_files: deploy.share_file,
         builds: if deploy.no_build { Builds::None } else { Builds::All },
         allow_stale_checkout: deploy.allow_stale_checkout,
         allow_volume_change: deploy.volumes.allow_volume_change,

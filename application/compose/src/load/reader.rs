@@ -83,7 +83,11 @@ impl<'a> Reader<'a> {
         let sources: Vec<Source> = sources.iter().flat_map(|source| self.of_target(source)).collect();
         for source in &sources {
             let file = EnvText { text: self.text(source)?, file: self.show(&source.path), format: source.format };
+            let before = found.clone();
             file.add_to(&mut found, outer, &mut self.budget)?;
+            let added = found.iter().filter(|(name, value)| before.get(*name) != Some(*value));
+            let recorded = self.budget.sources.values.entry(source.path.clone()).or_default();
+            recorded.extend(added.map(|(name, value)| (name.clone(), value.clone())));
         }
         Ok(found)
     }

@@ -5,7 +5,7 @@
 
 use super::keys::Place;
 use crate::input::{Input, Purpose};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 /// The name that a preview's files use instead of an environment's name.
@@ -60,6 +60,13 @@ impl VariableFiles {
     #[must_use]
     pub fn own(&self) -> Vec<PathBuf> {
         if self.named.is_empty() { vec![self.default_in(&self.directory)] } else { self.named.clone() }
+    }
+
+    /// Returns whether the command names a file, or the file's name says that it is meant for the target.
+    #[must_use]
+    pub fn is_own(&self, path: &Path) -> bool {
+        self.named.iter().any(|named| named == path)
+            || self.labels(path).is_some_and(|labels| self.is_of_target(&labels))
     }
 
     fn default_in(&self, directory: &Path) -> PathBuf {
@@ -174,6 +181,8 @@ fn words(name: &str) -> impl Iterator<Item = &str> {
 pub struct VariableSources {
     /// The variables files that were read.
     pub read_files: BTreeSet<PathBuf>,
+    /// The names and the values that each of those files has contributed.
+    pub values: BTreeMap<PathBuf, BTreeSet<(String, String)>>,
     /// The optional files that do not exist.
     pub missing_files: BTreeSet<PathBuf>,
     /// The files of other environments that the project names, and that were replaced or left out.

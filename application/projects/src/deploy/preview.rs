@@ -1,6 +1,7 @@
 //! A preview: the same files in a namespace of their own, without anything that the project's release would share.
 
 mod adapt;
+mod live_secrets;
 
 use crate::api::{ApiClient, ApiRequest, MERGE_PATCH, has_status};
 use crate::files::Document;
@@ -10,6 +11,7 @@ use crate::sources::Sources;
 use anyhow::{Context as _, bail, ensure};
 use serde::Deserialize;
 use serde_json::json;
+use std::path::PathBuf;
 use std::time::Duration;
 use steersman_application::releases::{API_VERSION, PREVIEW, PreviewSpec, PreviewStatus, preview_namespace};
 use steersman_domain::names;
@@ -57,6 +59,16 @@ impl Preview {
         }
         adapt::all(host, self, &mut sources.documents())?.iter().for_each(|note| host.note(format!("note: {note}")));
         Ok(())
+    }
+
+    /// Fails if the sources have secret values of the live project, unless they come from one of the `shared_files`.
+    pub(super) async fn check_secrets(
+        &self,
+        api: &ApiClient,
+        sources: &Sources,
+        shared_files: &[PathBuf],
+    ) -> anyhow::Result<()> {
+        Box::pin(live_secrets::check(api, &self.production, sources, shared_files)).await
     }
 
     /// Gives the objects the preview's namespace and host names, and no port of a host.

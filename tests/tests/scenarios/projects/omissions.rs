@@ -234,3 +234,29 @@ fn a_removed_grant_stops_the_release_until_it_is_deleted_or_kept() {
     };
     check(Setup { life, ..Setup::default() }, scenario, |_| {});
 }
+
+#[test]
+fn a_preview_gets_the_live_secrets_only_from_files_that_are_named() {
+    let compose = "services: {web: {image: 'web:1', secrets: [pw], env_file: [db.env, common.env]}}\n\
+                   secrets: {pw: {file: password.txt}}";
+    let secret = "apiVersion: v1\nkind: Secret\nmetadata: {name: mail}\nstringData: {token: live-token}\n";
+    let scenario = async |env: &mut TestEnv| {
+        let fixed = [("compose.yaml", compose), ("common.env", "MODE=production")];
+        let live = [("db.env", "DATABASE_URL=postgres://live"), ("password.txt", "live\n"), ("mail.yaml", secret)];
+        let own = [("db.env", "DATABASE_URL=postgres://test"), ("password.txt", "test\n"), ("mail.yaml", "")];
+        let all_live = [&fixed[..], &live].concat();
+        release(env, &all_live, &options()).await;
+        let preview = DeployOptions { preview: Some("a".into()), ..options() };
+        for (index, (name, _)) in live.iter().enumerate() {
+            let mut files = own;
+            files[index] = live[index];
+            assert_refused(env, &[&fixed[..], &files].concat(), &preview, &format!("`--share-file {name}`")).await;
+        }
+        assert!(find(env, "/api/v1/namespaces/shop-preview-a").await.is_none());
+
+        release(env, &[&fixed[..], &own].concat(), &preview).await;
+        let shared_files = live.iter().map(|(name, _)| name.into()).collect();
+        release(env, &all_live, &DeployOptions { shared_files, ..preview }).await;
+    };
+    check(Setup { life, ..Setup::default() }, scenario, |_| {});
+}

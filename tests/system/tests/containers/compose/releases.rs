@@ -85,6 +85,8 @@ fn a_grant_releases_compares_previews_and_rolls_back() {
     has(&project.ok("rollback --kubeconfig ci"), "release shop-5 rolls back to release 2");
     assert_in_web(&project, "shop", "echo $VERSION; cat /data/file /run/secrets/token", "one\nkept\ntoken-two");
 
+    has(&project.error(&format!("{DEPLOY} --preview a")), "`--share-file token`");
+    project.write("token", "token-preview");
     has(&project.ok(&format!("{DEPLOY} --preview a")), "uses the namespace shop-preview-a");
     assert_in_web(&project, "shop-preview-a", "echo $VERSION; ls /data", "two");
     assert_in_web(&project, "shop", "echo $VERSION", "one");
