@@ -35,8 +35,8 @@ pub static PREVIEW: DynamicKind = kind("Preview", "previews");
 pub const WRITTEN_BY: &str = "steersman.io/release";
 /// The end of the [`WRITTEN_BY`] value on the objects that the undo of a failed release has put back.
 pub const UNDO_SUFFIX: &str = "/undo";
-/// The label on a preview's namespace, and on the roles and limits copied into it. Its value is the project's
-/// namespace.
+/// The label on a preview's namespace, and on the roles, limits and NetworkPolicies copied into it. Its value is the
+/// project's namespace.
 pub const PREVIEW_OF: &str = "steersman.io/preview-of";
 
 /// On a Release: a comma-separated list of hostnames that it may stop serving even though they still get traffic. Set

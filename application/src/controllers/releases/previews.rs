@@ -148,6 +148,7 @@ fn provide(key: &Key, name: &str, snapshot: &Snapshot, outcome: &mut Outcome) ->
         outcome.writes.push(Write::Update(Object::Namespace(Arc::new(changed)), Part::Main));
     }
     let is_isolated = preview_isolation::provide(&project.metadata.name, name, snapshot, outcome);
+    preview_isolation::copy_policies(&project.metadata.name, name, snapshot, outcome);
     copy_rules(&project.metadata.name, name, snapshot, outcome);
     Ok(is_isolated && outcome.writes.is_empty())
 }

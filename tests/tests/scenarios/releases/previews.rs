@@ -115,3 +115,36 @@ fn a_deleted_preview_keeps_its_place_until_its_namespace_is_gone() {
     };
     check(Setup::default(), scenario, |_| {});
 }
+
+#[test]
+fn a_preview_inherits_the_network_policies_that_its_files_do_not_bring() {
+    let scenario = async |env: &mut TestEnv| {
+        define_kinds(env).await;
+        let policy = |metadata: Value, direction: &str| {
+            let spec = json!({"podSelector": {}, "policyTypes": [direction]});
+            json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec})
+        };
+        let closed = json!({"name": "closed", "namespace": "default", "annotations": {DENIED_NAMESPACE: "billing"}});
+        env.create(policy(closed.clone(), "Egress")).await;
+        let generated = json!({"name": "web", "namespace": "default", "labels": {"steersman.io/project": "shop"}});
+        env.create(policy(generated, "Ingress")).await;
+
+        add_preview(env, "default", "a").await;
+        let copy = |state: &State, name: &str| state.json(&NETWORK_POLICY.key("default-preview-a", name));
+        let state = env.state().await;
+        let first = copy(&state, "inherited-closed");
+        assert_eq!(first["spec"]["policyTypes"], json!(["Egress"]));
+        assert_eq!(first["metadata"]["annotations"][DENIED_NAMESPACE], "billing");
+        assert!(copy(&state, "inherited-web").is_null());
+
+        let changed = NETWORK_POLICY.object(policy(closed, "Ingress")).expect("a policy");
+        env.api.update(changed, Part::Main, &WriteOptions::default()).await.expect("updated");
+        let follows = |state: &State| copy(state, "inherited-closed")["spec"]["policyTypes"] == json!(["Ingress"]);
+        let state = env.until("the copy has changed", follows).await;
+        assert_eq!(copy(&state, "inherited-closed")["metadata"]["uid"], first["metadata"]["uid"]);
+
+        env.api.delete(&NETWORK_POLICY.key("default", "closed"), &DeleteOptions::default()).await.expect("deleted");
+        env.until("the copy is gone", |state| copy(state, "inherited-closed").is_null()).await;
+    };
+    check(Setup::default(), scenario, |_| {});
+}
