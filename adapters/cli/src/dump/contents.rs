@@ -5,6 +5,7 @@ use crate::{host, out};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use steersman_compose::Purpose;
 use steersman_diagnosis::Log;
 use steersman_projects::files::{self, Document};
 
@@ -44,7 +45,7 @@ impl Contents {
 
     fn add_file(&mut self, path: &Path) -> anyhow::Result<()> {
         for (origin, text) in files::texts(host::local(), &[path.to_owned()], false, ENDINGS)? {
-            self.add_text(&origin, &text, steersman_compose::Purpose::Development)?;
+            self.add_text(&origin, &text)?;
         }
         Ok(())
     }
@@ -55,7 +56,7 @@ impl Contents {
         // `cluster-info dump` writes one JSON document after the other.
         let values = match serde_json::Deserializer::from_str(&text).into_iter().collect::<Result<Vec<Value>, _>>() {
             Ok(values) if values.len() != 1 => values,
-            _ => files::values(host::local(), origin, &text)?,
+            _ => files::values(host::local(), origin, &text, Purpose::Development)?,
         };
         self.documents.extend(files::documents(origin, values.into_iter().map(as_list))?);
         Ok(())
