@@ -215,9 +215,9 @@ fn a_removed_grant_stops_the_release_until_it_is_deleted_or_kept() {
         let [ann, bob] = ["ann", "bob"].map(role);
         release(env, &[WEB, ("ann.yaml", &ann), ("limits.yaml", limits)], &options()).await;
         // The roles of a failed release are applied too.
-        let broken = ("compose.yaml", "services: {web: {image: 'web:broken'}}");
+        let broken = ("compose.yaml", "services: {web: {image: 'web:crashing'}}");
         let files = [broken, ("ann.yaml", &ann), ("bob.yaml", &bob), ("limits.yaml", limits)];
-        try_release(env, &files, &options()).await.expect_err("undone");
+        try_release(env, &files, &DeployOptions::default()).await.expect_err("undone");
         let command = "`steer delete role.rbac.authorization.k8s.io/bob -n shop -e production`";
         assert_refused(env, &[WEB, ("renamed.yaml", &ann)], &in_production(), command).await;
 

@@ -59,7 +59,7 @@ pub(super) async fn check(
     for document in sources.manifests.iter().filter(|document| object_kind(&document.object).1 == "Secret") {
         for (key, value) in secret_values(&typed::resource::<Secret>(&document.object)) {
             if common.contains(value.as_bytes()) && !is_setting(&key, &value, &[]) {
-                found.files.entry(document.file().to_owned()).or_default().insert(key);
+                found.files.entry(host.absolute(document.file())?).or_default().insert(key);
             }
         }
     }
