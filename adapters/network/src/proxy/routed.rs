@@ -11,6 +11,7 @@ use super::relay::with_scratch;
 use super::server::Proxy;
 use super::spec::Protocol;
 use super::udp::Session;
+use crate::dns::is_host_resolver;
 use crate::echo::{self, Echo};
 use crate::packets::{self, Flow};
 use crate::router::Router;
@@ -157,7 +158,7 @@ impl Proxy {
             return port.map_or(Destination::Refused(Unreachable::PortUnreachable), Destination::Service);
         }
         let on_host = SocketAddrV4::new(seen_from_host(*to.ip()), to.port());
-        let is_blocked = router.blocks_loopback(*from.ip(), to);
+        let is_blocked = router.host_loopback(*from.ip()).blocks(to, is_host_resolver);
         let target = self.target(protocol, on_host);
         if target.as_ref().is_some_and(|(port, _)| self.is_only_on_loopback(port, protocol, on_host)) {
             if is_blocked {
@@ -303,7 +304,7 @@ impl Proxy {
         let Some(_permit) = self.shared.budget.try_take(1) else { return flow };
         let opened = if self.shared.config.cluster_cidr.contains(to) {
             Err(io::ErrorKind::HostUnreachable.into())
-        } else if router.blocks_loopback(from, flow.to) {
+        } else if router.host_loopback(from).blocks(flow.to, is_host_resolver) {
             Err(io::ErrorKind::PermissionDenied.into())
         } else {
             Echo::open(flow).and_then(|(socket, echo)| Ok((UdpSocket::from_std(socket)?, echo)))

@@ -344,9 +344,9 @@ impl Router {
         self.access.write().insert(pod, access);
     }
 
-    /// Returns whether a destination is on the host's loopback interface, and closed to a client.
-    pub(crate) fn blocks_loopback(&self, from: Ipv4Addr, to: SocketAddrV4) -> bool {
-        self.access.read().get(&from).is_some_and(|pod| pod.host_loopback.blocks(to, crate::dns::is_host_resolver))
+    /// Returns a client's access to the host's loopback interface.
+    pub(crate) fn host_loopback(&self, from: Ipv4Addr) -> HostLoopback {
+        self.access.read().get(&from).map_or(HostLoopback::Open, |pod| pod.host_loopback)
     }
 
     /// Returns whether policies restrict a pod's outgoing connections.
