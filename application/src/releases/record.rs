@@ -129,10 +129,13 @@ impl Entry {
     /// Decodes the object, whatever name and namespace its manifest claims.
     ///
     /// # Errors
-    /// When the manifest is malformed, or its kind is not among the [`KINDS`].
+    /// When the manifest is malformed, its kind is not among the [`KINDS`], or it would replace a release's record.
     pub fn object(&self, namespace: &str) -> Result<Object, DecodeError> {
         let unknown = || DecodeError(format!("a release cannot include objects of kind {}", self.reference.kind));
         let ReleasedKind { group, kind, .. } = self.reference.released_kind().ok_or_else(unknown)?;
+        if *kind == "Secret" && RecordName::of_secret(&self.reference.name).is_some() {
+            return Err(DecodeError(format!("{} has a name that is reserved for releases: rename it", self.reference)));
+        }
         let mut object = match builtin::find(group, kind) {
             Some(dynamic) => dynamic.object(self.manifest.clone())?,
             None => Object::from_value(Kind::find(group, kind).ok_or_else(unknown)?, self.manifest.clone())?,
@@ -205,7 +208,9 @@ impl RecordName {
 
     /// Returns the release and the record to which a Secret with this name would belong.
     pub fn of_secret(secret: &str) -> Option<(&str, Self)> {
-        let (release, name) = secret.rsplit_once('.')?.0.rsplit_once('.')?;
+        let (rest, part) = secret.rsplit_once('.')?;
+        part.parse::<usize>().ok()?;
+        let (release, name) = rest.rsplit_once('.')?;
         let record = [RecordName::Manifests, RecordName::Before].into_iter().find(|it| it.as_str() == name)?;
         Some((release, record))
     }
@@ -334,6 +339,11 @@ mod tests {
     fn a_forged_entry_reaches_no_other_kind_or_namespace() {
         let manifest = json!({"metadata": {"name": "b", "namespace": "kube-system"}});
         assert!(entry("RoleBinding", manifest.clone()).object("shop").is_err());
+        for (name, is_record) in [("shop-2.before.0", true), ("shop-2.manifests.1", true), ("app.before.env", false)] {
+            let mut secret = entry("Secret", manifest.clone());
+            secret.reference.name = name.to_owned();
+            assert_eq!(secret.object("shop").is_err(), is_record, "{name}");
+        }
         for ReleasedKind { kind, plural, .. } in KINDS {
             let entry = entry(kind, manifest.clone());
             let key = entry.object("shop").unwrap().key();

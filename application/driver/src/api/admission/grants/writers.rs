@@ -33,8 +33,8 @@ fn release_of(object: &Object) -> Option<Writer> {
         return Some(Writer::Release { name: owner.name.clone(), uid: owner.uid.as_str().into() });
     }
     let mark = metadata.annotations.get(WRITTEN_BY).filter(|mark| !mark.ends_with(UNDO_SUFFIX))?;
-    // ReplicaSets and ControllerRevisions only inherit the annotation.
-    Reference::of(&object.key()).released_kind()?;
+    // ReplicaSets and ControllerRevisions only inherit the annotation, and the controller keeps its own records in Secrets.
+    Reference::of(&object.key()).released_kind().filter(|released| released.kind != "Secret")?;
     let (name, uid) = mark.split_once('/')?;
     Some(Writer::Release { name: name.into(), uid: uid.into() })
 }
