@@ -3,11 +3,10 @@
 //! `steer restart` repeats all of it, and `remembered` decides what another start keeps. The settings file is read again
 //! on every start. Its record only serves to notice what has changed.
 
-use super::{File, settings, subcommand};
-use crate::cli::Cli;
+use super::{File, settings};
 use anyhow::Context as _;
 use clap::parser::ValueSource;
-use clap::{Arg, ArgMatches, Command, CommandFactory as _, ValueHint};
+use clap::{Arg, ArgMatches, Command, ValueHint};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -21,6 +20,10 @@ use steersman_serving::BACKGROUND_ENV;
 const FILE: &str = "last-start.json";
 /// The settings that are not recorded: the place of the record, and what a start does only once.
 const UNRECORDED: [&str; 8] = ["data-dir", "filename", "no-compose", "wait", "strict", "join", "token", "restore"];
+
+/// The settings that are paths, among those that maintenance commands read.
+const MAINTENANCE_PATHS: [&str; 6] =
+    ["backup-dir", "backup-env-file", "backup-key-file", "encryption-keys", "image-dir", "registry-ca"];
 
 /// Settings with their values. A switch has none.
 pub(super) type Flags = BTreeMap<String, Vec<String>>;
@@ -86,12 +89,16 @@ pub(super) fn is_secret(key: &str, arg: &Arg, values: &[String]) -> bool {
 
 /// Returns a setting's values with their relative paths resolved from `directory`.
 pub(super) fn absolute(key: &str, arg: &Arg, values: &[String], directory: &Path) -> Vec<String> {
+    resolve_paths(key, arg.get_value_hint() == ValueHint::AnyPath, values, directory)
+}
+
+fn resolve_paths(key: &str, is_path: bool, values: &[String], directory: &Path) -> Vec<String> {
     let resolve = |path: &str| directory.join(path).display().to_string();
     let resolved = values.iter().map(|value| match (key, value.split_once(':')) {
         ("store", Some(("sqlite", path))) => format!("sqlite:{}", resolve(path)),
         ("backup-repository", None) => resolve(value),
         // `-` stands for standard output.
-        _ if arg.get_value_hint() == ValueHint::AnyPath && value != "-" => resolve(value),
+        _ if is_path && value != "-" => resolve(value),
         _ => value.clone(),
     });
     resolved.collect()
@@ -257,12 +264,11 @@ impl Start {
         if is_overridden {
             return Ok(None);
         }
-        let file = File::read(&path)?;
-        let cli = Cli::command();
-        let command = subcommand(&cli, if self.command == AGENT { AGENT } else { "up" });
-        let values = written(command, &file, key).unwrap_or_default();
-        let arg = settings(command).find(|(name, _)| *name == key).map(|(_, arg)| arg);
-        Ok(Some(arg.map_or_else(|| values.to_vec(), |arg| absolute(key, arg, values, &self.directory))))
+        let for_agent = self.command == AGENT;
+        let entry =
+            File::read(&path)?.entries.into_iter().find(|entry| entry.for_agent == for_agent && entry.key == key);
+        let values = entry.map(|entry| entry.values).unwrap_or_default();
+        Ok(Some(resolve_paths(key, MAINTENANCE_PATHS.contains(&key), &values, &self.directory)))
     }
 
     /// Returns whether an earlier start had all settings of this one.
@@ -280,7 +286,10 @@ impl Start {
 
 #[cfg(test)]
 mod tests {
+    use super::super::subcommand;
     use super::*;
+    use crate::cli::Cli;
+    use clap::CommandFactory as _;
 
     fn parse(line: &str) -> (Command, ArgMatches) {
         let words: Vec<&str> = line.split(' ').collect();
