@@ -248,7 +248,7 @@ async fn prepare(
     compose.options.salt = variables::salt(&project.api.host, existing.iter().map(|object| &object.metadata))?;
     compose.keep_registry_auth(&project.api).await?;
     compose.translate()?;
-    notes::check_host_paths(compose)?;
+    notes::check_host_paths(compose, intent)?;
     notes::check_other_projects(compose, &before, &foreign)?;
     images::resolve(&project.api, compose, &before, images, intent, options.dry_run).await?;
     compose.translate()?;

@@ -3,6 +3,7 @@
 use super::ReconcileOptions;
 use super::existing::{CLAIM, LiveObject};
 use crate::follow::progress::unkept_volumes;
+use crate::manifest::template;
 use crate::ports::NodeImages;
 use crate::project::services::Service;
 use crate::project::{Project, list};
@@ -10,13 +11,14 @@ use crate::shell::shell_quote;
 use crate::sources::Compose;
 use anyhow::{bail, ensure};
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::path::Path;
 use steersman_compose::model::MountKind;
 use steersman_compose::{PROJECT_LABEL, object_name};
 use steersman_domain::PersistentVolumeClaim;
 
 /// Refuses the missing paths that Docker would not create, or warns that the paths are those of another machine.
-pub(super) fn check_host_paths(compose: &Compose) -> anyhow::Result<()> {
+pub(super) fn check_host_paths(compose: &Compose, intent: &ReconcileOptions) -> anyhow::Result<()> {
     if compose.options.node.is_none() {
         if let Some(place) = &compose.translation.host_path {
             compose.host().note(format!(
@@ -26,20 +28,30 @@ pub(super) fn check_host_paths(compose: &Compose) -> anyhow::Result<()> {
         }
         return Ok(());
     }
+    // A path that this user may not see can still be there for the node.
+    let workspace = &compose.host().workspace;
+    let is_missing =
+        |path: &str| workspace.file_kind(Path::new(path)).is_err_and(|it| it.kind() == ErrorKind::NotFound);
     for mount in compose.project.services.values().flat_map(|service| &service.volumes) {
         if let Some(path) = &mount.source
             && mount.kind == MountKind::Bind
             && !mount.bind.create_host_path
         {
-            // A path that this user may not see can still be there for the node.
             ensure!(
-                !compose
-                    .host()
-                    .workspace
-                    .file_kind(Path::new(path))
-                    .is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound),
+                !is_missing(path),
                 "{}: {path} does not exist: create it, or add `bind: {{create_host_path: true}}`",
                 mount.keys.place
+            );
+        }
+    }
+    // The other required paths are the directories of named volumes.
+    for workload in compose.translation.objects.iter().filter(|it| it.is_workload() && intent.selects(it.service())) {
+        for source in template(&workload.manifest).spec.volumes.iter().filter_map(|volume| volume.host_path.as_ref()) {
+            ensure!(
+                source.kind.is_empty() || !is_missing(&source.path),
+                "{}: the volume directory {} does not exist: mount its disk, or create it to start without its files",
+                workload.place,
+                source.path
             );
         }
     }
