@@ -46,7 +46,7 @@ fn the_release_of_a_grant_keeps_host_access_but_cannot_add_it() {
             ("admin", project("two", true), Phase::Succeeded, ""),
             (ANN, project("three", true), Phase::Succeeded, ""),
             // The undo puts the host access back.
-            (ANN, project("failing", false), Phase::Undone, "exits"),
+            (ANN, project("failing", false), Phase::Undone, "exited with 3"),
         ];
         for (number, (author, record, phase, message)) in (1..).zip(releases) {
             send_record(env, &start(env, number, author).await, &record).await;
