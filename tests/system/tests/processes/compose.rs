@@ -120,8 +120,10 @@ fn a_second_apply_changes_only_what_changed_and_keeps_volumes() {
         ["statefulset db", "job migrate", "deployment web"].map(|workload| {
             let printed = user.run(&format!("get {workload} -n shop -o json")).stdout;
             let mut spec = serde_json::from_slice::<serde_json::Value>(&printed).expect("JSON")["spec"].take();
-            // Only an apply salts the checksum of a secret.
-            spec["template"]["metadata"]["annotations"]["steersman.io/checksum"].take();
+            // Only an apply salts the checksum of a secret, and notices that these nodes cannot read images.
+            let annotations = spec["template"]["metadata"]["annotations"].as_object_mut().expect("annotations");
+            annotations.remove("steersman.io/checksum");
+            annotations.remove("steersman.io/requires-volumes");
             spec
         })
     };
