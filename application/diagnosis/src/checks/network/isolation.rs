@@ -104,9 +104,11 @@ pub(super) fn blocked_call(view: &View<'_>, client: &Pod, call: Call<'_>) -> Opt
             return None;
         }
         (
-            format!("the program calls {called}, but a preview cannot connect to its project's namespace"),
             format!(
-                "Use the name {} to reach the preview's own copy. Anything that both need belongs in another namespace.",
+                "the program calls {called}, but a preview or a restored copy cannot connect to the original's namespace"
+            ),
+            format!(
+                "Use the name {} to reach the copy in this namespace. Anything that both need belongs in another namespace.",
                 meta.name
             ),
         )
