@@ -63,6 +63,8 @@ mod lookup;
 pub mod network;
 mod node_lease;
 #[doc(hidden)]
+pub mod node_registration;
+#[doc(hidden)]
 pub mod pod;
 #[doc(hidden)]
 pub mod pod_certificates;

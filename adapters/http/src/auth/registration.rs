@@ -16,14 +16,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use steersman_apiserver::status::Failure;
 use steersman_application::client::{ApiError, Client as _, Part, Selection, WriteOptions};
+use steersman_application::node_registration::{REVOKED, is_revoked};
 use steersman_domain::ports::Scope;
 use steersman_domain::{ConfigMap, Key, Kind, Lease, Resource as _, Stored, Time};
 use steersman_driver::api::Api;
 use steersman_driver::node_agent::LEASE_NAMESPACE;
 
-/// Keys in the ConfigMap.
+/// The ConfigMap's key for the time of the registration.
 const SINCE: &str = "sinceMicroseconds";
-const REVOKED: &str = "revoked";
 
 /// Delay before registrations are watched again after an error.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -47,9 +47,9 @@ impl Registration {
     }
 
     pub(crate) fn of(stored: &Stored) -> Option<Self> {
-        let data = &stored.typed::<ConfigMap>()?.data;
-        let since = Time::from_micros(data.get(SINCE)?.parse().ok()?);
-        Some(Registration { since, is_revoked: data.get(REVOKED).is_some_and(|value| value == "true") })
+        let record = stored.typed::<ConfigMap>()?;
+        let since = Time::from_micros(record.data.get(SINCE)?.parse().ok()?);
+        Some(Registration { since, is_revoked: is_revoked(record) })
     }
 
     /// Returns why a certificate of this node is refused, if it is.
