@@ -5,11 +5,14 @@
 
 use super::Pod;
 use crate::model::{self, Port};
-use crate::translate::{PublishedPort, names};
+use crate::translate::{PublishedPort, names, policies};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::ops::Range;
 use steersman_domain::{ContainerPort, IntOrString, Protocol, ServicePort, ServiceSpec};
+
+const NOT_PUBLISHED: &str = "as in Docker, the port is not published, because all of the service's networks are internal: \
+                             add another network, or publish it on 127.0.0.1";
 
 /// The ports of the host for an entry with an address and no number. They are below the node ports, and below those that
 /// the kernel gives to clients.
@@ -60,10 +63,16 @@ impl Pod<'_> {
             }
             let is_new = targets.insert((port.target, port.protocol));
             // A port on the loopback interface is only for programs on the host, which every policy admits.
-            if !host_ip.is_some_and(|address| address.is_loopback()) {
+            let is_public = !host_ip.is_some_and(|address| address.is_loopback());
+            let mut declared = declared_port(port.target, port.protocol);
+            if is_public && policies::is_internal(self.project, service) {
+                self.report.warn(&port.keys.place, NOT_PUBLISHED);
+                self.container.ports.extend(is_new.then_some(declared));
+                continue;
+            }
+            if is_public {
                 self.public_ports.insert((port.target, port.protocol));
             }
-            let mut declared = declared_port(port.target, port.protocol);
             match host_port {
                 Some(host_port) if !self.has_several_replicas() => {
                     self.is_exclusive = true;

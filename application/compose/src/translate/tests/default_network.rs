@@ -44,6 +44,21 @@ fn a_site_is_open_only_to_ingress_controllers_on_any_network() {
 }
 
 #[test]
+fn a_service_on_internal_networks_publishes_only_on_the_loopback() {
+    let networks = "networks: {front: {}, back: {internal: true}}\n";
+    for (keys, is_published) in [
+        ("ports: ['8080:80']\n    networks: [back]", false),
+        ("ports: ['8080:80']\n    networks: [back]\n    scale: 2", false),
+        ("ports: ['127.0.0.1:8080:80']\n    networks: [back]", true),
+        ("ports: ['8080:80']\n    networks: [front, back]", true),
+    ] {
+        let shop = objects(&format!("{}{networks}", web(keys)));
+        let has_port = shop.objects.iter().any(|object| object.manifest.to_string().contains(":8080"));
+        assert_eq!((has_port, shop.warnings.is_empty()), (is_published, is_published), "{keys}");
+    }
+}
+
+#[test]
 fn schedules_and_one_off_containers_get_the_restrictions_of_their_service() {
     let schedule = "x-steersman: {schedules: {tidy: {cron: '@daily', command: tidy}}}";
     for (keys, networks, types) in [
