@@ -3,7 +3,7 @@
 use super::escape::literal;
 use super::names;
 use super::object::named;
-use crate::model::{Project, Template};
+use crate::model::{Project, Service, Template};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use std::collections::BTreeMap;
@@ -149,6 +149,20 @@ pub(super) fn config_secret(name: &str, key: &str, content: &Template) -> Secret
     data.insert(CONFIG_TEMPLATE_KEY, STANDARD.encode(template).into());
     data.insert(key, STANDARD.encode(content.text()).into());
     Secret { metadata: named(name), data, ..Secret::default() }
+}
+
+/// Returns a service's `deploy.labels`, with each secret value replaced by its variable's name. Proxies read password
+/// hashes from these labels, but nothing in the cluster needs them.
+pub(super) fn deploy_labels(project: &Project, service: &Service) -> BTreeMap<String, String> {
+    let mut labels = service.deploy.labels.clone();
+    for (name, template) in &service.templates.deploy_labels {
+        if !name.starts_with("steersman.io/")
+            && let Some(value) = labels.get_mut(name)
+        {
+            *value = join(&secret_parts(project, template), str::to_owned, |variable, _| format!("${{{variable}}}"));
+        }
+    }
+    labels
 }
 
 /// Joins the pieces of a template. `refer` receives each variable's name and value.

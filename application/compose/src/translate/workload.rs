@@ -3,7 +3,7 @@
 use super::object::{named, template_text};
 use super::pod::{Kind, Pod};
 use super::report::Report;
-use super::{Edition, Object, names, policies, schedules};
+use super::{Edition, Object, names, policies, schedules, variables};
 use crate::model::{Condition, Restart, RestartCondition, Service, UpdateOrder};
 use std::collections::BTreeMap;
 use steersman_domain::compose::{DEPENDS_ON, KEEP_CONTAINERS, RESTART};
@@ -172,7 +172,7 @@ fn workload(pod: &Pod<'_>, template: &Shared<PodTemplateSpec>, restart: Restart,
         }
     };
     report_deploy(service, pod.kind(), report);
-    object.add_labels(&service.deploy.labels, service.deploy.keys.of("labels"), report);
+    object.add_labels(&variables::deploy_labels(pod.project, service), service.deploy.keys.of("labels"), report);
     if pod.key != pod.name {
         object.annotate(SERVICE_KEY, pod.key);
     }

@@ -41,6 +41,7 @@ fn no_object_but_a_secret_has_the_value_of_a_variable() {
         "healthcheck: {test: [CMD, cli, '${PW}']}",
         "post_start: [{command: 'login ${PW}'}]\n    pre_stop: [{command: [sh, -c, 'logout ${PW}']}]",
         "labels: ['auth=ann:${PW}']",
+        "environment: [PW]\n    deploy: {labels: ['auth=ann:${PW}']}",
         "x-steersman: {schedules: {a: {cron: '@daily', command: 'dump ${PW}'}, b: {cron: '@daily', command: [$PW]}}}",
         "configs: [rc]\nconfigs: {rc: {content: 'password ${PW}'}}",
         "configs: [rc]\nconfigs: {rc: {environment: PW}}",
