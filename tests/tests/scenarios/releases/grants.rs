@@ -77,3 +77,28 @@ fn a_grant_can_only_send_the_objects_of_its_own_release() {
     };
     check(Setup { life, ..Setup::default() }, scenario, |_| {});
 }
+
+#[test]
+fn a_grant_cannot_take_ports_on_the_hosts_with_a_service() {
+    let scenario = async |env: &mut TestEnv| {
+        grant(env).await;
+        for (name, user, mut spec, is_allowed) in [
+            ("inside", ANN, json!({}), true),
+            ("node-port", ANN, json!({"type": "NodePort"}), true),
+            ("balanced", ANN, json!({"type": "LoadBalancer"}), false),
+            ("external", ANN, json!({"externalIPs": ["192.0.2.1"]}), false),
+            ("by-helper", "system:serviceaccount:default:helper", json!({"type": "LoadBalancer"}), false),
+            ("by-admin", "admin", json!({"type": "LoadBalancer"}), true),
+        ] {
+            spec["ports"] = json!([{"port": 2525}]);
+            let service = json!({"metadata": {"name": name, "namespace": "default"}, "spec": spec});
+            let service = Object::from_value(Kind::Service, service).expect("a Service");
+            let options = WriteOptions { user: user.into(), ..WriteOptions::default() };
+            match env.api.create(service, &options).await {
+                Ok(_) => assert!(is_allowed, "{name}"),
+                Err(error) => assert!(!is_allowed && error.to_string().contains("the port 2525"), "{name}: {error}"),
+            }
+        }
+    };
+    check(Setup { life, ..Setup::default() }, scenario, |_| {});
+}

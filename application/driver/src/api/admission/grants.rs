@@ -10,13 +10,14 @@ use super::pod_security::{host_endpoint, template_pointer};
 use crate::api::Api;
 use crate::api::write::batch::WriteBatch;
 use serde_json::Value;
+use std::collections::BTreeSet;
 use steersman_application::client::ApiError;
 use steersman_application::grants::HOST_ACCESS;
 use steersman_application::pod_security::{ENFORCE, Standard, Subject};
 use steersman_application::releases::{ACCESS_NAMESPACE, PREVIEW_OF, Phase, RELEASE, RecordName, Release};
 use steersman_domain::container_network::HostLoopback;
 use steersman_domain::object::from_value;
-use steersman_domain::{Key, Kind, Object, ObjectMeta, Pod, Str};
+use steersman_domain::{Key, Kind, Object, ObjectMeta, Pod, Service, Str};
 use writers::Writer;
 
 /// A StatefulSet recreates its pods from the template in a ControllerRevision.
@@ -36,13 +37,16 @@ impl WriteBatch<'_> {
         let name = if is_namespace { &new.meta().name } else { &new.meta().namespace };
         let Some(namespace) = self.get_cached(&Key::cluster(Kind::Namespace, name)).await? else { return Ok(()) };
         let namespace = namespace.object.meta();
-        if !is_namespace && !self.api.pod_security.policy(namespace, "").enforce.is_privileged() {
+        // Pod Security covers neither namespaces nor Services.
+        let is_covered = !is_namespace && new.kind() != Kind::Service;
+        if is_covered && !self.api.pod_security.policy(namespace, "").enforce.is_privileged() {
             return Ok(());
         }
         let Some(grant) = self.grant_behind(writer, namespace).await? else { return Ok(()) };
         let risk = match new {
             Object::Namespace(_) if level_labels(new.meta()).eq(level_labels(namespace)) => None,
             Object::Namespace(_) => Some("changes the namespace's Pod Security level".to_owned()),
+            Object::Service(service) => added_host_ports(service, old),
             Object::Secret(_) => self.replaced_record(new, old).await?,
             _ => match host_endpoint(new, old) {
                 Some(risk) => Some(risk),
@@ -103,8 +107,27 @@ fn may_give_host_access(object: &Object) -> bool {
     match object.kind() {
         Kind::Secret => RecordName::of_secret(&object.meta().name).is_some(),
         Kind::ControllerRevision => true,
+        Kind::Service => matches!(object, Object::Service(service) if !host_ports(service).is_empty()),
         _ => Api::has_pod_security(&object.key()),
     }
+}
+
+/// Returns the ports that a Service can take on hosts, each with its external IP or the type `LoadBalancer`. Node ports do
+/// not count, because their range is reserved for Services.
+fn host_ports(service: &Service) -> BTreeSet<(Str, i32)> {
+    let mut addresses = service.spec.external_ips();
+    if service.is_load_balancer() {
+        addresses.push(service.spec.kind.clone());
+    }
+    let ports = &service.spec.ports;
+    addresses.iter().flat_map(|address| ports.iter().map(|port| (address.clone(), port.port))).collect()
+}
+
+/// Describes a port that a write lets a Service take on hosts. A Service keeps the ports that it already has.
+fn added_host_ports(new: &Service, old: Option<&Object>) -> Option<String> {
+    let kept = if let Some(Object::Service(old)) = old { host_ports(old) } else { BTreeSet::new() };
+    let (address, port) = host_ports(new).into_iter().find(|port| !kept.contains(port))?;
+    Some(format!("could take the port {port} on the hosts ({address}), so use an Ingress or a NodePort instead"))
 }
 
 fn opens_host_loopback(subject: &Subject) -> bool {
