@@ -53,6 +53,14 @@ pub struct Project {
     pub keys: Keys,
 }
 
+impl Project {
+    /// Returns whether a service has networks, and all of them are internal.
+    pub(crate) fn is_internal(&self, service: &Service) -> bool {
+        let mut networks = service.networks.keys().filter_map(|key| self.networks.get(key)).peekable();
+        networks.peek().is_some() && networks.all(|network| network.internal)
+    }
+}
+
 /// A likely mistake with which the project still loads.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]

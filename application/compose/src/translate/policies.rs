@@ -46,12 +46,6 @@ fn networks_of<'a>(project: &'a Project, service: &Service) -> Vec<&'a Network> 
     service.networks.keys().filter_map(|key| project.networks.get(key)).collect()
 }
 
-/// Returns whether a service has networks, and all of them are internal.
-pub(super) fn is_internal(project: &Project, service: &Service) -> bool {
-    let networks = networks_of(project, service);
-    !networks.is_empty() && networks.iter().all(|network| network.internal)
-}
-
 /// Returns the names of a service's networks that other projects can join.
 pub(super) fn shared_networks(project: &Project, service: &Service) -> Vec<String> {
     let shared = networks_of(project, service).into_iter().filter(|network| is_shared(network));
@@ -194,7 +188,7 @@ pub(super) fn of_service(pod: &Pod<'_>) -> Option<Object> {
             types.push("Ingress");
             spec["ingress"] = json!(rules);
         }
-        if is_internal(project, service) {
+        if project.is_internal(service) {
             let peers: Vec<Value> = networks.into_iter().map(peer).collect();
             let dns = json!({
                 "to": [{"namespaceSelector": {}, "podSelector": {"matchLabels": {"k8s-app": "kube-dns"}}}],

@@ -5,7 +5,7 @@
 
 use super::Pod;
 use crate::model::{self, Port};
-use crate::translate::{PublishedPort, names, policies};
+use crate::translate::{PublishedPort, names};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::ops::Range;
@@ -65,7 +65,7 @@ impl Pod<'_> {
             // A port on the loopback interface is only for programs on the host, which every policy admits.
             let is_public = !host_ip.is_some_and(|address| address.is_loopback());
             let mut declared = declared_port(port.target, port.protocol);
-            if is_public && policies::is_internal(self.project, service) {
+            if is_public && self.project.is_internal(service) {
                 self.report.warn(&port.keys.place, NOT_PUBLISHED);
                 self.container.ports.extend(is_new.then_some(declared));
                 continue;
