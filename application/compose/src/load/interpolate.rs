@@ -79,6 +79,9 @@ impl Interpolation<'_> {
             (Some(("-" | "?", _)), Some(value)) => Ok(Template::variable(name, &value)),
             (Some(("-", text)), None) => {
                 self.budget.sources.defaulted.insert(self.place.clone());
+                if text.is_empty() {
+                    self.note_empty(name);
+                }
                 self.template(text)
             }
             (Some(("+", text)), Some(_)) => self.template(text),
@@ -102,9 +105,13 @@ impl Interpolation<'_> {
         if value.is_none() {
             self.budget.warnings.push(Warning::UnsetVariable { place: self.place.clone(), name: name.to_owned() });
         } else if value.as_deref() == Some("") {
-            self.budget.sources.empty.insert(self.place.clone());
+            self.note_empty(name);
         }
         Ok(value.unwrap_or_default())
+    }
+
+    fn note_empty(&mut self, name: &str) {
+        self.budget.sources.empty.entry(self.place.clone()).or_default().insert(name.to_owned());
     }
 
     fn malformed(&self) -> LoadError {

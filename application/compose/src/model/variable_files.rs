@@ -189,8 +189,8 @@ pub struct VariableSources {
     pub foreign_files: BTreeSet<PathBuf>,
     /// The names that an env file lists without a value, and that are not set.
     pub unset_names: BTreeSet<String>,
-    /// The lines in which a variable without a default is set, but empty.
-    pub empty: BTreeSet<Place>,
+    /// The variables in each line that became empty text, because their value or their default is empty.
+    pub empty: BTreeMap<Place, BTreeSet<String>>,
     /// The lines in which a variable fell back on its default.
     pub defaulted: BTreeSet<Place>,
     /// The keys that cannot do without another environment's file, each with its message.

@@ -150,6 +150,33 @@ services:
 }
 
 #[test]
+fn a_variable_that_becomes_empty_is_reported_under_its_own_name() {
+    let compose = "services:
+  web:
+    image: web:1
+    command: serve --key=${KEY}
+    environment:
+      PASSWORD: ${DB_PASSWORD:-}
+      URL: https://app:${TOKEN}@api
+";
+    let scenario = async |env: &mut TestEnv| {
+        let with = |variables| [("compose.yaml", compose), (".env", variables)];
+        release(env, &with("DB_PASSWORD=a\nTOKEN=b\nKEY=c"), &options()).await;
+        for (variables, expected) in [
+            ("TOKEN=b\nKEY=c", "`--drop-variable DB_PASSWORD`"),
+            ("DB_PASSWORD=a\nTOKEN=\nKEY=c", "`--drop-variable TOKEN`"),
+            ("DB_PASSWORD=a\nTOKEN=b\nKEY=", "`--drop-variable KEY`"),
+        ] {
+            assert_refused(env, &with(variables), &options(), expected).await;
+        }
+        let dropping = DeployOptions { dropped_variables: vec!["DB_PASSWORD".into()], ..options() };
+        release(env, &with("TOKEN=b\nKEY=c"), &dropping).await;
+        release(env, &with("TOKEN=b\nKEY=c"), &options()).await;
+    };
+    check(Setup { life, ..Setup::default() }, scenario, |_| {});
+}
+
+#[test]
 fn an_environments_file_does_not_silently_give_way_to_defaults_or_replace_the_development_file() {
     let compose = "services:\n  web:\n    image: web:1\n    env_file: [{path: .env, required: false}]\n    \
                    environment: {MODE: '${MODE:-development}'}";

@@ -23,12 +23,28 @@ pub(super) fn check(comparison: &Comparison<'_>) -> anyhow::Result<()> {
     let sources = &compose.project.variable_sources;
     let absent = absent_files(comparison, sources);
     let secrets = secrets_of(&comparison.record);
+    let empty: BTreeSet<&str> = sources.empty.values().flatten().map(String::as_str).collect();
     let mut lost = BTreeSet::new();
     for (key, service) in &compose.project.services {
         let mut running = running_variables(&comparison.record, &secrets, &object_name(key));
+        // A helper holds a variable that is part of a longer text, such as the password in a URL.
+        for (helper, value) in running.extract_if(.., |name, _| name.starts_with(HELPER_PREFIX)) {
+            let name = &helper[HELPER_PREFIX.len()..];
+            if !value.is_empty() && empty.contains(name) {
+                lost.insert(name.to_owned());
+            }
+        }
         running.retain(|name, value| is_lost(name, value, service, sources, !absent.is_empty()));
-        lost.extend(running.into_keys().filter(|name| !comparison.options.dropped_variables.contains(name)));
+        for name in running.into_keys() {
+            // For `PASSWORD: ${DB_PASSWORD}`, the user has to set `DB_PASSWORD`.
+            let is_blank = service.environment.get(&name).is_some_and(String::is_empty);
+            match service.variable_places.get(&name).and_then(|place| sources.empty.get(place)) {
+                Some(names) if is_blank && !names.contains(&name) => lost.extend(names.iter().cloned()),
+                Some(_) | None => _ = lost.insert(name),
+            }
+        }
     }
+    lost.retain(|name| !comparison.options.dropped_variables.contains(name));
     if lost.is_empty() {
         return Ok(());
     }
@@ -63,7 +79,7 @@ fn is_lost(name: &str, running: &str, service: &Service, sources: &VariableSourc
         _ if running.is_empty() => false,
         None => lacks_file || place.is_some() || sources.unset_names.contains(name),
         // CI systems expand an undefined secret to an empty string.
-        Some(value) if value.is_empty() && place.is_some_and(|place| sources.empty.contains(place)) => true,
+        Some(value) if value.is_empty() && place.is_some_and(|place| sources.empty.contains_key(place)) => true,
         Some(value) => lacks_file && value != running && place.is_some_and(|place| sources.defaulted.contains(place)),
     }
 }
@@ -87,7 +103,6 @@ fn running_variables(record: &Record, secrets: &BTreeMap<&str, Variables>, servi
         };
         variables.insert(variable.name.to_string(), value);
     }
-    variables.retain(|name, _| !name.starts_with(HELPER_PREFIX));
     variables
 }
 
