@@ -51,6 +51,11 @@ impl OtherObject {
     }
 }
 
+/// Returns whether an object grants access or routes traffic.
+pub(super) fn is_exposing(document: &Document) -> bool {
+    OtherObject::of(document).is_exposing()
+}
+
 /// Returns the value for [`OTHER_OBJECTS`].
 pub(super) fn other_objects(sources: &Sources) -> Vec<OtherObject> {
     let others = sources.manifests.iter().filter(|document| rank(&document.object).is_none());

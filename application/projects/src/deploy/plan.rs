@@ -1,6 +1,7 @@
 //! The plan of a release: each object as an apply would leave it.
 
 use super::changes::{Changes, Verb};
+use super::leftovers::is_exposing;
 use super::migrations;
 use super::preview::Preview;
 use super::stages::{Stages, take_job_dependencies};
@@ -124,10 +125,9 @@ impl Planner<'_> {
         }
         removed.extend(self.dropped_manifests(running, &references).await?);
         removed.retain(|reference| !references.contains(reference));
+        // A mistake elsewhere in the files must not leave a role binding or a route behind.
+        let (exposing, others): (Vec<_>, Vec<_>) = others.into_iter().partition(is_exposing);
         self.apply_others(&others).await?;
-        if let Some((project, records)) = &claim_records {
-            records.write(project).await?;
-        }
 
         migrations::mark_reruns(self.history, &mut documents).await?;
         let stages = Stages::of(&documents);
@@ -163,6 +163,10 @@ impl Planner<'_> {
         record.removed.iter().filter(|it| !it.holds_variables()).for_each(|it| changes.add(Verb::Deletes, it));
         record.changes = changes.details().to_vec();
         record.to_secrets(&Release::default(), RecordName::Manifests)?;
+        self.apply_others(&exposing).await?;
+        if let Some((project, records)) = &claim_records {
+            records.write(project).await?;
+        }
         Ok(Plan { record, changes, documents })
     }
 
@@ -226,7 +230,7 @@ impl Planner<'_> {
         if failures.is_empty() { Ok(all) } else { Err(Refusals(failures).into()) }
     }
 
-    /// Applies the objects of other kinds with the user's rights. They come first, since the others may need them.
+    /// Applies the objects of other kinds with the user's rights. They come before the release, which may need them.
     async fn apply_others(&self, documents: &[Document]) -> anyhow::Result<()> {
         let others = documents.iter().map(|document| reference(&document.object));
         let notable: Vec<String> =
