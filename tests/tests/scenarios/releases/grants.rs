@@ -4,7 +4,7 @@ use super::project::{create, define_kinds, entry, life, result, send_record, spe
 use crate::fixture::{Setup, TestEnv, check};
 use serde_json::json;
 use std::sync::Arc;
-use steersman_application::client::{Client as _, WriteOptions};
+use steersman_application::client::{Client as _, Part, WriteOptions};
 use steersman_application::releases::{Phase, Record, RecordName, Release, Spec};
 use steersman_domain::{Kind, Object};
 
@@ -53,6 +53,20 @@ fn the_release_of_a_grant_keeps_host_access_but_cannot_add_it() {
             let status = result(env, number).await;
             assert!(status.phase == phase && status.message.contains(message), "release {number}: {status:?}");
         }
+    };
+    check(Setup { life, ..Setup::default() }, scenario, |_| {});
+}
+
+#[test]
+fn a_release_whose_pods_would_be_rejected_does_not_wait_for_them() {
+    let scenario = async |env: &mut TestEnv| {
+        define_kinds(env).await;
+        let labels = json!({"pod-security.kubernetes.io/enforce": "baseline"});
+        let namespace = Object::from_value(Kind::Namespace, json!({"metadata": {"name": "default", "labels": labels}}));
+        env.api.update(namespace.expect("a namespace"), Part::Main, &WriteOptions::default()).await.expect("labelled");
+        send_record(env, &start(env, 1, "admin").await, &project("one", true)).await;
+        let status = result(env, 1).await;
+        assert!(status.phase != Phase::Succeeded && status.message.contains("--allow-host-access"), "{status:?}");
     };
     check(Setup { life, ..Setup::default() }, scenario, |_| {});
 }

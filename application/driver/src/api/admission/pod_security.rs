@@ -8,7 +8,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use steersman_application::client::ApiError;
-use steersman_application::pod_security::{POD_TEMPLATES, Standard, Subject};
+use steersman_application::pod_security::{ENFORCE, POD_TEMPLATES, Standard, Subject};
 use steersman_domain::container_network::NO_HOST_LOOPBACK;
 use steersman_domain::object::from_value;
 use steersman_domain::ports::{ListQuery, Scope};
@@ -110,10 +110,25 @@ impl WriteBatch<'_> {
         if let Some(violations) = describe(&subject, policy.audit).filter(|_| !self.dry_run) {
             tracing::info!(object = %key, user = self.user.as_str(), "audit: would violate {violations}");
         }
-        match describe(&subject, policy.enforce).filter(|_| key.kind == Kind::Pod) {
-            Some(violations) => Err(ApiError::Forbidden { key, message: format!("violates {violations}") }),
-            None => Ok(()),
+        let Some(violations) = describe(&subject, policy.enforce) else { return Ok(()) };
+        if key.kind == Kind::Pod {
+            return Err(ApiError::Forbidden { key, message: format!("violates {violations}") });
         }
+        // Kubernetes accepts such a workload and rejects its pods, so the release would wait until its timeout.
+        if self.is_by_release(new) && Box::pin(self.has_new_template(&subject, old)).await? {
+            let namespace = &new.meta().namespace;
+            let message = format!(
+                "violates {violations}. To allow that, an administrator can run `kubectl label namespace {namespace} \
+                 {ENFORCE}=privileged --overwrite`, and grant access with --allow-host-access"
+            );
+            return Err(ApiError::Forbidden { key, message });
+        }
+        Ok(())
+    }
+
+    async fn has_new_template(&self, new: &Subject, old: Option<&Object>) -> Result<bool, ApiError> {
+        let Some(old) = old else { return Ok(true) };
+        Ok(self.api.subject(old).await?.is_none_or(|old| old.template != new.template))
     }
 
     /// Closes the loopback of its host to a new pod with containers, if its namespace or a setting demands that.

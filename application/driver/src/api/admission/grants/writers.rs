@@ -47,6 +47,11 @@ impl WriteBatch<'_> {
         service_account_of(&self.user).map(Writer::ServiceAccount)
     }
 
+    /// Returns whether the release controller is writing an object, other than to undo a release.
+    pub(in crate::api::admission) fn is_by_release(&self, object: &Object) -> bool {
+        matches!(self.writer_of(object), Some(Writer::Release { .. }))
+    }
+
     /// Returns the name of a grant without host access whose user could be behind a write to a namespace.
     pub(super) async fn grant_behind(
         &mut self,
