@@ -165,7 +165,9 @@ pub fn values(host: &Host, origin: &str, text: &str, purpose: Purpose) -> anyhow
     })?;
     let starts_object = |duplicate: &&DoubledKey| ["apiVersion", "kind"].contains(&duplicate.key.as_str());
     if let Some(DoubledKey { key, first, again }) = duplicates.iter().find(starts_object) {
-        bail!("{origin}: {key} appears on lines {first} and {again}, so an object would be lost: is a `---` missing?");
+        bail!(
+            "{origin}: {key} appears on lines {first} and {again}, so an object would be lost: separate objects with `---`"
+        );
     }
     if let (Some(DoubledKey { key, first, again }), false) = (duplicates.first(), purpose == Purpose::Development) {
         bail!("{origin}: {key} appears on lines {first} and {again}, so its first value would be lost: keep only one");
@@ -276,7 +278,7 @@ mod tests {
         let refused = parse(&host(), "f", repeated, Purpose::Release).expect_err("a release").to_string();
         assert!(refused.starts_with("f: name appears on lines 4 and 5"), "{refused}");
         let merged = kinds(&"apiVersion: v1\nkind: A\nmetadata: {name: a}\n".repeat(2)).expect_err("two objects");
-        assert!(merged.to_string().ends_with("is a `---` missing?"), "{merged}");
+        assert!(merged.to_string().ends_with("separate objects with `---`"), "{merged}");
         let text = "a: 1\nb:\n  a: 2\n  \"c\": 3\n  \"c\": {a: 4, a: 5}\na: 6\na: 7\n";
         let (documents, duplicates) = steersman_kubernetes::yaml_documents_and_doubled_keys(text).expect("reads");
         assert_eq!(documents[0]["a"], 7);

@@ -16,7 +16,8 @@ impl Call<'_> {
         }
         let Some(backups) = self.service.backups() else {
             return Err(Failure::not_supported(
-                "this server has no backup repository: start it with --backup-repository",
+                "this server has no backup repository: start it with --backup-repository. The backups in its folder \
+                 restore only the whole cluster, with `steer backup restore latest` after `steer down`",
             ));
         };
         let request = body.read().await?;

@@ -146,7 +146,7 @@ impl RollbackPlan {
         if !secrets.kept.is_empty() {
             let kept = listed(&secrets.kept);
             let remedy = format!(
-                "To get the old values back, run `steer rollback {number}` with --restore-secrets, or with \
+                "To get the old values back, repeat this command with --restore-secrets, or with \
                  --restore-variable NAME for one variable"
             );
             ensure!(

@@ -7,7 +7,9 @@ use steersman_application::claims::last_backup::LastBackup;
 use steersman_domain::{PersistentVolume, PersistentVolumeClaim};
 use steersman_projects::typed;
 
-const CONTINUE: &str = "to keep a copy, run `steer backup save` first. To delete the data, add --delete-volumes";
+const CONTINUE: &str = "to keep a copy, run `steer backup repository save` first. Without a repository, run `steer \
+                        backup save`, whose backups restore only the whole cluster. To delete the data, add \
+                        --delete-volumes";
 
 /// Asks about each namespace whose deletion would destroy volume data. It asks even if there is a backup, because
 /// backups expire and lack the latest writes.

@@ -13,6 +13,7 @@ use anyhow::{bail, ensure};
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::Path;
+use steersman_application::releases::preview_namespace;
 use steersman_compose::model::MountKind;
 use steersman_compose::{PROJECT_LABEL, object_name};
 use steersman_domain::PersistentVolumeClaim;
@@ -128,6 +129,12 @@ pub(super) async fn before_apply(
     }
 }
 
+/// Returns whether two namespaces differ, and neither is a preview. A preview is meant to have its own volumes.
+fn is_other_project(namespace: &str, own: &str) -> bool {
+    let preview = preview_namespace("", "");
+    namespace != own && !namespace.contains(&preview) && !own.contains(&preview)
+}
+
 /// Warns of the volumes that Docker would share with another project. A claim belongs to its namespace.
 async fn warn_of_named_volumes(project: &Project, compose: &Compose) {
     // Without a namespace of the user's choice, the project takes such a volume over or is refused.
@@ -138,7 +145,7 @@ async fn warn_of_named_volumes(project: &Project, compose: &Compose) {
     let claims: Vec<PersistentVolumeClaim> = list(&project.api, None, PROJECT_LABEL).await.unwrap_or_default();
     for volume in &compose.translation.named_volumes {
         let mut named = claims.iter().map(|claim| &claim.metadata).filter(|claim| claim.name == volume.claim);
-        if let Some(other) = named.find(|claim| claim.namespace != project.namespace) {
+        if let Some(other) = named.find(|claim| is_other_project(&claim.namespace, &project.namespace)) {
             compose.host().note(format!(
                 "Warning: {}: the volume {} is separate from the volume of the same name in the namespace {}: to share \
                  files, mount a directory of the host in both projects, or apply both with the same --namespace",
