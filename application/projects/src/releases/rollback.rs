@@ -145,10 +145,8 @@ impl RollbackPlan {
         let secrets = reverted.secrets(keep);
         if !secrets.kept.is_empty() {
             let kept = listed(&secrets.kept);
-            let remedy = format!(
-                "To get the old values back, repeat this command with --restore-secrets, or with \
-                 --restore-variable NAME for one variable"
-            );
+            let remedy = "To get the old values back, repeat this command with --restore-secrets, or with \
+                 --restore-variable NAME for one variable";
             ensure!(
                 is_aborting || options.dry_run || diff::has_effect(&live, &record),
                 "nothing was rolled back: release {number} differs only in secrets, which keep their current values \
