@@ -153,8 +153,9 @@ fn a_policy_keeps_the_user_from_another_namespace(admin: &Kubectl, ann: &Kubectl
 fn services_take_no_port_and_no_address_of_others(ann: &Kubectl) {
     let with = |more: Value| with_spec(service("more", json!([{"port": 80}])), more);
     refused(ann, &with(json!({"type": "NodePort"})), "exceeded quota");
-    refused(ann, &with(json!({"type": "LoadBalancer", "allocateLoadBalancerNodePorts": false})), "exceeded quota");
-    refused(ann, &with(json!({"externalIPs": ["127.64.0.1"]})), "loopback range");
+    let load_balancer = json!({"type": "LoadBalancer", "allocateLoadBalancerNodePorts": false});
+    refused(ann, &with(load_balancer), "does not allow host access");
+    refused(ann, &with(json!({"externalIPs": ["192.0.2.1"]})), "does not allow host access");
 }
 
 fn large_objects_are_refused(ann: &Kubectl) {
