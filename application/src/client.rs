@@ -18,13 +18,13 @@ use steersman_domain::{Key, MetricReport, Object, Revision, Stored, Str, Uid};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ApiError {
     /// The object does not exist.
-    #[error("{} \"{}\" not found", .0.qualified_plural(), .0.object_name())]
+    #[error("{} \"{}\" not found", .0.qualified_plural(), .0.name)]
     NotFound(Key),
     /// The object exists already.
-    #[error("{} \"{}\" already exists", .0.qualified_plural(), .0.object_name())]
+    #[error("{} \"{}\" already exists", .0.qualified_plural(), .0.name)]
     AlreadyExists(Key),
     /// The object has changed since the caller read it, or a precondition does not hold.
-    #[error("Operation cannot be fulfilled on {} \"{}\": {message}", .key.qualified_plural(), .key.object_name())]
+    #[error("Operation cannot be fulfilled on {} \"{}\": {message}", .key.qualified_plural(), .key.name)]
     Conflict {
         /// The object.
         key: Key,
@@ -32,7 +32,7 @@ pub enum ApiError {
         message: String,
     },
     /// The object is invalid; every violation is listed.
-    #[error("{} \"{}\" is invalid: {}", kind_name(.key), .key.object_name(), join(.errors))]
+    #[error("{} \"{}\" is invalid: {}", kind_name(.key), .key.name, join(.errors))]
     Invalid {
         /// The object.
         key: Key,
@@ -43,7 +43,7 @@ pub enum ApiError {
     #[error("{0}")]
     BadRequest(String),
     /// The operation is not allowed.
-    #[error("{} \"{}\" is forbidden: {message}", .key.qualified_plural(), .key.object_name())]
+    #[error("{} \"{}\" is forbidden: {message}", .key.qualified_plural(), .key.name)]
     Forbidden {
         /// The object.
         key: Key,
@@ -52,7 +52,7 @@ pub enum ApiError {
     },
     /// A resource quota of the namespace is exceeded. Sent over the network as `Forbidden`, as in
     /// Kubernetes.
-    #[error("{} \"{}\" is forbidden: {exceeded}", .key.qualified_plural(), .key.object_name())]
+    #[error("{} \"{}\" is forbidden: {exceeded}", .key.qualified_plural(), .key.name)]
     QuotaExceeded {
         /// The object.
         key: Key,

@@ -26,7 +26,9 @@ pub(crate) const SERVICE_NAME: &str = "kubernetes.io/service-name";
 #[derive(Clone, Debug, Default)]
 pub struct Snapshot {
     revision: Revision,
+    /// The typed objects.
     tables: OrdMap<Kind, Table>,
+    dynamic: OrdMap<Key, Object>,
     /// Dependents by the uid of each owner.
     dependents: OrdMap<Uid, OrdMap<Key, Dependent>>,
     /// Pods and ReplicaSets without a controller, by kind and namespace. There are few, and
@@ -95,14 +97,19 @@ impl Snapshot {
     /// Adds or replaces an object that is of no revision of this snapshot.
     #[doc(hidden)]
     pub fn insert(&mut self, key: &Key, object: &Object) {
-        let table = self.tables.entry(key.kind).or_default();
-        let old = table.insert(key, object.clone());
+        let old = match key.kind {
+            Kind::Dynamic => self.dynamic.insert(key.clone(), object.clone()),
+            kind => self.tables.entry(kind).or_default().insert(key, object.clone()),
+        };
         self.update_indexes(key, old.as_ref(), Some(object));
     }
 
     pub(crate) fn remove(&mut self, key: &Key) {
-        let table = self.tables.get_mut(&key.kind);
-        if let Some(old) = table.and_then(|table| table.remove(key)) {
+        let old = match key.kind {
+            Kind::Dynamic => self.dynamic.remove(key),
+            kind => self.tables.get_mut(&kind).and_then(|table| table.remove(key)),
+        };
+        if let Some(old) = old {
             self.update_indexes(key, Some(&old), None);
         }
     }
@@ -171,7 +178,10 @@ impl Snapshot {
 
     /// Returns an object by key.
     pub fn object(&self, key: &Key) -> Option<&Object> {
-        self.names_in(key.kind, &key.namespace)?.get(&key.name)
+        match key.kind {
+            Kind::Dynamic => self.dynamic.get(key),
+            kind => self.names_in(kind, &key.namespace)?.get(&key.name),
+        }
     }
 
     /// Returns a typed object by namespace (empty for cluster scope) and name.
@@ -184,7 +194,7 @@ impl Snapshot {
         self.objects(T::KIND).filter_map(T::from_object)
     }
 
-    /// Returns all objects of a kind, untyped and in key order.
+    /// Returns all objects of a typed kind, in key order.
     pub fn objects(&self, kind: Kind) -> impl Iterator<Item = &Object> {
         self.tables.get(&kind).into_iter().flat_map(|table| table.namespaces().values()).flat_map(Names::values)
     }
@@ -199,7 +209,7 @@ impl Snapshot {
         self.objects_in(T::KIND, namespace).filter_map(T::from_object)
     }
 
-    /// Returns the objects of a kind in a namespace, untyped and in name order.
+    /// Returns the objects of a typed kind in a namespace, in name order.
     pub fn objects_in(&self, kind: Kind, namespace: &str) -> impl Iterator<Item = &Object> {
         self.names_in(kind, namespace).into_iter().flat_map(Names::values)
     }
@@ -222,7 +232,7 @@ impl Snapshot {
         let old = before.tables.get(&T::KIND).unwrap_or(&none);
         let new = self.tables.get(&T::KIND).unwrap_or(&none);
         let typed = |Difference { namespace, name, object }| {
-            (Key { kind: T::KIND, namespace, name }, object.as_ref().and_then(T::from_object).cloned())
+            (Key::from_parts(T::KIND, namespace, name), object.as_ref().and_then(T::from_object).cloned())
         };
         new.changed_since(old).into_iter().map(typed).collect()
     }

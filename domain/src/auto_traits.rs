@@ -16,7 +16,10 @@ unsafe impl Sync for Object {}
 macro_rules! check_variants {
     ($($kind:ident => $group:literal $version:literal $api:literal $plural:literal $singular:literal
         [$($short:literal),*] [$($category:literal),*] $namespaced:literal $served:literal;)*) => {
-        const _: fn(&Object) -> &(dyn Send + Sync) = |object| match object { $(Object::$kind(field) => field,)* };
+        const _: fn(&Object) -> &(dyn Send + Sync) = |object| match object {
+            $(Object::$kind(field) => field,)*
+            Object::Dynamic(field) => field,
+        };
     };
 }
 crate::kind::with_kinds!(check_variants);

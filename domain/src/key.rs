@@ -1,26 +1,37 @@
 //! Keys, which identify an object in a store, and revisions, which identify a version of it.
 
+use crate::dynamic::KindId;
 use crate::entity::Omit;
 use crate::{Kind, Str};
 use serde::de::{Deserialize, Deserializer, Error as _};
 use serde::ser::{Serialize, Serializer};
+use std::cmp::Ordering;
 use std::fmt;
 
-/// Key of an object in the store: kind, namespace (empty for cluster scope), name.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+/// The identity of an object: its kind, namespace and name.
+///
+/// All [dynamic objects](crate::dynamic) have [`Kind::Dynamic`], so the three public fields alone do not tell a Role from
+/// an Ingress with the same name. A store that saves keys as text should use [`StoredKey`](crate::StoredKey).
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Key {
-    /// Kind of the object.
+    /// The object's kind.
     pub kind: Kind,
-    /// Namespace; empty for cluster-scoped objects.
+    /// The namespace, which is empty for cluster-scoped objects.
     pub namespace: Str,
-    /// Name of the object.
+    /// The object's name.
     pub name: Str,
+    dynamic: Option<KindId>,
 }
 
 impl Key {
-    /// Creates the key of a namespaced object.
+    /// Creates the key of a namespaced object. For a dynamic object, use [`crate::dynamic::DynamicKind::key`].
     pub fn new(kind: Kind, namespace: &str, name: &str) -> Self {
-        Key { kind, namespace: namespace.into(), name: name.into() }
+        Key::from_parts(kind, namespace.into(), name.into())
+    }
+
+    /// Like [`Key::new`], but reuses the strings instead of copying them.
+    pub fn from_parts(kind: Kind, namespace: Str, name: Str) -> Self {
+        Key { kind, namespace, name, dynamic: None }
     }
 
     /// Creates the key of a cluster-scoped object.
@@ -28,14 +39,24 @@ impl Key {
         Key::new(kind, "", name)
     }
 
-    pub(crate) fn dynamic(collection: Str, namespace: &str, name: &str) -> Self {
-        Key { kind: Kind::DYNAMIC, namespace: collection, name: smol_str::format_smolstr!("{namespace}/{name}") }
+    pub(crate) fn dynamic(kind: KindId, namespace: Str, name: Str) -> Self {
+        Key { kind: Kind::Dynamic, namespace, name, dynamic: Some(kind) }
     }
 
-    /// Returns whether this is the key of a [dynamic object](crate::dynamic), whose fields are not
-    /// the kind, namespace and name that clients see.
+    /// Returns the key of another object of the same kind.
+    #[must_use]
+    pub fn sibling(&self, namespace: &str, name: &str) -> Self {
+        Key { kind: self.kind, namespace: namespace.into(), name: name.into(), dynamic: self.dynamic.clone() }
+    }
+
+    /// Returns the kind of a [dynamic object](crate::dynamic), or `None` for a typed object.
+    pub fn dynamic_kind(&self) -> Option<&KindId> {
+        self.dynamic.as_ref()
+    }
+
+    /// Returns whether this is the key of a [dynamic object](crate::dynamic).
     pub fn is_dynamic(&self) -> bool {
-        self.kind == Kind::DYNAMIC && !self.namespace.is_empty()
+        self.dynamic.is_some()
     }
 
     /// Returns whether the API serves the object.
@@ -43,43 +64,36 @@ impl Key {
         self.kind.info().served || self.is_dynamic()
     }
 
-    fn namespace_and_name(&self) -> (&str, &str) {
-        match self.is_dynamic() {
-            true => self.name.split_once('/').unwrap_or_default(),
-            false => (&self.namespace, &self.name),
-        }
-    }
-
-    /// Returns `metadata.namespace` of a typed or dynamic object.
-    pub fn object_namespace(&self) -> &str {
-        self.namespace_and_name().0
-    }
-
-    /// Returns `metadata.name` of a typed or dynamic object.
-    pub fn object_name(&self) -> &str {
-        self.namespace_and_name().1
-    }
-
-    /// Returns the names for a typed or dynamic object's kind.
+    /// Returns the names that the API uses for the object's kind.
     pub fn kind_names(&self) -> KindNames<'_> {
-        if !self.is_dynamic() {
-            let info = self.kind.info();
-            return KindNames { group: info.group, kind: info.kind, plural: info.plural };
-        }
-        // The two forms of `DynamicKind::collection`.
-        let parts = match self.namespace.strip_prefix('.') {
-            Some(hidden) => hidden.split_once(':'),
-            None => self.namespace.split_once('/'),
-        };
-        let (resource, kind) = parts.unwrap_or_default();
-        let (plural, group) = resource.split_once('.').unwrap_or((resource, ""));
-        KindNames { group, kind, plural }
+        let info = self.kind.info();
+        let typed = KindNames { group: info.group, kind: info.kind, plural: info.plural };
+        self.dynamic.as_ref().map_or(typed, KindId::names)
     }
 
     /// Returns the plural with its group, as in error messages: `pods`, `deployments.apps`.
     pub fn qualified_plural(&self) -> String {
         let KindNames { group, plural, .. } = self.kind_names();
         if group.is_empty() { plural.into() } else { format!("{plural}.{group}") }
+    }
+}
+
+/// Keys sort by kind, namespace and name. Continue tokens depend on this order, so all servers must agree on it.
+impl Ord for Key {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let by_namespace = || match self.dynamic {
+            None => self.namespace.cmp(&other.namespace),
+            // Dynamic objects sort like their stored `namespace/name`, which puts `a-b/x` before `a/x`.
+            Some(_) => self.namespace.bytes().chain(*b"/").cmp(other.namespace.bytes().chain(*b"/")),
+        };
+        let by_kind = (self.kind, &self.dynamic).cmp(&(other.kind, &other.dynamic));
+        by_kind.then_with(by_namespace).then_with(|| self.name.cmp(&other.name))
+    }
+}
+
+impl PartialOrd for Key {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 
@@ -96,14 +110,14 @@ pub struct KindNames<'a> {
 
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (namespace, name) = self.namespace_and_name();
+        let Key { namespace, name, .. } = self;
         let slash = if namespace.is_empty() { "" } else { "/" };
         write!(f, "{} {namespace}{slash}{name}", self.kind_names().kind.to_ascii_lowercase())
     }
 }
 
-/// The global change counter of a store; every change of an object increments it. Written as a
-/// decimal string (`resourceVersion`). 0 is before all changes.
+/// A store's change counter, which every change to an object increments. An empty store is at revision 0. Clients see
+/// the revision as a decimal string in `resourceVersion`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Revision(pub u64);
 

@@ -71,12 +71,16 @@ pub(crate) use with_kinds;
 macro_rules! declare_kinds {
     ($($kind:ident => $group:literal $version:literal $api:literal $plural:literal $singular:literal
         [$($short:literal),*] [$($category:literal),*] $namespaced:literal $served:literal;)*) => {
-        /// The kind of an object. The order defines the creation order of objects in a manifest.
+        /// The kind of an object. The objects in a manifest are created in this order.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub enum Kind { $(#[doc = concat!("`", $plural, "` of `", $api, "`.")] $kind,)* }
+        pub enum Kind {
+            $(#[doc = concat!("`", $plural, "` of `", $api, "`.")] $kind,)*
+            /// Any kind without a Rust type, such as Ingress, Role or a custom resource. See [`crate::dynamic`].
+            Dynamic,
+        }
 
         impl Kind {
-            /// All kinds, in order.
+            /// All kinds that have a Rust type, in order.
             pub const ALL: &'static [Kind] = &[$(Kind::$kind,)*];
 
             /// Returns the properties of the kind.
@@ -85,7 +89,7 @@ macro_rules! declare_kinds {
                     group: $group, version: $version, api_version: $api, kind: stringify!($kind), plural: $plural,
                     singular: $singular, short_names: &[$($short),*], categories: &[$($category),*],
                     namespaced: $namespaced, served: $served,
-                },)* }
+                },)* Kind::Dynamic => &DYNAMIC }
             }
         }
     };
@@ -93,11 +97,21 @@ macro_rules! declare_kinds {
 
 with_kinds!(declare_kinds);
 
-impl Kind {
-    /// The kind under which stores keep all [dynamic objects](crate::dynamic). It is an internal kind
-    /// that every release can store and that none serves or lists.
-    pub const DYNAMIC: Kind = Kind::AddressLedger;
+/// Describes dynamic objects as a group, for example in metrics. `Key::kind_names` returns one object's names.
+const DYNAMIC: KindInfo = KindInfo {
+    group: "steersman.internal",
+    version: "v1",
+    api_version: "steersman.internal/v1",
+    kind: "Dynamic",
+    plural: "dynamicobjects",
+    singular: "dynamicobject",
+    short_names: &[],
+    categories: &[],
+    namespaced: false,
+    served: false,
+};
 
+impl Kind {
     /// Finds a kind by its API group and its name in CamelCase.
     pub fn find(group: &str, kind: &str) -> Option<Kind> {
         Kind::ALL.iter().copied().find(|k| k.info().group == group && k.info().kind == kind)

@@ -72,6 +72,7 @@ pub mod selector;
 pub mod sent_images;
 pub mod sharing;
 pub mod spans;
+mod stored_formats;
 #[cfg(feature = "testing")]
 pub mod testing;
 pub mod time;
@@ -106,6 +107,7 @@ pub use reported::{MAX_SERIES, MetricReport, REPORT_LIFETIME, ReportError, Repor
 #[allow(deprecated)]
 #[doc(hidden)]
 pub use reported::{MOST_SERIES, REPORT_LIFE, Reported};
+pub use stored_formats::StoredKey;
 pub use time::{MicroTime, Time};
 
 /// A short immutable string for names, namespaces and labels. Cheap to clone; up to 23 bytes are

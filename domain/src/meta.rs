@@ -128,7 +128,7 @@ impl OwnerReference {
         if !kind.info().namespaced {
             return Some(Key::cluster(kind, &self.name));
         }
-        (!namespace.is_empty()).then(|| Key { kind, namespace: namespace.clone(), name: self.name.clone() })
+        (!namespace.is_empty()).then(|| Key::from_parts(kind, namespace.clone(), self.name.clone()))
     }
 }
 

@@ -1,5 +1,6 @@
 //! The enum of all stored objects, and their typed form.
 
+use crate::dynamic::Dynamic;
 use crate::entity::decode_message;
 pub use crate::key::{Key, Revision};
 pub use crate::kind::{Kind, KindInfo};
@@ -16,34 +17,47 @@ macro_rules! declare_objects {
         [$($short:literal),*] [$($category:literal),*] $namespaced:literal $served:literal;)*) => {
         /// An object of any kind, shared and immutable.
         #[derive(Clone, Debug, PartialEq)]
-        pub enum Object { $(#[allow(missing_docs)] $kind(Arc<$kind>),)* }
+        pub enum Object {
+            $(#[allow(missing_docs)] $kind(Arc<$kind>),)*
+            /// An object whose kind has no Rust type, such as an Ingress, a Role or a custom resource.
+            Dynamic(Arc<Dynamic>),
+        }
 
         impl Object {
             /// Returns the kind of the object.
             pub const fn kind(&self) -> Kind {
-                match self { $(Object::$kind(_) => Kind::$kind,)* }
+                match self { $(Object::$kind(_) => Kind::$kind,)* Object::Dynamic(_) => Kind::Dynamic }
             }
 
             /// Returns the metadata.
             pub fn meta(&self) -> &ObjectMeta {
-                match self { $(Object::$kind(o) => &o.metadata,)* }
+                match self { $(Object::$kind(o) => &o.metadata,)* Object::Dynamic(o) => &o.metadata }
             }
 
             /// Returns mutable metadata; copies the object first if it is shared.
             pub fn meta_mut(&mut self) -> &mut ObjectMeta {
-                match self { $(Object::$kind(o) => &mut Arc::make_mut(o).metadata,)* }
+                match self {
+                    $(Object::$kind(o) => &mut Arc::make_mut(o).metadata,)*
+                    Object::Dynamic(o) => &mut Arc::make_mut(o).metadata,
+                }
             }
 
-            /// Decodes JSON text as an object of `kind`; its own `kind` field is not read.
+            /// Decodes the JSON that [`Object::encode`] writes. The `kind` field in the JSON is ignored.
             pub fn decode(kind: Kind, json: &[u8]) -> Result<Object, DecodeError> {
-                match kind { $(Kind::$kind => decode::<$kind>(json).map(|o| Object::$kind(Arc::new(o))),)* }
+                match kind {
+                    $(Kind::$kind => decode::<$kind>(json).map(|o| Object::$kind(Arc::new(o))),)*
+                    Kind::Dynamic => decode::<Dynamic>(json).map(Object::from),
+                }
             }
 
             fn deserialize<'de, D: Deserializer<'de>>(kind: Kind, deserializer: D) -> Result<Object, D::Error> {
-                match kind { $(Kind::$kind => $kind::deserialize(deserializer).map(|o| Object::$kind(Arc::new(o))),)* }
+                match kind {
+                    $(Kind::$kind => $kind::deserialize(deserializer).map(|o| Object::$kind(Arc::new(o))),)*
+                    Kind::Dynamic => Dynamic::deserialize(deserializer).map(Object::from),
+                }
             }
 
-            /// Encodes as compact JSON.
+            /// Encodes the object as the compact JSON that stores keep. Use [`Object::manifest`] for the JSON that clients see.
             pub fn encode(&self) -> Vec<u8> {
                 let mut json = Vec::with_capacity(1024);
                 self.encode_to(&mut json);
@@ -53,7 +67,7 @@ macro_rules! declare_objects {
 
             /// Appends the compact JSON to a buffer.
             pub fn encode_to(&self, out: &mut Vec<u8>) {
-                match self { $(Object::$kind(o) => encode(&**o, out),)* }
+                match self { $(Object::$kind(o) => encode(&**o, out),)* Object::Dynamic(o) => encode(&**o, out) }
             }
         }
 
@@ -71,7 +85,27 @@ macro_rules! declare_objects {
 
 crate::kind::with_kinds!(declare_objects);
 
+impl From<Dynamic> for Object {
+    fn from(object: Dynamic) -> Self {
+        Object::Dynamic(Arc::new(object))
+    }
+}
+
 impl Object {
+    /// Returns the object's key.
+    pub fn key(&self) -> Key {
+        let ObjectMeta { namespace, name, .. } = self.meta();
+        match self {
+            Object::Dynamic(object) => Key::dynamic(object.kind.clone(), namespace.clone(), name.clone()),
+            _ => Key::from_parts(self.kind(), namespace.clone(), name.clone()),
+        }
+    }
+
+    /// Returns the object's JSON, as clients see it.
+    pub fn manifest(&self) -> Vec<u8> {
+        Dynamic::of(self).map_or_else(|| self.encode(), Dynamic::json)
+    }
+
     /// Decodes a JSON value as an object of `kind`.
     ///
     /// # Errors
@@ -152,7 +186,7 @@ pub trait Resource: Clone + Default + PartialEq + fmt::Debug + Serialize + Send 
 
     /// Returns the key of the object in the store.
     fn key(&self) -> Key {
-        Key { kind: Self::KIND, namespace: self.meta().namespace.clone(), name: self.meta().name.clone() }
+        Key::from_parts(Self::KIND, self.meta().namespace.clone(), self.meta().name.clone())
     }
 
     /// Returns an owner reference for dependents that this object controls.

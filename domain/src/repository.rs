@@ -47,7 +47,7 @@ impl StoreRepository {
 
     /// Returns all objects in one namespace, or in every namespace.
     pub async fn list<T: Resource>(&self, namespace: Option<Str>) -> Result<Vec<Arc<T>>, RepositoryError> {
-        let scope = Scope { kind: Some(T::KIND), namespace, node: None };
+        let scope = Scope { namespace, ..Scope::kind(T::KIND) };
         let page = self.store.list(ListQuery { scope, ..ListQuery::default() }).await.map_err(unavailable)?;
         Ok(page.items.iter().filter_map(|s| s.typed::<T>().cloned()).collect())
     }

@@ -302,7 +302,8 @@ fn validate_object(object: &Object, errors: &mut Errors) {
         | Object::ServiceAccount(_)
         | Object::NodeLedger(_)
         | Object::QuotaLedger(_)
-        | Object::AddressLedger(_) => {}
+        | Object::AddressLedger(_)
+        | Object::Dynamic(_) => {}
     }
 }
 

@@ -254,11 +254,6 @@ impl Store for HeartbeatStore {
         Ok(self.with_renewals(self.inner.list(query).await?, is_current))
     }
 
-    async fn list_before(&self, query: ListQuery, end: Key) -> Result<ListPage, StoreError> {
-        let is_current = query.at.is_none();
-        Ok(self.with_renewals(self.inner.list_before(query, end).await?, is_current))
-    }
-
     async fn watch(&self, scope: Scope, after: Revision) -> Result<Box<dyn WatchStream>, StoreError> {
         let includes_leases = scope.kind.is_none_or(|kind| kind == Kind::Lease)
             && scope.namespace.as_deref().is_none_or(|namespace| namespace == NAMESPACE);

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use steersman_domain::dynamic::KindId;
 use steersman_domain::ports::Scope;
 use steersman_domain::{Key, Kind, Str};
 
@@ -23,29 +24,29 @@ pub(crate) enum Topic {
     /// Pods of a node.
     Node(Str),
     /// Objects of a dynamic kind.
-    Collection(Str),
+    Dynamic(KindId),
 }
 
 impl Topic {
     /// Returns the typed or dynamic kind of an object.
     pub(crate) fn of_key(key: &Key) -> Topic {
-        if key.is_dynamic() { Topic::Collection(key.namespace.clone()) } else { Topic::Kind(key.kind) }
+        key.dynamic_kind().cloned().map_or(Topic::Kind(key.kind), Topic::Dynamic)
     }
 
     /// Returns the typed or dynamic kind of a scope, unless it has several.
     pub(crate) fn of_scope(scope: &Scope) -> Option<Topic> {
         match scope.kind? {
-            Kind::DYNAMIC => scope.namespace.clone().filter(|name| !name.is_empty()).map(Topic::Collection),
+            Kind::Dynamic => scope.dynamic.clone().map(Topic::Dynamic),
             kind => Some(Topic::Kind(kind)),
         }
     }
 
-    /// Returns the kind under which the objects are stored.
+    /// Returns the kind of the topic's objects.
     pub(crate) fn kind(&self) -> Kind {
         match self {
             Topic::Kind(kind) => *kind,
             Topic::Node(_) => Kind::Pod,
-            Topic::Collection(_) => Kind::DYNAMIC,
+            Topic::Dynamic(_) => Kind::Dynamic,
         }
     }
 }

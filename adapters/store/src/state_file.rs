@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 use std::borrow::Cow;
 use std::sync::Arc;
 use steersman_domain::ports::ListPage;
-use steersman_domain::{Key, Kind, Object, Revision, Stored, Str, Time};
+use steersman_domain::{StoredKey, Key, Kind, Object, Revision, Stored, Str, Time};
 
 /// Version of the format.
 const FORMAT: u32 = 1;
@@ -122,11 +122,11 @@ impl StateText {
 
     fn line(&self, stored: &Stored, into: &mut BytesMut) {
         let text = |value: &str| serde_json::to_string(value).expect("strings always serialize to JSON");
-        let Key { kind, namespace, name } = &stored.key;
+        let StoredKey { kind, namespace, name } = StoredKey::of(&stored.key);
         let header = format!(
             "{{\"kind\":\"{kind}\",\"namespace\":{},\"name\":{},\"revision\":{},\"by\":{},\"object\":",
             text(namespace),
-            text(name),
+            text(&name),
             stored.revision,
             text(&stored.by)
         );
@@ -265,9 +265,8 @@ impl StateFile {
 fn parse_object(line: usize, text: &str) -> Result<SavedObject, StateFileError> {
     let invalid = |reason: String| StateFileError::Line { line, what: reason };
     let read: Line = serde_json::from_str(text).map_err(|error| invalid(error.to_string()))?;
-    let kind = Kind::ALL.iter().copied().find(|kind| kind.info().kind == read.kind);
-    let kind = kind.ok_or_else(|| invalid(format!("unknown kind {:?}", read.kind)))?;
-    let key = Key::new(kind, &read.namespace, &read.name);
+    let key = StoredKey::parse(&read.kind, &read.namespace, &read.name);
+    let key = key.ok_or_else(|| invalid(format!("unknown kind {:?}", read.kind)))?;
     Ok(SavedObject { key, revision: Revision(read.revision), by: read.by, written: read.object })
 }
 

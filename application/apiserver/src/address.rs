@@ -34,8 +34,8 @@ impl Address {
     /// Returns the address of an object. Without a name, it is that of its collection.
     pub fn of(wire: Arc<Resource>, key: &Key, subresource: &str) -> Self {
         let given = |text: &str| Some(text).filter(|text| !text.is_empty()).map(Str::from);
-        let namespace = given(key.object_namespace());
-        Address { wire, kind: key.kind, namespace, name: given(key.object_name()), subresource: subresource.into() }
+        let namespace = given(&key.namespace);
+        Address { wire, kind: key.kind, namespace, name: given(&key.name), subresource: subresource.into() }
     }
 
     /// Returns the group, version and kind on the wire.

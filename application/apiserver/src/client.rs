@@ -97,7 +97,7 @@ impl Client for LocalClient {
 }
 
 /// Returns the object of a write if its rules are in a schema.
-fn dynamic(write: &Write) -> Option<Dynamic<'_>> {
+fn dynamic(write: &Write) -> Option<&Dynamic> {
     match write {
         Write::Create(object) | Write::Update(object, _) => Dynamic::of(object),
         Write::Delete(..) | Write::Evict(..) | Write::Replace(..) | Write::Bind { .. } => None,

@@ -55,8 +55,8 @@ impl ServerReader {
             group: names.group,
             resource: names.plural,
             subresource,
-            namespace: key.object_namespace(),
-            name: key.object_name(),
+            namespace: key.namespace.as_str(),
+            name: key.name.as_str(),
             ..Attributes::default()
         };
         match self.server.decide(user, &attributes).await {

@@ -20,7 +20,7 @@ pub struct Resource {
     pub namespaced: bool,
     /// The kind under which objects are stored; `None` for requests such as reviews.
     pub stored_as: Option<Kind>,
-    /// The real kind of objects that are stored as [`Kind::DYNAMIC`].
+    /// The dynamic kind, if `stored_as` is [`Kind::Dynamic`].
     pub dynamic: Option<DynamicKind>,
     pub origin: Origin,
 }
@@ -58,7 +58,7 @@ impl Resource {
             kind: Str::new_static(wire.kind),
             plural: Str::new_static(wire.plural),
             namespaced: wire.namespaced,
-            stored_as: typed.filter(|kind| kind.info().served).or(dynamic.as_ref().map(|_| Kind::DYNAMIC)),
+            stored_as: typed.filter(|kind| kind.info().served).or(dynamic.as_ref().map(|_| Kind::Dynamic)),
             dynamic,
             origin: Origin::Builtin(index),
         }
@@ -83,7 +83,7 @@ impl Resource {
                 kind: kind.kind.clone(),
                 plural: kind.plural.clone(),
                 namespaced: kind.namespaced,
-                stored_as: Some(Kind::DYNAMIC),
+                stored_as: Some(Kind::Dynamic),
                 dynamic: Some(kind),
                 origin: Origin::Custom(definition.clone(), index),
             })
@@ -149,7 +149,7 @@ impl Resource {
     pub fn key(&self, namespace: &str, name: &str) -> Key {
         match &self.dynamic {
             Some(kind) => kind.key(namespace, name),
-            None => Key::new(self.stored_as.unwrap_or(Kind::DYNAMIC), namespace, name),
+            None => Key::new(self.stored_as.unwrap_or(Kind::Dynamic), namespace, name),
         }
     }
 

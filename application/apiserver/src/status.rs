@@ -134,7 +134,7 @@ pub fn success(key: Option<(&Key, &str)>) -> Value {
 
 /// Returns the details. `kind` is the plural if an address failed, and the kind if an object did.
 fn details(key: &Key, kind_name: &str) -> Value {
-    let mut details = json!({"name": key.object_name(), "kind": kind_name});
+    let mut details = json!({"name": key.name.as_str(), "kind": kind_name});
     if !key.kind_names().group.is_empty() {
         details["group"] = json!(key.kind_names().group);
     }
@@ -172,7 +172,7 @@ impl From<ApiError> for Failure {
                 let mut failure = with(StatusCode::FORBIDDEN, "Forbidden", message, details_of(&key));
                 if cause.ends_with(NAMESPACE_TERMINATING) {
                     failure.details["causes"] = json!([{"reason": "NamespaceTerminating",
-                        "message": format!("namespace {} is being terminated", key.object_namespace()), "field": "metadata.namespace"}]);
+                        "message": format!("namespace {} is being terminated", key.namespace), "field": "metadata.namespace"}]);
                 }
                 failure
             }

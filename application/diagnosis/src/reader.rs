@@ -26,15 +26,12 @@ pub struct Collection(Key);
 impl Collection {
     /// Returns the objects of the kind and the namespace of a key.
     pub fn of(key: &Key) -> Self {
-        Collection(key.clone()).within(key.object_namespace())
+        Collection(key.clone()).within(&key.namespace)
     }
 
     /// Returns the objects of the same kind in a namespace, or in all.
     pub fn within(&self, namespace: &str) -> Self {
-        match DynamicKind::of(&self.0) {
-            Some(kind) => Collection(kind.key(namespace, "")),
-            None => Collection(Key::new(self.0.kind, namespace, "")),
-        }
+        Collection(self.0.sibling(namespace, ""))
     }
 
     /// Returns a key of the collection, without a name.
@@ -45,10 +42,7 @@ impl Collection {
     /// Returns the key of one of its objects.
     #[doc(hidden)]
     pub fn key_of(&self, name: &str) -> Key {
-        match DynamicKind::of(&self.0) {
-            Some(kind) => kind.key(self.namespace(), name),
-            None => Key::new(self.0.kind, self.namespace(), name),
-        }
+        self.0.sibling(self.namespace(), name)
     }
 
     /// Returns the names of the kind.
@@ -58,21 +52,12 @@ impl Collection {
 
     /// Returns the namespace; empty for all.
     pub fn namespace(&self) -> &str {
-        self.0.object_namespace()
+        self.0.namespace.as_str()
     }
 
     /// Returns the same objects for a [`Client`].
     pub fn selection(&self) -> Selection {
-        let namespace = if self.namespace().is_empty() { None } else { Some(Str::from(self.namespace())) };
-        let Some(kind) = DynamicKind::of(&self.0) else {
-            return Selection { scope: Scope { namespace, ..Scope::kind(self.0.kind) }, ..Selection::default() };
-        };
-        // The scope of a dynamic kind covers all namespaces, so a field selector has to narrow it.
-        let mut fields = FieldSelector(Vec::new());
-        if let Some(namespace) = namespace {
-            fields.0.push(FieldRequirement { path: "metadata.namespace".into(), value: namespace, equal: true });
-        }
-        Selection { scope: kind.scope(), fields, ..Selection::default() }
+        Selection { scope: Scope::around(&self.0), ..Selection::default() }
     }
 
     /// Converts an object of the kind from the form in which an API serves it.

@@ -81,7 +81,7 @@ impl Want {
             | Want::Usage(key)
             | Want::NamespaceTraffic(key)
             | Want::Trend(key)
-            | Want::History(key) => key.object_namespace(),
+            | Want::History(key) => key.namespace.as_str(),
             Want::Traffic(_) => "",
         }
     }

@@ -47,8 +47,8 @@ impl Reconciler for Disruptions {
             Kind::Deployment | Kind::ReplicaSet | Kind::StatefulSet => {
                 snapshot.in_namespace::<PodDisruptionBudget>(&key.namespace).map(|budget| budget.key()).collect()
             }
-            Kind::DYNAMIC if REPLICATION_CONTROLLER.contains(key) => snapshot
-                .in_namespace::<PodDisruptionBudget>(key.object_namespace())
+            Kind::Dynamic if REPLICATION_CONTROLLER.contains(key) => snapshot
+                .in_namespace::<PodDisruptionBudget>(&key.namespace)
                 .map(|budget| budget.key())
                 .collect(),
             _ => Vec::new(),

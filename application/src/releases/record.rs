@@ -76,7 +76,7 @@ pub struct Reference {
 impl Reference {
     /// Returns the reference to a stored object.
     pub fn of(key: &Key) -> Self {
-        Reference { kind: key.kind_names().kind.to_owned(), name: key.object_name().to_owned() }
+        Reference { kind: key.kind_names().kind.to_owned(), name: key.name.as_str().to_owned() }
     }
 
     /// Returns whether the object is the Secret for one revision of a Compose service's variables.
@@ -347,7 +347,7 @@ mod tests {
         for ReleasedKind { kind, plural, .. } in KINDS {
             let entry = entry(kind, manifest.clone());
             let key = entry.object("shop").unwrap().key();
-            assert_eq!((key.object_namespace(), key.object_name(), key.kind_names().plural), ("shop", "a", plural));
+            assert_eq!((key.namespace.as_str(), key.name.as_str(), key.kind_names().plural), ("shop", "a", plural));
             assert_eq!(entry.reference.key("shop"), Some(key));
         }
     }

@@ -71,7 +71,7 @@ impl SchedulingContext {
 
     /// Records a NetworkPolicy or its deletion. Returns whether the object is one.
     pub fn apply_policy(&mut self, object: &Object, exists: bool) -> bool {
-        object.kind() == Kind::DYNAMIC && self.runtimes.policies.apply(object, exists).is_some()
+        object.kind() == Kind::Dynamic && self.runtimes.policies.apply(object, exists).is_some()
     }
 
     /// Records a node, or with `None` its deletion. Policies restrict scheduling only while some node is, or

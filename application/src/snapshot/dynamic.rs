@@ -4,30 +4,31 @@ use super::Snapshot;
 use std::sync::Arc;
 use steersman_domain::dynamic::builtin::{self, CUSTOM_RESOURCE_DEFINITION};
 use steersman_domain::dynamic::{DynamicKind, definition};
+use steersman_domain::ports::Scope;
 use steersman_domain::{Key, Kind, Object, OwnerReference, Str, Uid};
 
 impl Snapshot {
     /// Returns all objects of a dynamic kind, in key order.
     pub fn dynamic<'a>(&'a self, kind: &DynamicKind) -> impl Iterator<Item = &'a Object> + use<'a> {
-        self.with_prefix(kind.collection(), Str::default())
+        self.dynamic_in_scope(kind.scope())
     }
 
     /// Returns the objects of a dynamic kind in a namespace, in name order.
     pub fn dynamic_in<'a>(&'a self, kind: &DynamicKind, namespace: &str) -> impl Iterator<Item = &'a Object> + use<'a> {
-        let start = kind.key(namespace, "");
-        self.with_prefix(start.namespace, start.name)
+        self.dynamic_in_scope(Scope { namespace: Some(namespace.into()), ..kind.scope() })
     }
 
-    fn with_prefix(&self, collection: Str, prefix: Str) -> impl Iterator<Item = &Object> {
-        let rest = self.names_in(Kind::DYNAMIC, &collection).map(|names| names.range(prefix.clone()..));
-        rest.into_iter().flatten().take_while(move |(name, _)| name.starts_with(&*prefix)).map(|(_, object)| object)
+    fn dynamic_in_scope(&self, scope: Scope) -> impl Iterator<Item = &Object> {
+        let rest = self.dynamic.range(scope.first_key(Kind::Dynamic)..);
+        rest.take_while(move |(key, _)| scope.contains(key)).map(|(_, object)| object)
     }
 
     /// Returns the dynamic kinds that have objects, with or without a definition.
     pub fn dynamic_kinds(&self) -> Vec<DynamicKind> {
-        let all = self.tables.get(&Kind::DYNAMIC).into_iter().flat_map(|table| table.namespaces());
-        let collections = all.filter(|(collection, _)| !collection.is_empty());
-        collections.filter_map(|(_, names)| DynamicKind::of(&names.values().next()?.key())).collect()
+        // This namespace sorts after all real ones, so the search skips the rest of the kind.
+        let next_kind = |key: &&Key| self.dynamic.get_next(&key.sibling("\u{10ffff}", "")).map(|(key, _)| key);
+        let first = self.dynamic.get_min().map(|(key, _)| key);
+        std::iter::successors(first, next_kind).filter_map(DynamicKind::of).collect()
     }
 
     /// Returns the key of the typed or dynamic owner that a reference in a namespace names. `None`
@@ -58,7 +59,7 @@ impl Snapshot {
         }
         if CUSTOM_RESOURCE_DEFINITION.contains(key) {
             let kinds = Arc::make_mut(&mut self.custom_kinds);
-            kinds.retain(|kind| key.object_name().split_once('.') != Some((&kind.plural, &kind.group)));
+            kinds.retain(|kind| key.name.split_once('.') != Some((&kind.plural, &kind.group)));
             kinds.extend(new.and_then(definition::defined_kind));
         }
     }

@@ -48,7 +48,7 @@ pub(crate) fn links(key: &Key, object: Option<&Object>) -> BTreeSet<Str> {
         Some(Object::Secret(secret)) => links_of_entry(secret),
         Some(Object::HorizontalPodAutoscaler(scaler)) => links_of_scaler(scaler, &key.namespace),
         Some(object) if key.is_dynamic() && key.kind_names().group == GATEWAY_GROUP => {
-            links_of_references(object, key.object_namespace())
+            links_of_references(object, &key.namespace)
         }
         _ => BTreeSet::new(),
     }

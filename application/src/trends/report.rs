@@ -26,8 +26,8 @@ impl Query {
 
     /// Returns the query for the week of a workload, by hours.
     pub fn of_workload(workload: &Key) -> Self {
-        let namespace = workload.object_namespace().into();
-        Query { namespace, name: workload.object_name().into(), span: WEEK, steps: 7 * 24 }
+        let namespace = workload.namespace.as_str().into();
+        Query { namespace, name: workload.name.as_str().into(), span: WEEK, steps: 7 * 24 }
     }
 
     /// Returns its parameters for the endpoint.
@@ -60,7 +60,7 @@ pub struct Trends {
 impl Trends {
     /// Returns the past of one workload.
     pub fn into_workload(self, key: &Key) -> Option<Trend> {
-        self.workloads.into_iter().find(|trend| trend.kind == key.kind_names().kind && trend.name == key.object_name())
+        self.workloads.into_iter().find(|trend| trend.kind == key.kind_names().kind && trend.name == key.name.as_str())
     }
 }
 

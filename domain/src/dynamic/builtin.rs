@@ -69,11 +69,11 @@ kinds! {
     STORAGE_VERSION_MIGRATION: "storagemigration.k8s.io", "StorageVersionMigration", "storageversionmigrations", false;
 }
 
-/// Returns whether a kind is later than release 0.1.2, and so has a hidden [`DynamicKind::collection`].
-pub(super) fn is_hidden(kind: &DynamicKind) -> bool {
-    let hidden = [&CLUSTER_TRUST_BUNDLE, &DEVICE_TAINT_RULE, &POD_CERTIFICATE_REQUEST, &STORAGE_VERSION_MIGRATION];
+/// Returns whether a kind's [`super::KindId`] starts with a dot. This list is part of the data format, so it never changes.
+pub(super) fn has_dotted_id(kind: &DynamicKind) -> bool {
+    let dotted = [&CLUSTER_TRUST_BUNDLE, &DEVICE_TAINT_RULE, &POD_CERTIFICATE_REQUEST, &STORAGE_VERSION_MIGRATION];
     // The scope is left out, since a kind that comes from a key without a namespace counts as cluster-scoped.
-    hidden.iter().any(|known| known.kind == kind.kind && known.group == kind.group && known.plural == kind.plural)
+    dotted.iter().any(|known| known.kind == kind.kind && known.group == kind.group && known.plural == kind.plural)
 }
 
 /// Finds a kind by its API group and its name in CamelCase.
@@ -122,14 +122,15 @@ mod tests {
     use serde_json::{Value, json};
 
     #[test]
-    fn kinds_after_release_0_1_2_have_hidden_collections() {
-        let (hidden, plain): (Vec<Str>, Vec<Str>) =
-            ALL.iter().map(|kind| kind.collection()).partition(|name| name.as_str() < "/" && !name.contains('/'));
-        assert_eq!(plain.len(), 31, "add the new kind to `is_hidden`");
-        assert_eq!(hidden[0], ".clustertrustbundles.certificates.k8s.io:ClusterTrustBundle");
+    fn the_stored_ids_of_kinds_are_stable() {
+        let ids = ALL.iter().map(|kind| kind.id().as_str().clone());
+        let dotted = Vec::from_iter(ids.filter(|id| id.starts_with('.')));
+        assert_eq!(dotted.len(), 4);
+        assert_eq!(dotted[0], ".clustertrustbundles.certificates.k8s.io:ClusterTrustBundle");
+        assert_eq!(ROLE.id().as_str(), "roles.rbac.authorization.k8s.io/Role");
         for kind in ALL {
             let of_all_namespaces = DynamicKind::of(&kind.key("", "")).expect("dynamic");
-            assert_eq!(of_all_namespaces.collection(), kind.collection());
+            assert_eq!(of_all_namespaces.id(), kind.id());
         }
     }
 

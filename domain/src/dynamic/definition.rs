@@ -39,7 +39,7 @@ struct Version {
     storage: bool,
 }
 
-fn spec(definition: Dynamic<'_>) -> Spec {
+fn spec(definition: &Dynamic) -> Spec {
     serde_json::from_slice::<Content>(definition.content().as_bytes()).unwrap_or_default().spec
 }
 

@@ -7,7 +7,7 @@ use crate::object::from_value;
 use crate::{Object, ReplicaSet, ReplicaSetStatus};
 use serde_json::{Value, json};
 
-fn view(object: &Object) -> Option<Dynamic<'_>> {
+fn view(object: &Object) -> Option<&Dynamic> {
     Dynamic::of(object).filter(|_| REPLICATION_CONTROLLER.contains(&object.key()))
 }
 

@@ -111,7 +111,6 @@ mockall::mock! {
         async fn commit(&self, txns: Vec<Txn>) -> Result<Vec<Result<Committed, Rejected>>, StoreError>;
         async fn get(&self, key: &Key, at: Option<Revision>) -> Result<Option<Arc<Stored>>, StoreError>;
         async fn list(&self, query: ListQuery) -> Result<ListPage, StoreError>;
-        async fn list_before(&self, query: ListQuery, end: Key) -> Result<ListPage, StoreError>;
         async fn watch(&self, scope: Scope, after: Revision) -> Result<Box<dyn WatchStream>, StoreError>;
         async fn fresh(&self) -> Result<bool, StoreError>;
         async fn head(&self) -> Result<Head, StoreError>;

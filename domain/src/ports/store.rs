@@ -2,6 +2,7 @@
 
 #![cfg_attr(feature = "testing", allow(missing_debug_implementations, reason = "mocks have nothing to display"))]
 
+use crate::dynamic::KindId;
 use crate::{Key, Kind, Object, Revision, Stored, Str, Time};
 use std::fmt;
 use std::num::NonZeroU64;
@@ -234,6 +235,8 @@ pub enum StoreError {
 pub struct Scope {
     /// The kind to select, or `None` for all kinds.
     pub kind: Option<Kind>,
+    /// Narrows [`Kind::Dynamic`] to one dynamic kind.
+    pub dynamic: Option<KindId>,
     /// The namespace to select, or `None` for all namespaces.
     pub namespace: Option<Str>,
     /// Selects only pods that are bound to this node, or were before the change. Every node runs a watch like this. A
@@ -249,12 +252,34 @@ impl Scope {
 
     /// Selects the objects of a kind in a namespace.
     pub fn namespaced(kind: Kind, namespace: &str) -> Self {
-        Scope { kind: Some(kind), namespace: Some(namespace.into()), node: None }
+        Scope { namespace: Some(namespace.into()), ..Scope::kind(kind) }
+    }
+
+    /// Selects all objects of a dynamic kind.
+    pub fn dynamic(kind: KindId) -> Self {
+        Scope { dynamic: Some(kind), ..Scope::kind(Kind::Dynamic) }
+    }
+
+    /// Selects the objects with a key's kind and namespace. If the key has no namespace, selects all namespaces.
+    pub fn around(key: &Key) -> Self {
+        let namespace = Some(key.namespace.clone()).filter(|namespace| !namespace.is_empty());
+        Scope { kind: Some(key.kind), dynamic: key.dynamic_kind().cloned(), namespace, node: None }
+    }
+
+    /// Returns the lowest possible key of a kind in this scope. Its name is empty.
+    pub fn first_key(&self, kind: Kind) -> Key {
+        let namespace = self.namespace.clone().unwrap_or_default();
+        match &self.dynamic {
+            Some(id) => Key::dynamic(id.clone(), namespace, Str::default()),
+            None => Key::from_parts(kind, namespace, Str::default()),
+        }
     }
 
     /// Returns whether the scope includes a key.
     pub fn contains(&self, key: &Key) -> bool {
-        self.kind.is_none_or(|k| k == key.kind) && self.namespace.as_ref().is_none_or(|n| *n == key.namespace)
+        self.kind.is_none_or(|kind| kind == key.kind)
+            && self.dynamic.as_ref().is_none_or(|id| key.dynamic_kind() == Some(id))
+            && self.namespace.as_ref().is_none_or(|namespace| *namespace == key.namespace)
     }
 }
 
@@ -372,20 +397,6 @@ pub trait Store: Send + Sync + 'static {
 
     /// Returns a page of objects in key order, consistent at one revision.
     async fn list(&self, query: ListQuery) -> Result<ListPage, StoreError>;
-
-    /// Like [`Store::list`], but only lists objects before the given key. Stores should override this so that its cost
-    /// does not depend on the objects after that key.
-    async fn list_before(&self, query: ListQuery, end: Key) -> Result<ListPage, StoreError> {
-        let mut page = self.list(query.clone()).await?;
-        page.items.retain(|stored| stored.key < end);
-        if page.remaining > 0 {
-            let at = Some(page.revision);
-            let last = self.get(&end, at).await?.filter(|last| query.scope.contains(&last.key));
-            let beyond = self.list(ListQuery { after: Some(end), limit: 1, at, ..query }).await?;
-            page.remaining = page.remaining.saturating_sub(last.iter().len() + beyond.items.len() + beyond.remaining);
-        }
-        Ok(page)
-    }
 
     /// Watches changes in scope after a retained revision. Fails immediately with `Compacted` or
     /// `Future`.

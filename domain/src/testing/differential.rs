@@ -240,7 +240,7 @@ impl CommandGenerator {
 
     fn scope(&self) -> Scope {
         let kind = [None, Some(Kind::Pod), Some(Kind::ConfigMap), Some(Kind::Secret)][self.below(4) as usize];
-        Scope { kind, namespace: self.one_in(3).then(|| "a".into()), node: None }
+        Scope { kind, namespace: self.one_in(3).then(|| "a".into()), ..Scope::default() }
     }
 
     /// The clocks of writers differ and may go back.

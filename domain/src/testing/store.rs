@@ -3,6 +3,7 @@
 mod stress;
 
 use self::stress::many_watches;
+use crate::dynamic::builtin::{INGRESS, ROLE};
 use crate::ports::{Change, ListQuery, Op, Precondition, Rejected, RequestId, Scope, Store, StoreError, Txn};
 use crate::{ConfigMap, Key, Kind, Object, ObjectMeta, Pod, Resource as _, Revision, Stored, Str, Time};
 use std::future::Future;
@@ -22,6 +23,7 @@ where
     preconditions(&*open().await).await;
     atomicity(&*open().await).await;
     lists(&*open().await).await;
+    dynamic_kinds(&*open().await).await;
     watches(&*open().await).await;
     watches_of_nodes(&*open().await).await;
     many_watches(&*open().await).await;
@@ -133,11 +135,6 @@ async fn lists(store: &dyn Store) {
     let one = ListQuery { scope: Scope::namespaced(Kind::ConfigMap, "a"), limit: 2, ..ListQuery::default() };
     let page = store.list(one.clone()).await.expect("readable");
     assert_eq!((names(&page.items), page.remaining), (vec!["a/x".into(), "a/y".into()], 1));
-    for (limit, count) in [(0, 3), (1, 1), (4, 3)] {
-        let before = store.list_before(ListQuery { limit, ..all.clone() }, Key::new(Kind::ConfigMap, "aa", "x"));
-        let before = before.await.expect("readable");
-        assert_eq!((before.items.len(), before.remaining), (count, 3 - count), "three objects are before the end");
-    }
     // Writes between two pages are invisible: the second page has the revision of the first.
     commit(store, txn(vec![], vec![put(&Key::new(Kind::ConfigMap, "a", "yy"), "1")])).await.expect("free");
     let after = page.items.last().map(|s| s.key.clone());
@@ -147,6 +144,26 @@ async fn lists(store: &dyn Store) {
     assert!(other.items.is_empty());
     let everything = store.list(ListQuery::default()).await.expect("readable");
     assert_eq!(everything.items.len(), 7, "no kind means every kind");
+}
+
+async fn dynamic_kinds(store: &dyn Store) {
+    for (kind, namespace) in [(&ROLE, "b"), (&INGRESS, "a"), (&ROLE, "a"), (&INGRESS, "b")] {
+        let object = kind.object(serde_json::json!({"metadata": {"namespace": namespace, "name": "x"}})).expect("valid");
+        let created = commit(store, Txn::create(object.key(), object, T0)).await;
+        assert!(created.is_ok(), "objects of different dynamic kinds can have the same namespace and name");
+    }
+    let role = ROLE.key("a", "x");
+    let stored = store.get(&role, None).await.expect("readable").expect("present");
+    assert_eq!((&stored.key, stored.object.key()), (&role, role.clone()));
+    let in_namespace = Scope { namespace: Some("b".into()), ..Scope::default() };
+    for (scope, expected) in [
+        (ROLE.scope(), &["role a/x", "role b/x"][..]),
+        (Scope::around(&role), &["role a/x"]),
+        (in_namespace, &["ingress b/x", "role b/x"]),
+    ] {
+        let page = store.list(ListQuery { scope: scope.clone(), ..ListQuery::default() }).await.expect("readable");
+        assert_eq!(Vec::from_iter(page.items.iter().map(|stored| stored.key.to_string())), expected, "{scope:?}");
+    }
 }
 
 /// Polls the next changes without waiting.

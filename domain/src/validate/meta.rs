@@ -42,7 +42,7 @@ pub(super) fn check(key: &Key, meta: &ObjectMeta, errors: &mut Errors) {
 
 fn name_rule(key: &Key, name: &str, errors: &Errors) -> names::CheckResult {
     match key.kind {
-        Kind::DYNAMIC if builtin::has_free_name(key) => names::path_segment(name),
+        Kind::Dynamic if builtin::has_free_name(key) => names::path_segment(name),
         Kind::Namespace => names::label(name),
         Kind::Service => service_name(name, errors.is_since(36)),
         _ => names::subdomain(name),

@@ -22,7 +22,7 @@ fn put(snapshot: &mut Snapshot, kind: Kind, mut value: Value) {
     value["kind"] = json!(kind.info().kind);
     let object = Object::from_value(kind, value).expect("an object");
     let meta = object.meta();
-    let key = Key { kind, namespace: meta.namespace.clone(), name: meta.name.clone() };
+    let key = Key::from_parts(kind, meta.namespace.clone(), meta.name.clone());
     snapshot.put(&Stored::new(key, Revision(1), object));
 }
 

@@ -146,7 +146,7 @@ fn merged(base: Value, patch: &Value) -> Value {
 fn manifest(name: &Value, fields: &Value) -> Value {
     let (key, version) = parse(name);
     merged(
-        json!({"apiVersion": version, "kind": key.kind_names().kind, "metadata": {"name": key.object_name()}}),
+        json!({"apiVersion": version, "kind": key.kind_names().kind, "metadata": {"name": key.name.as_str()}}),
         fields,
     )
 }
@@ -205,7 +205,7 @@ impl Seen {
 
     fn matching(&self, key: &Key) -> Vec<Value> {
         let all = Collection::of(key).select(&self.snapshot).into_iter();
-        let named = all.filter(|object| object.meta().name.starts_with(key.object_name()));
+        let named = all.filter(|object| object.meta().name.starts_with(key.name.as_str()));
         named.map(|object| serde_json::from_slice(&object.manifest()).expect("JSON")).collect()
     }
 
@@ -218,7 +218,7 @@ impl Seen {
         let mut objects = self.matching(&key);
         if objects.is_empty() {
             assert_eq!(verb, "seen", "nothing matches {name}");
-            objects.push(manifest(name, &json!({"metadata": {"namespace": key.object_namespace(), "uid": key.name}})));
+            objects.push(manifest(name, &json!({"metadata": {"namespace": key.namespace.as_str(), "uid": key.name}})));
         }
         for mut object in objects {
             let meta = object["metadata"].clone();

@@ -159,7 +159,7 @@ impl Follower {
         let [namespace, name] =
             ["namespace", "name"].map(|field| object["metadata"][field].as_str().unwrap_or_default());
         let like = self.collection.key();
-        DynamicKind::of(like).map_or(Key::new(like.kind, namespace, name), |kind| kind.key(namespace, name))
+        like.sibling(namespace, name)
     }
 
     /// One object that cannot be read must not hide all others.
@@ -168,7 +168,7 @@ impl Follower {
         unreadable.remove(&key);
         match self.collection.decode(json) {
             Ok(object) => batch.put(object).await?,
-            Err(error) => _ = unreadable.insert(key.clone(), format!("{} is unreadable: {error}", key.object_name())),
+            Err(error) => _ = unreadable.insert(key.clone(), format!("{} is unreadable: {error}", key.name)),
         }
         Ok(())
     }

@@ -105,7 +105,7 @@ impl<'a> Batch<'a> {
     /// Returns the keys of a collection in the store.
     pub(super) async fn keys(&self, collection: &Collection) -> anyhow::Result<Vec<Key>> {
         let page = self.store.list(ListQuery { scope: collection.selection().scope, ..ListQuery::default() }).await?;
-        let is_within = |key: &Key| ["", key.object_namespace()].contains(&collection.namespace());
+        let is_within = |key: &Key| ["", key.namespace.as_str()].contains(&collection.namespace());
         Ok(page.items.iter().map(|stored| stored.key.clone()).filter(is_within).collect())
     }
 

@@ -14,9 +14,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Selection};
 use steersman_application::network::trial::Trial;
+use steersman_domain::dynamic::KindId;
 use steersman_domain::ports::{Change, ListPage, Scope};
 use steersman_domain::selector::{FieldRequirement, FieldSelector};
-use steersman_domain::{Key, Kind, Map, MetricReport, Object, Pod, Revision, Series, Stored, Str, Uid};
+use steersman_domain::{StoredKey, Key, Kind, Map, MetricReport, Object, Pod, Revision, Series, Stored, Str, Uid};
 
 /// Declares structs that are written as arrays of their fields, in the order of the declaration. The derived
 /// `Deserialize` of a struct reads such an array.
@@ -89,7 +90,7 @@ pub(super) enum Failure {
     Unavailable(String),
 }
 
-/// A kind, which travels as its index in [`Kind::ALL`].
+/// A kind, which travels as its stored kind's index in [`Kind::ALL`].
 #[derive(Clone, Copy, Serialize, Deserialize)]
 #[serde(try_from = "usize", into = "usize")]
 pub(super) struct IndexedKind(Kind);
@@ -113,7 +114,7 @@ array_structs! {
     /// A selection of objects of one kind. The data path never selects by labels.
     struct Selected {
         kind: IndexedKind,
-        /// `None` selects all namespaces.
+        /// `None` selects all namespaces. For a dynamic kind, this field holds its ID instead.
         namespace: Option<Str>,
         fields: Vec<SelectedField>,
     }
@@ -231,7 +232,7 @@ impl From<Failure> for ApiError {
 
 impl From<IndexedKind> for usize {
     fn from(kind: IndexedKind) -> Self {
-        kind.0 as usize
+        StoredKey::stored_kind(kind.0) as usize
     }
 }
 
@@ -240,6 +241,8 @@ impl TryFrom<usize> for IndexedKind {
 
     fn try_from(index: usize) -> Result<Self, String> {
         match Kind::ALL.get(index) {
+            // The data path never reads the ledger itself.
+            Some(Kind::AddressLedger) => Ok(IndexedKind(Kind::Dynamic)),
             Some(kind) => Ok(IndexedKind(*kind)),
             None => Err(format!("kind index {index} is unknown to this version of steer")),
         }
@@ -257,7 +260,10 @@ impl Selected {
         for FieldRequirement { path, value, equal } in selection.fields.0.iter().cloned() {
             fields.push(SelectedField { path, value, equal });
         }
-        Some(Selected { kind, namespace: selection.scope.namespace.clone(), fields })
+        let namespace = selection.scope.namespace.clone();
+        let Some(id) = &selection.scope.dynamic else { return Some(Selected { kind, namespace, fields }) };
+        fields.extend(namespace.map(|value| SelectedField { path: "metadata.namespace".into(), value, equal: true }));
+        Some(Selected { kind, namespace: Some(id.as_str().clone()), fields })
     }
 
     pub(super) fn into_selection(self) -> Selection {
@@ -265,7 +271,10 @@ impl Selected {
         for SelectedField { path, value, equal } in self.fields {
             requirements.push(FieldRequirement { path, value, equal });
         }
-        let scope = Scope { namespace: self.namespace, ..Scope::kind(self.kind.0) };
+        let scope = match (self.kind.0, self.namespace) {
+            (Kind::Dynamic, Some(id)) => Scope::dynamic(KindId::new(id)),
+            (kind, namespace) => Scope { namespace, ..Scope::kind(kind) },
+        };
         Selection { scope, fields: FieldSelector(requirements), ..Selection::default() }
     }
 }

@@ -301,7 +301,7 @@ impl Client for RemoteClient {
                 return Err(ApiError::NotSupported(message.into()));
             };
             let key = Source { kind, namespace: series.namespace, name }.key();
-            let object = [key.object_namespace(), key.kind_names().plural, key.object_name(), &series.metric].join("/");
+            let object = [key.namespace.as_str(), key.kind_names().plural, key.name.as_str(), &series.metric].join("/");
             let body = serde_json::json!({"value": format!("{milli}m"), "metricLabels": series.labels, "windowSeconds": window.as_secs()});
             let path = format!("/apis/custom.metrics.k8s.io/v1beta2/namespaces/{object}");
             self.exchange(Method::POST, &path, body.to_string().into(), &key).await?;

@@ -5,7 +5,6 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Selection, Write, WriteOptions};
 use steersman_diagnosis::Collection;
-use steersman_domain::dynamic::DynamicKind;
 use steersman_domain::selector::{FieldSelector, Requirement, Selector};
 use steersman_domain::{Key, Object, Stored, Str};
 
@@ -25,8 +24,8 @@ pub(super) fn of(api_version: &str, key: &Key) -> String {
     let root = if api_version.contains('/') { "apis" } else { "api" };
     let part =
         |prefix: &str, text: &str| if text.is_empty() { String::new() } else { format!("{prefix}{}", escaped(text)) };
-    let namespace = part("/namespaces/", key.object_namespace());
-    format!("/{root}/{api_version}{namespace}/{}{}", key.kind_names().plural, part("/", key.object_name()))
+    let namespace = part("/namespaces/", &key.namespace);
+    format!("/{root}/{api_version}{namespace}/{}{}", key.kind_names().plural, part("/", &key.name))
 }
 
 /// Typed objects have no unknown fields, so field validation is off.
@@ -58,9 +57,7 @@ pub(super) fn collection(selection: &Selection) -> Result<Key, ApiError> {
     let Some(kind) = selection.scope.kind else {
         return Err(ApiError::NotSupported("remote clients list and watch one kind at a time".into()));
     };
-    let key = Key::new(kind, selection.scope.namespace.as_deref().unwrap_or_default(), "");
-    let namespace = selection.fields.0.iter().find(|field| field.equal && field.path == "metadata.namespace");
-    Ok(DynamicKind::of(&key).zip(namespace).map_or(key, |(kind, namespace)| kind.key(&namespace.value, "")))
+    Ok(selection.scope.first_key(kind))
 }
 
 /// Returns the selectors as parameters of a query.

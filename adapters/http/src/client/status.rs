@@ -55,7 +55,7 @@ pub(crate) fn error(code: StatusCode, body: &[u8], key: &Key) -> ApiError {
 /// Returns whether a "not found" concerns the requested object, and not, for example, its
 /// namespace.
 fn concerns_object(status: &Value, key: &Key) -> bool {
-    status["details"]["name"].as_str() == Some(key.object_name())
+    status["details"]["name"].as_str() == Some(key.name.as_str())
         && status["details"]["kind"].as_str() == Some(key.kind_names().plural)
 }
 

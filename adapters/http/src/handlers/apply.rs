@@ -226,8 +226,8 @@ fn failure(address: &Address, mut error: ApplyError) -> Failure {
             let kind = describe(address.gvk());
             let message = format!(
                 "failed to create typed patch object ({}/{}; {kind}): {fault}",
-                key.object_namespace(),
-                key.object_name()
+                key.namespace,
+                key.name
             );
             Failure::new(StatusCode::INTERNAL_SERVER_ERROR, "", message)
         }

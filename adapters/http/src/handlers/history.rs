@@ -90,11 +90,10 @@ impl Call<'_> {
         };
         let kinds: Vec<Kind> =
             resources.iter().map(|name| stored_kind(name, &definitions)).collect::<Result<_, _>>()?;
-        // The keys of dynamic objects do not start with their namespace.
         let scope = match kinds[..] {
-            [kind] if kind != Kind::DYNAMIC && !namespace.is_empty() => Scope::namespaced(kind, namespace),
+            [kind] if !namespace.is_empty() => Scope::namespaced(kind, namespace),
             [kind] => Scope::kind(kind),
-            _ => Scope { kind: None, namespace: None, node: None },
+            _ => Scope::default(),
         };
         let bounds = (self.api().point(from).await?, self.api().point(to).await?);
         let mut masks = self.masks()?;
@@ -105,7 +104,7 @@ impl Call<'_> {
             let Some(stored) = after.as_ref().or(before.as_ref()).cloned() else { continue };
             let key = &stored.key;
             let is_selected = (resources.is_empty() || resources.contains(&key.qualified_plural().as_str()))
-                && (namespace.is_empty() || key.object_namespace() == namespace);
+                && (namespace.is_empty() || key.namespace.as_str() == namespace);
             if !is_selected || !rights.may_list(key) {
                 continue;
             }
@@ -120,7 +119,7 @@ impl Call<'_> {
             }
             item["resource"] = json!(key.qualified_plural());
             item["object"] =
-                json!({"kind": key.kind_names().kind, "namespace": key.object_namespace(), "name": key.object_name()});
+                json!({"kind": key.kind_names().kind, "namespace": key.namespace.as_str(), "name": key.name.as_str()});
             items.push(item);
             if index % YIELD_EVERY == YIELD_EVERY - 1 {
                 tokio::task::yield_now().await;
@@ -143,7 +142,7 @@ fn point_json(point: Point) -> Value {
 fn stored_kind(resource: &str, definitions: &Objects<CustomKind>) -> Result<Kind, Failure> {
     let builtin =
         BUILTIN.iter().find(|known| known.stored_as.is_some() && known.key("", "").qualified_plural() == resource);
-    let custom = || definitions.get(&(Default::default(), resource.into())).map(|_| Kind::DYNAMIC);
+    let custom = || definitions.get(&(Default::default(), resource.into())).map(|_| Kind::Dynamic);
     builtin.and_then(|known| known.stored_as).or_else(custom).ok_or_else(|| {
         let message = format!(
             "Invalid value: {resource:?}: must be a plural resource name with its group, such as deployments.apps"

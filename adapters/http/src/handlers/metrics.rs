@@ -91,7 +91,7 @@ impl Call<'_> {
 
     /// Returns the latest usage of each node.
     async fn usages(&self) -> Result<BTreeMap<Str, NodeUsage>, Failure> {
-        let scope = Scope { kind: Some(Kind::Lease), namespace: Some(LEASE_NAMESPACE.into()), node: None };
+        let scope = Scope { namespace: Some(LEASE_NAMESPACE.into()), ..Scope::kind(Kind::Lease) };
         let leases = self.api().list(&Selection { scope, ..Selection::default() }).await?.items;
         let usage = |stored: &std::sync::Arc<Stored>| {
             let lease = stored.typed::<Lease>()?;
@@ -109,7 +109,7 @@ impl Call<'_> {
             fields.0.extend(FieldSelector::parse(&requirement).map_err(Failure::bad_request)?.0);
         }
         let selection = Selection {
-            scope: Scope { kind: Some(kind), namespace: path.namespace.clone(), node: None },
+            scope: Scope { namespace: path.namespace.clone(), ..Scope::kind(kind) },
             labels: Selector::parse(self.query.get("labelSelector")).map_err(Failure::bad_request)?,
             fields,
         };

@@ -73,7 +73,7 @@ impl Call<'_> {
         if address.kind == Kind::Node {
             return self.node_proxy(address).await;
         }
-        let Key { kind, namespace, name: id } = address.partial_key();
+        let Key { kind, namespace, name: id, .. } = address.partial_key();
         let noun = if kind == Kind::Pod { "pod" } else { "service" };
         let target =
             Target::parse(&id).ok_or_else(|| Failure::bad_request(format!("invalid {noun} request {id:?}")))?;

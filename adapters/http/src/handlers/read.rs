@@ -72,18 +72,14 @@ impl Call<'_> {
         if let Some(name) = &address.name {
             fields.0.push(FieldRequirement { path: "metadata.name".into(), value: name.clone(), equal: true });
         }
-        let Some(kind) = &address.wire.dynamic else {
-            let scope = Scope { kind: Some(address.kind), namespace: address.namespace.clone(), node: None };
-            return Ok(Selection { scope, labels, fields });
+        let all = match &address.wire.dynamic {
+            Some(kind) => {
+                check_selectable(address, &fields)?;
+                kind.scope()
+            }
+            None => Scope::kind(address.kind),
         };
-        check_selectable(address, &fields)?;
-        if let Some(namespace) = &address.namespace {
-            fields.0.insert(
-                0,
-                FieldRequirement { path: "metadata.namespace".into(), value: namespace.clone(), equal: true },
-            );
-        }
-        Ok(Selection { scope: kind.scope(), labels, fields })
+        Ok(Selection { scope: Scope { namespace: address.namespace.clone(), ..all }, labels, fields })
     }
 
     /// Returns the revision parameter of a read, if any.

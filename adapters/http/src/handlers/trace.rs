@@ -66,8 +66,8 @@ impl Call<'_> {
                 verb: "get",
                 group: names.group,
                 resource: names.plural,
-                namespace: key.object_namespace(),
-                name: key.object_name(),
+                namespace: key.namespace.as_str(),
+                name: key.name.as_str(),
                 ..Attributes::default()
             };
             if let Decision::Denied(reason) = self.server().decide(self.user, &attrs).await? {

@@ -71,8 +71,8 @@ pub(crate) async fn traffic_of(service: &ApiService, reader: &ServerReader, entr
     }
     let source = |key: &Key| Source {
         kind: key.kind_names().kind.into(),
-        namespace: key.object_namespace().into(),
-        name: key.object_name().into(),
+        namespace: key.namespace.as_str().into(),
+        name: key.name.as_str().into(),
     };
     let objects: Vec<Source> = entrances.iter().map(source).collect();
     let traffic = Inquiry { service, user: reader.user.as_ref() }.traffic(&objects).await;

@@ -31,7 +31,7 @@ pub(crate) async fn trend_of(service: &ApiService, reader: &ServerReader, worklo
     if reader.at.is_some() {
         return None;
     }
-    reader.may("list", &Key::new(Kind::Pod, workload.object_namespace(), ""), "").await.ok()?;
+    reader.may("list", &Key::new(Kind::Pod, &workload.namespace, ""), "").await.ok()?;
     read(service, &Query::of_workload(workload)).await.ok()?.into_workload(workload)
 }
 

@@ -6,7 +6,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use steersman_apiserver::status::Failure;
-use steersman_domain::{Key, Kind, Revision};
+use steersman_domain::{StoredKey, Key, Kind, Revision};
 
 #[derive(Serialize, Deserialize)]
 struct Token {
@@ -39,8 +39,9 @@ impl Continuation {
     }
 
     pub(crate) fn encode(&self) -> String {
-        let ns = self.after.namespace.to_string();
-        let name = self.after.name.to_string();
+        let after = StoredKey::of(&self.after);
+        let ns = after.namespace.to_owned();
+        let name = after.name.to_string();
         let token = Token { v: VERSION.into(), rv: self.at.map_or(0, |r| r.0), ns, name, since: self.since };
         URL_SAFE_NO_PAD.encode(serde_json::to_vec(&token).unwrap_or_default())
     }
@@ -53,7 +54,8 @@ impl Continuation {
             return Err(bad());
         }
         let at = (token.rv > 0).then_some(Revision(token.rv));
-        Ok(Continuation { at, after: Key::new(kind, &token.ns, &token.name), since: token.since })
+        let after = StoredKey::decode(StoredKey::stored_kind(kind), &token.ns, &token.name);
+        Ok(Continuation { at, after, since: token.since })
     }
 }
 
@@ -79,7 +81,9 @@ mod tests {
     #[test]
     fn tokens_round_trip_and_invalid_ones_are_rejected() {
         let token = Continuation { at: Some(Revision(7)), after: Key::new(Kind::Pod, "d", "a"), since: Some(9) };
-        assert_eq!(Continuation::decode(Kind::Pod, &token.encode()), Ok(token));
+        assert_eq!(Continuation::decode(Kind::Pod, &token.encode()), Ok(token.clone()));
+        let token = Continuation { after: steersman_domain::dynamic::builtin::ROLE.key("d", "a"), ..token };
+        assert_eq!(Continuation::decode(Kind::Dynamic, &token.encode()), Ok(token));
         for text in ["x", "e30", "%%%"] {
             assert!(Continuation::decode(Kind::Pod, text).is_err(), "{text}");
         }

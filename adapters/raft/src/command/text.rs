@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::fmt;
 use steersman_domain::ports::{Op, Precondition, RequestId, Txn};
-use steersman_domain::{Key, Kind, Object, Revision, Str, Time};
+use steersman_domain::{StoredKey, Key, Kind, Object, Revision, Str, Time};
 use steersman_store::KeyRing;
 
 /// Key name under which encryption keys are encrypted with their predecessors. No object has this
@@ -152,17 +152,18 @@ fn write_txn(out: &mut Vec<u8>, txn: &Txn, keys: Option<&KeyRing>) {
     out.push(b'}');
 }
 
-fn write_str(out: &mut Vec<u8>, value: &Str) {
+fn write_str(out: &mut Vec<u8>, value: &str) {
     serde_json::to_writer(out, value).expect("strings always serialize, and writing to memory cannot fail");
 }
 
 fn write_key(out: &mut Vec<u8>, key: &Key) {
+    let StoredKey { kind, namespace, name } = StoredKey::of(key);
     out.extend_from_slice(b"\"kind\":\"");
-    out.extend_from_slice(key.kind.info().kind.as_bytes());
+    out.extend_from_slice(kind.as_bytes());
     out.extend_from_slice(b"\",\"namespace\":");
-    write_str(out, &key.namespace);
+    write_str(out, namespace);
     out.extend_from_slice(b",\"name\":");
-    write_str(out, &key.name);
+    write_str(out, &name);
 }
 
 #[derive(Deserialize)]
@@ -217,7 +218,7 @@ enum Content<'a> {
     Sealed(&'a RawValue),
 }
 
-/// Objects are deserialized in place, so their kind must come first.
+/// Objects are deserialized in place, so their key must come first.
 impl<'de: 'a, 'a> Deserialize<'de> for OpText<'a> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct OpVisitor;
@@ -230,23 +231,30 @@ impl<'de: 'a, 'a> Deserialize<'de> for OpText<'a> {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<OpText<'de>, A::Error> {
-                let mut parsed_kind = None;
+                let mut kind = None;
                 let mut namespace = Str::default();
                 let mut name = Str::default();
-                let mut object = None;
+                let mut op = None;
                 while let Some(field) = fields.next_key::<&str>()? {
-                    match (field, parsed_kind) {
-                        ("kind", _) => parsed_kind = Some(parse_kind(fields.next_value()?).map_err(A::Error::custom)?),
-                        ("namespace", _) => namespace = fields.next_value()?,
-                        ("name", _) => name = fields.next_value()?,
-                        ("object", Some(Kind::Secret)) => object = Some(Content::Sealed(fields.next_value()?)),
-                        ("object", Some(kind)) => object = Some(Content::Plain(fields.next_value_seed(kind)?)),
-                        ("object", None) => return Err(A::Error::custom("the object comes before its kind")),
+                    match field {
+                        "kind" => kind = Some(fields.next_value()?),
+                        "namespace" => namespace = fields.next_value()?,
+                        "name" => name = fields.next_value()?,
+                        "object" => {
+                            let key = parse_key(kind, &namespace, &name).map_err(A::Error::custom)?;
+                            let object = match key.kind {
+                                Kind::Secret => Content::Sealed(fields.next_value()?),
+                                kind => Content::Plain(fields.next_value_seed(kind)?),
+                            };
+                            op = Some(OpText { key, object: Some(object) });
+                        }
                         _ => drop(fields.next_value::<IgnoredAny>()?),
                     }
                 }
-                let kind = parsed_kind.ok_or_else(|| A::Error::missing_field("kind"))?;
-                Ok(OpText { key: Key { kind, namespace, name }, object })
+                match op {
+                    Some(put) => Ok(put),
+                    None => Ok(OpText { key: parse_key(kind, &namespace, &name).map_err(A::Error::custom)?, object: None }),
+                }
             }
         }
 
@@ -254,9 +262,9 @@ impl<'de: 'a, 'a> Deserialize<'de> for OpText<'a> {
     }
 }
 
-fn parse_kind(name: &str) -> Result<Kind, String> {
-    let found = Kind::ALL.iter().copied().find(|kind| kind.info().kind == name);
-    found.ok_or_else(|| format!("unknown kind {name:?}"))
+fn parse_key(kind: Option<&str>, namespace: &str, name: &str) -> Result<Key, String> {
+    let kind = kind.ok_or("a key has no kind")?;
+    StoredKey::parse(kind, namespace, name).ok_or_else(|| format!("unknown kind {kind:?}"))
 }
 
 impl TxnText<'_> {
@@ -279,8 +287,7 @@ impl PreconditionText {
         if let Some(request) = self.once {
             return Ok(Precondition::Once(RequestId::new(request)));
         }
-        let kind_name = self.kind.as_deref().ok_or("a precondition has no object")?;
-        let key = Key { kind: parse_kind(kind_name)?, namespace: self.namespace, name: self.name };
+        let key = parse_key(self.kind.as_deref(), &self.namespace, &self.name)?;
         Ok(match self.revision {
             Some(revision) => Precondition::Revision(key, Revision(revision)),
             None => Precondition::Absent(key),

@@ -52,13 +52,6 @@ impl Store for Member {
         self.0.replica.view().list(query).await
     }
 
-    async fn list_before(&self, query: ListQuery, end: Key) -> Result<ListPage, StoreError> {
-        if let Some(at) = query.at {
-            self.wait_for_revision(at).await?;
-        }
-        self.0.replica.view().list_before(query, end).await
-    }
-
     async fn watch(&self, scope: Scope, after: Revision) -> Result<Box<dyn WatchStream>, StoreError> {
         self.wait_for_revision(after).await?;
         self.0.replica.view().watch(scope, after).await

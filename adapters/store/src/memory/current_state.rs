@@ -10,8 +10,8 @@ use std::sync::Arc;
 use steersman_domain::ports::{Change, Committed, Op, Precondition, Rejected, RequestId, Txn};
 use steersman_domain::{Key, Kind, Object, Revision, Stored, Str, Time};
 
-/// Objects of one kind by namespace and name.
-pub(crate) type Table = OrdMap<(Str, Str), Arc<Stored>>;
+/// The objects of one kind.
+pub(crate) type Table = OrdMap<Key, Arc<Stored>>;
 
 /// Latest version of every object.
 #[derive(Clone, Debug, Default)]
@@ -47,25 +47,21 @@ pub(crate) struct TimedChange {
     pub(crate) request: Option<RequestId>,
 }
 
-pub(super) fn table_key(key: &Key) -> (Str, Str) {
-    (key.namespace.clone(), key.name.clone())
-}
-
 /// Reverts a change.
 pub(super) fn undo(table: &mut Table, change: Change) {
     match change {
         Change::Put { before: None, after } => {
-            table.remove(&table_key(&after.key));
+            table.remove(&after.key);
         }
         Change::Put { before: Some(before), .. } | Change::Delete { before, .. } => {
-            table.insert(table_key(&before.key), before);
+            table.insert(before.key.clone(), before);
         }
     }
 }
 
 impl CurrentState {
     pub(crate) fn current(&self, key: &Key) -> Option<&Arc<Stored>> {
-        self.tables.get(&key.kind)?.get(&table_key(key))
+        self.tables.get(&key.kind)?.get(key)
     }
 
     /// Returns all objects, ordered by key.
@@ -76,6 +72,11 @@ impl CurrentState {
     /// Returns the number of objects of each kind.
     pub(crate) fn sizes(&self) -> Vec<(Kind, usize)> {
         self.tables.iter().map(|(kind, table)| (*kind, table.len())).collect()
+    }
+
+    /// Returns the kinds that have a table, in order.
+    pub(super) fn kinds(&self) -> Vec<Kind> {
+        self.tables.keys().copied().collect()
     }
 
     pub(super) fn table(&self, kind: Kind) -> Option<&Table> {
@@ -98,8 +99,8 @@ impl CurrentState {
     fn set(&mut self, key: &Key, new: Option<Arc<Stored>>) -> Option<Arc<Stored>> {
         let table = self.tables.entry(key.kind).or_default();
         let old = match &new {
-            Some(stored) => table.insert(table_key(key), stored.clone()),
-            None => table.remove(&table_key(key)),
+            Some(stored) => table.insert(key.clone(), stored.clone()),
+            None => table.remove(key),
         };
         self.bound_pods.update(key, old.as_deref(), new.as_deref());
         old
@@ -107,7 +108,7 @@ impl CurrentState {
 
     /// Returns a table with only the pods of a node.
     pub(super) fn pods_on(&self, node: &str) -> Table {
-        self.bound_pods.on(node).filter_map(|key| Some((table_key(key), self.current(key)?.clone()))).collect()
+        self.bound_pods.on(node).filter_map(|key| Some((key.clone(), self.current(key)?.clone()))).collect()
     }
 
     /// Applies a transaction atomically and appends its changes.

@@ -4,7 +4,7 @@ use crate::keys::{KeyError, KeyRing};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
-use steersman_domain::{Key, Kind, Object, Stored, Str};
+use steersman_domain::{StoredKey, Key, Kind, Object, Stored, Str};
 
 /// The start of the last field. The fields before it cannot contain this text, since strings have their quotes escaped.
 const OBJECT_FIELD: &str = ",\"object\":";
@@ -42,13 +42,12 @@ impl Entry {
         object: Option<&str>,
         keys: Option<&KeyRing>,
     ) -> Result<(Key, Option<Object>), DecodeError> {
-        let kind = Kind::ALL.iter().copied().find(|k| k.info().kind == self.kind);
-        let kind = kind.ok_or_else(|| DecodeError::Invalid(format!("unknown kind {:?}", self.kind)))?;
-        let key = Key::new(kind, &self.namespace, &self.name);
+        let key = StoredKey::parse(&self.kind, &self.namespace, &self.name);
+        let key = key.ok_or_else(|| DecodeError::Invalid(format!("unknown kind {:?}", self.kind)))?;
         let Some(written) = object.or(self.object.as_deref().map(RawValue::get)) else { return Ok((key, None)) };
         let written = written.as_bytes();
         let json = keys.map_or(Ok(Cow::Borrowed(written)), |keys| keys.unseal(&key, written))?;
-        let object = Object::decode(kind, &json).map_err(|error| DecodeError::Invalid(error.to_string()))?;
+        let object = Object::decode(key.kind, &json).map_err(|error| DecodeError::Invalid(error.to_string()))?;
         Ok((key, Some(object)))
     }
 }
@@ -61,9 +60,10 @@ pub(super) fn write_entry(buffer: &mut Vec<u8>, keys: Option<&KeyRing>, stored: 
         serde_json::to_writer(buffer, value).expect("strings always serialize to JSON");
     };
     let key = &stored.key;
-    text(buffer, "{\"kind\":", key.kind.info().kind);
-    text(buffer, ",\"namespace\":", &key.namespace);
-    text(buffer, ",\"name\":", &key.name);
+    let StoredKey { kind, namespace, name } = StoredKey::of(key);
+    text(buffer, "{\"kind\":", kind);
+    text(buffer, ",\"namespace\":", namespace);
+    text(buffer, ",\"name\":", &name);
     if !stored.by.is_empty() {
         text(buffer, ",\"by\":", &stored.by);
     }

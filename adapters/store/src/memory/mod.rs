@@ -274,11 +274,7 @@ impl Store for MemoryStore {
     }
 
     async fn list(&self, query: ListQuery) -> Result<ListPage, StoreError> {
-        Ok(self.snapshot(&query)?.page(&query, None))
-    }
-
-    async fn list_before(&self, query: ListQuery, end: Key) -> Result<ListPage, StoreError> {
-        Ok(self.snapshot(&query)?.page(&query, Some(&end)))
+        Ok(self.snapshot(&query)?.page(&query))
     }
 
     async fn watch(&self, scope: Scope, after: Revision) -> Result<Box<dyn WatchStream>, StoreError> {

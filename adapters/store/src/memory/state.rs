@@ -1,13 +1,13 @@
 //! Current state with the log of changes that led to it, and reads of both.
 
 use super::by_node::{NodeIndex, affected_nodes};
-use super::current_state::{CurrentState, Table, TimedChange, table_key, undo};
+use super::current_state::{CurrentState, Table, TimedChange, undo};
 use crate::signal::Topic;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
 use steersman_domain::ports::{Change, Committed, ListPage, ListQuery, Rejected, Scope, StoreError, Txn};
-use steersman_domain::{Key, Kind, Revision, Stored, Str, Time};
+use steersman_domain::{Key, Kind, Revision, Stored, Time};
 
 /// Number of replaced object versions that keep their cached JSON, for watchers that are slightly
 /// behind. The JSON is half of a version's memory and is rarely needed later.
@@ -204,7 +204,7 @@ impl State {
             change,
         };
         let oldest = ListQuery { at: Some(self.oldest), ..ListQuery::default() };
-        let objects = self.snapshot(&oldest).page(&oldest, None).items.into_iter();
+        let objects = self.snapshot(&oldest).page(&oldest).items.into_iter();
         let mut rows: Vec<TimedChange> = objects.map(|after| timed(Change::Put { before: None, after })).collect();
         rows.sort_by_key(|row| row.change.revision());
         rows.extend(self.merged(self.oldest, usize::MAX).0.into_iter().map(timed));
@@ -247,7 +247,7 @@ impl State {
     /// includes the later changes, which are undone without the lock.
     pub(crate) fn snapshot(&self, query: &ListQuery) -> Snapshot {
         let at = query.at.filter(|at| *at < self.current.revision);
-        let kinds = query.scope.kind.map_or_else(|| Kind::ALL.to_vec(), |kind| vec![kind]);
+        let kinds = query.scope.kind.map_or_else(|| self.current.kinds(), |kind| vec![kind]);
         let tables = kinds.into_iter().filter_map(|kind| {
             let since = at.map_or_else(Vec::new, |at| self.since(kind, at, query));
             // For a past revision, this gives the pods of the node, and others that have changed since.
@@ -355,28 +355,26 @@ impl TableAtRevision {
 }
 
 impl Snapshot {
-    /// Returns the requested page, of the objects before `end` if there is one.
-    pub(crate) fn page(self, query: &ListQuery, end: Option<&Key>) -> ListPage {
+    /// Returns the requested page.
+    pub(crate) fn page(self, query: &ListQuery) -> ListPage {
         let limit = if query.limit == 0 { usize::MAX } else { query.limit };
         let mut items = Vec::new();
         let mut remaining = 0;
         for (kind, table) in self.tables.into_iter().map(TableAtRevision::restored) {
+            let first = query.scope.first_key(kind);
             let start = match &query.after {
-                Some(after) if after.kind > kind => continue,
-                Some(after) if after.kind == kind => Bound::Excluded(table_key(after)),
-                _ => match &query.scope.namespace {
-                    Some(namespace) => Bound::Included((namespace.clone(), Str::default())),
-                    None => Bound::Unbounded,
-                },
+                Some(after) if *after >= first => Bound::Excluded(after.clone()),
+                _ => Bound::Included(first),
             };
-            let end = match end {
-                Some(end) if end.kind < kind => break,
-                end => end.filter(|end| end.kind == kind).map(table_key),
-            };
-            let in_scope = |key: &(Str, Str)| {
-                query.scope.namespace.as_ref().is_none_or(|n| *n == key.0) && end.as_ref().is_none_or(|end| key < end)
-            };
-            for (_, stored) in table.range((start, Bound::Unbounded)).take_while(|(key, _)| in_scope(key)) {
+            // A scope's keys are adjacent, unless it selects one namespace across all dynamic kinds.
+            let has_gaps = kind == Kind::Dynamic && query.scope.dynamic.is_none();
+            for (key, stored) in table.range((start, Bound::Unbounded)) {
+                if !query.scope.contains(key) {
+                    if has_gaps {
+                        continue;
+                    }
+                    break;
+                }
                 if items.len() < limit {
                     items.push(stored.clone());
                 } else {

@@ -381,10 +381,6 @@ impl Store for WriteThroughStore {
         self.inner.list(query).await
     }
 
-    async fn list_before(&self, query: ListQuery, end: Key) -> Result<ListPage, StoreError> {
-        self.inner.list_before(query, end).await
-    }
-
     async fn watch(&self, scope: Scope, after: Revision) -> Result<Box<dyn WatchStream>, StoreError> {
         self.inner.watch(scope, after).await
     }

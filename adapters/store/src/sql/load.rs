@@ -7,11 +7,10 @@ use crate::memory::{CurrentState, State};
 use std::collections::BTreeMap;
 use steersman_domain::ports::{Op, Precondition, RequestId, Txn};
 use steersman_domain::sharing::Sharing;
-use steersman_domain::{Key, Kind, Object, Revision, Stored, Str, Time};
+use steersman_domain::{StoredKey, Key, Kind, Object, Revision, Stored, Str, Time};
 
 /// Decoder of rows.
 pub(super) struct Reader {
-    kinds: BTreeMap<&'static str, Kind>,
     sharing: Sharing,
     keys: KeyRing,
     /// True if a Secret was in plain text, or encrypted with an older key.
@@ -34,20 +33,19 @@ pub(super) struct Entry {
 impl Reader {
     /// Creates a decoder that decrypts with these keys.
     pub(super) fn new(keys: KeyRing) -> Self {
-        let kinds = Kind::ALL.iter().map(|kind| (kind.info().kind, *kind)).collect();
-        Reader { kinds, sharing: Sharing::default(), keys, stale: false }
+        Reader { sharing: Sharing::default(), keys, stale: false }
     }
 
     /// Decodes a row, or returns what is invalid.
     pub(super) fn read(&mut self, row: &Row<'_>) -> Result<Entry, String> {
         let invalid = |reason: String| format!("revision {}: {reason}", row.revision);
-        let kind = self.kinds.get(row.kind).ok_or_else(|| invalid(format!("unknown kind {:?}", row.kind)))?;
-        let key = Key::new(*kind, row.namespace, row.name);
+        let key = StoredKey::parse(row.kind, row.namespace, row.name);
+        let key = key.ok_or_else(|| invalid(format!("unknown kind {:?}", row.kind)))?;
         let mut object = None;
         if let Some(written) = row.object.map(str::as_bytes) {
-            self.stale |= !self.keys.is_current(*kind, written);
+            self.stale |= !self.keys.is_current(key.kind, written);
             let json = self.keys.unseal(&key, written).map_err(|error| invalid(error.to_string()))?;
-            let decoded = Object::decode(*kind, &json).map_err(|error| invalid(error.to_string()))?;
+            let decoded = Object::decode(key.kind, &json).map_err(|error| invalid(error.to_string()))?;
             self.sharing.share(object.insert(decoded));
         }
         Ok(Entry {

@@ -6,7 +6,7 @@ use crate::keys::{KeyError, KeyRing};
 use crate::memory::TimedChange;
 use async_trait::async_trait;
 use steersman_domain::ports::{Change, Txn};
-use steersman_domain::{Key, Kind, Revision, Time};
+use steersman_domain::{Str, StoredKey, Key, Kind, Revision, Time};
 
 /// Database errors, by what is known about the outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -132,26 +132,35 @@ pub(super) fn signed(number: u64) -> i64 {
 pub(super) const REENCRYPT_BATCH: i64 = 64;
 
 /// Encoded objects, which rows borrow.
-pub(super) struct EncodedObjects(Vec<Option<bytes::Bytes>>);
+pub(super) struct EncodedObjects(Vec<EncodedObject>);
+
+struct EncodedObject {
+    stored_name: Str,
+    /// `None` for a deletion.
+    json: Option<bytes::Bytes>,
+}
 
 impl EncodedObjects {
     pub(super) fn new(changes: &[TimedChange], keys: &KeyRing) -> Self {
-        let texts = changes.iter().map(|timed| match &timed.change {
-            Change::Put { after, .. } => Some(keys.seal(&after.key, after.json())),
-            Change::Delete { .. } => None,
-        });
-        EncodedObjects(texts.collect())
+        let encode = |change: &Change| {
+            let json = match change {
+                Change::Put { after, .. } => Some(keys.seal(&after.key, after.json())),
+                Change::Delete { .. } => None,
+            };
+            EncodedObject { stored_name: StoredKey::of(change.key()).name, json }
+        };
+        EncodedObjects(changes.iter().map(|timed| encode(&timed.change)).collect())
     }
 
     /// Returns the rows of the same changes.
     pub(super) fn rows<'a>(&'a self, changes: &'a [TimedChange]) -> impl Iterator<Item = Row<'a>> {
-        changes.iter().zip(&self.0).map(|(TimedChange { time, change, request }, text)| {
-            let Key { kind, namespace, name } = change.key();
+        changes.iter().zip(&self.0).map(|(TimedChange { time, change, request }, encoded)| {
+            let StoredKey { kind, namespace, .. } = StoredKey::of(change.key());
+            let name = &encoded.stored_name;
             let (Change::Put { after: stored, .. } | Change::Delete { last: stored, .. }) = change;
-            let object = text.as_ref().map(|text| std::str::from_utf8(text).expect("JSON is UTF-8"));
+            let object = encoded.json.as_ref().map(|text| std::str::from_utf8(text).expect("JSON is UTF-8"));
             let revision = signed(change.revision().0);
             let time = time.micros();
-            let kind = kind.info().kind;
             let actor = &*stored.by;
             let request = request.map_or(0, |request| request.get().cast_signed());
             Row { revision, time, kind, namespace, name, object, actor, request }

@@ -363,10 +363,6 @@ impl Store for SqlStore {
         self.view.list(query).await
     }
 
-    async fn list_before(&self, query: ListQuery, end: Key) -> Result<ListPage, StoreError> {
-        self.view.list_before(query, end).await
-    }
-
     async fn watch(&self, scope: Scope, after: Revision) -> Result<Box<dyn WatchStream>, StoreError> {
         self.view.watch(scope, after).await
     }

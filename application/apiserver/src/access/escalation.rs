@@ -56,7 +56,7 @@ struct Check<'a> {
 impl Check<'_> {
     fn may(&self, verb: &str, resource: &str, name: &str) -> bool {
         let wanted = Permission::Resource { verb, group: GROUP, resource, subresource: "", name: Some(name) };
-        self.policy.find(self.user, self.key.object_namespace(), wanted).is_some()
+        self.policy.find(self.user, &self.key.namespace, wanted).is_some()
     }
 
     fn forbidden(&self, message: String) -> Failure {
@@ -64,7 +64,7 @@ impl Check<'_> {
     }
 
     fn role(&self, role: &Role) -> Result<(), Failure> {
-        if self.may("escalate", self.key.kind_names().plural, self.key.object_name()) {
+        if self.may("escalate", self.key.kind_names().plural, &self.key.name) {
             return Ok(());
         }
         self.holds(&role.rules)?;
@@ -83,7 +83,7 @@ impl Check<'_> {
         if self.may("bind", &plural, name) {
             return Ok(());
         }
-        let Some(role) = self.policy.role_of(binding, self.key.object_namespace()) else {
+        let Some(role) = self.policy.role_of(binding, &self.key.namespace) else {
             let message = format!("{plural}.{GROUP} \"{name}\" not found");
             let details = serde_json::json!({"name": name, "group": GROUP, "kind": self.key.kind_names().plural});
             return Err(Failure { details, ..Failure::new(http::StatusCode::NOT_FOUND, "NotFound", message) });
@@ -93,7 +93,7 @@ impl Check<'_> {
 
     /// Returns an error unless the user has every permission of these rules.
     fn holds(&self, rules: &[Rule]) -> Result<(), Failure> {
-        let grants = self.policy.grants(self.user, self.key.object_namespace());
+        let grants = self.policy.grants(self.user, &self.key.namespace);
         let held: Vec<&Rule> = grants.flat_map(|grant| grant.rules).collect();
         let mut missing = Vec::new();
         let mut comparisons = 0;

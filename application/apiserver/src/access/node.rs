@@ -130,7 +130,8 @@ pub fn authorize(node: &str, attrs: &Attributes<'_>) -> Verdict {
             | Kind::LimitRange
             | Kind::NodeLedger
             | Kind::QuotaLedger
-            | Kind::AddressLedger,
+            | Kind::AddressLedger
+            | Kind::Dynamic,
         )
         | None => denied("node agents may not do this: use a user in the group system:masters"),
     }

@@ -189,8 +189,7 @@ impl Review {
         let api = self.server.api();
         let key = wire.key(namespace, &wanted.name);
         let found = if wanted.name.is_empty() {
-            let scope =
-                wire.dynamic.as_ref().map_or_else(|| Scope::namespaced(key.kind, namespace), |kind| kind.scope());
+            let scope = Scope::around(&key);
             let selection = Selection { scope, labels: wanted.selector.clone(), ..Selection::default() };
             let mut items = api.list_page(&selection, &PageQuery { cached: true, ..PageQuery::default() }).await?.items;
             items.retain(|stored| stored.object.meta().namespace == namespace);

@@ -24,7 +24,7 @@ impl Masks<'_> {
             _ if is_release(&stored.key) => Extent::All,
             _ => return Ok(()),
         };
-        let mask = self.of_namespace(stored.key.object_namespace(), extent).await?;
+        let mask = self.of_namespace(&stored.key.namespace, extent).await?;
         if mask.is_empty() {
             return Ok(());
         }
@@ -56,7 +56,7 @@ impl Masks<'_> {
     /// Hides the values in the decisions about a release, which repeat its messages.
     pub async fn hide_in_explanation(&mut self, key: &Key, explanation: &mut Explanation) -> Result<(), Failure> {
         if is_release(key) {
-            let mask = self.of_namespace(key.object_namespace(), Extent::All).await?;
+            let mask = self.of_namespace(&key.namespace, Extent::All).await?;
             let steps = explanation.history.iter_mut().map(|step| &mut step.why);
             for text in steps.chain([&mut explanation.summary]) {
                 *text = mask.hide_whole_values(text);

@@ -297,7 +297,7 @@ impl WriteRequest<'_> {
             return Ok(Ok(old));
         }
         let request = self.request(Operation::Delete);
-        let request = Request { name: key.object_name(), delete_options: Some(delete), ..request };
+        let request = Request { name: key.name.as_str(), delete_options: Some(delete), ..request };
         let Some(review) = self.start_review(request).await? else {
             return Ok(self.api().delete_visibly(key, delete, self.options).await);
         };
@@ -342,7 +342,7 @@ impl WriteRequest<'_> {
         let items = self.api().list(selection).await?.items;
         let request = self.request(Operation::Delete);
         let is_named = |stored: &Arc<Stored>| {
-            Review::start(self.server, &configurations, Request { name: stored.key.object_name(), ..request }).is_some()
+            Review::start(self.server, &configurations, Request { name: stored.key.name.as_str(), ..request }).is_some()
         };
         if !items.iter().any(is_named) {
             return Ok(self.api().delete_selected(selection, delete, self.options).await?);

@@ -182,7 +182,7 @@ fn content(object: &Object) -> Value {
 }
 
 /// Returns an object with the default status of its schema, if there is one.
-fn without_status(address: &Address, object: Dynamic<'_>) -> Result<Object, Failure> {
+fn without_status(address: &Address, object: &Dynamic) -> Result<Object, Failure> {
     let object = object.with_status(&Value::Null);
     let (Some(version), Some(dynamic)) = (address.wire.custom_version(), Dynamic::of(&object)) else {
         return Ok(object);

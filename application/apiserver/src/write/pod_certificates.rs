@@ -86,7 +86,7 @@ impl WriteRequest<'_> {
         if spec.node_name != node {
             return Err(forbidden(format!("spec.nodeName is {:?}, not the requesting node {node:?}", spec.node_name)));
         }
-        let namespace = key.object_namespace();
+        let namespace = key.namespace.as_str();
         let name = &spec.pod_name;
         let stored = self.api().get(&Key::new(Kind::Pod, namespace, name)).await?;
         let Some(pod) = stored.typed::<Pod>().filter(|pod| pod.spec.node_name == node) else {

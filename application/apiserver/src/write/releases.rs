@@ -55,7 +55,7 @@ impl WriteRequest<'_> {
         let key = new.key();
         let Some(kind) = &self.address.wire.dynamic else { return Ok(()) };
         let all = self.api().list(&Selection { scope: kind.scope(), ..Selection::default() }).await?.items;
-        let neighbours = all.iter().filter(|other| other.key.object_namespace() == key.object_namespace());
+        let neighbours = all.iter().filter(|other| other.key.namespace == key.namespace);
         if neighbours.filter(|other| counts(&other.object)).count() < limit {
             return Ok(());
         }

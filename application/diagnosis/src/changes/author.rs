@@ -47,7 +47,7 @@ impl Signature {
         let current = view.scene.snapshot.object(key)?.meta().annotations.get(WRITTEN_BY)?;
         let mark = self.mark.as_deref().unwrap_or(current);
         let time = Some(self.time.truncated());
-        let releases = view.peek_all(&RELEASE.key(key.object_namespace(), "")).into_iter().map(Release::of);
+        let releases = view.peek_all(&RELEASE.key(&key.namespace, "")).into_iter().map(Release::of);
         let running = releases.filter(|release| {
             let end = release.status.as_ref().and_then(|status| status.finished_at);
             release.metadata.creation_timestamp <= time && (end.is_none() || time <= end)

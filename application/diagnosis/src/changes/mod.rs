@@ -118,7 +118,7 @@ fn describe(view: &View<'_>, finding: &Finding, change: &Change, sentence: &str)
 /// Adds the namespace to a sentence about an object elsewhere. Another stage of an application has the same names.
 fn with_namespace(finding: &Finding, key: &Key, sentence: &str) -> String {
     if is_of_other_namespace(key, &finding.object.namespace) {
-        one_line(&sentence.replacen(&named(key), &format!("{} in {}", named(key), key.object_namespace()), 1))
+        one_line(&sentence.replacen(&named(key), &format!("{} in {}", named(key), key.namespace), 1))
     } else {
         one_line(sentence)
     }

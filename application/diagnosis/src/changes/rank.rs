@@ -126,7 +126,7 @@ fn first_trouble(view: &View<'_>, pod: &Pod) -> Option<Time> {
 
 /// Returns whether an object has a namespace that differs from that of a finding, if the finding has one.
 pub(super) fn is_of_other_namespace(key: &Key, namespace: &str) -> bool {
-    !namespace.is_empty() && !key.object_namespace().is_empty() && key.object_namespace() != namespace
+    !namespace.is_empty() && !key.namespace.is_empty() && key.namespace.as_str() != namespace
 }
 
 /// Returns whether an object is the Secret with one revision's Compose variables. Those Secrets come and go with the
@@ -289,8 +289,8 @@ impl Clues {
         if edit.is_creation() || edit.is_deletion() {
             let verb = if edit.is_creation() { Verb::Created } else { Verb::Deleted };
             let words = if candidate.relation == Relation::Nearby {
-                let has_same_name = self.name.as_deref() == Some(key.object_name());
-                self.vocabulary.shared_with_name(key.object_name()).max(usize::from(has_same_name))
+                let has_same_name = self.name.as_deref() == Some(key.name.as_str());
+                self.vocabulary.shared_with_name(&key.name).max(usize::from(has_same_name))
             } else {
                 // Whatever is gone is missed by a finding that suspects it.
                 self.vocabulary.shared_with_name(&named(key)) + usize::from(edit.is_deletion())

@@ -106,7 +106,7 @@ fn all_of(view: &View<'_>, like: &Key) -> Vec<Key> {
 fn limit(view: &View<'_>, keys: &mut Vec<Key>, since: Time) {
     if keys.len() > MAX_RELATED && keys.iter().all(|key| Collection::of(key) == Collection::of(&keys[0])) {
         let changed = history::changed(view, &keys[0], since);
-        view.spend(keys[0].object_namespace(), changed.len());
+        view.spend(keys[0].namespace.as_str(), changed.len());
         let order: BTreeMap<&Key, usize> = changed.iter().zip(0..).collect();
         keys.sort_by_key(|key| Reverse(order.get(key).copied()));
     }

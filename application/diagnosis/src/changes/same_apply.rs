@@ -22,7 +22,7 @@ pub(super) struct Companions {
 /// Returns what the author of a change did to the other objects of its namespace at the same time.
 pub(super) fn other_objects(view: &View<'_>, clues: &Clues, related: &[Candidate], change: &Change) -> Companions {
     let mut companions = Companions::default();
-    let namespace = change.key.object_namespace();
+    let namespace = change.key.namespace.as_str();
     let Signature { by, time, .. } = &change.signature;
     let release = change.signature.release(view, &change.key);
     let started = release.as_ref().and_then(|release| release.metadata.creation_timestamp);
@@ -38,7 +38,7 @@ pub(super) fn other_objects(view: &View<'_>, clues: &Clues, related: &[Candidate
     let nearby = nearby::changed_since(view, namespace, clues, since, MAX_FIELDS);
     let mut seen = BTreeSet::from([&change.key]);
     for Candidate { key, .. } in related.iter().chain(&nearby) {
-        if key.object_namespace() != namespace
+        if key.namespace.as_str() != namespace
             || holds_variables(key)
             || !seen.insert(key)
             || !view.has_budget(namespace)

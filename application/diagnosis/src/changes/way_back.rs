@@ -63,11 +63,11 @@ pub(super) fn remedy(view: &View<'_>, finding: &Finding, change: &Change) -> Opt
 /// Returns whether an object is in the namespace and the project of the failing workload.
 fn is_of_same_owner(view: &View<'_>, finding: &Finding, key: &Key) -> bool {
     let Some(pod) = view.witness(finding) else {
-        return !key.object_namespace().is_empty() && finding.object.namespace == key.object_namespace();
+        return !key.namespace.is_empty() && finding.object.namespace == key.namespace;
     };
     let project = view.scene.snapshot.object(key).and_then(|object| object.meta().labels.get(PROJECT_LABEL));
     let is_of_other_project = project.is_some_and(|it| pod.metadata.labels.get(PROJECT_LABEL) != Some(it));
-    pod.metadata.namespace == key.object_namespace() && !is_of_other_project
+    pod.metadata.namespace == key.namespace && !is_of_other_project
 }
 
 fn restored(change: &Change, remedy: &str) -> Option<String> {

@@ -129,10 +129,10 @@ pub(crate) fn check(view: &View<'_>, object: &Object) -> Vec<Finding> {
 }
 
 fn check_anew(view: &View<'_>, object: &Object, key: Key) -> Vec<Finding> {
-    if !view.has_budget(key.object_namespace()) {
+    if !view.has_budget(&key.namespace) {
         return Vec::new();
     }
-    view.spend(key.object_namespace(), 1);
+    view.spend(&key.namespace, 1);
     // References can lead back to this object. It counts as healthy while it is checked, which ends such a cycle.
     view.checked.borrow_mut().insert(key.clone(), Vec::new());
     let findings =

@@ -24,8 +24,8 @@ impl From<&Key> for ObjectRef {
         ObjectRef {
             kind: names.kind.into(),
             group: names.group.into(),
-            namespace: key.object_namespace().into(),
-            name: key.object_name().into(),
+            namespace: key.namespace.as_str().into(),
+            name: key.name.as_str().into(),
         }
     }
 }
@@ -53,7 +53,7 @@ pub(crate) fn named(key: &Key) -> String {
 
 /// Returns an object as the arguments of a command, with its namespace.
 pub(crate) fn argument(key: &Key) -> String {
-    match key.object_namespace() {
+    match key.namespace.as_str() {
         "" => named(key),
         namespace => format!("{} -n {namespace}", named(key)),
     }

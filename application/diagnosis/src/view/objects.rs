@@ -57,7 +57,7 @@ impl<'a> View<'a> {
         let collection = Collection::of(like);
         self.listing(&collection);
         let objects = collection.select(&self.scene.snapshot);
-        self.spend(like.object_namespace(), objects.len());
+        self.spend(&like.namespace, objects.len());
         objects
     }
 
@@ -115,7 +115,7 @@ impl<'a> View<'a> {
     fn remedy_for(&self, missing: &Key) -> String {
         let existing = Vec::from_iter(self.objects(missing).into_iter().map(|object| object.meta().name.as_str()));
         let object = named(missing);
-        if let Some(similar) = self.nearest(missing.object_namespace(), missing.object_name(), &existing) {
+        if let Some(similar) = self.nearest(&missing.namespace, &missing.name, &existing) {
             return format!("Did you mean {similar}? Correct the name, or create {object}.");
         }
         match missing.kind {

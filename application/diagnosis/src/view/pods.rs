@@ -94,7 +94,7 @@ impl<'a> View<'a> {
         let predecessor = Predecessor {
             pod: pod.key(),
             created: before?,
-            owner: owner(workload.kind_names().kind, workload.object_name()),
+            owner: owner(workload.kind_names().kind, &workload.name),
             container: container.clone(),
         };
         self.answer(&self.scene.earlier_digests, predecessor, Want::EarlierLog)?.as_ref()

@@ -50,7 +50,7 @@ pub fn supported_fields(kind: Option<Kind>) -> Vec<&'static str> {
 /// Rejects a field selector that the kind does not support.
 pub(super) fn check(selection: &Selection) -> Result<(), ApiError> {
     // The selectable fields of dynamic kinds are part of their schemas, which the caller knows.
-    if selection.fields.0.is_empty() || selection.scope.kind == Some(Kind::DYNAMIC) {
+    if selection.fields.0.is_empty() || selection.scope.kind == Some(Kind::Dynamic) {
         return Ok(());
     }
     let kind = selection.scope.kind;
@@ -91,7 +91,7 @@ fn value<'a>(object: &'a Object, path: &str) -> Option<Cow<'a, str>> {
 }
 
 /// Returns a field as text; empty if it is absent.
-fn dynamic_field(object: Dynamic<'_>, path: &str) -> String {
+fn dynamic_field(object: &Dynamic, path: &str) -> String {
     let object = object.value();
     let field = path.split('.').fold(&object, |value, name| &value[name]);
     match field.as_str() {

@@ -106,7 +106,7 @@ impl Api {
         let (since, newest) = self.retained_range().await?;
         let mut changes = VecDeque::new();
         let mut left_out = 0;
-        let scope = Scope::namespaced(key.kind, &key.namespace);
+        let scope = Scope::around(key);
         let collect = |change: Change| {
             if change.key() == key {
                 changes.push_back(change);

@@ -20,7 +20,7 @@ pub(super) async fn create(server: &Server, planned: &[NewObject], report: &dyn 
     let mut created = Vec::new();
     let mut failures = 0;
     let mut fail = |key: &Key, problem: String| {
-        report.warn(format!("{}/{} {problem}", key.qualified_plural(), key.object_name()));
+        report.warn(format!("{}/{} {problem}", key.qualified_plural(), key.name));
         failures += 1;
     };
     if let Some(release) = planned.iter().find(|new| is_release(&new.object))

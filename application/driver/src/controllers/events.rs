@@ -113,7 +113,7 @@ fn is_recent(event: &Event, now: Time) -> bool {
 fn unique_name(about: &Key, uid: &Uid, now: Time, sequence: u64) -> Str {
     let unique =
         steersman_application::controllers::fnv64(&[uid.as_str(), &now.micros().to_string(), &sequence.to_string()]);
-    format!("{}.{unique:016x}", about.object_name()).into()
+    format!("{}.{unique:016x}", about.name).into()
 }
 
 fn reference(about: &Key, uid: Uid) -> ObjectReference {
@@ -126,8 +126,8 @@ fn reference(about: &Key, uid: Uid) -> ObjectReference {
     };
     ObjectReference {
         kind: names.kind.into(),
-        namespace: about.object_namespace().into(),
-        name: about.object_name().into(),
+        namespace: about.namespace.as_str().into(),
+        name: about.name.as_str().into(),
         uid,
         api_version: api_version.into(),
         ..ObjectReference::default()
@@ -136,7 +136,7 @@ fn reference(about: &Key, uid: Uid) -> ObjectReference {
 
 fn new_event(controller: &'static str, note: Note, now: Time, sequence: u64) -> Event {
     let about = &note.about;
-    let namespace: Str = Some(about.object_namespace()).filter(|name| !name.is_empty()).unwrap_or("default").into();
+    let namespace: Str = Some(about.namespace.as_str()).filter(|name| !name.is_empty()).unwrap_or("default").into();
     let name = unique_name(about, &note.uid, now, sequence);
     Event {
         metadata: ObjectMeta { name, namespace, ..Default::default() },

@@ -49,10 +49,6 @@ impl Store for Watched<dyn Store> {
         self.supervisor.watch_call(STORE, self.port.list(query)).await
     }
 
-    async fn list_before(&self, query: ListQuery, end: Key) -> Result<ListPage, StoreError> {
-        self.supervisor.watch_call(STORE, self.port.list_before(query, end)).await
-    }
-
     async fn watch(&self, scope: Scope, after: Revision) -> Result<Box<dyn WatchStream>, StoreError> {
         self.supervisor.watch_call(STORE, self.port.watch(scope, after)).await
     }

@@ -82,7 +82,7 @@ impl<'a> ApiReader<'a> {
             ..Resource::default()
         };
         let [namespace, name] =
-            [key.object_namespace(), key.object_name()].map(|it| Some(it).filter(|it| !it.is_empty()));
+            [key.namespace.as_str(), key.name.as_str()].map(|it| Some(it).filter(|it| !it.is_empty()));
         Ok(resource.path(namespace, name))
     }
 
@@ -252,7 +252,7 @@ impl Reader for ApiReader<'_> {
         }
         let mut request = ApiRequest::get("/apis/steersman.io/v1/traffic");
         for key in entrances {
-            let object = [key.kind_names().kind, key.object_namespace(), key.object_name()].join("/");
+            let object = [key.kind_names().kind, key.namespace.as_str(), key.name.as_str()].join("/");
             request = request.query("object", object);
         }
         match self.api.json(request).await.and_then(|response| Ok(serde_json::from_value(response)?)) {

@@ -26,8 +26,8 @@ pub(super) fn isolation(copy: &str, original: &str) -> Object {
 /// the object is left out.
 pub(super) fn adapt(mut object: Object, warnings: &mut Vec<String>) -> Option<Object> {
     let key = object.key();
-    let namespace = key.object_namespace();
-    let title = format!("{}/{}", key.qualified_plural(), key.object_name());
+    let namespace = key.namespace.as_str();
+    let title = format!("{}/{}", key.qualified_plural(), key.name);
     // If a copy is restored under its original's name, the isolation would separate the pods from each other.
     if object.meta().annotations.get(DENIED_NAMESPACE).is_some_and(|denied| denied == namespace) {
         return None;
@@ -54,7 +54,7 @@ pub(super) fn adapt(mut object: Object, warnings: &mut Vec<String>) -> Option<Ob
         warnings.push(format!(
             "ingress/{} has the same hostnames as the original, and takes over its visitors if the original is \
              deleted: after a rehearsal, run `steer delete namespace {namespace}`",
-            key.object_name()
+            key.name
         ));
     }
     Some(on_own_networks(object))
@@ -115,7 +115,7 @@ fn on_own_networks(mut object: Object) -> Object {
         return object;
     }
     let mut content = json_of(&object);
-    rename_networks(&mut content, key.object_namespace());
+    rename_networks(&mut content, &key.namespace);
     let renamed = match builtin::of(&key) {
         Some(kind) => kind.object(content),
         None => Object::from_value(key.kind, content),

@@ -63,7 +63,7 @@ impl Plan {
                 "namespace {} belonged to the preview {}, which no longer exists, so the cluster would delete the \
                  namespace again: add --as NAME to restore it as an ordinary namespace",
                 selected.target,
-                preview.object_name()
+                preview.name
             )));
         }
         let mut namespace = selected.namespace.clone();
@@ -290,7 +290,7 @@ impl Planner<'_> {
         for workload in self.selected.workloads.iter().filter(|it| objects::pinned_node(it) == Some(&saved.node)) {
             let key = workload.key();
             if self.plan.moved.insert(key.clone(), node.clone()).is_none() {
-                let name = format!("{}/{}", key.kind_names().kind.to_ascii_lowercase(), key.object_name());
+                let name = format!("{}/{}", key.kind_names().kind.to_ascii_lowercase(), key.name);
                 self.plan.steps.push(format!("{name}: move it from the lost node {} to node {node}", saved.node));
             }
         }
@@ -363,9 +363,9 @@ impl Planner<'_> {
 /// invalid, but the role would go to any new grant with the same name.
 fn grant_warning(object: &Object) -> Option<String> {
     let key = object.key();
-    let binding = key.object_name();
+    let binding = key.name.as_str();
     let grant = binding.strip_prefix(ACCESS_NAMESPACE)?.strip_prefix(':')?;
-    let namespace = key.object_namespace();
+    let namespace = key.namespace.as_str();
     ROLE_BINDING.contains(&key).then(|| {
         format!(
             "grant {grant} gets its role in {namespace} back: to take it away, run `steer delete rolebinding {binding} \

@@ -122,7 +122,7 @@ impl Selected {
         };
         all.retain(|object| {
             let key = object.key();
-            key.kind == Kind::PersistentVolume || key.is_served() && key.object_namespace() == wanted
+            key.kind == Kind::PersistentVolume || key.is_served() && key.namespace.as_str() == wanted
         });
         // The Namespace records the bind mounts of removed services.
         all.push(selected.namespace.clone());

@@ -29,7 +29,7 @@ impl Reconciler for DefinitionReconciler {
             return definition::key_for(key).filter(is_deleted).into_iter().collect();
         }
         let all = snapshot.dynamic(&CUSTOM_RESOURCE_DEFINITION);
-        let group = all.filter(|other| group_of(&other.meta().name) == group_of(key.object_name()));
+        let group = all.filter(|other| group_of(&other.meta().name) == group_of(&key.name));
         group.filter(|other| has_name_conflict(other)).map(Object::key).chain([key.clone()]).collect()
     }
 

@@ -34,7 +34,7 @@ impl Reconciler for NamespaceReconciler {
         if key.kind == Kind::Namespace {
             return vec![key.clone()];
         }
-        let Some(namespace) = snapshot.get::<Namespace>("", key.object_namespace()) else { return Vec::new() };
+        let Some(namespace) = snapshot.get::<Namespace>("", &key.namespace) else { return Vec::new() };
         let account = key.kind == Kind::ServiceAccount && key.name == ACCOUNT;
         if account || namespace.metadata.is_deleting() { vec![namespace.key()] } else { Vec::new() }
     }

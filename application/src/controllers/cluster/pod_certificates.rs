@@ -49,7 +49,7 @@ impl Reconciler for PodCertificates {
                 keys.push(bundle_key());
             }
             keys
-        } else if CLUSTER_TRUST_BUNDLE.contains(key) && key.object_name() == BUNDLE || *key == announcement() {
+        } else if CLUSTER_TRUST_BUNDLE.contains(key) && key.name.as_str() == BUNDLE || *key == announcement() {
             vec![bundle_key()]
         } else {
             Vec::new()
@@ -84,7 +84,7 @@ impl Reconciler for PodCertificates {
             && request.spec.signer_name == CLUSTER_SIGNER
             && request.status.verdict().is_none()
         {
-            let pod = snapshot.get::<Pod>(key.object_namespace(), &request.spec.pod_name);
+            let pod = snapshot.get::<Pod>(&key.namespace, &request.spec.pod_name);
             let status = self.answer(&request.spec, pod.map(Arc::as_ref), now.time.truncated());
             outcome.why.extend(status.verdict().map(|verdict| verdict.message.to_string()));
             outcome.writes.push(Write::Update(dynamic.with_status(&json!(status)), Part::Status));

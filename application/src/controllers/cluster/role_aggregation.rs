@@ -38,7 +38,7 @@ impl Reconciler for RoleAggregation {
         let mut seen = BTreeSet::new();
         for selector in selectors.iter().filter_map(selector) {
             let selected = snapshot.dynamic(&CLUSTER_ROLE).filter(|other| selector.matches(&other.meta().labels));
-            for other in selected.filter(|other| other.meta().name != key.object_name()).filter_map(Dynamic::of) {
+            for other in selected.filter(|other| other.meta().name != key.name).filter_map(Dynamic::of) {
                 rules.extend(rules_of(&other.value()).filter(|rule| seen.insert(rule.to_string())).cloned());
             }
         }

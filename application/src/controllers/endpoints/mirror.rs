@@ -74,7 +74,7 @@ pub(super) fn plan(snapshot: &Snapshot, service: &Service, outcome: &mut Outcome
 /// Deletes the Endpoints of a deleted service, regardless of their creator, as in Kubernetes. Garbage
 /// collection deletes their slices.
 pub(super) fn delete_endpoints(snapshot: &Snapshot, service: &Key, outcome: &mut Outcome) {
-    let key = Key { kind: Kind::Endpoints, ..service.clone() };
+    let key = Key::from_parts(Kind::Endpoints, service.namespace.clone(), service.name.clone());
     let endpoints = snapshot.get::<Endpoints>(&key.namespace, &key.name);
     let has_slices = managed_slices(snapshot, &key.namespace, &key.name, MIRROR).next().is_some();
     if let Some(endpoints) = endpoints.filter(|endpoints| has_slices && !endpoints.metadata.is_deleting()) {

@@ -45,7 +45,7 @@ impl Reconciler for EndpointsReconciler {
         match change.key().kind {
             Kind::Service => vec![change.key().clone()],
             Kind::Endpoints => {
-                let key = Key { kind: Kind::Service, ..change.key().clone() };
+                let key = Key::from_parts(Kind::Service, change.key().namespace.clone(), change.key().name.clone());
                 snapshot.object(&key).map(|_| key).into_iter().collect()
             }
             Kind::EndpointSlice => {

@@ -242,7 +242,7 @@ impl Cluster {
 
 fn key(object: &Object) -> Key {
     let meta = object.meta();
-    Key { kind: object.kind(), namespace: meta.namespace.clone(), name: meta.name.clone() }
+    Key::from_parts(object.kind(), meta.namespace.clone(), meta.name.clone())
 }
 
 fn is_removable(object: &Object) -> bool {

@@ -71,8 +71,8 @@ impl Readers {
         }
 
         if matters_to_readers(before, after) {
-            let list_topic = format!("{}/{}/", key.kind_names().kind, key.object_namespace());
-            let object_topic = format!("{list_topic}{}", key.object_name());
+            let list_topic = format!("{}/{}/", key.kind_names().kind, key.namespace);
+            let object_topic = format!("{list_topic}{}", key.name);
             keys.extend(self.of(&list_topic).cloned());
             keys.extend(self.of(&object_topic).cloned());
         }
@@ -84,7 +84,7 @@ impl Readers {
                 Some(source) if link.starts_with("hosts/") => Some(source.namespace.as_str()),
                 _ => None,
             };
-            let affected = self.of(&link).filter(|reader| Some(reader.object_namespace()) != unaffected_namespace);
+            let affected = self.of(&link).filter(|reader| Some(reader.namespace.as_str()) != unaffected_namespace);
             keys.extend(affected.cloned());
             if let Some(host) = link.strip_prefix("hosts/") {
                 keys.extend(self.of(&format!("owners/{host}")).cloned());

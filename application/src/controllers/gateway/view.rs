@@ -42,7 +42,7 @@ pub(super) struct Parsed<'a, S> {
     pub(super) source: Source,
     pub(super) meta: &'a ObjectMeta,
     pub(super) spec: S,
-    object: Dynamic<'a>,
+    object: &'a Dynamic,
 }
 
 impl<'a, S: DeserializeOwned + Default> Parsed<'a, S> {
@@ -103,7 +103,7 @@ impl<'a> View<'a> {
         certificates: Option<Arc<dyn Certificates>>,
     ) -> Self {
         let kind = key.kind_names().kind.into();
-        let source = Source { kind, namespace: key.object_namespace().into(), name: key.object_name().into() };
+        let source = Source { kind, namespace: key.namespace.as_str().into(), name: key.name.as_str().into() };
         View {
             snapshot,
             source,

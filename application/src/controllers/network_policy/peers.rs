@@ -74,7 +74,7 @@ impl Reconciler for PolicyPeers {
                 let slices = [before, after].into_iter().filter_map(|state| state?.typed::<EndpointSlice>());
                 slices.filter_map(|slice| PeerSlice::namespace_of(slice)).map(|name| key_of(name)).collect()
             }
-            _ if key.is_dynamic() && NETWORK_POLICY.contains(key) => vec![key_of(key.object_namespace())],
+            _ if key.is_dynamic() && NETWORK_POLICY.contains(key) => vec![key_of(&key.namespace)],
             _ => Vec::new(),
         }
     }

@@ -60,7 +60,7 @@ impl Reconciler for UnenforcedPolicies {
     fn triggers(&self, change: &Change, snapshot: &Snapshot) -> Vec<Key> {
         let key = change.key();
         if key.is_dynamic() && NETWORK_POLICY.contains(key) {
-            return vec![Key::new(Kind::Namespace, "", key.object_namespace())];
+            return vec![Key::new(Kind::Namespace, "", &key.namespace)];
         }
         let Change::Put { before, after } = change else { return Vec::new() };
         match (before.as_ref().map(|stored| &stored.object), &after.object) {

@@ -20,7 +20,7 @@ pub(super) fn backing_workloads<'a>(
     routing: &Routing,
     site: &Site,
 ) -> impl Iterator<Item = &'a Object> + use<'a> {
-    let is_local = site.service.namespace == site.ingress.object_namespace();
+    let is_local = site.service.namespace == site.ingress.namespace.as_str();
     let selector = if is_local { selector(routing, site) } else { None };
     target.objects().filter(move |object| {
         let labels = template_of(object).map(|template| &template.metadata.labels);
@@ -31,7 +31,7 @@ pub(super) fn backing_workloads<'a>(
 /// Returns the active pods that a site's Service selects, of any version. A release does not visit the pods of another
 /// namespace, since a visit skips access rules.
 pub(super) fn selected_pods<'a>(routing: &Routing, site: &Site, snapshot: &'a Snapshot) -> Vec<&'a Arc<Pod>> {
-    let namespace = site.ingress.object_namespace();
+    let namespace = site.ingress.namespace.as_str();
     let selector = if site.service.namespace == namespace { selector(routing, site) } else { None };
     let mut pods = selector.map(|selector| snapshot.selected_pods(namespace, &selector)).unwrap_or_default();
     pods.retain(|pod| pod.is_active());

@@ -82,7 +82,7 @@ impl Reconciler for AbandonedGates {
     fn triggers(&self, change: &Change, snapshot: &Snapshot) -> Vec<Key> {
         let key = change.key();
         if key.is_dynamic() && RELEASE.contains(key) {
-            return closed(snapshot.in_namespace::<Pod>(key.object_namespace()));
+            return closed(snapshot.in_namespace::<Pod>(&key.namespace));
         }
         match change {
             Change::Put { after, .. } => closed(after.typed::<Pod>()),

@@ -79,7 +79,7 @@ impl Reconciler for Releases {
         let key = change.key();
         let mut keys = Vec::new();
         if !matches!(key.kind, Kind::Event | Kind::Lease | Kind::EndpointSlice | Kind::Endpoints) {
-            let neighbours = self.active.keys().filter(|release| release.object_namespace() == key.object_namespace());
+            let neighbours = self.active.keys().filter(|release| release.namespace == key.namespace);
             keys.extend(neighbours.cloned());
         }
         if key.is_dynamic() && RELEASE.contains(key) {

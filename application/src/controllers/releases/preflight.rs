@@ -272,7 +272,7 @@ fn lookup<'a>(recorded: &'a [SiteCheck], site: &Site) -> Option<&'a VisitResult>
 }
 
 fn recent_successes(sample: &RequestSample, site: &Site) -> u64 {
-    let route = format!("Ingress/{}/{}", site.ingress.object_namespace(), site.ingress.object_name());
+    let route = format!("Ingress/{}/{}", site.ingress.namespace, site.ingress.name);
     let service = format!("{}/{}", site.service.namespace, site.service.name);
     let flows = Vec::from_iter(sample.of_route(&route));
     // Gateways of earlier versions do not name the Service.

@@ -66,17 +66,17 @@ impl Reconciler for Previews {
         let key = change.key();
         let (Change::Put { after: stored, .. } | Change::Delete { before: stored, .. }) = change;
         let (namespace, own) = if key.kind == Kind::Namespace {
-            (key.object_name(), preview_of(stored.object.meta()))
+            (key.name.as_str(), preview_of(stored.object.meta()))
         } else if key.is_dynamic() && PREVIEW.contains(key) {
-            (key.object_namespace(), Some(key.clone()))
+            (key.namespace.as_str(), Some(key.clone()))
         } else if is_copied(key) || preview_isolation::is_policy(key) {
-            let namespace = snapshot.get::<Namespace>("", key.object_namespace());
-            (key.object_namespace(), namespace.and_then(|namespace| preview_of(&namespace.metadata)))
+            let namespace = snapshot.get::<Namespace>("", &key.namespace);
+            (key.namespace.as_str(), namespace.and_then(|namespace| preview_of(&namespace.metadata)))
         } else {
             return Vec::new();
         };
         // When a preview's namespace is gone, another preview of the project can take its place.
-        let freed = own.as_ref().filter(|_| key.kind == Kind::Namespace).map(|own| Str::from(own.object_namespace()));
+        let freed = own.as_ref().filter(|_| key.kind == Kind::Namespace).map(|own| Str::from(own.namespace.as_str()));
         let waiting = freed.iter().flat_map(|project| snapshot.dynamic_in(&PREVIEW, project));
         snapshot.dynamic_in(&PREVIEW, namespace).chain(waiting).map(Object::key).chain(own).collect()
     }
@@ -88,7 +88,7 @@ impl Reconciler for Previews {
 
     fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, now: Moment) -> Outcome {
         let mut outcome = Outcome::default();
-        let name = preview_namespace(key.object_namespace(), key.object_name());
+        let name = preview_namespace(&key.namespace, &key.name);
         let Some(preview) = snapshot.object(key).filter(|preview| !preview.meta().is_deleting()) else {
             let namespace = snapshot.object(&Key::cluster(Kind::Namespace, &name));
             let left = namespace.filter(|it| preview_of(it.meta()).as_ref() == Some(key) && !it.meta().is_deleting());
@@ -117,7 +117,7 @@ impl Reconciler for Previews {
 
 /// Adds the writes that the namespace of a preview still needs. Returns whether it is ready.
 fn provide(key: &Key, name: &str, snapshot: &Snapshot, outcome: &mut Outcome) -> Result<bool, Refusal> {
-    let Some(project) = snapshot.get::<Namespace>("", key.object_namespace()) else { return Ok(false) };
+    let Some(project) = snapshot.get::<Namespace>("", &key.namespace) else { return Ok(false) };
     // Pod Security and admission policies select namespaces by their labels, so a preview must have them too.
     let mut labels = project.metadata.labels.clone();
     labels.insert(NAME_LABEL, name.into());
@@ -169,7 +169,7 @@ fn check_new(key: &Key, name: &str, project: &Namespace, snapshot: &Snapshot) ->
     // The namespace of a deleted preview still holds pods and volumes until it is gone, which a finalizer can delay.
     let deleted = snapshot.all::<Namespace>().filter_map(|namespace| preview_of(&namespace.metadata));
     let deleted =
-        deleted.filter(|other| other.object_namespace() == key.object_namespace() && snapshot.object(other).is_none());
+        deleted.filter(|other| other.namespace == key.namespace && snapshot.object(other).is_none());
     let places = MAX_PREVIEWS.saturating_sub(deleted.count());
     if previews.iter().take(places).any(|preview| preview.key() == *key) { Ok(()) } else { Err(Refusal::TooMany) }
 }

@@ -176,8 +176,8 @@ impl Routing {
 fn published(ingress: &Key, snapshot: &Snapshot) -> Option<Entry> {
     let source = crate::gateway::Source {
         kind: INGRESS.kind.clone(),
-        namespace: ingress.object_namespace().into(),
-        name: ingress.object_name().into(),
+        namespace: ingress.namespace.as_str().into(),
+        name: ingress.name.as_str().into(),
     };
     let key = source.entry_key();
     Entry::decode(snapshot.get::<Secret>(&key.namespace, &key.name)?).ok()

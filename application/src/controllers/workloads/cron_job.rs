@@ -120,7 +120,7 @@ fn is_ahead(time: Time, now: Time) -> bool {
 
 fn owner(job: &Job) -> Option<Key> {
     let owner = job.metadata.controller().filter(|owner| owner.kind == "CronJob")?;
-    Some(Key { kind: Kind::CronJob, namespace: job.metadata.namespace.clone(), name: owner.name.clone() })
+    Some(Key::from_parts(Kind::CronJob, job.metadata.namespace.clone(), owner.name.clone()))
 }
 
 /// Input of a decision about a CronJob.

@@ -126,7 +126,7 @@ impl Reconciler for Jobs {
 /// Returns the Job that controls a pod, whether or not it exists.
 fn owner(pod: &Pod) -> Option<Key> {
     let owner = pod.metadata.controller().filter(|owner| owner.kind == "Job")?;
-    Some(Key { kind: Kind::Job, namespace: pod.metadata.namespace.clone(), name: owner.name.clone() })
+    Some(Key::from_parts(Kind::Job, pod.metadata.namespace.clone(), owner.name.clone()))
 }
 
 fn explained(reason: &str) -> Outcome {

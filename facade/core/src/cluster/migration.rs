@@ -87,10 +87,6 @@ impl Store for ReplaceableStore {
         self.current().list(query).await
     }
 
-    async fn list_before(&self, query: ListQuery, end: Key) -> Result<ListPage, StoreError> {
-        self.current().list_before(query, end).await
-    }
-
     async fn watch(&self, scope: Scope, after: Revision) -> Result<Box<dyn WatchStream>, StoreError> {
         let store = self.current();
         let changes = store.watch(scope.clone(), after).await?;

@@ -60,7 +60,7 @@ impl Query {
         // Cluster-scoped objects match whatever the namespace.
         let namespace = self.namespace.clone().filter(|_| T::KIND.info().namespaced);
         Ok(Selection {
-            scope: Scope { kind: Some(T::KIND), namespace, node: None },
+            scope: Scope { namespace, ..Scope::kind(T::KIND) },
             labels: Selector::parse(&self.labels).map_err(|reason| invalid("label", &self.labels, reason))?,
             fields: FieldSelector::parse(&self.fields).map_err(|reason| invalid("field", &self.fields, reason))?,
         })

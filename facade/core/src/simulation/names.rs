@@ -32,7 +32,7 @@ impl NameCounter {
             return;
         }
         let prefix = self.rewrite(&meta.generate_name);
-        let group = Key::new(after.key.kind, &after.key.namespace, "");
+        let group = after.key.sibling(&after.key.namespace, "");
         let count = self.counts.entry((group, meta.generate_name.clone())).or_default();
         *count += 1;
         self.by_name.insert(meta.name.clone(), format!("{prefix}{count}"));

@@ -133,7 +133,7 @@ fn kinds_have_the_released_indexes() {
         AddressLedger";
     for (index, name) in released.split(' ').enumerate() {
         let read: IndexedKind = serde_json::from_str(&index.to_string()).expect("a released index");
-        assert_eq!(read.0.info().kind, name);
+        assert_eq!(StoredKey::stored_kind(read.0).info().kind, name);
         assert_eq!(usize::from(read), index);
     }
     assert!(serde_json::from_str::<IndexedKind>(&Kind::ALL.len().to_string()).is_err());

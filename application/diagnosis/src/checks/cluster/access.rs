@@ -92,7 +92,7 @@ fn is_plain_name(word: &str) -> bool {
 
 fn role_of(key: &Key, binding: &Binding) -> Key {
     if binding.role_ref.kind == "Role" {
-        ROLE.key(key.object_namespace(), &binding.role_ref.name)
+        ROLE.key(&key.namespace, &binding.role_ref.name)
     } else {
         CLUSTER_ROLE.key("", &binding.role_ref.name)
     }
@@ -240,7 +240,7 @@ pub(crate) fn check_binding(view: &View<'_>, object: &Object) -> Vec<Finding> {
 /// common, above all in kube-system, so an absence alone is no sign of a mistake.
 fn misspelt_account(view: &View<'_>, binding: &Key, subject: &Reference) -> Option<Finding> {
     let name = subject.service_account()?;
-    let namespace = subject.namespace_or(binding.object_namespace());
+    let namespace = subject.namespace_or(&binding.namespace);
     if namespace == "kube-system" {
         return None;
     }

@@ -49,7 +49,7 @@ pub(crate) fn check_ingress(view: &View<'_>, object: &Object) -> Vec<Finding> {
         findings.extend(reported_as_too_large(view, object));
     }
     for backend in spec.services() {
-        let service = Key::new(Kind::Service, key.object_namespace(), &backend.name);
+        let service = Key::new(Kind::Service, &key.namespace, &backend.name);
         let port = backend.port.name_or_number().as_port();
         findings.extend(routes::check_destination(view, &key, &service, port.as_ref()));
         if is_on_gateway {
@@ -92,7 +92,7 @@ fn missing_certificate(view: &View<'_>, ingress: &Key, tls: &IngressTls) -> Opti
     if tls.hosts.iter().any(|host| host.ends_with("localhost")) {
         return None;
     }
-    let secret = Key::new(Kind::Secret, ingress.object_namespace(), &tls.secret_name);
+    let secret = Key::new(Kind::Secret, &ingress.namespace, &tls.secret_name);
     let missing = view.missing(&secret, &format!("{} needs its certificate", named(ingress)))?;
     Some(missing.suspect(ingress))
 }

@@ -123,7 +123,7 @@ impl<'a> Way<'a> {
             .min()
             .flatten()
             .filter(|time| *time >= failures.began);
-        let repaired = replaced.max(intended::last_undo(view, self.route.object_namespace()));
+        let repaired = replaced.max(intended::last_undo(view, &self.route.namespace));
         repaired.filter(|time| failures.last <= time.after(DELAY))
     }
 
@@ -245,7 +245,7 @@ fn report(view: &View<'_>, way: &Way<'_>, failures: &Failures, findings: &mut Ve
         *finding = if failures.is_severe { known.into_error() } else { known };
         is_explained = true;
     }
-    view.spend(way.route.object_namespace(), findings.len());
+    view.spend(&way.route.namespace, findings.len());
     if is_explained {
         return true;
     }
@@ -287,7 +287,7 @@ fn requests_fail(view: &View<'_>, way: &Way<'_>, failures: &Failures, cause: &st
         };
         finding = blame::template(view, finding, pod).remedy(format!("{remedy} {ACCESS_LOG}")).affecting(&workload);
     }
-    for service in way.services.iter().filter(|service| service.namespace == way.route.object_namespace()) {
+    for service in way.services.iter().filter(|service| service.namespace == way.route.namespace.as_str()) {
         finding = finding.suspect(service);
     }
     finding.suspect(&way.route)

@@ -26,7 +26,7 @@ fn gateway_key(route: &Key, parent: &Reference) -> Option<Key> {
     if parent.kind.as_ref().is_some_and(|kind| kind != "Gateway") {
         return None;
     }
-    let namespace = parent.namespace.as_deref().unwrap_or(route.object_namespace());
+    let namespace = parent.namespace.as_deref().unwrap_or(route.namespace.as_str());
     Some(gateway_kind().key(namespace, parent.name.text()))
 }
 
@@ -35,7 +35,7 @@ fn service_key(route: &Key, backend: &Reference) -> Option<Key> {
     if backend.kind.as_ref().is_some_and(|kind| kind != "Service") {
         return None;
     }
-    let namespace = backend.namespace.as_deref().unwrap_or(route.object_namespace());
+    let namespace = backend.namespace.as_deref().unwrap_or(route.namespace.as_str());
     Some(Key::new(Kind::Service, namespace, backend.name.text()))
 }
 

@@ -42,7 +42,7 @@ fn holds_certificate_of_another(view: &View<'_>, key: &Key, spec: &IngressSpec) 
     if hosts.is_empty() {
         return false;
     }
-    let others = view.dynamic(&INGRESS, key.object_namespace()).into_iter();
+    let others = view.dynamic(&INGRESS, &key.namespace).into_iter();
     let mut rules = others.flat_map(|other| spec_of::<IngressSpec>(other).rules);
     rules.any(|rule| !rule.http.paths.is_empty() && hosts.contains(&rule.host))
 }
@@ -62,7 +62,7 @@ pub(super) fn add_unmatched(view: &View<'_>, traffic: &RouteTraffic, findings: &
         if !view.is_named() && (is_idle(view, site, route) || (route.is_none() && is_retired(view, &key, site))) {
             continue;
         }
-        view.spend(key.object_namespace(), findings.len());
+        view.spend(&key.namespace, findings.len());
         if let Some(known) = findings.iter_mut().find(|finding| explains(finding, &key, site)) {
             *known = known.clone().evidence(symptom(site));
             continue;
@@ -85,7 +85,7 @@ fn is_idle(view: &View<'_>, site: &Unmatched, route: Option<&Object>) -> bool {
 
 /// Returns whether the application has gone with its route, as after `steer compose down`.
 fn is_retired(view: &View<'_>, route: &Key, site: &Unmatched) -> bool {
-    let services = Key::new(Kind::Service, route.object_namespace(), "");
+    let services = Key::new(Kind::Service, &route.namespace, "");
     let since = Time::from_secs(site.first.secs() - PAUSE.as_secs().cast_signed());
     view.peek_all(&services).is_empty()
         || history::changed(view, &services, since).iter().any(|service| is_gone(view, service))

@@ -176,7 +176,7 @@ fn missing_service(view: &View<'_>, pod: &Pod, host: &str) -> Option<Finding> {
     let (Some(namesake), None) = (namesakes.next(), namesakes.next()) else { return Some(finding) };
     // A namespace with a workload like the caller surely is another stage.
     let caller = view.workload(pod);
-    if view.peek(&Collection::of(&caller).within(&namesake.namespace).key_of(caller.object_name())).is_some() {
+    if view.peek(&Collection::of(&caller).within(&namesake.namespace).key_of(&caller.name)).is_some() {
         return Some(finding);
     }
     let question = format!("Or did you mean the Service of that name in the namespace {}?", namesake.namespace);

@@ -111,7 +111,7 @@ pub(crate) fn check_network_policy(view: &View<'_>, object: &Object) -> Vec<Find
     let spec: NetworkPolicySpec = spec_of(object);
     let mut findings = Vec::new();
     if let Some(selector) = &spec.pod_selector
-        && let Some(unmatched) = selectors::unmatched(view, key.object_namespace(), &selector.match_labels)
+        && let Some(unmatched) = selectors::unmatched(view, &key.namespace, &selector.match_labels)
         // Installers ship policies for optional components, so this only counts if the selector looks mistyped.
         && (unmatched.near_miss.is_some() || view.is_subject(&key))
     {
@@ -119,7 +119,7 @@ pub(crate) fn check_network_policy(view: &View<'_>, object: &Object) -> Vec<Find
     }
     for selector in spec.local_peers() {
         // A rule may allow pods that do not exist yet, so only a near miss points to a mistake.
-        if let Some(unmatched) = selectors::unmatched(view, key.object_namespace(), &selector.match_labels)
+        if let Some(unmatched) = selectors::unmatched(view, &key.namespace, &selector.match_labels)
             && unmatched.near_miss.is_some()
         {
             findings.push(selector_mismatch(&key, "a rule", &unmatched));

@@ -19,7 +19,7 @@ pub(crate) fn note_failed_releases(view: &View<'_>) {
         Subject::Namespaces(namespaces) => namespaces.iter().for_each(|namespace| note_namespace(view, namespace)),
         Subject::Object(Object::Namespace(namespace)) => note_namespace(view, &namespace.metadata.name),
         Subject::Object(object) if object.meta().annotations.contains_key(WRITTEN_BY) => {
-            note_namespace(view, object.key().object_namespace());
+            note_namespace(view, &object.key().namespace);
         }
         Subject::Object(_) | Subject::Awaited(_) | Subject::Selection(_) => {}
     }
@@ -31,7 +31,7 @@ fn note_namespace(view: &View<'_>, namespace: &str) {
     releases.sort_by_key(|(_, release)| release.spec.number);
     let mut last_of_project = BTreeMap::new();
     for (key, release) in &releases {
-        last_of_project.insert((key.object_namespace(), &release.spec.project), (key, release));
+        last_of_project.insert((key.namespace.as_str(), &release.spec.project), (key, release));
     }
     for (key, release) in last_of_project.into_values() {
         note_release(view, key, release);
@@ -45,7 +45,7 @@ fn note_release(view: &View<'_>, key: &Key, release: &Release) {
         Phase::Failed => "failed",
         _ => return,
     };
-    let pod = status.failed_container.as_ref().map(|it| Key::new(Kind::Pod, key.object_namespace(), &it.pod));
+    let pod = status.failed_container.as_ref().map(|it| Key::new(Kind::Pod, &key.namespace, &it.pod));
     let pod = pod.and_then(|pod| view.peek(&pod)).and_then(Pod::from_object).map(|pod| &**pod);
     let name = ObjectRef::from(key).with_namespace();
     let age = view.age(status.finished_at);

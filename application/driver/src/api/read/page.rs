@@ -47,8 +47,7 @@ impl Api {
     /// Returns a page of selected objects.
     pub async fn list_page(&self, selection: &Selection, page: &PageQuery) -> Result<Page, ApiError> {
         fields::check(selection)?;
-        let namespace = dynamic_namespace(selection);
-        let unfiltered = selection.labels.is_empty() && selection.fields.0.len() == usize::from(namespace.is_some());
+        let unfiltered = selection.labels.is_empty() && selection.fields.0.is_empty();
         let scope = select::store_scope(selection);
         let query = |after: Option<Key>, at| ListQuery { scope: scope.clone(), after, limit: page.limit, at };
         match page.at {
@@ -56,7 +55,7 @@ impl Api {
             None if page.cached => {}
             None => drop(self.store.fresh().await?),
         }
-        let mut found = match self.list_stored(namespace, query(page.after.clone(), page.at)).await {
+        let mut found = match self.store.list(query(page.after.clone(), page.at)).await {
             Ok(found) => found,
             Err(error) => return Err(self.expired_error(error).await),
         };
@@ -81,19 +80,8 @@ impl Api {
             if found.remaining == 0 || last.is_none() {
                 return Ok(Page { items, revision, next: None, remaining: None });
             }
-            found = self.list_stored(namespace, ListQuery { limit, ..query(last, Some(revision)) }).await?;
+            found = self.store.list(ListQuery { limit, ..query(last, Some(revision)) }).await?;
         }
-    }
-
-    /// Lists from the store. The dynamic objects of one namespace are a range of their collection.
-    async fn list_stored(&self, namespace: Option<&str>, mut query: ListQuery) -> Result<ListPage, StoreError> {
-        let (Some(namespace), Some(collection)) = (namespace, &query.scope.namespace) else {
-            return self.store.list(query).await;
-        };
-        // `0` is the character after `/`.
-        let [start, end] = ['/', '0'].map(|last| Key::new(Kind::DYNAMIC, collection, &format!("{namespace}{last}")));
-        query.after = query.after.max(Some(start));
-        self.store.list_before(query, end).await
     }
 
     /// Returns a full page. More objects may follow, matching or not.
@@ -102,10 +90,4 @@ impl Api {
         let more = remaining > 0 || end != last;
         Page { next: if more { end } else { None }, items, revision, remaining: None }
     }
-}
-
-/// Returns the namespace to which a selection of dynamic objects is restricted.
-fn dynamic_namespace(selection: &Selection) -> Option<&str> {
-    let field = selection.fields.0.iter().find(|field| field.equal && field.path == "metadata.namespace")?;
-    (selection.scope.kind == Some(Kind::DYNAMIC) && selection.scope.namespace.is_some()).then_some(&*field.value)
 }

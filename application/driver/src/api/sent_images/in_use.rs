@@ -7,7 +7,6 @@ use steersman_application::client::{ApiError, Client as _, Selection};
 use steersman_application::releases::{RELEASE, Release};
 use steersman_domain::compose::{ImagePin, pinned_name};
 use steersman_domain::ports::Scope;
-use steersman_domain::selector::{FieldRequirement, FieldSelector};
 use steersman_domain::{ImageReference, Kind, Map, Str};
 
 /// The kinds that are pods, or from which pods may be made later.
@@ -35,9 +34,7 @@ pub(super) async fn images_in_use(api: &Api, namespace: &str) -> Result<BTreeSet
             }
         }
     }
-    // The scope of a dynamic kind covers all namespaces.
-    let own = FieldRequirement { path: "metadata.namespace".into(), value: namespace.into(), equal: true };
-    let releases = Selection { scope: RELEASE.scope(), fields: FieldSelector(vec![own]), ..Selection::default() };
+    let releases = Selection { scope: Scope::around(&RELEASE.key(namespace, "")), ..Selection::default() };
     for stored in api.list(&releases).await?.items {
         for image in Release::of(&stored.object).spec.images {
             let Ok(name) = image.name.parse::<ImageReference>() else { continue };

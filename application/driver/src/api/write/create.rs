@@ -176,7 +176,7 @@ impl WriteBatch<'_> {
             return Err(ApiError::NotFound(namespace_key(&key)));
         };
         if stored.typed::<Namespace>().is_some_and(|n| n.is_terminating()) {
-            let namespace = key.object_namespace();
+            let namespace = key.namespace.as_str();
             let message = format!("unable to create new content in namespace {namespace} {NAMESPACE_TERMINATING}");
             return Err(ApiError::Forbidden { key, message });
         }

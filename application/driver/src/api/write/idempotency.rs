@@ -54,9 +54,8 @@ impl Api {
 
     /// Returns the state of an object after a transaction: as stored, or as removed.
     pub(crate) async fn object_after(&self, key: &Key, revision: Revision) -> WriteResult {
-        if key.object_name().is_empty() {
-            let namespace = Some(key.namespace.clone()).filter(|namespace| !namespace.is_empty());
-            let scope = Scope { kind: Some(key.kind), namespace, node: None };
+        if key.name.is_empty() {
+            let scope = Scope::around(key);
             let page = self.store.list(ListQuery { scope, at: Some(revision), ..ListQuery::default() }).await?;
             let newest = page
                 .items

@@ -19,7 +19,7 @@ pub(crate) fn key_of_write(write: &Write) -> Key {
 
 /// Returns the key of the namespace of an object.
 pub(crate) fn namespace_key(key: &Key) -> Key {
-    Key { kind: Kind::Namespace, namespace: Default::default(), name: key.object_namespace().into() }
+    Key::from_parts(Kind::Namespace, Default::default(), key.namespace.clone())
 }
 
 /// Returns the precondition that an object is unchanged since it was read.

@@ -159,15 +159,10 @@ impl Api {
 
     /// Returns the usage of a namespace and its revision.
     async fn compute_usage(&self, namespace: &str) -> Result<(QuotaLedger, Revision), ApiError> {
-        let scope = Scope { kind: None, namespace: Some(namespace.into()), node: None };
+        let scope = Scope { namespace: Some(namespace.into()), ..Scope::default() };
         let page = self.store.list(ListQuery { scope, ..ListQuery::default() }).await?;
         let mut sum = QuotaLedger::default();
-        for stored in page.items.iter().filter(|stored| is_counted(stored.key.kind, namespace)) {
-            sum.enter(&charge(&stored.object));
-        }
-        let query = ListQuery { scope: Scope::kind(Kind::DYNAMIC), at: Some(page.revision), ..ListQuery::default() };
-        let dynamic = self.store.list(query).await?.items;
-        for stored in dynamic.iter().filter(|stored| stored.key.object_namespace() == namespace) {
+        for stored in page.items.iter().filter(|stored| stored.key.is_dynamic() || is_counted(stored.key.kind, namespace)) {
             sum.enter(&charge(&stored.object));
         }
         Ok((sum, page.revision))

@@ -72,19 +72,10 @@ pub(crate) fn field_is(path: &str, value: &str) -> FieldRequirement {
 /// Selects the object with a key, or all objects of a dynamic kind if the key has no name.
 pub(crate) fn selection_of(key: &Key) -> Selection {
     let mut fields = Vec::new();
-    if !key.is_dynamic() || !key.object_name().is_empty() {
-        fields.push(field_is("metadata.name", key.object_name()));
+    if !key.is_dynamic() || !key.name.is_empty() {
+        fields.push(field_is("metadata.name", &key.name));
     }
-    let scope = match DynamicKind::of(key) {
-        Some(kind) if kind.namespaced => {
-            fields.push(field_is("metadata.namespace", key.object_namespace()));
-            kind.scope()
-        }
-        Some(kind) => kind.scope(),
-        None if key.kind.info().namespaced => Scope::namespaced(key.kind, &key.namespace),
-        None => Scope::kind(key.kind),
-    };
-    Selection { scope, fields: FieldSelector(fields), ..Selection::default() }
+    Selection { scope: Scope::around(key), fields: FieldSelector(fields), ..Selection::default() }
 }
 
 /// Lists the services of a namespace.

@@ -96,10 +96,10 @@ fn blocks(
             (_, None) => ("-", Colour::Red, Vec::new()),
         };
         let sign = if colour { shade.paint(sign) } else { sign.to_owned() };
-        let namespace = key.object_namespace();
+        let namespace = key.namespace.as_str();
         let location = if namespace.is_empty() { String::new() } else { format!(" in {namespace}") };
         let lines: String = details.iter().map(|line| format!("    {line}\n")).collect();
-        blocks.push(format!("{sign} {}/{}{location}\n{lines}", key.qualified_plural(), key.object_name()));
+        blocks.push(format!("{sign} {}/{}{location}\n{lines}", key.qualified_plural(), key.name));
     }
     Ok(blocks)
 }
