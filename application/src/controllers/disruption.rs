@@ -47,10 +47,9 @@ impl Reconciler for Disruptions {
             Kind::Deployment | Kind::ReplicaSet | Kind::StatefulSet => {
                 snapshot.in_namespace::<PodDisruptionBudget>(&key.namespace).map(|budget| budget.key()).collect()
             }
-            Kind::Dynamic if REPLICATION_CONTROLLER.contains(key) => snapshot
-                .in_namespace::<PodDisruptionBudget>(&key.namespace)
-                .map(|budget| budget.key())
-                .collect(),
+            Kind::Dynamic if REPLICATION_CONTROLLER.contains(key) => {
+                snapshot.in_namespace::<PodDisruptionBudget>(&key.namespace).map(|budget| budget.key()).collect()
+            }
             _ => Vec::new(),
         }
     }

@@ -5,11 +5,9 @@ use crate::{Node, Pod, Revision, Str};
 use std::fmt;
 use std::sync::Arc;
 
-/// The beginning of the message of a rejection.
-const REJECTED: &str = "rejected";
-
 /// An error from a repository operation.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum RepositoryError {
     /// The object does not exist.
     #[error("{0} does not exist")]
@@ -27,23 +25,19 @@ pub enum RepositoryError {
         /// Current revision.
         found: Revision,
     },
+    /// The repository refused the object for the given reason, for example because it is invalid. Nothing was saved,
+    /// and retrying with the same object will fail again.
+    #[error("rejected: {0}")]
+    Rejected(String),
     /// The store is not responding, and the outcome is unknown.
-    ///
-    /// A [`SaveError::Rejected`] is also converted to this variant, with a message that starts with `rejected`. Check
-    /// [`RepositoryError::is_rejection`] before you retry.
-    #[error("{}", describe_unavailable(.0))]
+    #[error("store unavailable: {0}")]
     Unavailable(String),
 }
 
-fn describe_unavailable(message: &str) -> String {
-    if message.starts_with(REJECTED) { message.to_owned() } else { format!("store unavailable: {message}") }
-}
-
 impl RepositoryError {
-    /// Returns whether the object was rejected, for example because it is invalid. Unlike an outage, a rejection means
-    /// that nothing was saved and that retrying with the same object will fail again.
+    /// Returns whether this is [`RepositoryError::Rejected`].
     pub fn is_rejection(&self) -> bool {
-        matches!(self, RepositoryError::Unavailable(message) if message.starts_with(REJECTED))
+        matches!(self, RepositoryError::Rejected(_))
     }
 }
 
@@ -51,40 +45,6 @@ impl RepositoryError {
 impl fmt::Debug for RepositoryError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
-    }
-}
-
-/// An error from [`PodRepository::try_save`] or [`NodeRepository::try_save`].
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum SaveError {
-    /// The repository rejected the object for the given reason. Nothing was saved, and a retry will fail again.
-    #[error("{REJECTED}: {0}")]
-    Rejected(String),
-    /// Any other failure.
-    #[error(transparent)]
-    Failed(RepositoryError),
-}
-
-/// Converts the error so that callers of `save` can still recognize a rejection.
-impl From<SaveError> for RepositoryError {
-    fn from(error: SaveError) -> Self {
-        match error {
-            SaveError::Rejected(_) => RepositoryError::Unavailable(error.to_string()),
-            SaveError::Failed(error) => error,
-        }
-    }
-}
-
-/// Detects rejections from a repository that only implements `save`.
-impl From<RepositoryError> for SaveError {
-    fn from(error: RepositoryError) -> Self {
-        if let RepositoryError::Unavailable(message) = &error
-            && let Some(reason) = message.strip_prefix(REJECTED)
-        {
-            return SaveError::Rejected(reason.trim_start_matches([':', ' ']).to_owned());
-        }
-        SaveError::Failed(error)
     }
 }
 
@@ -167,14 +127,6 @@ pub trait PodRepository: Send + Sync {
     /// Removes an object immediately; fails with `NotFound` if it does not exist.
     async fn remove(&self, namespace: &str, name: &str) -> Result<(), RepositoryError>;
 
-    /// Like [`Self::save`], but distinguishes a rejection from a failure. This is the method that clusters call.
-    ///
-    /// If your repository can reject objects, implement this method, and implement `save` as
-    /// `Ok(self.try_save(object).await?)`.
-    async fn try_save(&self, object: Pod) -> Result<Arc<Pod>, SaveError> {
-        Ok(self.save(object).await?)
-    }
-
     /// Waits for a lock to become free, and returns a guard that releases it when dropped. Locks do not block reads or
     /// writes.
     ///
@@ -204,9 +156,4 @@ pub trait NodeRepository: Send + Sync {
     async fn save(&self, object: Node) -> Result<Arc<Node>, RepositoryError>;
     /// Removes an object immediately; fails with `NotFound` if it does not exist.
     async fn remove(&self, namespace: &str, name: &str) -> Result<(), RepositoryError>;
-
-    /// See [`PodRepository::try_save`].
-    async fn try_save(&self, object: Node) -> Result<Arc<Node>, SaveError> {
-        Ok(self.save(object).await?)
-    }
 }

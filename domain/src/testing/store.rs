@@ -148,7 +148,8 @@ async fn lists(store: &dyn Store) {
 
 async fn dynamic_kinds(store: &dyn Store) {
     for (kind, namespace) in [(&ROLE, "b"), (&INGRESS, "a"), (&ROLE, "a"), (&INGRESS, "b")] {
-        let object = kind.object(serde_json::json!({"metadata": {"namespace": namespace, "name": "x"}})).expect("valid");
+        let object =
+            kind.object(serde_json::json!({"metadata": {"namespace": namespace, "name": "x"}})).expect("valid");
         let created = commit(store, Txn::create(object.key(), object, T0)).await;
         assert!(created.is_ok(), "objects of different dynamic kinds can have the same namespace and name");
     }

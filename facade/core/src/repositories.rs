@@ -30,7 +30,7 @@ use crate::Handle;
 use crate::handle::{options, typed, with_defaults};
 use std::sync::Arc;
 use steersman_application::client::{ApiError, DeleteOptions, Part, Write, WriteOptions, only};
-use steersman_domain::ports::{NodeRepository, PodRepository, RepositoryError, SaveError};
+use steersman_domain::ports::{NodeRepository, PodRepository, RepositoryError};
 use steersman_domain::{Key, Node, Pod, Resource, Revision, Str, Uid};
 #[cfg(feature = "postgres")]
 pub use steersman_store::PostgresRepository;
@@ -60,7 +60,7 @@ fn convert(error: ApiError) -> RepositoryError {
         ApiError::Unavailable(message) | ApiError::Late(message) | ApiError::TooManyRequests { message, .. } => {
             RepositoryError::Unavailable(message)
         }
-        other => SaveError::Rejected(other.to_string()).into(),
+        other => RepositoryError::Rejected(other.to_string()),
     }
 }
 

@@ -155,7 +155,13 @@ impl Stats {
         let key = change.key();
         if !matches!(
             key.kind,
-            Kind::Node | Kind::Lease | Kind::NodeLedger | Kind::QuotaLedger | Kind::AddressLedger | Kind::Dynamic | Kind::Event
+            Kind::Node
+                | Kind::Lease
+                | Kind::NodeLedger
+                | Kind::QuotaLedger
+                | Kind::AddressLedger
+                | Kind::Dynamic
+                | Kind::Event
         ) {
             self.counts().last_change = at;
         }

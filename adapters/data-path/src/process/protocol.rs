@@ -17,7 +17,7 @@ use steersman_application::network::trial::Trial;
 use steersman_domain::dynamic::KindId;
 use steersman_domain::ports::{Change, ListPage, Scope};
 use steersman_domain::selector::{FieldRequirement, FieldSelector};
-use steersman_domain::{StoredKey, Key, Kind, Map, MetricReport, Object, Pod, Revision, Series, Stored, Str, Uid};
+use steersman_domain::{Key, Kind, Map, MetricReport, Object, Pod, Revision, Series, Stored, StoredKey, Str, Uid};
 
 /// Declares structs that are written as arrays of their fields, in the order of the declaration. The derived
 /// `Deserialize` of a struct reads such an array.

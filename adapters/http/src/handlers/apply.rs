@@ -224,11 +224,8 @@ fn failure(address: &Address, mut error: ApplyError) -> Failure {
         ApplyError::Malformed(fault) => {
             let key = address.partial_key();
             let kind = describe(address.gvk());
-            let message = format!(
-                "failed to create typed patch object ({}/{}; {kind}): {fault}",
-                key.namespace,
-                key.name
-            );
+            let message =
+                format!("failed to create typed patch object ({}/{}; {kind}): {fault}", key.namespace, key.name);
             Failure::new(StatusCode::INTERNAL_SERVER_ERROR, "", message)
         }
         ApplyError::Conflicts(conflicts) => {

@@ -6,7 +6,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use steersman_apiserver::status::Failure;
-use steersman_domain::{StoredKey, Key, Kind, Revision};
+use steersman_domain::{Key, Kind, Revision, StoredKey};
 
 #[derive(Serialize, Deserialize)]
 struct Token {

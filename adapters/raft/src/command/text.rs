@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::fmt;
 use steersman_domain::ports::{Op, Precondition, RequestId, Txn};
-use steersman_domain::{StoredKey, Key, Kind, Object, Revision, Str, Time};
+use steersman_domain::{Key, Kind, Object, Revision, StoredKey, Str, Time};
 use steersman_store::KeyRing;
 
 /// Key name under which encryption keys are encrypted with their predecessors. No object has this
@@ -253,7 +253,9 @@ impl<'de: 'a, 'a> Deserialize<'de> for OpText<'a> {
                 }
                 match op {
                     Some(put) => Ok(put),
-                    None => Ok(OpText { key: parse_key(kind, &namespace, &name).map_err(A::Error::custom)?, object: None }),
+                    None => {
+                        Ok(OpText { key: parse_key(kind, &namespace, &name).map_err(A::Error::custom)?, object: None })
+                    }
                 }
             }
         }

@@ -4,7 +4,7 @@ use crate::keys::{KeyError, KeyRing};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
-use steersman_domain::{StoredKey, Key, Kind, Object, Stored, Str};
+use steersman_domain::{Key, Kind, Object, Stored, StoredKey, Str};
 
 /// The start of the last field. The fields before it cannot contain this text, since strings have their quotes escaped.
 const OBJECT_FIELD: &str = ",\"object\":";

@@ -6,7 +6,7 @@ use std::any::Any;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_domain::ports::{Clock, NodeRepository, PodRepository, RepositoryError, RepositoryLock, SaveError};
+use steersman_domain::ports::{Clock, NodeRepository, PodRepository, RepositoryError, RepositoryLock};
 use steersman_domain::{Key, Kind, Object, Revision};
 
 /// Time that a repository has for one call. It is far above that of a busy database, and below the time
@@ -77,17 +77,17 @@ impl Repositories {
         let save = async {
             Ok(match object {
                 Object::Pod(pod) => {
-                    self.pods.try_save(Arc::unwrap_or_clone(pod)).await.map(|it| it.metadata.resource_version)
+                    self.pods.save(Arc::unwrap_or_clone(pod)).await.map(|it| it.metadata.resource_version)
                 }
                 Object::Node(node) => {
-                    self.nodes.try_save(Arc::unwrap_or_clone(node)).await.map(|it| it.metadata.resource_version)
+                    self.nodes.save(Arc::unwrap_or_clone(node)).await.map(|it| it.metadata.resource_version)
                 }
                 other => return Err(RepositoryError::Unavailable(format!("{} has no repository", other.key()))),
             })
         };
         self.call(save).await?.map_err(|error| match error {
-            SaveError::Rejected(reason) => CallError::Rejected(reason),
-            other => CallError::Returned(other.into()),
+            RepositoryError::Rejected(reason) => CallError::Rejected(reason),
+            other => CallError::Returned(other),
         })
     }
 

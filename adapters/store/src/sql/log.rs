@@ -6,7 +6,7 @@ use crate::keys::{KeyError, KeyRing};
 use crate::memory::TimedChange;
 use async_trait::async_trait;
 use steersman_domain::ports::{Change, Txn};
-use steersman_domain::{Str, StoredKey, Key, Kind, Revision, Time};
+use steersman_domain::{Key, Kind, Revision, StoredKey, Str, Time};
 
 /// Database errors, by what is known about the outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]

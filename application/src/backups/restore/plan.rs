@@ -62,8 +62,7 @@ impl Plan {
             return Err(Refusal::Impossible(format!(
                 "namespace {} belonged to the preview {}, which no longer exists, so the cluster would delete the \
                  namespace again: add --as NAME to restore it as an ordinary namespace",
-                selected.target,
-                preview.name
+                selected.target, preview.name
             )));
         }
         let mut namespace = selected.namespace.clone();

@@ -168,8 +168,7 @@ fn check_new(key: &Key, name: &str, project: &Namespace, snapshot: &Snapshot) ->
     });
     // The namespace of a deleted preview still holds pods and volumes until it is gone, which a finalizer can delay.
     let deleted = snapshot.all::<Namespace>().filter_map(|namespace| preview_of(&namespace.metadata));
-    let deleted =
-        deleted.filter(|other| other.namespace == key.namespace && snapshot.object(other).is_none());
+    let deleted = deleted.filter(|other| other.namespace == key.namespace && snapshot.object(other).is_none());
     let places = MAX_PREVIEWS.saturating_sub(deleted.count());
     if previews.iter().take(places).any(|preview| preview.key() == *key) { Ok(()) } else { Err(Refusal::TooMany) }
 }

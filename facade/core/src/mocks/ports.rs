@@ -94,7 +94,6 @@ forward! {
         list(namespace: Option<Str>) -> Result<Vec<Arc<Pod>>, RepositoryError>;
         save(object: Pod) -> Result<Arc<Pod>, RepositoryError>;
         remove(namespace: &str, name: &str) -> Result<(), RepositoryError>;
-        try_save(object: Pod) -> Result<Arc<Pod>, SaveError>;
         acquire_lock(lock: RepositoryLock) -> Result<Box<dyn Send + Sync>, RepositoryError>;
     }
 }
@@ -106,7 +105,6 @@ forward! {
         list(namespace: Option<Str>) -> Result<Vec<Arc<Node>>, RepositoryError>;
         save(object: Node) -> Result<Arc<Node>, RepositoryError>;
         remove(namespace: &str, name: &str) -> Result<(), RepositoryError>;
-        try_save(object: Node) -> Result<Arc<Node>, SaveError>;
     }
 }
 

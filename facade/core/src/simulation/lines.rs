@@ -55,7 +55,10 @@ fn typed<T: Resource>(stored: &Stored) -> Option<&T> {
 fn describe(change: &Change) -> Vec<String> {
     let key = change.key();
     // Duplicates of other objects, and internal ones.
-    if matches!(key.kind, Kind::Lease | Kind::NodeLedger | Kind::QuotaLedger | Kind::AddressLedger | Kind::Dynamic | Kind::Endpoints) {
+    if matches!(
+        key.kind,
+        Kind::Lease | Kind::NodeLedger | Kind::QuotaLedger | Kind::AddressLedger | Kind::Dynamic | Kind::Endpoints
+    ) {
         return Vec::new();
     }
     let with_key = |text: Vec<String>| text.into_iter().map(|text| format!("{} {text}", format_key(key))).collect();

@@ -69,14 +69,11 @@ impl PodRepository for Pods {
         self.call("", self.saved.list(namespace)).await
     }
     async fn save(&self, pod: Pod) -> Result<Arc<Pod>, RepositoryError> {
-        Ok(self.try_save(pod).await?)
-    }
-    async fn try_save(&self, pod: Pod) -> Result<Arc<Pod>, SaveError> {
         let name = pod.metadata.name.clone();
         if self.fault_of(&name) == Some(Fault::Refuses) {
-            return Err(SaveError::Rejected("too long".into()));
+            return Err(RepositoryError::Rejected("too long".into()));
         }
-        self.call(&name, self.saved.save(pod)).await.map_err(SaveError::Failed)
+        self.call(&name, self.saved.save(pod)).await
     }
     async fn remove(&self, namespace: &str, name: &str) -> Result<(), RepositoryError> {
         self.call(name, self.saved.remove(namespace, name)).await
@@ -191,8 +188,8 @@ fn a_rejection_is_no_outage() {
         pods.set(Some((Fault::Refuses, "bad")));
         let error = cluster.create(pod("bad", 1)).await.expect_err("refused");
         assert!(matches!(&error, ApiError::Forbidden { message, .. } if message.ends_with("too long")), "{error:?}");
-        let passed_on = cluster.pod_repository().try_save(pod("bad", 1)).await;
-        assert!(matches!(passed_on, Err(SaveError::Rejected(_))), "{passed_on:?}");
+        let passed_on = cluster.pod_repository().save(pod("bad", 1)).await;
+        assert!(matches!(passed_on, Err(RepositoryError::Rejected(_))), "{passed_on:?}");
         assert_eq!(cluster.diagnose().await.findings, []);
     });
 }

@@ -162,7 +162,9 @@ impl Api {
         let scope = Scope { namespace: Some(namespace.into()), ..Scope::default() };
         let page = self.store.list(ListQuery { scope, ..ListQuery::default() }).await?;
         let mut sum = QuotaLedger::default();
-        for stored in page.items.iter().filter(|stored| stored.key.is_dynamic() || is_counted(stored.key.kind, namespace)) {
+        for stored in
+            page.items.iter().filter(|stored| stored.key.is_dynamic() || is_counted(stored.key.kind, namespace))
+        {
             sum.enter(&charge(&stored.object));
         }
         Ok((sum, page.revision))
