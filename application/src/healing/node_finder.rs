@@ -1,6 +1,6 @@
 //! Finds nodes for pods that are moved, by a dry run of the scheduler.
 
-use crate::scheduling::{Nodes, Profile, Scheduler, SchedulingContext};
+use crate::scheduling::{Nodes, Profile, Scheduler, SchedulingContext, place_with};
 use crate::snapshot::Snapshot;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -55,7 +55,7 @@ impl NodeFinder {
         hidden.iter().for_each(|node| self.nodes.remove_node(&node.metadata.name));
         self.nodes.remove_pod(&key);
         let no_other_node = self.nodes.is_empty();
-        let decision = self.scheduler.schedule(&mut self.nodes, &[Arc::new(unbound)], &self.context).pop();
+        let decision = place_with(&*self.scheduler, &mut self.nodes, &[Arc::new(unbound)], &self.context).pop();
         // Reverts all changes. If the pod is moved, a later snapshot shows it.
         self.nodes.remove_pod(&key);
         for node in hidden {

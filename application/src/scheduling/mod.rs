@@ -55,12 +55,12 @@ pub use plugin::PreparedFilter as Check;
 #[doc(hidden)]
 pub use plugin::PreparedScore as Measure;
 pub use plugin::{Basis, CycleInput, Filter, PreparedFilter, PreparedScore, Reason, Score};
-#[doc(hidden)]
-pub use port::PodByPod;
+pub use port::{DefaultScheduler, place_with};
 pub use profile::{Profile, ProfileError, default_profiles};
 pub use rebalance::{Move, Plan, Rebalancing, rebalance};
 pub use runtime_classes::RuntimeClasses;
-pub use schedule::{DefaultScheduler, Scheduler, schedule};
+pub use schedule::schedule;
+pub use steersman_domain::ports::Scheduler;
 pub use terms::{PodSelector, Query, Spread, Term, Terms};
 pub use weight::Weight;
 

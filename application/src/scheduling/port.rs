@@ -1,50 +1,78 @@
-//! The two directions between the port [`ports::Scheduler`], which places one pod, and the
-//! [`Scheduler`] of a cluster, which decides on batches with an index.
+//! The built-in implementation of the [`Scheduler`] port, and the node view that a cluster passes to any scheduler.
 
-use super::{DefaultScheduler, Nodes, Scheduler, SchedulingContext, default_profiles, schedule};
+use super::{Nodes, SchedulingContext, default_profiles, schedule};
 use std::sync::Arc;
 use steersman_domain::ledger::Resources;
-use steersman_domain::ports::{self, Decision, NodeVerdicts, NodeView, Placement};
-use steersman_domain::{Node, NodeRuntimeHandler, Pod};
+use steersman_domain::ports::{BatchView, Decision, NodeView, Placement, Scheduler};
+use steersman_domain::{Node, NodeRuntimeHandler, Pod, Str};
 
-impl NodeView for Nodes {
+/// Asks a scheduler to place pods, and adds each placement to `nodes`. Skips pods of unknown profiles.
+pub fn place_with(
+    scheduler: &dyn Scheduler,
+    nodes: &mut Nodes,
+    pods: &[Arc<Pod>],
+    context: &SchedulingContext,
+) -> Vec<Decision> {
+    let batch = &mut Batch { nodes, context };
+    let is_ours = |pod: &Arc<Pod>| context.profile(pod).is_some();
+    if pods.iter().all(is_ours) {
+        return scheduler.place_batch(pods, batch);
+    }
+    scheduler.place_batch(&Vec::from_iter(pods.iter().filter(|pod| is_ours(pod)).cloned()), batch)
+}
+
+struct Batch<'a> {
+    nodes: &'a mut Nodes,
+    context: &'a SchedulingContext,
+}
+
+impl NodeView for Batch<'_> {
     fn nodes(&self) -> Box<dyn Iterator<Item = (&Node, &Resources)> + '_> {
-        Box::new(self.iter().map(|(node, info)| (node, &info.taken.allocated)))
+        Box::new(self.nodes.iter().map(|(node, info)| (node, &info.taken.allocated)))
     }
 
     fn pods_on(&self, node: &str) -> Vec<&Arc<Pod>> {
-        self.get(node).map(|info| Nodes::pods_on(self, info)).unwrap_or_default()
+        self.nodes.get(node).map(|info| self.nodes.pods_on(info)).unwrap_or_default()
     }
 }
 
-/// Runs a scheduler of the port in a cluster.
-#[doc(hidden)]
-pub struct PodByPod(pub Arc<dyn ports::Scheduler>);
+impl BatchView for Batch<'_> {
+    fn node_count(&self) -> usize {
+        self.nodes.len()
+    }
 
-impl std::fmt::Debug for PodByPod {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("PodByPod").finish_non_exhaustive()
+    fn assume(&mut self, pod: &Arc<Pod>, node: &Str) {
+        if self.nodes.get(node).is_some() {
+            self.nodes.assume(pod, node, self.context);
+        }
+    }
+
+    fn place_by_profile(&mut self, pods: &[Arc<Pod>]) -> Vec<Decision> {
+        schedule(self.nodes, pods, self.context)
     }
 }
 
-impl Scheduler for PodByPod {
-    fn schedule(&self, nodes: &mut Nodes, pods: &[Arc<Pod>], context: &SchedulingContext) -> Vec<Decision> {
-        let decide = |pod: &Arc<Pod>| {
-            let placement = self.0.place(pod, nodes);
-            if let Placement::Node(name) = &placement
-                && nodes.get(name).is_some()
-            {
-                nodes.assume(pod, name, context);
-            }
-            Decision { pod: pod.clone(), placement, verdicts: NodeVerdicts::default(), nodes: nodes.len() }
-        };
-        pods.iter().filter(|pod| context.profile(pod).is_some()).map(decide).collect()
+/// The built-in scheduler. It filters the nodes, and picks the one with the highest weighted score.
+///
+/// If several nodes tie, the profile's preference decides, and then the name. For example, a spreading profile prefers
+/// the least utilised node, and then the one with the fewest pods.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DefaultScheduler;
+
+impl DefaultScheduler {
+    /// Places pods on an index that you maintain yourself, without a cluster. Skips pods of unknown profiles.
+    pub fn schedule(&self, nodes: &mut Nodes, pods: &[Arc<Pod>], context: &SchedulingContext) -> Vec<Decision> {
+        place_with(self, nodes, pods, context)
     }
 }
 
-/// Builds an index for each pod. A view has neither volumes nor RuntimeClasses, so pods with claims
-/// stay pending, and the runtime counts only if the pod names one and the node lists some.
-impl ports::Scheduler for DefaultScheduler {
+impl Scheduler for DefaultScheduler {
+    fn place_batch(&self, pods: &[Arc<Pod>], nodes: &mut dyn BatchView) -> Vec<Decision> {
+        nodes.place_by_profile(pods)
+    }
+
+    /// Builds an index for this one pod. A [`NodeView`] has no volumes or RuntimeClasses, so a pod with claims stays
+    /// pending, and the runtime matters only if the pod asks for one and the node lists its runtimes.
     fn place(&self, pod: &Pod, view: &dyn NodeView) -> Placement {
         let runtime = &pod.spec.runtime_class_name;
         let mut nodes = Nodes::default();

@@ -1,5 +1,4 @@
-//! The scheduler interface and the built-in scheduler, which processes a batch of pods in one pass.
-//! Each decision sees the nodes with the previous pods placed.
+//! Runs the filters and scores on a batch of pods in one pass. Each decision takes the earlier ones into account.
 
 use super::attempt::decide;
 use super::context::SchedulingContext;
@@ -11,29 +10,7 @@ use std::sync::Arc;
 use steersman_domain::Pod;
 use steersman_domain::ports::Decision;
 
-/// A scheduler. Embedding applications can supply their own.
-///
-/// `schedule` decides on a batch in order and adds each placement to `nodes`, so that later pods
-/// see it. Implementations are pure: equal inputs give equal decisions. An unschedulable pod is a
-/// decision, not an error. The pods of a gang are adjacent in a batch.
-pub trait Scheduler: Send + Sync {
-    /// Returns one decision for each pod of a known profile, in order.
-    fn schedule(&self, nodes: &mut Nodes, pods: &[Arc<Pod>], context: &SchedulingContext) -> Vec<Decision>;
-}
-
-/// The built-in scheduler: filters, then the highest weighted score. Ties go to the node that the
-/// profile prefers (when spreading, the least utilized, then the one with the fewest pods), then to
-/// the first by name.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct DefaultScheduler;
-
-impl Scheduler for DefaultScheduler {
-    fn schedule(&self, nodes: &mut Nodes, pods: &[Arc<Pod>], context: &SchedulingContext) -> Vec<Decision> {
-        schedule(nodes, pods, context)
-    }
-}
-
-/// Runs the built-in scheduler; see [`Scheduler`]. Skips pods of unknown profiles.
+/// Returns one decision for each pod, in order, and adds each placement to `nodes`. Skips pods of unknown profiles.
 pub fn schedule(nodes: &mut Nodes, pods: &[Arc<Pod>], context: &SchedulingContext) -> Vec<Decision> {
     nodes.update_context(context);
     let demands = nodes.demands.find_all(pods, context);

@@ -36,6 +36,35 @@ pub trait Scheduler: Send + Sync {
     /// Decides where to place the pod. This is a pure function of the input, which already accounts for previously
     /// placed pods.
     fn place(&self, pod: &Pod, nodes: &dyn NodeView) -> Placement;
+
+    /// Decides where to place several pods, and returns one decision for each, in order. This is the method that a
+    /// cluster calls. The pods of a gang are adjacent.
+    ///
+    /// The default calls [`Scheduler::place`] for each pod. Override it to share work between pods, or to leave some of
+    /// them to [`BatchView::place_by_profile`]. A wrapper around another scheduler must forward this method.
+    fn place_batch(&self, pods: &[Arc<Pod>], nodes: &mut dyn BatchView) -> Vec<Decision> {
+        let decide = |pod: &Arc<Pod>| {
+            let placement = self.place(pod, nodes);
+            if let Placement::Node(name) = &placement {
+                nodes.assume(pod, name);
+            }
+            Decision { pod: pod.clone(), placement, verdicts: NodeVerdicts::default(), nodes: nodes.node_count() }
+        };
+        pods.iter().map(decide).collect()
+    }
+}
+
+/// A cluster's nodes while a batch of pods is being placed.
+pub trait BatchView: NodeView {
+    /// Returns the number of nodes.
+    fn node_count(&self) -> usize;
+
+    /// Counts a pod against a node, so that the rest of the batch sees it there. Does nothing if the node is unknown.
+    fn assume(&mut self, pod: &Arc<Pod>, node: &Str);
+
+    /// Places pods with the filters and scores of their profiles, and assumes each one. This uses the cluster's node
+    /// index, and takes volumes, gangs and preemption into account.
+    fn place_by_profile(&mut self, pods: &[Arc<Pod>]) -> Vec<Decision>;
 }
 
 /// A read-only view of all nodes, including those that are cordoned or tainted.

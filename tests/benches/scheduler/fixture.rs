@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use steersman_application::scheduling::{DefaultScheduler, Nodes, Scheduler as _, SchedulingContext, default_profiles};
+use steersman_application::scheduling::{DefaultScheduler, Nodes, SchedulingContext, default_profiles};
 use steersman_domain::ports::{Placement, Preemption};
 use steersman_domain::{GANG, GANG_SIZE, Key, Node, Pod, Resource as _};
 

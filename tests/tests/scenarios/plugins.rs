@@ -6,10 +6,10 @@ use steersman::Scheduling;
 use steersman::domain::ports::{AutoScaler, ScaleDecision, ScaleInput};
 use steersman::simulation::{Simulation, size};
 use steersman_application::scheduling::{
-    Basis, Demand, Filter, NodeInfo, Nodes, Profile, ProfileError, Reason, Scheduler, SchedulingContext, Score,
+    Basis, Demand, Filter, NodeInfo, Profile, ProfileError, Reason, Score,
 };
 use steersman_application::snapshot::Snapshot;
-use steersman_domain::ports::{Decision, NodeVerdicts, Placement};
+use steersman_domain::ports::{NodeView, Placement, Scheduler};
 use steersman_domain::{Key, Kind, Pod};
 use steersman_driver::api::explain::Explanation;
 
@@ -56,15 +56,8 @@ impl Score for LastOnes {
 struct OneNode(&'static str);
 
 impl Scheduler for OneNode {
-    fn schedule(&self, nodes: &mut Nodes, pods: &[Arc<Pod>], context: &SchedulingContext) -> Vec<Decision> {
-        let all = nodes.len();
-        pods.iter()
-            .map(|pod| {
-                nodes.assume(pod, &self.0.into(), context);
-                let placement = Placement::Node(self.0.into());
-                Decision { pod: pod.clone(), placement, verdicts: NodeVerdicts::default(), nodes: all }
-            })
-            .collect()
+    fn place(&self, _: &Pod, _: &dyn NodeView) -> Placement {
+        Placement::Node(self.0.into())
     }
 }
 
@@ -107,7 +100,7 @@ fn filters_and_scores_of_the_host_decide_and_are_explained() {
 
 #[test]
 fn a_custom_scheduler_replaces_the_built_in_one() {
-    let scheduling = Scheduling::default().batch_scheduler(Arc::new(OneNode("node-2")));
+    let scheduling = Scheduling::default().placed_by(Arc::new(OneNode("node-2")));
     let (node, reason) = schedule_pod(scheduling, &POD.replace("schedulerName: mine, ", ""));
     assert_eq!((node.as_str(), reason.phase.as_str()), ("node-2", "Bound"));
 }
@@ -143,7 +136,7 @@ fn extended_resources_are_counted_like_others() {
 /// Rejects every pod until a node has the annotation `open`.
 struct WaitsForAnnotation;
 
-impl steersman::domain::ports::Scheduler for WaitsForAnnotation {
+impl Scheduler for WaitsForAnnotation {
     fn place(&self, _: &Pod, nodes: &dyn steersman::domain::ports::NodeView) -> Placement {
         match nodes.nodes().find(|(node, _)| node.metadata.annotations.contains_key("open")) {
             Some((node, _)) => Placement::Node(node.metadata.name.clone()),

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use steersman_application::client::Write;
 use steersman_application::limits::TooLarge;
+use steersman_application::scheduling::place_with;
 use steersman_domain::ports::{Decision, Placement};
 use steersman_domain::{Key, Pod, Resource as _};
 
@@ -27,7 +28,7 @@ impl SchedulerCore {
 
     /// Returns the valid decisions on a batch. Adds the writes that report the other pods to `reports`.
     pub(super) fn decide(&mut self, pods: &[Arc<Pod>], reports: &mut Vec<Write>) -> Vec<Decision> {
-        let decisions = match catch(|| self.scheduler.schedule(&mut self.nodes, pods, &self.context)) {
+        let decisions = match catch(|| place_with(&*self.scheduler, &mut self.nodes, pods, &self.context)) {
             Ok(decisions) => decisions,
             // Without a pod to blame, only a restart of the loop has a back-off.
             Err(panic) if pods.is_empty() => std::panic::resume_unwind(Box::new(panic.to_string())),

@@ -8,7 +8,6 @@ use serde_json::Value;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_application::scheduling::{Nodes, Scheduler, SchedulingContext};
 use steersman_domain::inspection::{Inspection, Query};
 use steersman_domain::ports::*;
 use steersman_domain::{Condition, Map, NfsVolumeSource, Node, Pod, Str, Uid};
@@ -35,7 +34,8 @@ macro_rules! forward {
 forward! {
     Scheduler;
     sync {
-        schedule(nodes: &mut Nodes, pods: &[Arc<Pod>], context: &SchedulingContext) -> Vec<Decision>;
+        place(pod: &Pod, nodes: &dyn NodeView) -> Placement;
+        place_batch(pods: &[Arc<Pod>], nodes: &mut dyn BatchView) -> Vec<Decision>;
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use steersman_application::scheduling::{
-    DefaultScheduler, PodByPod, Profile, ProfileError, Scheduler, default_profiles,
+    DefaultScheduler, Profile, ProfileError, Scheduler, default_profiles,
 };
 use steersman_domain::{Str, ports};
 
@@ -40,28 +40,13 @@ impl Default for Scheduling {
 }
 
 impl Scheduling {
-    /// Replaces the built-in scheduler with your implementation of the [`Scheduler`](ports::Scheduler) port, which places
-    /// one pod at a time. It receives the pods of every profile, and no filters run before it. If it rejects a pod, it is
-    /// asked again whenever the pod, a node or the pods on a node change.
+    /// Replaces the built-in scheduler with your own [`Scheduler`]. It receives the pods of every profile, and no filters
+    /// run before it. If it rejects a pod, it is asked again whenever the pod, a node or the pods on a node change.
     #[must_use]
-    pub fn placed_by(self, scheduler: Arc<dyn ports::Scheduler>) -> Self {
-        self.batch_scheduler(Arc::new(PodByPod(scheduler)))
-    }
-
-    /// Replaces the built-in scheduler with one that places a whole batch of pods at once. It also receives the profiles,
-    /// but is free to ignore them. Most programs should use [`Scheduling::placed_by`] instead.
-    #[must_use]
-    pub fn batch_scheduler(mut self, scheduler: Arc<dyn Scheduler>) -> Self {
+    pub fn placed_by(mut self, scheduler: Arc<dyn Scheduler>) -> Self {
         self.scheduler = scheduler;
         self.is_custom = true;
         self
-    }
-
-    /// The former name of [`Scheduling::batch_scheduler`].
-    #[deprecated(note = "use `placed_by` for the `domain::ports::Scheduler` port, or `batch_scheduler` for this trait")]
-    #[must_use]
-    pub fn scheduler(self, scheduler: Arc<dyn Scheduler>) -> Self {
-        self.batch_scheduler(scheduler)
     }
 
     /// Adds a profile, replacing any existing profile with the same name.

@@ -9,7 +9,7 @@ use std::sync::{Arc, RwLock};
 use std::time::Duration;
 use steersman::application::autoscaling::HorizontalAutoScaler;
 use steersman::application::healing::DefaultHealer;
-use steersman::application::scheduling::{self, Nodes, SchedulingContext};
+use steersman::application::scheduling::DefaultScheduler;
 use steersman::domain::meta::condition;
 use steersman::domain::ports::*;
 use steersman::domain::{Deployment, Event, HorizontalPodAutoscaler, Node, Object, Pod};
@@ -80,10 +80,14 @@ pub(crate) async fn health(cluster: &Cluster, path: &str) -> (u16, String) {
 /// The built-in decisions, with a function that runs in each and gets the name of its object.
 struct Faulty<F>(F);
 
-impl<F: Fn(&str) + Send + Sync> scheduling::Scheduler for Faulty<F> {
-    fn schedule(&self, nodes: &mut Nodes, pods: &[Arc<Pod>], context: &SchedulingContext) -> Vec<Decision> {
+impl<F: Fn(&str) + Send + Sync> Scheduler for Faulty<F> {
+    fn place(&self, pod: &Pod, nodes: &dyn NodeView) -> Placement {
+DefaultScheduler.place(pod, nodes)
+}
+
+fn place_batch(&self, pods: &[Arc<Pod>], nodes: &mut dyn BatchView) -> Vec<Decision> {
         // The fault comes after the index has changed.
-        let decisions = scheduling::schedule(nodes, pods, context);
+        let decisions = DefaultScheduler.place_batch(pods, nodes);
         pods.iter().for_each(|pod| self.0(&pod.metadata.name));
         decisions
     }
@@ -112,7 +116,7 @@ async fn a_pod_that_makes_the_scheduler_panic_holds_up_no_other() {
     let is_broken = Arc::new(AtomicBool::new(true));
     let switch = is_broken.clone();
     let scheduler = Faulty(move |name: &str| assert!(name != "bad" || !switch.load(Ordering::Relaxed), "a bad pod"));
-    let builder = builder().scheduling(Scheduling::default().batch_scheduler(Arc::new(scheduler)));
+    let builder = builder().scheduling(Scheduling::default().placed_by(Arc::new(scheduler)));
     let cluster = builder.start().await.expect("starts");
     // The node has room for one of them, so the failed placement must not count.
     cluster.apply(&format!("{}\n---\n{}", pod("bad", 20), pod("good", 20))).await.expect("applied");
@@ -161,7 +165,7 @@ async fn decisions_that_block_stop_neither_the_api_nor_other_controllers_nor_the
             }
         }))
     };
-    let builder = builder().scheduling(Scheduling::default().batch_scheduler(blocking(&["stuck"])));
+    let builder = builder().scheduling(Scheduling::default().placed_by(blocking(&["stuck"])));
     let builder = builder.autoscaling(Autoscaling::default().scaler(blocking(&["web"])));
     let cluster = builder.healing(Healing::default().healer(blocking(&["crashing"]))).start().await.expect("starts");
     cluster.apply(&[WEB, AUTOSCALER, CRASHING].join("---")).await.expect("applied");
@@ -325,13 +329,17 @@ fn a_placement_that_cannot_be_done_is_reported() {
 #[test]
 fn a_pod_that_the_scheduler_leaves_out_is_reported_and_tried_again() {
     struct Forgetful(AtomicBool);
-    impl scheduling::Scheduler for Forgetful {
-        fn schedule(&self, nodes: &mut Nodes, pods: &[Arc<Pod>], context: &SchedulingContext) -> Vec<Decision> {
+    impl Scheduler for Forgetful {
+        fn place(&self, pod: &Pod, nodes: &dyn NodeView) -> Placement {
+DefaultScheduler.place(pod, nodes)
+}
+
+fn place_batch(&self, pods: &[Arc<Pod>], nodes: &mut dyn BatchView) -> Vec<Decision> {
             let forgets = !pods.is_empty() && self.0.swap(false, Ordering::Relaxed);
-            if forgets { Vec::new() } else { scheduling::schedule(nodes, pods, context) }
+            if forgets { Vec::new() } else { DefaultScheduler.place_batch(pods, nodes) }
         }
     }
-    let scheduling = Scheduling::default().batch_scheduler(Arc::new(Forgetful(AtomicBool::new(true))));
+    let scheduling = Scheduling::default().placed_by(Arc::new(Forgetful(AtomicBool::new(true))));
     simulate(builder().scheduling(scheduling), async |cluster| {
         cluster.apply(&pod("p", 1)).await.expect("applied");
         has_warning(cluster, "p", "FailedScheduling", "no decision").await;
