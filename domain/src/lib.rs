@@ -8,8 +8,8 @@
 //! kube-apiserver. A [`ports::Store`] saves the pod as a [`Stored`] object, and its node's [`ledger`] accounts for its
 //! resource requests in the same transaction.
 //!
-//! Released structs cannot gain fields, so to act on another field, declare an accessor for it in `kinds/lazy.rs`. When
-//! you add a port, also add a mock in `ports/mocks.rs` and a conformance suite in `testing`.
+//! To act on another field, declare an accessor for it in `kinds/lazy.rs`. When you add a port, also add a mock in
+//! `ports/mocks.rs` and a conformance suite in `testing`.
 
 #![warn(missing_docs)]
 

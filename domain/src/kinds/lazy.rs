@@ -1,5 +1,7 @@
-//! Fields that Steersman acts on but that are not struct members. Released structs cannot gain fields, and few objects
-//! use these ones, so they stay in `extra` and are parsed on demand.
+//! Fields that Steersman acts on but that are not struct members. They stay in `extra` and are parsed on demand.
+//!
+//! A pod template's hash covers its JSON, in which struct members come before the fields in `extra`. Turning one of
+//! these fields into an ordinary member would therefore change the hash of every template that sets it.
 
 use super::data_source::DataSource;
 use super::resize::ResizePolicy;
