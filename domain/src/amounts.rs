@@ -17,7 +17,7 @@ impl Omit for Amounts {
 }
 
 impl Amounts {
-    /// Converts a resource list of an object.
+    /// Converts a resource list, such as a container's `requests`.
     pub fn of(list: &Map<Quantity>) -> Self {
         Amounts(list.iter().map(|(name, quantity)| (name.clone(), quantity.amount())).collect())
     }
@@ -64,7 +64,7 @@ impl Amounts {
         self.0 = std::mem::take(&mut self.0).into_iter().filter(|(_, amount)| *amount != Amount::ZERO).collect();
     }
 
-    /// Raises each amount to that of `other` if it is larger.
+    /// Raises each amount to the corresponding amount in `other`, if that is larger.
     fn max_with(&mut self, other: &Amounts) {
         for (name, amount) in other.iter() {
             if self.find(name).is_none_or(|old| old < amount) {
@@ -93,10 +93,11 @@ impl Container {
 }
 
 impl Pod {
-    /// Returns the containers' effective total: their sum or the largest init container, whichever is larger.
+    /// Returns the pod's effective total for `amounts_of`. For each resource, this is the sum over the regular
+    /// containers, or the amount of the largest init container if that is higher.
     ///
-    /// Sidecars are added to both. Runtime overhead is not included. See "Resource sharing within containers" in the
-    /// Kubernetes documentation.
+    /// Sidecars count towards both figures. Runtime overhead is not included. See "Resource sharing within containers"
+    /// in the Kubernetes documentation.
     pub fn together(&self, amounts_of: impl Fn(&Container) -> Amounts) -> Amounts {
         let mut sidecars = Amounts::default();
         let mut init_peak = Amounts::default();

@@ -1,8 +1,8 @@
-//! Explicit `Send` and `Sync` for [`Object`], which only save compile time.
+//! Explicit `Send` and `Sync` implementations for [`Object`]. Their only purpose is to save compile time.
 //!
-//! rustc derives both traits by visiting every field of every kind. In an `async_trait` method it
-//! cannot cache the result (rust-lang/rust#87012), so it repeats the visit for each type that
-//! contains an object. An explicit implementation ends the visit here.
+//! rustc derives both traits by visiting every field of every kind. In an `async_trait` method it cannot cache the
+//! result (rust-lang/rust#87012), so it repeats the work for each type that contains an object. With an explicit
+//! implementation, it stops at `Object`.
 
 #![allow(unsafe_code, reason = "marker traits whose conditions the compiler checks below")]
 

@@ -56,9 +56,9 @@ impl TrustBundle {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct PodRequest {
-    /// The request of the node.
+    /// The node's request.
     pub spec: RequestSpec,
-    /// The answer of the signer.
+    /// The signer's response.
     pub status: RequestStatus,
 }
 
@@ -78,7 +78,7 @@ impl PodRequest {
 #[serde(default, rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct RequestSpec {
-    /// The signer that is to answer.
+    /// The signer that should issue the certificate.
     pub signer_name: Str,
     /// The pod's name, in the request's namespace.
     pub pod_name: Str,

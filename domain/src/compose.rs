@@ -1,5 +1,5 @@
-//! Annotations that give objects Docker Compose behaviour that Kubernetes has no field for. See
-//! `docs/reference/docker-behaviour.md` for details. Kubernetes and earlier releases ignore them.
+//! Annotations that give objects Docker Compose behaviour that Kubernetes has no field for. Kubernetes ignores them.
+//! See `docs/reference/docker-behaviour.md` for details.
 
 mod disposable;
 mod image_pin;
@@ -70,8 +70,8 @@ pub const DEPENDS_ON: &str = "steersman.io/depends-on";
 /// The condition on a pod with [`DEPENDS_ON`]. Its containers start once the condition is true.
 pub const DEPENDENCIES_MET: &str = "steersman.io/DependenciesMet";
 
-/// The reason on that condition, and on the containers' state, while a dependency may still be met without
-/// intervention.
+/// The reason on the [`DEPENDENCIES_MET`] condition, and on the containers' state, while a dependency may still be met
+/// without intervention.
 pub const WAITING_FOR_DEPENDENCY: &str = "WaitingForDependency";
 
 /// The reason used instead of [`WAITING_FOR_DEPENDENCY`] if a Job has failed.
@@ -81,7 +81,7 @@ pub const DEPENDENCY_FAILED: &str = "DependencyFailed";
 /// deleted too.
 pub const HAS_DEPENDENTS: &str = "steersman.io/HasDependents";
 
-/// The reason on that condition while a deleted pod keeps running until its dependents terminate.
+/// The reason on the [`HAS_DEPENDENTS`] condition while a deleted pod keeps running until its dependents terminate.
 pub const DEPENDENTS_STOPPING: &str = "DependentsStopping";
 
 /// On a pod: a container with no readiness probe uses its image's `HEALTHCHECK`, and the first success of either check
@@ -109,10 +109,10 @@ pub const REQUIRES_VOLUMES: &str = "steersman.io/requires-volumes";
 /// It is either false or absent.
 pub const VOLUMES_KEPT: &str = "steersman.io/VolumesKept";
 
-/// The reason on that condition and its Event.
+/// The reason on the [`VOLUMES_KEPT`] condition and its Event.
 pub const UNLISTED_VOLUME: &str = "UnlistedVolume";
 
-/// The advice that follows that condition's message.
+/// The advice that follows the message of the [`VOLUMES_KEPT`] condition.
 pub const UNLISTED_VOLUME_REMEDY: &str = "Add a named volume for each path to the service's `volumes`. That change is \
                                           also an update, so save the data first.";
 
@@ -184,7 +184,7 @@ pub fn extra_host(item: &str) -> Option<(&str, IpAddr)> {
 
 /// Returns whether Docker's resolver accepts a string as a name. Unlike Kubernetes names, it may contain underscores.
 pub fn is_host_name(name: &str) -> bool {
-    /// Limits of DNS.
+    /// The length limits for DNS names.
     const MAX_NAME_BYTES: usize = 253;
     const MAX_LABEL_BYTES: usize = 63;
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
@@ -213,7 +213,7 @@ pub enum Awaited {
     Started,
     /// The containers of one of its pods are ready.
     Healthy,
-    /// The containers in one of its pods have started.
+    /// The workload is a Job, and it has completed successfully.
     Completed,
 }
 

@@ -15,20 +15,22 @@ pub const HOST_ALIAS_NAME: &str = "host.steersman.internal";
 /// The address of [`HOST_ALIAS_NAME`].
 pub const HOST_ALIAS: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 1);
 
-/// The address of a node that only has loopback. Unlike 127.0.0.1, it also reaches the host from inside a container.
+/// The node address that is used if the host only has a loopback interface. Unlike 127.0.0.1, it also reaches the host
+/// from inside a container.
 pub const NODE_LOOPBACK: Ipv4Addr = Ipv4Addr::new(127, 128, 0, 1);
 
-/// The annotation on a pod that cannot opt in to reaching its host's loopback interface. Its probes, hooks and image
-/// pulls cannot reach that interface either. The annotation stays for the life of the pod.
+/// On a pod: it cannot opt in to reaching its host's loopback interface, and neither can its probes, hooks and image
+/// pulls. The annotation stays for the life of the pod.
 pub const NO_HOST_LOOPBACK: &str = "steersman.io/no-host-loopback";
 
 /// The offset added to a Service port that the proxy is not privileged to bind.
 pub const LOW_PORT_OFFSET: u16 = 10_000;
 
-/// Distance of the second octets of 10.216.0.0/13 and 127.72.0.0/13, the range of processes.
+/// The difference between the second octets of the container range (10.216.0.0/13) and the process range
+/// (127.72.0.0/13).
 const RANGE_DISTANCE: u8 = 216 - 72;
 
-/// The loopback addresses that stand for containers: 127.192.0.0/10.
+/// The loopback range that represents containers on the host: 127.192.0.0/10. See [`source_of`].
 const SOURCES: u32 = Ipv4Addr::new(127, 192, 0, 0).to_bits();
 const SOURCE_MASK: u32 = (1 << 22) - 1;
 
@@ -58,13 +60,14 @@ pub fn range_of(pod: Ipv4Addr) -> Ipv4Addr {
     Ipv4Addr::from(pod.to_bits() & !0xff)
 }
 
-/// Returns the loopback address that stands for a container. Connections on its behalf come from that address, so that
-/// the DNS server and the proxy know their client.
+/// Returns the loopback address that represents a container on the host. Connections made on the container's behalf
+/// come from this address, so that the DNS server and the proxy can identify the client.
 pub fn source_of(container: Ipv4Addr) -> Ipv4Addr {
     Ipv4Addr::from_bits(SOURCES | container.to_bits() & SOURCE_MASK)
 }
 
-/// Returns the container that a client's address belongs to, or [stands for](source_of).
+/// Returns the container behind a client address, which may be the container's own address or its [loopback
+/// stand-in](source_of). Returns `None` if the client is not a container.
 pub fn container_behind(client: Ipv4Addr, cluster: ClusterCidr) -> Option<Ipv4Addr> {
     let address = if client.to_bits() & !SOURCE_MASK == SOURCES {
         Ipv4Addr::from_bits(cluster.network().to_bits() & !SOURCE_MASK | client.to_bits() & SOURCE_MASK)

@@ -1,4 +1,4 @@
-//! The standard streams of a container, which its spec asks for and its runtime provides.
+//! A container's standard streams, which its spec requests and its runtime provides.
 
 use serde::{Deserialize, Serialize};
 

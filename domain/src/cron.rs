@@ -1,14 +1,16 @@
 //! Cron schedules in a time zone.
 //!
-//! A schedule has five fields: minute, hour, day of the month, month, day of the week. Each is `*`,
-//! a number, the name of a month or day, a range (`1-5`), a step (`*/15`, `8-18/2`) or a list of
-//! these. Alternatives are `@hourly`, `@daily` (`@midnight`), `@weekly`, `@monthly` and `@yearly`
-//! (`@annually`), and `@every 1h30m`, which counts from the last run. If both day fields are
-//! restricted, a match of either is sufficient; `*` and `*/1` restrict nothing.
+//! A schedule has five fields: minute, hour, day of the month, month and day of the week. Each field is `*`, a number,
+//! the name of a month or day, a range (`1-5`), a step (`*/15`, `8-18/2`) or a list of these. If both day fields are
+//! restricted, a day only has to match one of them. `*` and `*/1` do not count as restrictions.
 //!
-//! Times that are skipped when clocks go forward do not fire. When clocks go back, the repeated
-//! hour fires only the first time, unless the hour field is `*`. Source of the syntax: crontab(5);
-//! of the descriptors: Kubernetes, which takes them from `robfig/cron`.
+//! A schedule can also be a descriptor: `@hourly`, `@daily` (`@midnight`), `@weekly`, `@monthly`, `@yearly`
+//! (`@annually`), or an interval such as `@every 1h30m`, which counts from the last run.
+//!
+//! Times that are skipped when the clocks go forward do not fire. When the clocks go back, the repeated hour only fires
+//! the first time, unless the hour field is `*`.
+//!
+//! The syntax comes from crontab(5). The descriptors come from Kubernetes, which takes them from `robfig/cron`.
 
 use crate::{Time, spans};
 use jiff::civil::{Date, DateTime};
@@ -18,11 +20,11 @@ use jiff::{Timestamp, ToSpan as _};
 use std::fmt;
 use std::time::Duration;
 
-/// Years within which a schedule must fire: 29 February may be eight years away.
+/// How many years ahead to search for the next run. The next 29 February can be eight years away.
 const MAX_YEARS_BETWEEN_RUNS: i16 = 9;
-/// Maximum interval: a century, which is practically unlimited and cannot overflow.
+/// The longest `@every` interval. A century is practically unlimited, and cannot overflow.
 const MAX_INTERVAL: Duration = Duration::from_secs(100 * 366 * 86_400);
-/// Maximum clock changes to examine; most zones have at most two a year.
+/// The maximum number of clock changes to examine. Most zones have at most two a year.
 const MAX_CLOCK_CHANGES: usize = 8;
 
 const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
@@ -61,10 +63,9 @@ pub enum CronError {
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Field {
     set: u64,
-    /// True if the field restricts nothing. For a day field, the other day field alone decides
-    /// then.
+    /// True if the field matches every value. If one day field does, only the other day field decides.
     any: bool,
-    /// True if the field starts with `*`. For the hour field, a repeated hour fires twice then.
+    /// True if the field starts with `*`. If the hour field does, the schedule also fires in an hour that repeats.
     starred: bool,
 }
 
@@ -73,7 +74,7 @@ impl Field {
         number >= 0 && self.set >> number & 1 == 1
     }
 
-    /// Returns the smallest number from `min` on.
+    /// Returns the smallest number in the set that is at least `min`.
     fn next(self, min: i8) -> Option<i8> {
         let rest = self.set.checked_shr(u32::from(min.unsigned_abs())).filter(|rest| min >= 0 && *rest != 0)?;
         i8::try_from(rest.trailing_zeros()).ok().map(|more| min + more)
@@ -88,9 +89,9 @@ pub struct Cron {
     day: Field,
     month: Field,
     weekday: Field,
-    /// Interval in seconds; `None` if the fields decide.
+    /// The `@every` interval in seconds, or `None` for a five-field schedule.
     every: Option<i64>,
-    /// Start time of the intervals.
+    /// The time that `@every` intervals count from.
     start: Time,
 }
 
@@ -187,7 +188,7 @@ impl Cron {
                 let local = zone.to_datetime(best);
                 local.checked_add(3.hours()).is_ok_and(|end| civil > end)
             };
-            // The first match is the earliest one, unless clocks go back around it.
+            // The first match is also the earliest one, unless the clocks go back around that time.
             if let Some(best) = best
                 && (passed(best) || !near_fold(best, zone))
             {
@@ -198,7 +199,7 @@ impl Cron {
         best.map(|best| Time::from_micros(best.as_microsecond()))
     }
 
-    /// Returns the first run after `after` and up to `until` that is skipped because the clocks go forward.
+    /// Returns the first run in `(after, until]` that is skipped because the clocks go forward.
     ///
     /// The result contains the time of the change and the skipped local time. Schedules that run every hour are
     /// ignored.
@@ -219,11 +220,10 @@ impl Cron {
         })
     }
 
-    /// Returns the last run after `after` and up to `now`, and whether that interval contains more than `limit` runs.
+    /// Returns the last run in `(after, now]`, and whether that interval contains more than `limit` runs.
     pub fn last(&self, after: Time, now: Time, zone: &TimeZone, limit: usize) -> Option<(Time, bool)> {
         const HOUR: i64 = 3600;
-        // Short ranges first, so that a schedule that fires every minute is not evaluated over
-        // years.
+        // Search short ranges first, so that a schedule that fires every minute is not stepped through for years.
         for hours in [2, 50, 33 * 24, 400 * 24, i64::from(MAX_YEARS_BETWEEN_RUNS) * 366 * 24] {
             let begin = Time::from_micros(now.micros().saturating_sub(hours * HOUR * 1_000_000)).max(after);
             let mut last = None;
@@ -268,7 +268,7 @@ impl Cron {
         self.month.has(date.month()) && if either { by_day || by_weekday } else { by_day && by_weekday }
     }
 
-    /// Returns the first matching local time from here on.
+    /// Returns the first matching local time at or after `from`.
     fn next_civil(&self, from: DateTime) -> Option<DateTime> {
         let from = match (from.second(), from.subsec_nanosecond()) {
             (0, 0) => from,
@@ -300,7 +300,7 @@ impl Cron {
 /// Parses a duration with units; the result is at least one second.
 fn seconds(span: &str) -> Option<i64> {
     let has_unit = span.ends_with(|end: char| end.is_ascii_alphabetic());
-    // Kubernetes reads the interval with Go's parser, which has no days.
+    // Kubernetes parses the interval as a Go duration, which has no unit for days.
     if !has_unit || span.contains('d') {
         return None;
     }

@@ -68,7 +68,7 @@ impl Entry {
         let decoded = String::from_utf8_lossy(&decoded);
         let (username, password) = match decoded.split_once(':') {
             _ if !self.identitytoken.is_empty() => (IDENTITY_TOKEN_USER, self.identitytoken.as_str()),
-            // `echo user:password | base64` adds a line end.
+            // `echo user:password | base64` includes a trailing newline.
             Some((username, password)) => (username, password.trim_end_matches(['\r', '\n'])),
             None => (self.username.as_str(), self.password.as_str()),
         };

@@ -54,8 +54,8 @@ impl Extra {
         }
     }
 
-    /// Returns the value of a field, or the default if it is absent or has another type. A list
-    /// loses its nulls, which an empty item in YAML gives.
+    /// Parses a field, or returns the default value if the field is absent or has another type. Nulls are dropped from
+    /// lists, because an empty list item in YAML becomes a null.
     pub(crate) fn parse<T: Default + serde::de::DeserializeOwned>(&self, field: &str) -> T {
         let without_nulls = |json: &str| {
             let items: Vec<Option<serde_json::Value>> = serde_json::from_str(json).ok()?;
@@ -96,7 +96,7 @@ impl fmt::Debug for Extra {
 /// Removes white space outside strings to save memory.
 fn compact(raw: Box<RawValue>) -> Box<RawValue> {
     let text = raw.get();
-    // Without an early exit, the search uses vector instructions.
+    // Fast path for JSON without white space. `fold` has no early exit, so the compiler can vectorize it.
     if text.bytes().fold(u8::MAX, u8::min) > b' ' {
         return raw;
     }
@@ -191,10 +191,11 @@ impl<'de> Deserialize<'de> for FieldName<'de> {
     }
 }
 
-/// Declares an entity, with one line per typed field: `name: Type = "wireName"`. An optional
-/// `[Kind::X]` after the name marks a top-level object, which writes `apiVersion` and `kind` and
-/// skips them on reading. `null` becomes the default of the field. Unknown fields are stored in
-/// `extra`.
+/// Declares an entity, with one line per typed field: `name: Type = "wireName"`.
+///
+/// Add `[Kind::X]` after the struct name for a top-level object. Such an object writes `apiVersion` and `kind` when it
+/// is serialized, and skips them when it is deserialized. A `null` field gets its default value, and unknown fields are
+/// stored in `extra`.
 macro_rules! entity {
     ($($(#[$m:meta])* pub struct $name:ident $([$kind:expr])? {
         $($(#[$fm:meta])* $field:ident : $ty:ty = $wire:literal),* $(,)?

@@ -17,8 +17,7 @@ pub const UNIQUE: &str = "steersman.io/unique";
 /// The taint of unreachable nodes.
 pub const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 
-/// Safety margin for killing a pod on a busy node. The allowed clock drift, a twentieth of the
-/// timeout, is added to it.
+/// Extra time for a busy node to kill a pod. A further twentieth of the timeout is added to allow for clock drift.
 const SAFETY_MARGIN: Duration = Duration::from_secs(2);
 
 impl Pod {
@@ -39,16 +38,16 @@ impl Pod {
         }
     }
 
-    /// Returns how long after the node sent its last renewal a unique pod is guaranteed to have stopped, given a lease
-    /// duration of `lease`.
+    /// Returns the time within which a unique pod is guaranteed to stop, counted from when its node sent its last lease
+    /// renewal. `lease` is the lease duration.
     ///
     /// Returns `None` if the pod may run indefinitely, because it is not unique or is never replaced.
     pub fn ends_after(&self, lease: Duration) -> Option<Duration> {
         if self.is_unique() { Some(lease + self.patience()?) } else { None }
     }
 
-    /// Returns how long after the node's last received heartbeat a replacement may start, or `None` if the pod is never
-    /// evicted automatically.
+    /// Returns how long the cluster must wait before it starts a replacement, counted from when it received the node's
+    /// last heartbeat. Returns `None` if the pod is never evicted automatically.
     pub fn is_over_after(&self, lease: Duration) -> Option<Duration> {
         let deadline = self.ends_after(lease)?;
         Some(deadline + deadline / 20 + SAFETY_MARGIN)

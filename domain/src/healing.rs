@@ -7,12 +7,11 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// On a pod: the healing rule. With [`COMPAT`], the pod is restarted up to five times, and then moved to another node.
-/// Default: the Kubernetes rule.
+/// Defaults to the Kubernetes rule.
 pub const HEALING: &str = "steersman.io/healing";
 
-/// The value of [`HEALING`] for the compatibility rule. A pod is restarted up to five times, then
-/// moved to another node, and fails if no node accepts it. It also moves when its node has been
-/// silent for a minute.
+/// The value of [`HEALING`] that selects the founding systems' rule. A pod is restarted up to five times and then moved
+/// to another node. If no node accepts it, it fails. It also moves once its node has been silent for a minute.
 pub const COMPAT: &str = "founding";
 
 /// On a pod that was moved: the nodes it previously ran on, as a JSON list.
@@ -33,10 +32,10 @@ pub const MOVE: &str = "steersman.io/move";
 /// See [`HealingKind`].
 pub const HEALING_EVENT: &str = "steersman.io/healing-event";
 
-/// The annotation of healing Events with details that have no Event field, as JSON.
+/// On a healing Event: the details that an Event has no field for, as JSON.
 const DETAILS: &str = "steersman.io/healing-details";
 
-/// Maximum healing events in a cluster.
+/// The maximum number of healing events that a cluster keeps.
 pub const MAX_HEALING_EVENTS: usize = 1000;
 
 /// The rule that decides how a pod is healed.
@@ -51,7 +50,7 @@ pub enum HealingRule {
     Founding,
 }
 
-/// The departure of a pod from a node.
+/// A record that a pod left a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Departure {
     /// Time of the departure.
@@ -204,7 +203,7 @@ impl HealingEvent {
         })
     }
 
-    /// Converts to an Event about an object, with its reporting component and its name. The API
+    /// Converts this to an Event called `name`, which `component` reports about the object `about`. The API server
     /// assigns the ID.
     pub fn to_event(&self, about: ObjectReference, name: Str, component: &str) -> Event {
         let details = Details { success: self.success, metadata: self.metadata.clone() };

@@ -9,7 +9,7 @@ pub const DEFAULT_REGISTRY: &str = "docker.io";
 /// The tag used when a name has neither a tag nor a digest.
 pub const DEFAULT_TAG: &str = "latest";
 
-/// Maximum length of registry and repository together, and of a tag, as in registries.
+/// The maximum lengths that registries accept: for the registry and repository together, and for a tag.
 const MAX_NAME_BYTES: usize = 255;
 const MAX_TAG_BYTES: usize = 128;
 
@@ -24,7 +24,7 @@ const MAX_TAG_BYTES: usize = 128;
 pub struct ImageReference {
     registry: Str,
     repository: Str,
-    /// A digest, or else a tag. Only a digest contains a colon.
+    /// The digest if there is one, and the tag otherwise. Only a digest contains a colon.
     version: Str,
 }
 
@@ -47,7 +47,7 @@ impl ImageReference {
         &self.repository
     }
 
-    /// Returns the digest, or else the tag.
+    /// Returns the digest if there is one, and the tag otherwise.
     pub fn version(&self) -> &str {
         &self.version
     }

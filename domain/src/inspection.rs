@@ -32,11 +32,11 @@ impl Query {
 pub struct Inspection {
     /// The pod's sockets, if one of its containers is running.
     pub sockets: Option<Sockets>,
-    /// The user of the container.
+    /// The user that the container runs as.
     pub user: Option<Account>,
-    /// The container's program, without the names of other files.
+    /// The file that the container's command runs. It never includes the names of other files.
     pub program: Option<FileFacts>,
-    /// The facts of the paths of the query.
+    /// The details of each path in the query.
     pub files: Vec<FileFacts>,
     /// Whether the paths were omitted because the user is not allowed to run commands in the pod.
     pub are_files_withheld: bool,
@@ -54,9 +54,9 @@ impl Inspection {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Sockets {
-    /// All addresses on which it listens.
+    /// All addresses that the pod listens on.
     pub listeners: Vec<Listener>,
-    /// Some addresses that have not answered a TCP connection for several seconds.
+    /// A sample of the addresses that have left a TCP connection attempt unanswered for several seconds.
     pub unanswered: Vec<SocketAddr>,
     /// The number of TCP connection attempts in the pod's own network. Zero on the host network.
     pub attempts: u64,
@@ -80,7 +80,7 @@ pub struct Listener {
 pub struct Account {
     /// The ID of the user.
     pub id: u32,
-    /// The IDs of all its groups.
+    /// The IDs of all the user's groups.
     pub groups: Vec<u32>,
 }
 
@@ -97,38 +97,38 @@ pub enum FileType {
     Other,
 }
 
-/// A path as a container sees it.
+/// What a container sees at a path.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FileFacts {
-    /// The path as it was asked for.
+    /// The path from the query.
     pub path: String,
     /// The file's absolute path, with links resolved. If the file is missing, this is its nearest existing ancestor.
     /// All other fields except `in_image` describe `found`.
     pub found: String,
-    /// The name that is missing from `found`, or empty if the file exists.
+    /// The first path component that does not exist under `found`, or empty if the file exists.
     pub missing: String,
-    /// Its type.
+    /// The file's type.
     pub file_type: FileType,
-    /// Its permissions.
+    /// The file's permissions.
     pub mode: u32,
-    /// Its owner, as seen from inside the container.
+    /// The file's owner, as seen from inside the container.
     pub owner: Option<u32>,
-    /// Its group, as seen from inside the container.
+    /// The file's group, as seen from inside the container.
     pub group: Option<u32>,
-    /// Its size in bytes.
+    /// The file's size in bytes.
     pub size: u64,
-    /// The time of its last modification.
+    /// When the file was last modified.
     pub modified: Option<Time>,
     /// The free space on its file system, in bytes.
     pub free_bytes: Option<u64>,
-    /// The target of the mount that contains it, or empty if there is none.
+    /// The mount point of the mount that contains the file, or empty if there is none.
     pub mount: String,
     /// The type of the image's own file at `path`, underneath all mounts.
     pub in_image: Option<FileType>,
-    /// Some names in a directory.
+    /// For a directory, a sample of its entries.
     pub names: Vec<String>,
-    /// Some of the image's entries in that directory that are hidden by the mount.
+    /// For a directory, a sample of the image's entries that the mount hides.
     pub hidden: Vec<String>,
     /// True for a script whose first line ends with a carriage return.
     pub has_carriage_return: bool,

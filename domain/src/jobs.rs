@@ -83,7 +83,7 @@ pub struct JobOptions {
     pub concurrency: u32,
     /// How long a finished job is kept.
     pub keep_for: Duration,
-    /// How many succeeded jobs are kept, and how many failed ones.
+    /// How many successful jobs are kept. The same number of failed jobs is kept too.
     pub keep_last: u32,
 }
 

@@ -47,7 +47,7 @@ pub struct Shortage {
 }
 
 impl Resources {
-    /// Converts a resource list of an object.
+    /// Converts a resource list, such as a container's `requests`.
     pub fn of_list(list: &Map<Quantity>) -> Self {
         let mut sum = Resources::default();
         for (name, quantity) in list.iter() {
@@ -102,7 +102,7 @@ impl Resources {
     }
 
     /// Returns the resources in `request` that don't fit in `allocatable`, given that `self` is the current usage. Only
-    /// requested resources count, so a node that has shrunk keeps its pods but does not accept new ones.
+    /// the requested resources are checked. A node that has shrunk keeps its pods, but does not accept new ones.
     pub fn shortages(&self, allocatable: &Resources, request: &Resources) -> Vec<Shortage> {
         let mut list = Vec::new();
         let mut check = |resource: &str, taken: i64, of: i64, requested: i64| {
@@ -122,7 +122,7 @@ impl Resources {
         list
     }
 
-    /// Returns how many times `request` fits into an unused `self`; only requested resources count.
+    /// Returns how many times `request` fits into `self`, if nothing else uses it. Only the requested resources count.
     pub fn fits_times(&self, request: &Resources) -> i64 {
         let times = |of: i64, requested: i64| if requested > 0 { of.max(0) / requested } else { i64::MAX };
         let named = [

@@ -1,5 +1,5 @@
-//! A small sorted map with string keys, stored in a list of exact size, for labels, annotations and
-//! resource lists.
+//! A small sorted map with string keys, for labels, annotations and resource lists. It is stored as a `Vec` to save
+//! memory.
 
 use crate::Str;
 use crate::entity::Omit;
@@ -8,7 +8,8 @@ use serde::ser::{Serialize, SerializeMap, Serializer};
 use std::fmt;
 use std::marker::PhantomData;
 
-/// Longer maps grow in larger steps.
+/// A map grows one entry at a time up to this length, so that small maps waste no capacity. After that, it grows like
+/// any `Vec`.
 const MAX_EXACT_LEN: usize = 4;
 
 /// A map sorted by key. Lookups use binary search; iteration is in key order.

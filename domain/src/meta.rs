@@ -66,7 +66,7 @@ entity! {
         uid: Uid = "uid",
         /// The global revision of the last change; 0 if the object was never stored.
         resource_version: Revision = "resourceVersion",
-        /// Number of changes to the desired state, from 1.
+        /// The version of the desired state. It starts at 1 and increases with each change.
         generation: i64 = "generation",
         creation_timestamp: Option<Time> = "creationTimestamp",
         /// The removal deadline, which is the time of the request plus the grace period. If set, the object is being
@@ -100,7 +100,7 @@ entity! {
         last_probe_time: Option<Time> = "lastProbeTime",
         last_update_time: Option<Time> = "lastUpdateTime",
         last_transition_time: Option<Time> = "lastTransitionTime",
-        /// A word in CamelCase.
+        /// A machine-readable reason, in CamelCase.
         reason: Str = "reason",
         message: Str = "message",
     }
@@ -178,7 +178,7 @@ pub fn condition<'a>(list: &'a [Condition], kind: &str) -> Option<&'a Condition>
 pub fn set_condition(list: &mut Vec<Condition>, mut new: Condition) -> bool {
     match list.iter_mut().find(|c| c.kind == new.kind) {
         None => {
-            // The list is stored as it is, and would grow to room for four.
+            // The store keeps this `Vec` as it is, and a plain `push` would allocate space for four conditions.
             list.reserve_exact(1);
             list.push(new);
             true

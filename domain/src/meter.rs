@@ -70,7 +70,7 @@ pub const DURATIONS: &[u64] = &[
 pub struct Histogram {
     /// Upper bounds of all buckets except the last, which has none.
     bounds: &'static [u64],
-    /// Number of observed units per exported unit.
+    /// How many observed units make one exported unit, such as 1,000,000 microseconds per second.
     scale: u32,
     buckets: Box<[AtomicU64]>,
     sum: AtomicU64,
@@ -325,7 +325,7 @@ impl Page for MetricsSnapshot {
     fn family(&mut self, family: &Family<'_>, series: &mut dyn FnMut(&mut dyn Series)) {
         let new = || FamilySnapshot { help: family.help.into(), kind: family.kind, series: BTreeMap::new() };
         let recorded = self.0.entry(family.name.into()).or_insert_with(new);
-        // A family has only one type, so the other one is dropped.
+        // A family can only have one type, so series of a conflicting type are dropped.
         if recorded.kind == family.kind {
             series(&mut recorded.series);
         }

@@ -1,5 +1,5 @@
-//! NetworkPolicy rules, expressed as addresses and ports. A host's packet filter, its proxy and `steer why` all follow
-//! [`allows`].
+//! NetworkPolicy rules, expressed as addresses and ports. A host's packet filter, its proxy and `steer why` all apply
+//! the same decision, which [`allows`] defines.
 
 use crate::container_network::range_of;
 use crate::{Cidr, Protocol};
@@ -8,12 +8,12 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// The node condition that is true if the node routes its containers, and therefore enforces policies. Agents from
-/// earlier releases do not report it.
+/// The node condition that is true if the node routes its containers' traffic, and therefore enforces policies.
 pub const POD_NETWORK: &str = "PodNetwork";
-/// The reason on that condition if a host should have a router but cannot run one.
+/// The reason on the [`POD_NETWORK`] condition if a host should have a router but cannot run one.
 pub const ROUTER_UNAVAILABLE: &str = "RouterUnavailable";
-/// The reason on that condition if a host program has neither enabled the router nor chosen to ignore policies.
+/// The reason on the [`POD_NETWORK`] condition if a host program has neither enabled the router nor chosen to ignore
+/// policies.
 pub const ROUTER_NOT_ENABLED: &str = "RouterNotEnabled";
 
 /// On a NetworkPolicy, with the value `true`: the policy only separates containers from each other, and gives way to
@@ -106,7 +106,7 @@ pub struct PortRange {
 /// Traffic that a policy allows in one direction.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Rule {
-    /// The other ends.
+    /// The addresses at the other end: sources for an ingress rule, and destinations for an egress rule.
     pub peers: AddressSet,
     /// The destination ports. `None` allows all traffic, including protocols without ports.
     pub ports: Option<Vec<PortRange>>,
@@ -149,14 +149,16 @@ pub enum Origin {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct UnroutedIngress {
-    /// The rules of its [fallback policies](FALLBACK_POLICY), if those are what restricts its incoming traffic.
+    /// The rules from the container's [fallback policies](FALLBACK_POLICY), or `None` if fallback policies do not
+    /// govern its incoming traffic.
     pub fallback: Option<Vec<Rule>>,
     /// The rules whose selectors match the gateway.
     pub gateway: Vec<Rule>,
 }
 
 impl UnroutedIngress {
-    /// Returns whether fallback policies keep the container `from` out of the container `to`. `port` is `None` for ICMP.
+    /// Returns whether fallback policies block traffic from the container `from` to the container `to`. `port` is
+    /// `None` for ICMP.
     pub fn blocks(&self, from: Ipv4Addr, to: Ipv4Addr, port: Option<(Protocol, u16)>) -> bool {
         from != to && self.fallback.as_ref().is_some_and(|rules| !rules.iter().any(|rule| rule.matches(from, port)))
     }
@@ -170,9 +172,9 @@ impl UnroutedIngress {
 /// One end of a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct End<'a> {
-    /// Its address, after a Service has chosen the endpoint.
+    /// The address. For a connection to a Service, this is the chosen endpoint's address.
     pub address: Ipv4Addr,
-    /// Its isolation, if it is a pod.
+    /// The policy rules for this end, if it is a pod.
     pub isolation: Option<&'a Isolation>,
 }
 

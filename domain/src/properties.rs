@@ -1,4 +1,4 @@
-//! Properties of the parsers for quantities and selectors.
+//! Property tests for the quantity and selector parsers.
 
 use crate::selector::{FieldSelector, Selector};
 use crate::{Map, Quantity, Str};
@@ -7,17 +7,17 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::RngSeed;
 
-/// Suffixes of quantities with their factor in thousandths.
+/// Quantity suffixes, each with its factor in thousandths.
 const SUFFIXES: [(&str, i64); 7] =
     [("m", 1), ("", 1000), ("k", 1_000_000), ("Ki", 1_024_000), ("e3", 1_000_000), ("E-3", 1), ("Mi", 1000 << 20)];
 
-/// Generates texts that are close to the grammars.
+/// Generates strings that are almost valid quantities or selectors.
 fn near_miss() -> impl Strategy<Value = String> {
     let tokens = "0 1 999999999999999999 . - + e E Ki Ei n a/b = ! ( ) , < > \\ in notin é".split(' ').chain([" "]);
     vec(select(tokens.collect::<Vec<_>>()), 0..8).prop_map(|tokens| tokens.concat())
 }
 
-/// Writes a requirement on a label, and evaluates it for the value of that label.
+/// Returns the text of a label requirement, and whether it should match if the label has the value `label`.
 fn requirement(key: u8, form: u8, value: u8, label: Option<u8>) -> (String, bool) {
     match form {
         0 => (format!("k{key}={value}"), label == Some(value)),

@@ -10,10 +10,10 @@ use serde::ser::{Serialize, Serializer};
 use std::fmt;
 
 const NANO: i128 = 1_000_000_000;
-/// Maximum amount in sums: 2^63 - 1 units.
+/// The largest amount that a quantity contributes to a sum: 2^63 - 1 units.
 const MAX_NANO: i128 = i64::MAX as i128 * NANO;
 
-/// An amount of a resource. It keeps its original text and computes in billionths, rounded up.
+/// An amount of a resource. It keeps its original text, and stores the value in billionths of a unit, rounded up.
 #[derive(Clone, Default)]
 pub struct Quantity {
     nano: i128,
@@ -85,9 +85,9 @@ impl Quantity {
         if self.written.is_empty() { "0" } else { &self.written }
     }
 
-    /// Returns the amount in the canonical notation that Kubernetes stores: no fraction, and the
-    /// largest exact suffix. Binary suffixes and exponents keep their type: `0.1` becomes `100m`,
-    /// `1024Mi` becomes `1Gi`, `1000e3` becomes `1e6`.
+    /// Returns the amount in the canonical notation that Kubernetes stores, which has no fraction and uses the largest
+    /// exact suffix. A binary suffix stays binary, and an exponent stays an exponent. For example, `0.1` becomes
+    /// `100m`, `1024Mi` becomes `1Gi`, and `1000e3` becomes `1e6`.
     #[must_use]
     pub fn canonical(&self) -> Quantity {
         let text = self.as_str();
@@ -151,9 +151,9 @@ impl Amount {
         with_text(self.0, format!("{value}{}", SUFFIXES[suffix]))
     }
 
-    /// Returns the ratio of this amount to `other` as integer and millionths, if it exceeds `max`.
+    /// Returns the ratio `self / other` if it exceeds `max`, as a whole part and millionths.
     pub fn over(self, other: Amount, max: Amount) -> Option<(i128, i128)> {
-        // A product that overflows exceeds every amount.
+        // If the product overflows, no amount can exceed it.
         let allowed = other.0.checked_mul(max.0)? / NANO;
         if other.0 <= 0 || self.0 <= allowed {
             return None;
@@ -233,7 +233,7 @@ fn parse_nano(text: &str) -> Option<i128> {
     Some(if negative { -nano } else { nano })
 }
 
-/// Returns the factor of a suffix as a fraction.
+/// Returns a suffix's factor as (numerator, denominator).
 fn scale(suffix: &str) -> Option<(i128, i128)> {
     let binary = |power: u32| Some((1024_i128.pow(power), 1));
     match suffix {

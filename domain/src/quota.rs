@@ -1,7 +1,8 @@
 //! The quota usage of objects.
 //!
-//! A [`QuotaLedger`] tracks usage by pod class, so a new or changed quota can look up its total there. The rules and
-//! messages come from Kubernetes' `pkg/quota/v1/evaluator/core` and `apiserver/pkg/admission/plugin/resourcequota`.
+//! A [`QuotaLedger`] tracks usage by pod class, so the total for a new or changed quota is known without recounting the
+//! objects. The rules and messages come from Kubernetes' `pkg/quota/v1/evaluator/core` and
+//! `apiserver/pkg/admission/plugin/resourcequota`.
 
 mod check;
 #[cfg(test)]
@@ -42,16 +43,15 @@ pub struct Charge {
     pub used: Amounts,
 }
 
-/// Returns whether quotas can count objects of a kind in a namespace. As in Kubernetes, events are
-/// excluded because they change too often. Node leases are excluded because they are never in the
-/// log.
+/// Returns whether quotas can count objects of a kind in a namespace. As in Kubernetes, events are excluded because
+/// they change too often. Node leases are excluded because they are only kept in memory.
 pub fn is_counted(kind: Kind, namespace: &str) -> bool {
     let info = kind.info();
     info.namespaced && info.served && kind != Kind::Event && !(kind == Kind::Lease && namespace == "kube-node-lease")
 }
 
-/// Returns whether a change leaves the usage of an object unchanged. Must be cheap, since it runs
-/// for every status update.
+/// Returns whether an update leaves an object's quota usage unchanged. This must be cheap, because it runs for every
+/// status update.
 pub fn same(old: &Object, new: &Object) -> bool {
     match (old, new) {
         (Object::Pod(old), Object::Pod(new)) => {
@@ -78,7 +78,7 @@ pub fn same(old: &Object, new: &Object) -> bool {
     }
 }
 
-/// Returns whether a pod only counts towards the number of pod objects.
+/// Returns whether a pod has released its resources, so that it only counts towards `count/pods`.
 fn is_released(pod: &Pod) -> bool {
     let released = || meta::condition(&pod.status.conditions, RELEASED).is_some_and(|c| c.is_true());
     pod.is_terminal() || pod.metadata.is_deleting() && released()
@@ -147,8 +147,8 @@ fn add_claim_usage(claim: &PersistentVolumeClaim, used: &mut Amounts) {
     }
 }
 
-/// Returns the VolumeAttributesClass of a claim. Steersman only counts it; other controllers can
-/// use it.
+/// Returns a claim's VolumeAttributesClass. Steersman only uses the class for quotas, and leaves acting on it to other
+/// controllers.
 fn attributes_class(claim: &PersistentVolumeClaim) -> Str {
     claim.spec.volume_attributes_class_name()
 }
@@ -170,7 +170,7 @@ fn class_of(pod: &Pod) -> PodClass {
     }
 }
 
-/// Returns the long name of a resource, as quotas write it.
+/// Converts a resource name in a quota to its long form, such as `cpu` to `requests.cpu`.
 fn long_name(name: &str) -> Cow<'_, str> {
     match name {
         "cpu" | "memory" | "ephemeral-storage" => format!("requests.{name}").into(),
@@ -228,7 +228,7 @@ impl ResourceQuota {
             && expressions.all(|e| matches_scope(&e.scope_name, &e.operator, &e.values))
     }
 
-    /// Returns the part of a charge that counts for a resource of this quota.
+    /// Returns how much of a charge counts towards this quota's limit for the resource `name`.
     fn share(&self, charge: Option<&Charge>, name: &str) -> Amount {
         let counting = charge.filter(|charge| self.covers(charge.class.as_ref()));
         counting.map_or(Amount::ZERO, |charge| charge.used.get(&long_name(name)))
@@ -292,7 +292,7 @@ impl QuotaLedger {
         }
     }
 
-    /// Returns the usage of a resource in a quota.
+    /// Returns how much of the resource `name` is used by the objects that a quota covers.
     pub fn used(&self, quota: &ResourceQuota, name: &str) -> Amount {
         let long = long_name(name);
         let parts = self.usage_by_class().filter(|(class, _)| quota.covers(class.as_ref()));

@@ -1,7 +1,7 @@
 //! The recovery state of provisioned nodes.
 //!
-//! It is stored in two node annotations so that a new leader can pick it up: [`RECOVERY`] holds the desired state, and
-//! [`INSTANCE`] the observed state. Each has a single writer.
+//! The state is stored in two node annotations so that a new leader can pick it up: [`RECOVERY`] holds the desired
+//! state, and [`INSTANCE`] the observed state. Each annotation has a single writer.
 
 use crate::meta::set_condition;
 #[doc(hidden)]
@@ -24,9 +24,9 @@ pub const INSTANCE: &str = "steersman.io/instance";
 /// The condition that shows the lifecycle state of a node; its reason is the [`NodeLife`].
 pub const HEALTHY: &str = "Healthy";
 
-/// The taint on nodes that no longer run anything, and whose pods are evicted immediately. As in Kubernetes, users set
-/// it on machines that are known to be off. Steersman sets it with the value [`PERMANENTLY_FAILED`] on permanently
-/// failed nodes.
+/// The taint on a node that is known to run nothing, so its pods are evicted immediately. As in Kubernetes, users set
+/// it on machines that are switched off. Steersman also sets it on permanently failed nodes, with the value
+/// [`PERMANENTLY_FAILED`].
 pub const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 /// Taint value for permanently failed nodes; see [`OUT_OF_SERVICE`].
@@ -40,7 +40,7 @@ pub enum NodeLife {
     Initializing,
     /// The agent runs and sends heartbeats.
     Healthy,
-    /// The agent has ended or is silent.
+    /// The agent has exited or has stopped sending heartbeats.
     Failed,
     /// The agent was restarted and has not sent a heartbeat since.
     Recovering,
@@ -53,11 +53,11 @@ pub enum NodeLife {
 pub enum NodeEvent {
     /// The agent sent a heartbeat.
     Heard,
-    /// The agent has ended or is silent.
+    /// The agent has exited or has stopped sending heartbeats.
     Lost,
     /// The agent is restarted.
     Restarted,
-    /// The node is not restarted again.
+    /// The node will not be restarted again.
     GivenUp,
 }
 
@@ -125,24 +125,24 @@ pub struct Recovery {
     pub state: NodeLife,
     /// Time of the last state change.
     pub since: MicroTime,
-    /// The desired start number for the agent, counting from 1. If it differs from the current one, the provisioner
-    /// starts the agent.
+    /// Which start of the agent should be running, counting from 1. If this differs from the observed number, the
+    /// provisioner starts the agent.
     pub start: u32,
-    /// If true, anything left from an earlier node with this name is removed before the start. Otherwise, its pods keep
-    /// running.
+    /// If true, anything left over from an earlier node with this name is removed before the agent starts. If false,
+    /// the existing pods keep running.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub fresh: bool,
     /// True if the node is no longer needed. It is removed once its pods have moved.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub retired: bool,
-    /// Number of restarts since the node was last healthy for a long time.
+    /// The number of restarts so far. It resets once the node has stayed healthy for a long time.
     #[serde(default)]
     pub attempts: u32,
     /// The lease's renewal time at the last state change. Any other value means there was a new heartbeat. Times are
     /// only compared for equality, because the node's clock may be wrong.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heard: Option<MicroTime>,
-    /// Reason for the state as text.
+    /// A human-readable reason for the state.
     #[serde(default)]
     pub reason: Str,
 }
@@ -155,7 +155,7 @@ pub struct Instance {
     /// Why the agent exited or could not start. `None` while it is running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<Str>,
-    /// True if neither the node nor its pods run any more.
+    /// True if the node and all its pods have stopped.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub removed: bool,
 }

@@ -13,14 +13,14 @@ pub const REPORT_LIFETIME: Duration = Duration::from_secs(300);
 /// Maximum number of series.
 pub const MAX_SERIES: usize = 100_000;
 
-/// Maximum total length of the names and labels of a series in bytes. With the maximum number of
-/// series, this is about 100 MB.
+/// The maximum total length of a series' names and labels, in bytes. With the maximum number of series, this adds up to
+/// about 100 MB.
 const MAX_SERIES_BYTES: usize = 1024;
 
 /// Identity of a metric series.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Series {
-    /// Namespace of the object and of the autoscalers that can read it.
+    /// The namespace of the described object. Only autoscalers in this namespace can read the series.
     pub namespace: Str,
     /// Name of the metric.
     pub metric: Str,
@@ -91,8 +91,8 @@ pub struct ReportedValue {
 }
 
 impl ReportedValue {
-    /// Returns whether the value is still valid. A timestamp in the future means that the value was reported before the
-    /// clock was set back.
+    /// Returns whether the value is still valid. A value with a future timestamp is not, because it was reported before
+    /// the clock was set back.
     pub fn counts(&self, now: Time) -> bool {
         self.at <= now && now.since(self.at) < REPORT_LIFETIME
     }
@@ -151,7 +151,7 @@ impl ReportedMetrics {
         Ok(())
     }
 
-    /// Returns the valid series of a metric for an object and a label selector.
+    /// Returns a metric's unexpired series that describe the object `about` and match `selector`.
     pub fn find(
         &self,
         (namespace, metric): (&str, &str),

@@ -1,8 +1,8 @@
-//! The restrictions of a container beyond its identity and its CPU and memory limits.
+//! The restrictions on a container, other than its identity and its CPU and memory limits.
 //!
-//! A restriction is enforced or refused, never ignored. [`Restrictions::of`] collects them from a pod's fields, and
-//! from the annotations that stand in where Kubernetes has no field. A runtime then enforces each one, or refuses to
-//! start the container.
+//! A restriction is never silently ignored. [`Restrictions::of`] collects the restrictions from a pod's fields, and
+//! from annotations where Kubernetes has no field. A runtime must then either enforce each one or refuse to start the
+//! container.
 
 mod mounts;
 pub mod seccomp;
@@ -31,7 +31,8 @@ pub const MOUNT_OPTIONS: &str = "steersman.io/mount-options";
 /// On a pod: a seccomp profile in Docker's JSON format. A container uses it if its `seccompProfile` has the type
 /// `Localhost`, and this annotation's name as its `localhostProfile`.
 ///
-/// A node that does not know the annotation finds no such file, and so refuses the container.
+/// A node that does not support the annotation looks for a file with that name, finds none, and refuses to start the
+/// container.
 pub const SECCOMP_PROFILE: &str = "steersman.io/seccomp-profile";
 
 /// On a pod, with the value `true`: its containers' output is not logged. Attached clients still receive it.
@@ -80,7 +81,7 @@ pub enum SeccompSource {
     },
 }
 
-/// A restriction that cannot be understood.
+/// An error returned for a malformed restriction.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{key} {rule}")]
 pub struct InvalidRestriction {
@@ -117,7 +118,7 @@ impl Restrictions {
     /// Returns the restrictions of one of a pod's containers.
     ///
     /// # Errors
-    /// If one of them is malformed.
+    /// Fails if a restriction is malformed.
     pub fn of(pod: &Pod, container: &Container) -> Result<Self, InvalidRestriction> {
         let spec = &pod.spec;
         let annotated = Self::of_annotations(&pod.metadata)?;
@@ -140,7 +141,7 @@ impl Restrictions {
     /// Returns the restrictions in the annotations of a pod or a pod template.
     ///
     /// # Errors
-    /// If an annotation is malformed.
+    /// Fails if an annotation is malformed.
     pub fn of_annotations(metadata: &ObjectMeta) -> Result<Self, InvalidRestriction> {
         let value = |key: &str| metadata.annotations.get(key).map(Str::as_str);
         let mut found = Restrictions::default();
@@ -171,9 +172,10 @@ impl Restrictions {
         Ok(found)
     }
 
-    /// Returns the settings that ask for these restrictions, as a user would look for them in the pod.
+    /// Returns the names of the pod fields and annotations behind these restrictions, so that a message can point the
+    /// user to them.
     pub fn settings(&self) -> Vec<&'static str> {
-        // Without `..`, a new field does not compile until it is listed here.
+        // This pattern deliberately has no `..`, so that a new field causes a compile error until it is handled here.
         let Restrictions {
             pids_limit,
             limits_pod_cpu,
@@ -200,7 +202,7 @@ impl Restrictions {
     }
 }
 
-/// Returns whether an SELinux type lifts a container's confinement, so that running without the label loses nothing.
+/// Returns whether an SELinux type means "unconfined", in which case it is safe to run the container without the label.
 pub fn is_unconfined_selinux_type(name: &str) -> bool {
     matches!(name, "spc_t" | "unconfined_t" | "container_runtime_t")
 }
@@ -208,7 +210,7 @@ pub fn is_unconfined_selinux_type(name: &str) -> bool {
 /// Returns the name of the AppArmor profile that a container expects on its node, if it expects one.
 pub fn app_armor_profile(metadata: &ObjectMeta, spec: &PodSpec, container: &Container) -> Option<Str> {
     let localhost = |choice: ProfileChoice| (choice.r#type == "Localhost").then_some(choice.localhost_profile);
-    // As in Kubernetes, the annotation ranks between the container's field and the pod's.
+    // As in Kubernetes, the container's field overrides the annotation, and the annotation overrides the pod's field.
     let has_own = container.security_context.as_ref().is_some_and(|it| it.extra.get("appArmorProfile").is_some());
     let is_for_container = |key: &Str| key.strip_prefix(APP_ARMOR_PREFIX) == Some(container.name.as_str());
     match metadata.annotations.iter().find(|(key, _)| is_for_container(key)) {
@@ -217,7 +219,7 @@ pub fn app_armor_profile(metadata: &ObjectMeta, spec: &PodSpec, container: &Cont
     }
 }
 
-/// Returns a field of the container's security context, or else of the pod's.
+/// Returns a field from the container's security context, falling back to the pod's.
 fn security_field<T: serde::de::DeserializeOwned>(spec: &PodSpec, container: &Container, field: &str) -> Option<T> {
     let own = container.security_context.as_ref().and_then(|context| context.extra.parse::<Option<T>>(field));
     own.or_else(|| spec.security_context.as_ref()?.extra.parse::<Option<T>>(field))

@@ -21,7 +21,7 @@ pub enum Requirement {
 }
 
 impl Requirement {
-    /// Creates a requirement from the fields of an object. The error says what is wrong.
+    /// Creates a requirement from an entry in `matchExpressions`. The error says what is wrong.
     pub fn new(key: &str, operator: &str, values: &[Str]) -> Result<Self, String> {
         names::qualified_name(key).map_err(|e| format!("key {key:?}: {e}"))?;
         let some = || {

@@ -1,8 +1,8 @@
 //! Images that users upload through the API (ADR 0063).
 //!
 //! Nodes store an uploaded image under a name that includes its namespace, such as
-//! `shop.sent.invalid/docker.io/library/web:1`. Pods are not allowed to specify that name, so the image cannot replace
-//! any other, and only pods in its namespace can use it.
+//! `shop.sent.invalid/docker.io/library/web:1`. Pods are not allowed to specify such a name directly. As a result, an
+//! upload cannot replace any other image, and only the pods in its namespace can use it.
 
 use crate::ports::ImageAudience;
 pub use crate::ports::image_uploads::{IMAGE_QUOTA, ImageUploads, MissingBlob, UploadError};
@@ -11,9 +11,9 @@ use crate::{ImageReference, Str};
 /// The maximum number of layer bytes per request. This fits in a request body even if gzip cannot compress it.
 pub const CHUNK_BYTES: usize = 2 << 20;
 
-/// The end of the registry in a stored name. RFC 2606 keeps `.invalid` from ever being resolved.
+/// The suffix of the registry in a stored name. RFC 2606 guarantees that `.invalid` never resolves.
 const REGISTRY_SUFFIX: &str = ".sent.invalid";
-/// Stands for the colon before the port of a registry, which a repository cannot have.
+/// Replaces the colon before a registry's port, because a repository name cannot contain a colon.
 const PORT_SEPARATOR: &str = "__";
 
 /// Returns the name that nodes store a namespace's image under. Returns `None` for a name with a digest, because the
@@ -32,20 +32,21 @@ pub fn owner(stored: &ImageReference) -> Option<&str> {
     stored.registry().strip_suffix(REGISTRY_SUFFIX)
 }
 
-/// Reverses [`stored_name`].
+/// Returns the name that the user gave an image. This reverses [`stored_name`].
 pub fn written_name(stored: &ImageReference) -> Option<ImageReference> {
     owner(stored)?;
     let (registry, repository) = stored.repository().split_once('/')?;
     format!("{}/{repository}:{}", registry.replace(PORT_SEPARATOR, ":"), stored.version()).parse().ok()
 }
 
-/// Returns the implicit pull secret that every pod in a namespace has for [`audience`]. A real Secret never has an
-/// empty name.
+/// Returns the implicit pull secret that every pod in a namespace has, which matches the namespace's [`audience`]. It
+/// cannot collide with a real Secret, because its name is empty.
 pub fn namespace_secret(namespace: &str) -> Str {
     format!("{namespace}/").into()
 }
 
-/// Returns the audience for a namespace's images, in a form that nodes on earlier releases also enforce.
+/// Returns the audience for a namespace's images. It is expressed as a pull secret, so even nodes that do not support
+/// uploads enforce it.
 pub fn audience(namespace: &str) -> ImageAudience {
     ImageAudience::Secret(namespace_secret(namespace))
 }

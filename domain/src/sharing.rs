@@ -1,8 +1,8 @@
 //! Deduplicates identical subtrees in stored objects: the containers, volumes, tolerations, affinities and security
 //! contexts in pods and templates. Each store passes new objects through its own [`Sharing`].
 //!
-//! Subtrees that are already shared, as in pods from one template, are skipped. Only data from
-//! clients is examined.
+//! Subtrees that are already shared, such as those of pods created from one template, are skipped. That leaves only
+//! data that was decoded from clients.
 
 use crate::object::encode;
 use crate::{Affinity, Container, Object, PodSecurityContext, PodSpec, Shared, Toleration, Volume};
@@ -11,15 +11,15 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::{Arc, Weak};
 
-/// Maximum subtrees with the same hash; more indicate an attack or extreme chance, and are stored
-/// unshared.
+/// The maximum number of pooled subtrees with the same hash. More collisions than this mean an attack or extremely bad
+/// luck, so further subtrees are stored unshared.
 const MAX_EQUAL_HASHES: usize = 4;
 
 /// Minimum pool size before unused entries are removed.
 const MIN_SWEEP_SIZE: usize = 64;
 
-/// Subtrees that stored objects share. It holds only weak references, and has at most about twice
-/// as many entries as there are live subtrees.
+/// A pool of the subtrees that stored objects share. It only holds weak references, and has at most about twice as many
+/// entries as there are live subtrees.
 #[derive(Debug, Default)]
 pub struct Sharing {
     containers: Pool<Container>,
@@ -36,7 +36,7 @@ impl Sharing {
             Object::Pod(pod) if is_unshared(&pod.spec) => {
                 let pod = Arc::make_mut(pod);
                 self.spec(&mut pod.spec);
-                // A decoded list has room for at least four items, which is kilobytes for these.
+                // A decoded `Vec` has capacity for at least four items, which wastes kilobytes for these types.
                 pod.metadata.owner_references.shrink_to_fit();
                 pod.status.conditions.shrink_to_fit();
                 pod.status.init_container_statuses.shrink_to_fit();
@@ -75,13 +75,13 @@ impl Sharing {
     }
 }
 
-/// Returns whether the pod may have unshared subtrees. The containers serve as an indicator, since
-/// every pod has one.
+/// Returns whether a pod spec may have unshared subtrees. Only the containers are checked, since every pod has at least
+/// one.
 fn is_unshared(spec: &PodSpec) -> bool {
     spec.containers.iter().chain(&spec.init_containers).any(|container| Arc::strong_count(container) == 1)
 }
 
-/// Live subtrees of one type by the hash of their JSON.
+/// The live subtrees of one type, indexed by the hash of their JSON.
 #[derive(Debug)]
 struct Pool<T> {
     by_hash: BTreeMap<u64, Vec<Weak<T>>>,

@@ -24,7 +24,8 @@ pub const MIXED_MOMENTS: &str = "mixed-moments";
 pub const RESTORING: &str = "steersman.io/restoring";
 /// The condition on a claim that has a standby. Its `lastProbeTime` is when the standby's copy was taken.
 pub const STANDBY_CONDITION: &str = "Standby";
-/// The number of consecutive failures after which a move or promotion is abandoned. A leader change causes at most one.
+/// The number of consecutive failures after which a move or promotion is abandoned. A leader change causes at most one
+/// failure.
 pub const MAX_FAILURES: u8 = 3;
 
 /// A volume's progress in moving to its standby's node.
@@ -33,9 +34,9 @@ pub enum Stage {
     /// The volume stays on its node.
     #[default]
     Settled,
-    /// A round copies it while its pods run.
+    /// A round copies the volume while its pods keep running.
     Copying,
-    /// Its pods are evicted.
+    /// The volume's pods are being evicted.
     Stopping,
     /// A final round copies the volume while pods are blocked from starting.
     LastRound,
@@ -43,9 +44,9 @@ pub enum Stage {
     Activating,
     /// Like `Activating`, but without a final round, because the volume is lost.
     Promoting,
-    /// The controller assigns the volume to that node, after [`Stage::Activating`].
+    /// [`Stage::Activating`] has finished, and the controller is assigning the volume to the standby's node.
     Moved,
-    /// The same after [`Stage::Promoting`].
+    /// Like `Moved`, but after [`Stage::Promoting`].
     Promoted,
 }
 
@@ -55,7 +56,7 @@ impl Stage {
         self >= Stage::Stopping
     }
 
-    /// Returns whether the volume's node refuses to give it to any more pods.
+    /// Returns whether the volume's node refuses to mount it for any more pods.
     pub fn is_sealed(self) -> bool {
         self >= Stage::LastRound
     }
@@ -71,7 +72,7 @@ impl Stage {
 pub enum FailureKind {
     /// The volume's node responds, but has lost the directory.
     Missing,
-    /// The files could be copied, but not within a pause.
+    /// The files could be copied, but not within the maximum pause.
     Pause,
     /// One pod's standbys are from different points in time.
     MixedMoments,
@@ -84,9 +85,9 @@ pub enum FailureKind {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{message}")]
 pub struct Failure {
-    /// Its cause.
+    /// The cause.
     pub kind: FailureKind,
-    /// Its description.
+    /// A human-readable description.
     pub message: String,
 }
 
@@ -101,12 +102,12 @@ impl Failure {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct StandbyRecord {
-    /// Its node.
+    /// The node that holds the standby.
     pub node: Str,
     /// The standby's copy is at least this recent. If this is unset, the standby must not be promoted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub taken_at: Option<Time>,
-    /// True if the volume's pods could not run on that node when it was chosen.
+    /// True if the volume's pods could not run on the standby's node at the time it was chosen.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_unfit: bool,
     /// The failure of the last attempt.
@@ -116,59 +117,60 @@ pub struct StandbyRecord {
     pub failures: u8,
 }
 
-/// A change that a node still has to make to its local files for a volume.
+/// Cleanup that a node still has to do on its local files for a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Cleanup {
-    /// The volume has moved away, and its old directory becomes the standby, with a copy from this time.
+    /// The volume has moved away, so its old directory becomes the standby. Holds the time that the copy dates from.
     Demote(Time),
-    /// The volume has moved away, and does not need a standby.
+    /// The volume has moved away and does not need a standby, so its old directory is removed.
     RemoveDirectory,
     /// The standby on the node is no longer needed.
     RemoveStandby,
 }
 
-/// A cleanup with its node.
+/// A pending cleanup, and the node that has to do it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Leftover {
     /// The node.
     pub node: Str,
-    /// Its task.
+    /// What the node has to do.
     pub cleanup: Cleanup,
-    /// The value of [`Copies::generation`] when the task was assigned. Restoring a backup can bring the task back, so
-    /// the node keeps any files from a later generation.
+    /// The value of [`Copies::generation`] when the cleanup was assigned. Restoring a backup can bring back a cleanup
+    /// that is already done, so the node keeps any files from a later generation.
     #[serde(default)]
     pub generation: u64,
 }
 
 impl Leftover {
-    /// Returns whether the task applies to a directory that was created from a standby of this generation. A directory
-    /// that came back after the move has the move's generation or a later one.
+    /// Returns whether the cleanup applies to a volume directory of this generation. It only applies to directories
+    /// from before the move. If the volume has since moved back, its directory has the move's generation or a later
+    /// one, and must be kept.
     pub fn covers_directory(&self, generation: u64) -> bool {
         self.cleanup != Cleanup::RemoveStandby && generation < self.generation
     }
 }
 
-/// The end of a move or a promotion.
+/// The outcome of a move or a promotion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Ending {
-    /// False if it was refused or given up.
+    /// False if the request was refused or abandoned.
     pub has_succeeded: bool,
-    /// Its description.
+    /// A human-readable description.
     pub message: String,
 }
 
-/// The copies of a volume.
+/// The record of a volume's copies, as stored in [`COPIES`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Copies {
     /// The number of times the volume has changed nodes. A standby rejects rounds from a lower generation.
     pub generation: u64,
-    /// Identifies the current stage, standby and group. Nodes reject commands from a different step, and results from a
-    /// different step are not recorded. Set by [`Copies::write_to`].
+    /// Identifies the current combination of stage, standby and group. Nodes reject commands from a different step, and
+    /// results from a different step are not recorded. Set by [`Copies::write_to`].
     pub step: u64,
-    /// The present stage.
+    /// The current stage.
     pub stage: Stage,
     /// This volume and the others on the node that share pods with it, in order. They move together, and a single round
     /// covers all their standbys.
@@ -176,7 +178,7 @@ pub struct Copies {
     /// The interval between rounds. `None` means that a standby only exists for a single move.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub interval_millis: Option<u64>,
-    /// Longest pause of a round.
+    /// The longest that a round may pause the pods, in milliseconds.
     pub max_pause_millis: u64,
     /// The standby, which is also the target of a move.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -190,7 +192,7 @@ pub struct Copies {
     /// Why the volume is not getting a standby, or why its move is not progressing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<String>,
-    /// Time of the last change of node.
+    /// When the volume last changed nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub moved_at: Option<Time>,
     /// How the last move or promotion ended.
@@ -265,8 +267,8 @@ impl Copies {
     }
 }
 
-/// Returns whether an update gives a volume to the node that has activated its standby, or to the one that a later
-/// generation is on than a restored record knows.
+/// Returns whether an update legitimately assigns a volume to another node. There are two cases: the new node has
+/// activated the volume's standby, or the record was restored from a backup and the new node holds a later generation.
 pub(crate) fn is_handover(new: &PersistentVolume, old: &PersistentVolume) -> bool {
     let copies = Copies::of(old).unwrap_or_default();
     let has_arrived = copies.stage.has_arrived() && new.made_by() == copies.standby_node();

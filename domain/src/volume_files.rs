@@ -5,7 +5,7 @@ use crate::{Str, Time};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
-/// Where these files are located.
+/// The location of a set of files on a node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Place {
     /// The directory of the volume with this name.
@@ -14,21 +14,21 @@ pub enum Place {
     Host(PathBuf),
 }
 
-/// The state of a place on a node.
+/// What a node has at a [`Place`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlaceState {
-    /// Whether it has the volume's directory, or data at the host path.
+    /// Whether the volume's directory exists, or the host path contains data.
     pub has_files: bool,
-    /// The [generation](crate::ports::VolumeDirectories::generation) of that directory.
+    /// The [generation](crate::ports::VolumeDirectories::generation) of the volume's directory.
     pub generation: u64,
-    /// Its standby of that volume.
+    /// The node's standby for the volume, if it has one.
     pub standby: Option<StandbyMoment>,
 }
 
-/// The point in time of a standby's copy. Later ones compare as greater.
+/// The point in time of a standby's copy. Later copies compare as greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StandbyMoment {
-    /// The generation of its last round.
+    /// The generation of the standby's last round.
     pub generation: u64,
     /// The time of that round.
     pub taken_at: Time,
@@ -37,14 +37,15 @@ pub struct StandbyMoment {
 /// The result of walking a location's files without reading their content.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inventory {
-    /// The disk space that they use.
+    /// The disk space that the files use.
     pub bytes: u64,
     /// The number of files, directories and links.
     pub entries: u64,
-    /// A string that a later walk only reproduces if nothing has changed in between. `None` if a change could go
-    /// unnoticed.
+    /// A fingerprint of the files. A later walk only produces the same value if nothing has changed in between. `None`
+    /// if a change could go unnoticed.
     pub fingerprint: Option<String>,
-    /// Whether there is anything besides directories and placeholders such as `.gitkeep`. Nodes before 0.1.5 do not say.
+    /// Whether there is anything besides directories and placeholders such as `.gitkeep`. `None` if the node did not
+    /// report this.
     #[serde(default)]
     pub has_files: Option<bool>,
 }

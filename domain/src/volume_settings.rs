@@ -6,7 +6,7 @@ use std::time::Duration;
 
 /// The shortest interval between rounds. Each round pauses the pod and writes to the store.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
-/// The longest pause that can be allowed. No pod expects to stand still for longer.
+/// The highest allowed value for `maxPause`. No pod expects to be frozen for longer.
 const MAX_PAUSE: Duration = Duration::from_secs(600);
 
 /// The class parameter that allows a standby on a node that the volume's pods exclude with their selectors.
@@ -14,17 +14,17 @@ pub const ANY_NODE_PARAMETER: &str = "standbyOnAnyNode";
 /// On a claim, with the value `true`: its standby may be on a node that its pods' selectors exclude. Overrides the
 /// StorageClass parameter [`ANY_NODE_PARAMETER`].
 pub const ANY_NODE_ANNOTATION: &str = "steersman.io/standby-on-any-node";
-/// On a claim of a local volume: the interval at which its files are copied to a standby on another node, such as `5m`,
-/// or `off`. It overrides the parameter `standby` of the StorageClass.
+/// On a local volume's claim: how often its files are copied to a standby on another node, such as `5m`, or `off`.
+/// Overrides the StorageClass parameter `standby`.
 const STANDBY_ANNOTATION: &str = "steersman.io/standby";
-/// On a claim of a local volume: the longest pause of its pods for a copy of its files. It overrides the parameter
-/// `maxPause` of the StorageClass. Default: `2s`.
+/// On a local volume's claim: how long its pods may be paused while its files are copied. Overrides the StorageClass
+/// parameter `maxPause`. Defaults to `2s`.
 const MAX_PAUSE_ANNOTATION: &str = "steersman.io/max-pause";
-/// On a claim with a standby: `wait` for a lost node, or `promote` the standby without asking. It overrides the
-/// parameter `onNodeLoss` of the StorageClass. Default: `wait`.
+/// On a claim with a standby: what happens if its node is lost. `wait` (the default) waits for the node, and `promote`
+/// promotes the standby automatically. Overrides the StorageClass parameter `onNodeLoss`.
 const ON_NODE_LOSS_ANNOTATION: &str = "steersman.io/on-node-loss";
-/// On a claim with a standby: the largest age of a standby that is promoted without asking, such as `10m`. It overrides
-/// the parameter `maxLoss` of the StorageClass. Default: `any`.
+/// On a claim with a standby: the maximum age of a standby that is promoted automatically, such as `10m`. Overrides the
+/// StorageClass parameter `maxLoss`. Defaults to `any`.
 const MAX_LOSS_ANNOTATION: &str = "steersman.io/max-loss";
 
 /// What to do when a volume with a standby loses its node.
@@ -73,20 +73,20 @@ pub enum Setting {
     MaxLoss,
 }
 
-/// A value that a setting does not accept.
+/// An error returned when a setting does not accept a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidSetting {
-    /// A value of `standby`.
+    /// `standby` is invalid.
     #[error("must be `off`, or an interval of at least 1s, such as 5m")]
     Interval,
-    /// A value of `maxPause`.
+    /// `maxPause` is invalid.
     #[error("must be a duration above 0 and up to 10m, such as 2s")]
     Pause,
-    /// A value of `onNodeLoss`.
+    /// `onNodeLoss` is invalid.
     #[error("must be `wait` or `promote`")]
     Reaction,
-    /// A value of `maxLoss`.
+    /// `maxLoss` is invalid.
     #[error("must be `any`, or a duration such as 10m")]
     Loss,
 }
@@ -130,8 +130,7 @@ pub fn allows_any_node(claim: &PersistentVolumeClaim, class: Option<&StorageClas
 }
 
 impl VolumeSettings {
-    /// Returns the settings for a claim with this class. Invalid values, which only earlier releases accepted, are
-    /// ignored.
+    /// Returns the settings for a claim with this class. Stored objects may contain invalid values, which are ignored.
     pub fn of(claim: &PersistentVolumeClaim, class: Option<&StorageClass>) -> Self {
         let parameters = class.map(local_parameters).unwrap_or_default();
         let mut settings = VolumeSettings::default();

@@ -7,40 +7,41 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RepositoryBackup {
-    /// The series and the time, such as `scheduled-20260105T120000.002Z`.
+    /// The series followed by the start time, such as `scheduled-20260105T120000.002Z`.
     pub name: String,
-    /// The prefix of the name. Retention applies to each series.
+    /// The series that the backup belongs to, such as `scheduled`. Retention applies to each series separately.
     pub series: String,
     /// The time at which the backup began.
     pub time: Time,
-    /// The UID of the cluster's `kube-system` namespace. Folders do not record it.
+    /// The cluster's identity, which is the UID of its `kube-system` namespace. Backups in a folder do not record it.
     pub cluster: String,
     /// The ID of the snapshot that contains the objects.
     pub snapshot: String,
-    /// Its volume copies, some of which may have been made by an earlier backup.
+    /// The backup's volume copies, some of which may have been made by an earlier backup.
     pub copies: Vec<VolumeCopy>,
-    /// The names of the volumes without a copy.
+    /// The names of the volumes that the backup has no copy of.
     pub missing: Vec<String>,
-    /// The data that was deliberately left out, each with a reason. Earlier releases did not record this.
+    /// The data that was deliberately left out, each with a reason. Empty if the backup does not record this.
     #[serde(default)]
     pub left_out: Vec<String>,
-    /// Whether it was meant to include the bind mounts of Compose projects.
+    /// Whether the backup was meant to include the bind mounts of Compose projects.
     #[serde(default)]
     pub has_binds: bool,
-    /// The images that exist in no registry, newest first. Only repositories store images.
+    /// The images that cannot be pulled from any registry, newest first. Only repositories store images.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<ImageCopy>,
-    /// Whether the last full check could not read some of its data. Only a server's listing sets this.
+    /// Whether the last full check failed to read some of the backup's data. This is only set in listings from a
+    /// server.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_damaged: bool,
 }
 
-/// One name of a container image in a backup. Names of the same image share a snapshot.
+/// A container image in a backup. An image with several names has one entry for each, and they share a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageCopy {
     /// The namespace that uses the image.
     pub namespace: Str,
-    /// The name by which its pods or releases refer to the image.
+    /// The name by which the namespace's pods or releases refer to the image.
     pub name: Str,
     /// The ID of the image.
     pub id: Str,
@@ -52,14 +53,14 @@ pub struct ImageCopy {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum CopyContent {
-    /// The node or the server was too old to say.
+    /// The node or the server that made the copy did not report this.
     #[default]
     Unknown,
-    /// It contains files.
+    /// The copy contains files.
     Files,
-    /// It is empty, and that is expected.
+    /// The copy is empty, and that is expected.
     Empty,
-    /// It is empty, although it used to contain files. This snapshot is the last one that has them.
+    /// The copy is empty, but an earlier one was not. Holds the ID of the last snapshot that contains files.
     Emptied(String),
 }
 
@@ -84,19 +85,19 @@ impl CopyContent {
 pub struct VolumeCopy {
     /// The volume's name, or the name that represents a bind mount.
     pub volume: String,
-    /// `NAMESPACE/NAME` of its claim; empty if it had none.
+    /// The volume's claim as `NAMESPACE/NAME`, or empty if it had none.
     pub claim: String,
     /// The ID of the snapshot.
     pub snapshot: String,
-    /// The name of the backup whose point in time these files reflect.
+    /// The name of the backup that made the copy.
     pub backup: String,
-    /// The place of a bind mount.
+    /// For a bind mount, its node and path.
     #[serde(default)]
     pub bind: Option<Bind>,
     /// The files' [fingerprint](super::Inventory::fingerprint), taken before the copy.
     #[serde(default)]
     pub fingerprint: Option<String>,
-    /// Whether it contains files.
+    /// Whether the copy contains files.
     #[serde(default)]
     pub content: CopyContent,
 }
@@ -104,11 +105,11 @@ pub struct VolumeCopy {
 /// A host path that a Compose project's pods write to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Bind {
-    /// The node of that host.
+    /// The node that the path is on.
     pub node: Str,
     /// The absolute path of a directory or a file.
     pub path: String,
-    /// The namespace of the project.
+    /// The project's namespace.
     pub namespace: Str,
 }
 
@@ -148,17 +149,17 @@ impl RepositoryBackup {
 }
 
 impl VolumeCopy {
-    /// Returns a copy that a backup is about to write.
+    /// Creates the record for a copy that `backup` is about to write.
     pub fn new(volume: &str, backup: &str) -> Self {
         VolumeCopy { volume: volume.to_owned(), backup: backup.to_owned(), ..VolumeCopy::default() }
     }
 
-    /// Returns the namespace of its claim or bind mount. It is empty for a volume without a claim.
+    /// Returns the namespace of the copy's claim or bind mount. It is empty for a volume without a claim.
     pub fn namespace(&self) -> &str {
         self.bind.as_ref().map_or_else(|| self.claim.split('/').next().unwrap_or_default(), |bind| &bind.namespace)
     }
 
-    /// Returns the point in time that the files reflect.
+    /// Returns when the copy was made.
     pub fn time(&self) -> Time {
         split_name(&self.backup).map(|(_, time)| time).unwrap_or_default()
     }
@@ -169,13 +170,13 @@ pub fn sanitize(text: &str) -> String {
     text.chars().map(|c| if c.is_ascii_alphanumeric() || matches!(c, '.' | '_') { c } else { '-' }).collect()
 }
 
-/// Returns the name of a backup, with its time in milliseconds.
+/// Builds a backup's name from its series and its time, with millisecond precision.
 pub fn join_name(series: &str, time: Time) -> String {
     let stamp = MicroTime(time).to_string().replace(['-', ':'], "");
     format!("{}-{}Z", sanitize(series), stamp.get(..19).unwrap_or(&stamp))
 }
 
-/// Reverses [`join_name`].
+/// Splits a backup's name into its series and its time. This reverses [`join_name`].
 pub fn split_name(name: &str) -> Option<(&str, Time)> {
     let (series, stamp) = name.rsplit_once('-')?;
     let part = |from: usize, to: usize| stamp.get(from..to);

@@ -1,7 +1,8 @@
 //! The port for files that a server still has to restore to their nodes.
 //!
-//! A whole cluster's objects are restored while its server is stopped, but only a running server can reach the agents.
-//! So the remaining work is queued on the server's disk, which also lets it resume after a crash.
+//! A whole cluster's objects are restored while its server is stopped, but restoring files needs the agents, which only
+//! a running server can reach. The file restores are therefore queued on the server's disk, which also lets them resume
+//! after a crash.
 
 use super::{ArchiveReader, Bind, StoreFailure};
 use crate::{Str, Time};
@@ -18,43 +19,43 @@ use serde::{Deserialize, Serialize};
 pub enum FillStage {
     /// The node has not yet reported whether it has the files. If it does, they are kept.
     IfMissing,
-    /// The files are to be replaced.
+    /// The node's files are waiting to be replaced.
     Staged,
-    /// The volume has the annotation that stops new pods from starting. Running pods continue.
+    /// The volume is annotated so that no new pods can start. Running pods continue.
     Marked,
     /// The node has unpacked the backup's files next to the current ones.
     Unpacked,
-    /// The pods were replaced, so the old ones are stopping.
+    /// The volume's pods have been replaced, and the old ones are stopping so that the files can be swapped in.
     Stopped,
-    /// The pods were replaced before the copy, because a node on an earlier release can only unpack in place.
+    /// The node can only unpack in place, so the volume's pods have been replaced before the files are copied.
     Blocked,
-    /// The files are in their place.
+    /// The restored files are in place.
     Copied,
 }
 
-/// The files for one volume or bind mount that are being restored from a backup to a node.
+/// A pending restore of one volume or bind mount, from a backup to a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Fill {
-    /// The name of the volume. For a bind mount, a volume of this name exists while the restore runs.
+    /// The volume's name. A bind mount gets a temporary volume with this name while the restore runs.
     pub volume: Str,
-    /// The archive in the store of the queue.
+    /// The ID of the archive to restore, in the backup store that the queue reads from.
     pub snapshot: String,
     /// The name of the backup that made the copy.
     pub backup: String,
-    /// The time of the copy.
+    /// When the copy was made.
     pub time: Time,
-    /// The place of a bind mount.
+    /// For a bind mount, its node and path.
     pub bind: Option<Bind>,
-    /// Identifies the fills that were captured at the same point in time. None of them replaces any files until all are
-    /// unpacked.
+    /// Groups the fills that were captured at the same point in time. None of them replaces any files until all of them
+    /// are unpacked.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<Str>,
 }
 
 impl Fill {
-    /// Returns whether this is a bind mount that the backup has no files for. If its node lacks them too, its pods are held
-    /// back, so that they do not start on an empty directory.
+    /// Returns whether this is a bind mount that the backup has no files for. If the node does not have the files
+    /// either, the pods are held back so that they do not start on an empty directory.
     pub fn lacks_archive(&self) -> bool {
         self.bind.is_some() && self.snapshot.is_empty()
     }
@@ -69,8 +70,8 @@ pub trait RestoreQueue: Send + Sync {
     /// Adds a fill, replacing any existing one for the same volume.
     async fn add(&self, fill: &Fill, stage: FillStage) -> Result<(), StoreFailure>;
 
-    /// Moves a volume's fill from one stage to another, or removes it if you pass `None`. Does nothing if it is no
-    /// longer in the expected stage.
+    /// Moves a volume's fill from the stage `from` to the stage `to`, or removes it if `to` is `None`. Does nothing if
+    /// the fill has already left `from`.
     async fn advance(&self, volume: &str, from: FillStage, to: Option<FillStage>) -> Result<(), StoreFailure>;
 
     /// Starts reading the archive for a volume.

@@ -12,7 +12,7 @@ const SECONDS_PER_DAY: i64 = 86_400;
 /// It keeps the latest few, plus the newest backup from each of the most recent days, weeks and months (in UTC) that
 /// have one.
 ///
-/// The text format is the same as the default's: `last=5,daily=7,weekly=4,monthly=6`.
+/// The text format is a list of counts. The default is `last=5,daily=7,weekly=4,monthly=6`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BackupRetention {
     last: usize,
@@ -21,7 +21,7 @@ pub struct BackupRetention {
     monthly: usize,
 }
 
-/// A text that is no [`BackupRetention`].
+/// An error returned when a string is not a valid [`BackupRetention`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected counts such as last=5,daily=7,weekly=4,monthly=6, with at least one above 0")]
 #[non_exhaustive]
@@ -84,7 +84,7 @@ impl BackupRetention {
     }
 }
 
-/// Returns the newest time of each of the last `count` periods that have one.
+/// Returns the newest time in each of the last `count` periods, skipping periods that contain none of the times.
 fn newest_of_periods<P: PartialEq>(times: &BTreeSet<Time>, count: usize, period: impl Fn(Time) -> P) -> Vec<Time> {
     let mut newest: Vec<Time> = times.iter().rev().copied().collect();
     newest.dedup_by_key(|time| period(*time));

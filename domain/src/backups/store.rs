@@ -29,12 +29,12 @@ pub enum StoreFailure {
     Damaged(String),
 }
 
-/// One of equal parts of a store's data.
+/// A slice of a store's data, such as part 2 of 5. All parts have the same size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataPart {
-    /// Its number, from 1.
+    /// The part's number, starting at 1.
     pub number: u16,
-    /// The number of all parts.
+    /// The total number of parts.
     pub count: u16,
 }
 
@@ -45,12 +45,12 @@ impl DataPart {
     pub const MAX_COUNT: u16 = 256;
 }
 
-/// An archive that a store has taken.
+/// An archive that was written to a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Written {
     /// The value for [`VolumeCopy::snapshot`].
     pub snapshot: String,
-    /// Its size.
+    /// The archive's size in bytes.
     pub bytes: u64,
     /// The number of bytes that were new to the store, if it deduplicates data.
     pub new_bytes: Option<u64>,
@@ -62,7 +62,7 @@ pub struct Written {
 /// cannot affect any other. Dropping a future or a writer abandons its work.
 #[async_trait]
 pub trait BackupStore: Send + Sync {
-    /// Returns the address or the path, for messages.
+    /// Returns the store's address or path, for use in messages.
     fn location(&self) -> String;
 
     /// Returns whether a backup may refer to a copy that an earlier backup wrote.
@@ -71,24 +71,28 @@ pub trait BackupStore: Send + Sync {
     /// Returns all backups, oldest first.
     async fn list(&self) -> Result<Vec<RepositoryBackup>, StoreFailure>;
 
-    /// Begins the archive of a copy for a backup that is not committed yet.
+    /// Starts writing the archive for a volume copy. The backup must not be committed yet.
     async fn write_archive(
         &self,
         backup: &RepositoryBackup,
         copy: &VolumeCopy,
     ) -> Result<Box<dyn ArchiveWriter>, StoreFailure>;
 
-    /// Writes a backup's objects and the names of its copies. Returns the stored size of the objects.
+    /// Completes a backup by writing its objects and its list of copies. Returns the stored size of the objects.
     async fn commit(&self, backup: &RepositoryBackup, state: SavedState) -> Result<u64, StoreFailure>;
 
-    /// Returns the objects in a listed backup, leaving out Secrets that are encrypted with the cluster's keys.
+    /// Returns the objects in a backup from [`Self::list`], leaving out Secrets that are encrypted with the cluster's
+    /// keys.
     async fn read_objects(&self, backup: &RepositoryBackup) -> Result<Vec<Object>, StoreFailure>;
 
-    /// Begins to read the archive of a copy.
+    /// Starts reading the archive for a volume copy.
     async fn read_archive(&self, snapshot: &str) -> Result<Box<dyn ArchiveReader>, StoreFailure>;
 
-    /// Removes listed backups of a cluster, and the archives that no other backup names or may still name. With
-    /// `is_thorough`, it also frees what interrupted backups have left, even if that takes long.
+    /// Removes the given backups of a cluster, along with their archives. An archive stays if another backup refers to
+    /// it, or may still do so.
+    ///
+    /// With `is_thorough`, this also frees the data that interrupted backups left behind, even if that takes a long
+    /// time.
     async fn remove(
         &self,
         cluster: &str,
@@ -97,22 +101,23 @@ pub trait BackupStore: Send + Sync {
         is_thorough: bool,
     ) -> Result<(), StoreFailure>;
 
-    /// Checks that the store has all data that its backups need, and reads a part of that data. Fails with
-    /// [`StoreFailure::Damaged`] if any is missing or altered.
+    /// Checks that the store has all the data that its backups need. If `read` is set, also reads and verifies that
+    /// part of the data. Fails with [`StoreFailure::Damaged`] if anything is missing or altered.
     async fn check(&self, read: Option<DataPart>) -> Result<(), StoreFailure>;
 
-    /// Begins the archive of a container image for a backup that is not committed yet. It is stored as written.
+    /// Starts writing the archive for a container image. The backup must not be committed yet. The archive is stored
+    /// exactly as it is written.
     async fn write_image(&self, _backup: &RepositoryBackup) -> Result<Box<dyn ArchiveWriter>, StoreFailure> {
         Err(StoreFailure::Archive(format!("{} cannot store images", self.location())))
     }
 
-    /// Begins to read the archive of a container image.
+    /// Starts reading the archive for a container image.
     async fn read_image(&self, _snapshot: &str) -> Result<Box<dyn ArchiveReader>, StoreFailure> {
         Err(StoreFailure::Archive(format!("{} cannot store images", self.location())))
     }
 
-    /// Reads every snapshot to its end, and returns those whose data is missing or altered. Any other failure is an
-    /// error, so that an outage is never mistaken for damage.
+    /// Reads every snapshot in full, and returns those whose data is missing or altered. Any other failure is returned
+    /// as an error, so that an outage is never mistaken for damage.
     async fn damaged_snapshots(&self) -> Result<Vec<String>, StoreFailure> {
         Ok(Vec::new())
     }
@@ -122,14 +127,14 @@ pub trait BackupStore: Send + Sync {
         Ok(())
     }
 
-    /// Removes snapshots, and then all data that nothing needs, damaged or not. A backup that loses a volume's snapshot
-    /// keeps its other volumes.
+    /// Removes the given snapshots, and then all unreferenced data, whether or not it is damaged. A backup that loses
+    /// one volume's snapshot keeps its other volumes.
     async fn discard(&self, _snapshots: &[String]) -> Result<(), StoreFailure> {
         Err(StoreFailure::Unusable(format!("{} cannot be repaired", self.location())))
     }
 }
 
-/// An archive while it is written.
+/// An archive that is being written.
 #[async_trait]
 pub trait ArchiveWriter: Send {
     /// Appends to the archive.
@@ -143,7 +148,7 @@ pub trait ArchiveWriter: Send {
     async fn finish_torn(self: Box<Self>) -> Option<String>;
 }
 
-/// An archive while it is read.
+/// An archive that is being read.
 #[async_trait]
 pub trait ArchiveReader: Send {
     /// Returns the next part, or `None` after the last one. A node will not accept an archive that fails partway

@@ -4,9 +4,9 @@ use crate::{LabelSelector, Map, Pod, Str, Volume, VolumeProjection};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-/// The field of a source that projects trust bundles.
+/// The name of the projected volume source for trust bundles.
 pub const BUNDLE_SOURCE: &str = "clusterTrustBundle";
-/// The field of a source that projects a key and its certificate.
+/// The name of the projected volume source for a key and its certificate.
 pub const CERTIFICATE_SOURCE: &str = "podCertificate";
 
 /// A file with the certificates from one ClusterTrustBundle, or from several that share a signer.
@@ -32,7 +32,7 @@ impl BundleProjection {
         decode(source, BUNDLE_SOURCE)
     }
 
-    /// Returns all such sources of a pod.
+    /// Returns all of a pod's `clusterTrustBundle` sources.
     pub fn of_pod(pod: &Pod) -> impl Iterator<Item = Self> {
         pod.spec.volumes.iter().flat_map(|volume| sources(volume)).filter_map(Self::of)
     }
@@ -65,12 +65,12 @@ impl CertificateProjection {
         decode(source, CERTIFICATE_SOURCE)
     }
 
-    /// Returns all such sources of a volume.
+    /// Returns all of a volume's `podCertificate` sources.
     pub fn of_volume(volume: &Volume) -> impl Iterator<Item = Self> {
         sources(volume).filter_map(Self::of)
     }
 
-    /// Returns all such sources of a pod.
+    /// Returns all of a pod's `podCertificate` sources.
     pub fn of_pod(pod: &Pod) -> impl Iterator<Item = Self> {
         pod.spec.volumes.iter().flat_map(|volume| Self::of_volume(volume))
     }

@@ -1,9 +1,9 @@
-//! The directories whose files nobody expects to survive an update, even if they are declared as volumes.
+//! Directories whose files nobody expects to survive an update, even if they are declared as volumes.
 
 use std::path::Path;
 
-/// The directories that hold libraries or build output. A volume on one of them only keeps a source folder from hiding
-/// it, and a new image is meant to replace its files.
+/// Directories that hold libraries or build output. People put a volume on one of these only so that a bind-mounted
+/// source folder does not hide it, and they expect a new image to replace its files.
 const BUILD_DIRECTORIES: [&str; 14] = [
     "node_modules",
     "vendor",

@@ -1,14 +1,16 @@
 //! Pins a service's container to one exact image, identified by its ID.
 //!
-//! A name such as `shop-web:latest` stands for another image after each build or pull. So nodes also store the image of
-//! a pod under a name that has its ID, and look there first.
+//! A name such as `shop-web:latest` refers to a different image after each build or pull. Nodes therefore also store a
+//! pod's image under a pinned name that includes the image ID, and look up that name first.
 
 use super::{IMAGE_ID, IMAGE_SOURCE};
 use crate::{Container, ImageReference, Map, Pod, Str, is_digest};
 
-/// The characters of a tag that a pinned name repeats. With a namespace and the digits, it stays within a tag's limit.
+/// How many characters of the original tag a pinned name keeps. This leaves room for the namespace and the ID within
+/// the length limit for tags.
 const TAG_CHARS: usize = 20;
-/// The digits of the ID in a pinned name. They only keep names apart, since a node compares the whole ID.
+/// How many hex digits of the image ID a pinned name includes. They only have to make the name unique, because nodes
+/// still compare the whole ID.
 const ID_DIGITS: usize = 32;
 
 /// The image that [`IMAGE_ID`] and [`IMAGE_SOURCE`] select.
@@ -19,10 +21,10 @@ pub struct ImagePin {
     pub id: Str,
     /// The name under which nodes keep the image.
     pub name: ImageReference,
-    /// The name with the digest, if the image is from a registry.
+    /// The name to pull, including the digest, if the image came from a registry.
     pub in_registry: Option<ImageReference>,
-    /// False if [`IMAGE_SOURCE`] is not set. In that case, the ID may belong to an image that the container no longer
-    /// refers to.
+    /// Whether the container must wait if no node has this image. False if [`IMAGE_SOURCE`] is not set, because the ID
+    /// may then belong to an image that the container no longer refers to.
     pub is_binding: bool,
 }
 
@@ -59,14 +61,15 @@ pub fn pinned_name(image: &ImageReference, namespace: &str, id: &str) -> Option<
     format!("{}:{tag:.TAG_CHARS$}_{namespace}_{digits}", image.location()).parse().ok()
 }
 
-/// Returns the [`pinned_name`] for the namespace `to`, if `image` is the one for the namespace `from`.
+/// Converts a [`pinned_name`] from the namespace `from` to the namespace `to`. Returns `None` if `image` is not pinned
+/// for `from`.
 pub fn repinned_name(image: &ImageReference, from: &str, to: &str) -> Option<ImageReference> {
     pinning_namespace(image).filter(|namespace| *namespace == from)?;
     let (rest, digits) = image.version().rsplit_once('_')?;
     format!("{}:{}{to}_{digits}", image.location(), rest.strip_suffix(from)?).parse().ok()
 }
 
-/// Returns the namespace for which an image is kept, if its name is a [`pinned_name`].
+/// Returns the namespace in a [`pinned_name`], or `None` for any other name.
 pub fn pinning_namespace(image: &ImageReference) -> Option<&str> {
     let mut parts = image.version().rsplitn(3, '_');
     let digits = parts.next()?;

@@ -9,11 +9,11 @@ use std::fmt;
 pub enum RunRequest {
     /// The containers stop, but stay in their pod with their files and logs.
     Stop {
-        /// Replaces the grace period of the pod.
+        /// Overrides the pod's grace period.
         grace_seconds: Option<u32>,
     },
-    /// The containers start immediately, unless they have already made this attempt. The request therefore only takes
-    /// effect once.
+    /// The containers start immediately, unless their `restartCount` has already reached `attempt`. The request
+    /// therefore only takes effect once.
     Start {
         /// The `restartCount` that the containers should reach.
         attempt: u32,

@@ -13,14 +13,15 @@ fn dependencies(pod: &ObjectMeta) -> impl Iterator<Item = &str> {
     all.map(|dependency| dependency.name).filter(move |name| *name != service(pod))
 }
 
-/// Returns whether each pod may stop now, because none of the others depend on its service. Pods in a dependency cycle
-/// stop together.
+/// Returns, for each pod, whether it may stop now because none of the other pods depend on its service. Pods in a
+/// dependency cycle stop together.
 pub fn first_to_stop(pods: &[&ObjectMeta]) -> Vec<bool> {
     let mut needed = BTreeSet::new();
     for pod in pods {
         needed.extend(dependencies(pod).map(|name| (pod.namespace.as_str(), name)));
     }
-    // In the other namespaces, no stop would release a pod.
+    // A namespace is advancing if it has a pod that can stop now and that depends on something. In any other namespace,
+    // waiting would never free a pod, so all of its pods stop together.
     let mut advancing = BTreeSet::new();
     for pod in pods {
         if !is_needed(pod, &needed) && dependencies(pod).next().is_some() {
@@ -35,8 +36,8 @@ fn is_needed(pod: &ObjectMeta, needed: &BTreeSet<(&str, &str)>) -> bool {
     needed.contains(&(pod.namespace.as_str(), service(pod)))
 }
 
-/// Returns the services that must outlive these pods, which all share a namespace. Services in a cycle are left out
-/// once no other pod remains.
+/// Returns the services that must keep running until these pods have stopped. The pods must all be in one namespace.
+/// Services in a dependency cycle are left out once only the cycle remains.
 pub fn needed_services<'a>(pods: &[&'a ObjectMeta]) -> BTreeSet<&'a str> {
     let mut needed: BTreeSet<&str> = pods.iter().flat_map(|pod| dependencies(pod)).collect();
     for (pod, is_first) in pods.iter().zip(first_to_stop(pods)) {
@@ -47,7 +48,8 @@ pub fn needed_services<'a>(pods: &[&'a ObjectMeta]) -> BTreeSet<&'a str> {
     needed
 }
 
-/// Returns the pods' indexes in groups. Each group stops after the previous one has finished stopping.
+/// Splits the pods into groups in stop order, and returns their indexes. Each group stops after the previous one has
+/// finished stopping.
 pub fn stop_turns(pods: &[&ObjectMeta]) -> Vec<Vec<usize>> {
     let mut turns = Vec::new();
     let mut remaining: Vec<usize> = (0..pods.len()).collect();
@@ -70,7 +72,7 @@ pub fn stop_turns(pods: &[&ObjectMeta]) -> Vec<Vec<usize>> {
 mod tests {
     use super::*;
 
-    /// Takes pods as `NAMESPACE/SERVICE`, each with the services that it depends on.
+    /// Runs `stop_turns` on pods written as `NAMESPACE/SERVICE`, each with the services that it depends on.
     fn turns(pods: &[(&str, &[&str])]) -> Vec<Vec<usize>> {
         let mut all = Vec::new();
         for (name, dependencies) in pods {

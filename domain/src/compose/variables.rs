@@ -1,18 +1,19 @@
 //! How a pod refers to the values that a Compose project takes from variables and env files.
 //!
-//! Each service has an immutable Secret called `SERVICE.variables.CHECKSUM`, so every revision keeps its own values. Its
-//! keys are `VARIABLE.CHECKSUM`, which lets a reader of the pod template see which variable changed, but not its value.
-//! A value inside a longer text, such as a command, reaches the container as a helper variable that the text refers to.
+//! Each service has an immutable Secret called `SERVICE.variables.CHECKSUM`, so every revision keeps its own values.
+//! The Secret's keys are `VARIABLE.CHECKSUM`, so someone who reads the pod template can see which variable changed, but
+//! not its value. If a value is part of a longer string, such as a command, the container gets it as a helper variable,
+//! and the string refers to that variable.
 
 use crate::{EnvVar, KeySelector};
 use serde_json::Value;
 
-/// On a project's Secrets: the random text that goes into the checksums in its pod templates, so that a checksum cannot
-/// be used to test a guessed password.
+/// On a project's Secrets: the random salt for the checksums in its pod templates. It keeps anyone from using a
+/// checksum to test a guessed password.
 pub const SALT: &str = "steersman.io/checksum-salt";
 
-/// On a Compose project's workloads, with the value `true`: the values of its variables are in Secrets, so the values in its
-/// pod template come from the Compose file itself.
+/// On a Compose project's workloads, with the value `true`: variable values are stored in Secrets, so any value in the
+/// pod template comes from the Compose file itself.
 pub const IN_SECRETS: &str = "steersman.io/variables-in-secrets";
 
 /// The prefix of helper variables. For example, `${TOKEN}` in a command becomes `$(STEER_VAR_TOKEN)`.
@@ -38,8 +39,9 @@ pub fn variable_of_key(key: &str) -> Option<&str> {
     (checksum.len() == KEY_DIGITS && is_hexadecimal(checksum)).then_some(name)
 }
 
-/// Returns whether a change to a field involves a stored value, and so must not be shown. A text that has gained or lost
-/// its references counts too, because its other version contains the value itself.
+/// Returns whether a change to a field involves a value from a variables Secret, and so must not be shown. This
+/// includes a string that gained or lost its helper references, because the version without references contains the
+/// value itself.
 pub fn involves_stored_value(from: &Value, to: &Value) -> bool {
     let [had_helper, has_helper] = [from, to].map(|value| value.to_string().contains(HELPER_PREFIX));
     let has_key = [from, to].into_iter().filter_map(Value::as_str).any(|text| variable_of_key(text).is_some());
@@ -55,8 +57,8 @@ pub fn stored_at(variable: &EnvVar) -> Option<&KeySelector> {
     variable.value_from.as_ref()?.secret_key_ref.as_ref().filter(|selector| is_secret_name(&selector.name))
 }
 
-/// Replaces the references to helper variables in a text, and leaves all other dollar signs alone. This is for probes,
-/// hooks and annotations, which have no escape syntax.
+/// Expands the helper variables in a string, and leaves all other dollar signs alone. Use this for probes, hooks and
+/// annotations, which have no escape syntax.
 pub fn fill_helpers<'v>(text: &str, value_of: impl Fn(&str) -> Option<&'v str>) -> String {
     let mut filled = String::new();
     let mut rest = text;

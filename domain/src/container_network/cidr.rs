@@ -1,16 +1,16 @@
-//! The range of a cluster's containers.
+//! The address range for a cluster's containers.
 
 use crate::{Cidr, Key, Kind, ObjectMeta};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 use std::str::FromStr;
 
-/// The prefix of the range of one node.
+/// The prefix length of one node's range.
 const NODE_PREFIX: u8 = 24;
-/// The prefix of the largest private network.
+/// The prefix length of the largest private network.
 const SHORTEST_PREFIX: u8 = 8;
 
-/// The networks that containers cannot be in, with what they are for.
+/// The networks that the container range must not overlap, each with its purpose.
 const RESERVED: [(ClusterCidr, &str); 4] = [
     (ClusterCidr { network: Ipv4Addr::UNSPECIFIED, prefix: 8 }, "unspecified addresses"),
     (ClusterCidr { network: Ipv4Addr::new(127, 0, 0, 0), prefix: 8 }, "loopback, Services and processes"),
@@ -38,13 +38,13 @@ pub struct ClusterCidr {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidClusterCidr {
-    /// It is not one IPv4 network.
+    /// The string is not a single IPv4 network.
     #[error("expected one IPv4 network, such as 10.42.0.0/16")]
     Syntax,
-    /// It has no room for one node.
+    /// The range is too small for even one node.
     #[error("the range is too small: each node needs a /24, so a /16 has room for 256 nodes")]
     TooSmall,
-    /// It is larger than any private network.
+    /// The range is larger than any private network.
     #[error("the range is too large: use a prefix of 8 to 24 bits")]
     TooLarge,
     /// The address has host bits set. Contains the network it belongs to.
@@ -85,7 +85,7 @@ impl ClusterCidr {
         1 << (NODE_PREFIX - self.prefix)
     }
 
-    /// Returns whether it has an address.
+    /// Returns whether the range contains an address.
     pub fn contains(self, ip: Ipv4Addr) -> bool {
         self.overlaps(ip, 32)
     }
@@ -123,7 +123,7 @@ impl FromStr for ClusterCidr {
         if let Some((reserved, purpose)) = RESERVED.iter().find(|(reserved, _)| reserved.overlaps(network, prefix)) {
             return Err(InvalidClusterCidr::Reserved(reserved.to_string(), purpose));
         }
-        // The range of a cluster never changes, so a typing error is not corrected silently.
+        // A cluster's range can never change, so reject what may be a typo instead of silently correcting it.
         if cidr.has_host_bits() {
             return Err(InvalidClusterCidr::HostBits(range));
         }

@@ -12,7 +12,7 @@ pub const HOST_LOOPBACK: &str = "steersman.io/host-loopback";
 /// A pod's access to its host's loopback interface.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum HostLoopback {
-    /// The pod can reach every port. This is the access of a stored sandbox that does not record any.
+    /// The pod can reach every port. This is the default for a stored sandbox that does not record its access.
     #[default]
     Open,
     /// The pod can only reach the host's resolver and the API.
@@ -35,19 +35,19 @@ impl HostLoopback {
         }
     }
 
-    /// Returns whether the pod is kept from a destination, given as its containers see it. `is_resolver` tells
-    /// whether the host sends its own DNS queries to an address.
+    /// Returns whether the pod is blocked from connecting to `to`, which is the destination as its containers see it.
+    /// `is_resolver` returns whether an address is one of the host's DNS resolvers.
     pub fn blocks(self, to: SocketAddrV4, is_resolver: impl FnOnce(SocketAddrV4) -> bool) -> bool {
         let HostLoopback::Closed { api_port } = self else { return false };
         let on_host = SocketAddrV4::new(seen_from_host(*to.ip()), to.port());
         // The host treats a connection to 0.0.0.0 as one to 127.0.0.1.
         let is_on_loopback = is_private_to_host(*on_host.ip()) || to.ip().is_unspecified();
-        // A pod with `dnsPolicy: Default` queries the host's resolver, which often listens there.
+        // A pod with `dnsPolicy: Default` queries the host's resolver, which often listens on loopback.
         is_on_loopback && Some(to.port()) != api_port && !is_resolver(on_host)
     }
 }
 
-/// Returns whether a pod adds the host's loopback interface to its `/etc/hosts`.
+/// Returns whether a pod adds an `/etc/hosts` entry that points to the host's loopback interface.
 fn has_host_alias(pod: &Pod) -> bool {
     let aliases = pod.spec.host_aliases.iter().filter_map(|alias| alias.ip.parse().ok());
     let extra = items(&pod.metadata, EXTRA_HOSTS).into_iter().filter_map(extra_host).map(|(_, address)| address);

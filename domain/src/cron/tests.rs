@@ -1,4 +1,4 @@
-//! Tests of the syntax, and of times around changes of the clock.
+//! Tests for the schedule syntax, and for times around daylight saving changes.
 
 use super::*;
 

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 /// A socket through which a driver requests registration.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RegistrationSocket {
-    /// The name of its file.
+    /// The socket's file name.
     pub name: Str,
     /// A number that changes when a restarted driver replaces the file.
     pub instance: u64,
@@ -18,32 +18,32 @@ pub struct RegistrationSocket {
 /// An optional part of a driver's node service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Capability {
-    /// A volume is staged once on a node, before it is published for pods.
+    /// The driver stages a volume once per node, before it publishes the volume for pods.
     Stage,
     /// The driver reports the usage of volumes.
     Usage,
-    /// The driver grows file systems.
+    /// The driver can expand file systems.
     Expand,
     /// The driver distinguishes one writer on a node from several.
     MultiWriter,
-    /// The driver applies the `fsGroup` of a pod itself.
+    /// The driver applies a pod's `fsGroup` itself.
     MountGroup,
 }
 
-/// A driver on a node, as it describes itself.
+/// What a driver reports about itself when it registers on a node.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Driver {
-    /// The name by which volumes refer to it.
+    /// The name that volumes use to refer to the driver.
     pub name: Str,
-    /// The socket of its node service.
+    /// The socket of the driver's node service.
     pub endpoint: PathBuf,
-    /// Its name for this node.
+    /// The driver's own ID for this node.
     pub node_id: Str,
-    /// The number of volumes that it can provide on this node, or 0 for no limit.
+    /// The maximum number of volumes that the driver can provide on this node, or 0 for no limit.
     pub max_volumes: i64,
     /// The labels that volumes use to select this node.
     pub topology: Map<Str>,
-    /// The optional calls that it serves.
+    /// The optional features that the driver supports.
     pub capabilities: BTreeSet<Capability>,
 }
 
@@ -56,8 +56,8 @@ impl Driver {
 
 /// The record for one pod's use of one volume.
 ///
-/// It is saved before each call that may have to be undone, and contains everything needed to undo it without the API.
-/// Its paths are as drivers see them. Its field names are part of the storage format.
+/// The record is saved before each call that may have to be undone, and contains everything needed to undo the call
+/// without the API server. Its paths are the ones that drivers see. Its field names are part of the storage format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Publication {
@@ -67,17 +67,17 @@ pub struct Publication {
     pub name: Str,
     /// The name of the driver.
     pub driver: Str,
-    /// The name by which the driver knows the volume.
+    /// The driver's own ID for the volume.
     pub handle: Str,
     /// The path at which the driver publishes the volume for the pod.
     pub target: PathBuf,
-    /// The path at which the driver stages the volume for all pods, if it does.
+    /// The path at which the driver stages the volume for all pods, or `None` if it does not stage volumes.
     pub staging: Option<PathBuf>,
     /// True if the volume has a VolumeAttachment, which must outlast this record.
     pub needs_attachment: bool,
-    /// True if the volume has to be unstaged after its last pod.
+    /// True if the volume may be staged, and so has to be unstaged once its last pod is gone.
     pub may_be_staged: bool,
-    /// True if the volume has to be unpublished.
+    /// True if the volume may be published, and so has to be unpublished.
     pub may_be_published: bool,
 }
 
@@ -97,24 +97,24 @@ pub enum AccessMode {
     SingleNodeMultiWriter = 7,
 }
 
-/// How a volume is staged, published or expanded.
+/// The parameters for staging, publishing or expanding a volume.
 #[derive(Clone, Default, PartialEq)]
 pub struct MountRequest {
-    /// True for a block device, which has no type, flags or group.
+    /// True for a block device, which has no file system type, mount flags or group.
     pub is_block: bool,
     /// The file system type, or empty to let the driver choose.
     pub fs_type: Str,
-    /// The options of the mount.
+    /// The mount options.
     pub mount_flags: Vec<Str>,
     /// The group that the driver assigns to the files.
     pub group: Option<i64>,
-    /// The users that the volume may have.
+    /// Who may use the volume at the same time.
     pub mode: AccessMode,
-    /// True if the pod only reads.
+    /// True if the pod mounts the volume read-only.
     pub read_only: bool,
-    /// The answer of the attacher.
+    /// The metadata that the attacher returned when it attached the volume.
     pub publish_context: Map<Str>,
-    /// The attributes of the volume. They may include tokens.
+    /// The volume's attributes. They may include tokens.
     pub volume_context: Map<Str>,
     /// The content of the Secret for this call.
     pub secrets: Map<Str>,
@@ -126,7 +126,7 @@ impl fmt::Debug for MountRequest {
     }
 }
 
-/// The names of gRPC's status codes, by their numbers.
+/// The names of the gRPC status codes, indexed by code.
 const CODES: [&str; 17] = [
     "OK",
     "Canceled",
@@ -157,9 +157,9 @@ pub enum DriverError {
     /// The driver returned an error.
     #[error("rpc error: code = {} desc = {message}", code_name(*code))]
     Status {
-        /// The status code of gRPC.
+        /// The gRPC status code.
         code: usize,
-        /// The message of the driver.
+        /// The driver's error message.
         message: String,
     },
     /// The plugin behind the socket is not a CSI driver that a node can use.
@@ -181,7 +181,7 @@ impl DriverError {
         matches!(self, DriverError::Status { .. }) && !self.has_code(&may_go_on)
     }
 
-    /// Returns whether an expansion cannot succeed with the same size.
+    /// Returns whether retrying an expansion with the same size can never succeed.
     pub fn is_infeasible(&self) -> bool {
         self.has_code(&["InvalidArgument", "OutOfRange", "NotFound"])
     }

@@ -1,4 +1,4 @@
-//! The fields of volumes and of the kinds in `storage.k8s.io` that Steersman acts on.
+//! The volume fields and `storage.k8s.io` kinds that Steersman acts on.
 
 use crate::dynamic::builtin::{CSI_DRIVER, CSI_NODE, CSI_STORAGE_CAPACITY, VOLUME_ATTACHMENT};
 use crate::dynamic::{Dynamic, DynamicKind};
@@ -16,10 +16,10 @@ entity! {
 
     /// A CSIDriver's spec. The default describes a driver that has no CSIDriver object.
     pub struct DriverSpec {
-        /// Absent: true.
+        /// Defaults to true.
         attach_required: Option<bool> = "attachRequired",
         pod_info_on_mount: bool = "podInfoOnMount",
-        /// Empty: `Persistent`.
+        /// Defaults to `Persistent`.
         lifecycle_modes: Vec<Str> = "volumeLifecycleModes",
         storage_capacity: bool = "storageCapacity",
         /// `File`, `None` or `ReadWriteOnceWithFSType` (the default).
@@ -32,9 +32,9 @@ entity! {
         limit_update_seconds: Option<u64> = "nodeAllocatableUpdatePeriodSeconds",
     }
 
-    /// A pod token that the driver requests.
+    /// A service account token that the driver needs for each pod.
     pub struct DriverToken {
-        /// Empty: the API.
+        /// Defaults to the API server's audience.
         audience: Str = "audience",
         expiration_seconds: Option<u64> = "expirationSeconds",
     }
@@ -75,22 +75,22 @@ entity! {
         volume: Str = "persistentVolumeName",
     }
 
-    /// The answer of an attacher.
+    /// The attacher's response.
     pub struct AttachmentStatus {
         attached: bool = "attached",
-        /// The input for the driver's calls on the node.
+        /// Metadata to pass to the driver's calls on the node.
         metadata: Map<Str> = "attachmentMetadata",
         attach_error: Option<AttachmentError> = "attachError",
     }
 
-    /// The last failure of an attacher.
+    /// The attacher's most recent error.
     pub struct AttachmentError {
         message: Str = "message",
     }
 
     /// A CSIStorageCapacity: the capacity available for new volumes of a class on a set of nodes.
     pub struct StorageCapacity {
-        /// Absent: no node.
+        /// The nodes that can use this capacity. If unset, no node can.
         node_topology: Option<LabelSelector> = "nodeTopology",
         class: Str = "storageClassName",
         capacity: Option<Quantity> = "capacity",
@@ -117,7 +117,7 @@ struct WithSpec<T> {
     spec: T,
 }
 
-/// Decodes the fields of an object besides its metadata and status, if the object is of this kind.
+/// Decodes an object's fields other than its metadata and status. Returns `None` if the object is of another kind.
 fn content<T: DeserializeOwned>(kind: &DynamicKind, object: &Object) -> Option<T> {
     let dynamic = Dynamic::of(object)?;
     if !kind.contains(&object.key()) {

@@ -4,7 +4,7 @@ use super::messages::{Driver, DriverError, MountRequest, Publication, Registrati
 use crate::ports::VolumeUsage;
 use std::path::{Path, PathBuf};
 
-/// The drivers of one node, and the records of the volumes that they provide there.
+/// One node's CSI drivers, and the records of the volumes that they provide on that node.
 ///
 /// All calls are idempotent and have no timeout. If you drop a future, its outcome is unknown. The caller makes one
 /// call at a time per volume. No call ever removes a file inside a volume.
@@ -16,10 +16,11 @@ pub trait VolumeDrivers: Send + Sync {
     /// Returns the sockets through which drivers request registration, in order.
     async fn sockets(&self) -> Result<Vec<RegistrationSocket>, DriverError>;
 
-    /// Asks the plugin behind a socket for its driver, and that driver for its view of the node.
+    /// Asks the plugin behind a socket which driver it registers, then asks that driver for its node ID, limits and
+    /// capabilities.
     async fn describe(&self, socket: &RegistrationSocket) -> Result<Driver, DriverError>;
 
-    /// Tells the plugin behind a socket that its driver is registered, or why it is not.
+    /// Tells the plugin behind a socket that its driver is registered or, with `refusal`, why it was rejected.
     async fn answer(&self, socket: &RegistrationSocket, refusal: Option<&str>) -> Result<(), DriverError>;
 
     /// Creates the staging directory, and asks the driver to stage the volume there.
@@ -34,7 +35,7 @@ pub trait VolumeDrivers: Send + Sync {
     /// Asks the driver to unpublish the volume. Fails if the target is still a mount point afterwards.
     async fn unpublish(&self, driver: &Driver, volume: &Publication) -> Result<(), DriverError>;
 
-    /// Has a published volume grown to a size in bytes.
+    /// Asks the driver to expand a published volume to `size` bytes.
     async fn expand(
         &self,
         driver: &Driver,

@@ -19,7 +19,7 @@ entity! {
 
     /// A set of pods, and the node label that defines the topology domain.
     pub struct PodAffinityTerm {
-        /// Absent: matches no pod.
+        /// If unset, the term matches no pods.
         label_selector: Option<LabelSelector> = "labelSelector",
         /// Namespaces by name. If this and the namespace selector are absent, the pod's own
         /// namespace applies.
@@ -47,7 +47,7 @@ entity! {
         /// `DoNotSchedule` or `ScheduleAnyway`.
         when_unsatisfiable: Str = "whenUnsatisfiable",
         label_selector: Option<LabelSelector> = "labelSelector",
-        /// If fewer domains are eligible, the minimum counts as zero pods.
+        /// If fewer than this many domains are eligible, the skew is measured against zero pods.
         min_domains: Option<i32> = "minDomains",
         /// `Honor` (the default) only counts nodes that match the pod's node affinity; `Ignore`
         /// counts all.

@@ -21,7 +21,7 @@ entity! {
     /// Target, bounds and metrics of an autoscaler.
     pub struct HorizontalPodAutoscalerSpec {
         scale_target_ref: CrossReference = "scaleTargetRef",
-        /// Absent: 1.
+        /// Defaults to 1.
         min_replicas: Option<i32> = "minReplicas",
         max_replicas: i32 = "maxReplicas",
         /// The metrics to scale on. The one that requires the most replicas wins.
@@ -96,7 +96,8 @@ entity! {
 
     /// Limits on the speed of scaling in one direction.
     pub struct ScalingRules {
-        /// Seconds for which earlier recommendations limit a change.
+        /// How many seconds of earlier recommendations to consider before scaling. This keeps the replica count from
+        /// flapping.
         stabilization_window_seconds: Option<i32> = "stabilizationWindowSeconds",
         /// Policy to apply: `Max` (the default), `Min`, or `Disabled`.
         select_policy: Str = "selectPolicy",
@@ -188,7 +189,7 @@ impl HorizontalPodAutoscaler {
         self.spec.min_replicas.unwrap_or(1)
     }
 
-    /// Returns whether the compatibility rule applies; see [`SCALING`].
+    /// Returns whether the autoscaler uses the `founding` rule, which scales by one replica at a time. See [`SCALING`].
     pub fn goes_by_steps(&self) -> bool {
         self.metadata.annotations.get(SCALING).is_some_and(|rule| rule == COMPAT)
     }

@@ -29,7 +29,7 @@ entity! {
 
     /// The desired state of a Job.
     pub struct JobSpec {
-        /// Maximum concurrent pods; absent: 1.
+        /// The maximum number of concurrent pods. Defaults to 1.
         parallelism: Option<i32> = "parallelism",
         /// The number of pods that must succeed. If unset, one success is enough, and the other pods exit on their own.
         completions: Option<i32> = "completions",
@@ -42,9 +42,9 @@ entity! {
         /// The maximum number of pod failures before the Job fails. Defaults to 6, or to no limit if
         /// `backoffLimitPerIndex` is set.
         backoff_limit: Option<i32> = "backoffLimit",
-        /// Maximum failures of an index before it fails.
+        /// How many times one index may be retried before it counts as failed.
         backoff_limit_per_index: Option<i32> = "backoffLimitPerIndex",
-        /// Maximum failed indexes before the Job fails.
+        /// How many indexes may fail before the whole Job fails.
         max_failed_indexes: Option<i32> = "maxFailedIndexes",
         selector: Option<LabelSelector> = "selector",
         /// True if the user sets the selector and the labels; otherwise they are generated from the
@@ -78,7 +78,7 @@ entity! {
 
     /// Matches exit codes other than 0.
     pub struct PodFailurePolicyOnExitCodes {
-        /// Empty: any container.
+        /// If empty, the rule applies to every container.
         container_name: Str = "containerName",
         /// `In` or `NotIn`.
         operator: Str = "operator",
@@ -88,7 +88,7 @@ entity! {
     /// Matches a condition of the pod.
     pub struct PodFailurePolicyOnPodCondition {
         kind: Str = "type",
-        /// Empty: `True`.
+        /// Defaults to `True`.
         status: Str = "status",
     }
 
@@ -99,7 +99,7 @@ entity! {
 
     /// Indexes that are sufficient for success.
     pub struct SuccessPolicyRule {
-        /// Indexes such as `0,2-5`; empty: all.
+        /// Indexes such as `0,2-5`. Defaults to all indexes.
         succeeded_indexes: Str = "succeededIndexes",
         /// How many of these indexes must succeed. Defaults to all of them.
         succeeded_count: Option<i32> = "succeededCount",
@@ -139,7 +139,7 @@ entity! {
     pub struct CronJobSpec {
         /// Cron schedule; see [`Cron`](crate::cron::Cron).
         schedule: Str = "schedule",
-        /// IANA time zone; absent: UTC.
+        /// An IANA time zone. Defaults to UTC.
         time_zone: Option<Str> = "timeZone",
         /// How late a Job may start, in seconds. If unset, there is no limit.
         starting_deadline_seconds: Option<i64> = "startingDeadlineSeconds",
@@ -147,9 +147,9 @@ entity! {
         concurrency_policy: Str = "concurrencyPolicy",
         suspend: Option<bool> = "suspend",
         job_template: JobTemplateSpec = "jobTemplate",
-        /// Absent: 3.
+        /// Defaults to 3.
         successful_jobs_history_limit: Option<i32> = "successfulJobsHistoryLimit",
-        /// Absent: 1.
+        /// Defaults to 1.
         failed_jobs_history_limit: Option<i32> = "failedJobsHistoryLimit",
     }
 

@@ -26,7 +26,7 @@ entity! {
     pub struct ConfigMap[Kind::ConfigMap] {
         metadata: ObjectMeta = "metadata",
         data: Map<Str> = "data",
-        /// Base64 by key.
+        /// Binary values by key, in base64.
         binary_data: Map<Str> = "binaryData",
         /// If true, the data cannot change.
         immutable: Option<bool> = "immutable",

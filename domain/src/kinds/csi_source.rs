@@ -7,7 +7,7 @@ entity! {
     /// A volume of a CSI driver.
     pub struct CsiSource {
         driver: Str = "driver",
-        /// The name by which the driver knows the volume.
+        /// The driver's own ID for the volume.
         handle: Str = "volumeHandle",
         read_only: bool = "readOnly",
         fs_type: Str = "fsType",

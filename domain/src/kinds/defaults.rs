@@ -54,8 +54,8 @@ fn lacks_host_ports(container: &Container) -> bool {
 }
 
 impl Job {
-    /// Fills in a Job's defaults: one completion, a failure limit that depends on how failures are counted, and its
-    /// pods' labels if the Job has none.
+    /// Fills in a Job's defaults, including its completions and its backoff limit. A Job without labels gets the labels
+    /// of its pod template.
     pub fn set_defaults(&mut self) {
         let spec = &mut self.spec;
         if spec.completions.is_none() && spec.parallelism.is_none() {

@@ -34,7 +34,7 @@ entity! {
 }
 
 impl Pod {
-    /// Returns `hostnameOverride` if it is valid. Earlier releases stored the field without a check.
+    /// Returns `hostnameOverride` if it is valid. A stored pod may have a value that was never validated.
     fn overridden_hostname(&self) -> Option<Str> {
         let spec = &self.spec;
         let name = spec.hostname_override()?;

@@ -30,8 +30,9 @@ impl PullPolicy {
         }
     }
 
-    /// Returns whether an image loaded from an archive may run under this policy. `Always` is the default for the
-    /// `latest` tag, so in that case it does not mean that the pod insists on the registry.
+    /// Returns whether an image that was loaded from an archive may run under this policy. `Always` normally rules that
+    /// out. The `latest` tag is an exception, because `Always` is its default, so the pod may not have asked for the
+    /// registry at all.
     pub fn accepts_loaded(self, image: &ImageReference) -> bool {
         self != PullPolicy::Always || image.version() == DEFAULT_TAG
     }

@@ -15,7 +15,7 @@ entity! {
         host_ports: Vec<Str> = "hostPorts",
     }
 
-    /// Virtual IP addresses and node ports of all services. A single object named `services`.
+    /// The virtual IP addresses and node ports that Services use. There is only one such ledger, called `services`.
     pub struct AddressLedger[Kind::AddressLedger] {
         metadata: ObjectMeta = "metadata",
         /// Addresses in use as 32-bit numbers, sorted.

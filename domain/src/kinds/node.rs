@@ -3,8 +3,7 @@
 use crate::entity::entity;
 use crate::{Condition, Kind, Map, ObjectMeta, Quantity, Str, Taint, meta};
 
-/// The prefix of the label of a node whose container runtime also takes the pods of a further runtime handler. The name
-/// of that handler follows.
+/// A label on a node: its container runtime also accepts pods that use the runtime handler with this name.
 const HANDLER_LABEL_PREFIX: &str = "container-handler.steersman.io/";
 
 entity! {
@@ -84,8 +83,8 @@ entity! {
 impl Node {
     /// The condition type that is true while one of the node's processes or loops has exited or is hung.
     ///
-    /// A node only gets this condition after its first such fault. A runtime may return any number of them, and the
-    /// agent combines them.
+    /// A node only gets this condition after its first such fault. A runtime may return several conditions of this
+    /// type, which the agent combines into one.
     pub const PART_DOWN: &'static str = "PartDown";
 
     /// Returns whether the agent reports the node as ready.
@@ -109,7 +108,7 @@ impl Node {
     pub fn only_renews(&self, earlier: &Node) -> bool {
         let mut renewed = earlier.clone();
         renewed.metadata.resource_version = self.metadata.resource_version;
-        // `managedFields` has the time of each write.
+        // Ignore `managedFields`, which records the time of every write.
         renewed.metadata.extra = self.metadata.extra.clone();
         for (old, new) in renewed.status.conditions.iter_mut().zip(&self.status.conditions) {
             old.last_heartbeat_time = new.last_heartbeat_time;

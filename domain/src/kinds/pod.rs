@@ -84,7 +84,7 @@ entity! {
         /// For init containers only: `Always` makes a sidecar.
         restart_policy: Option<Str> = "restartPolicy",
         volume_mounts: Vec<VolumeMount> = "volumeMounts",
-        /// Restarts the container when it fails.
+        /// The container is restarted if this probe fails.
         liveness_probe: Option<Shared<Probe>> = "livenessProbe",
         /// Controls whether the container receives traffic. Without it, all declared ports must
         /// accept connections.
@@ -365,7 +365,8 @@ impl Pod {
         self.sum_requests(|container| self.held_by(container))
     }
 
-    /// Returns the [`requests`](Self::requests) of the spec alone.
+    /// Like [`requests`](Self::requests), but only uses the spec, and ignores what the node still holds during a
+    /// resize.
     pub fn desired_requests(&self) -> Resources {
         self.sum_requests(Resources::of_container)
     }

@@ -28,7 +28,7 @@ entity! {
     /// A port that must accept connections.
     pub struct TcpSocketAction {
         port: IntOrString = "port",
-        /// Empty: the pod's IP address.
+        /// Defaults to the pod's IP address.
         host: Str = "host",
     }
 

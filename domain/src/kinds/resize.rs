@@ -53,7 +53,7 @@ impl ContainerStatus {
 }
 
 impl Pod {
-    /// Returns whether the resources of the spec may differ from those on the node.
+    /// Returns whether a resize may be under way, so that the resources in the spec may differ from those on the node.
     fn may_be_resizing(&self) -> bool {
         let status = &self.status;
         !status.container_statuses.is_empty()
@@ -61,8 +61,8 @@ impl Pod {
                 || status.conditions.iter().any(|c| c.kind == RESIZE_PENDING || c.kind == RESIZE_IN_PROGRESS))
     }
 
-    /// Returns the requests that a container holds on its node. During a resize these are the larger
-    /// of the old and the new ones, unless the new ones can never be granted.
+    /// Returns the requests that a container holds on its node. During a resize, this is the larger of the old and the
+    /// new request for each resource. If the resize is infeasible, only the old requests count.
     pub(crate) fn held_by(&self, container: &Container) -> Resources {
         let desired = Resources::of_container(container);
         let Some(status) = self.may_be_resizing().then(|| self.status.container(&container.name)).flatten() else {

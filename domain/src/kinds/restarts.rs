@@ -32,7 +32,7 @@ impl RestartRule {
 }
 
 impl Container {
-    /// Returns whether its own policy is `Always`, which makes an init container a sidecar.
+    /// Returns whether the container's own `restartPolicy` is `Always`, which makes an init container a sidecar.
     pub(crate) fn always_restarts(&self) -> bool {
         self.restart_policy.as_deref() == Some("Always")
     }
@@ -45,7 +45,7 @@ impl Container {
             "OnFailure" => exit_code != 0,
             _ => false,
         };
-        // Every action restarts this container.
+        // Every rule action restarts this container, so it doesn't matter which action the rule has.
         Some(by_policy || self.restart_rules().iter().any(|rule| rule.matches(exit_code)))
     }
 }

@@ -50,7 +50,7 @@ entity! {
         /// `Equal` (the default), `Exists`.
         operator: Str = "operator",
         value: Str = "value",
-        /// Empty: every effect.
+        /// If empty, every effect is tolerated.
         effect: Str = "effect",
         /// How many seconds a `NoExecute` taint is tolerated for. If unset, there is no limit.
         toleration_seconds: Option<i64> = "tolerationSeconds",

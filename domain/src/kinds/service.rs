@@ -70,7 +70,7 @@ entity! {
 
     /// Duration of client affinity.
     pub struct ClientIpConfig {
-        /// Absent: 10800.
+        /// Defaults to 10800 (three hours).
         timeout_seconds: Option<i32> = "timeoutSeconds",
     }
 

@@ -30,7 +30,7 @@ entity! {
         update_strategy: DaemonSetUpdateStrategy = "updateStrategy",
         /// Seconds for which a pod must be ready before it counts as available.
         min_ready_seconds: i32 = "minReadySeconds",
-        /// Old revisions to keep; absent: 10.
+        /// The number of old revisions to keep. Defaults to 10.
         revision_history_limit: Option<i32> = "revisionHistoryLimit",
     }
 
@@ -42,9 +42,9 @@ entity! {
 
     /// Rolling update limits, as numbers or percentages of nodes. One of the two is 0.
     pub struct RollingUpdateDaemonSet {
-        /// Rounded up; absent: 1.
+        /// Percentages are rounded up. Defaults to 1.
         max_unavailable: Option<IntOrString> = "maxUnavailable",
-        /// Rounded up; absent: 0.
+        /// Percentages are rounded up. Defaults to 0.
         max_surge: Option<IntOrString> = "maxSurge",
     }
 
@@ -71,7 +71,7 @@ entity! {
 
     /// The desired state of a StatefulSet.
     pub struct StatefulSetSpec {
-        /// Absent: 1.
+        /// Defaults to 1.
         replicas: Option<i32> = "replicas",
         selector: LabelSelector = "selector",
         template: Shared<PodTemplateSpec> = "template",
@@ -174,7 +174,7 @@ impl StatefulSet {
     /// claims replace any with the same name.
     pub fn volumes_of(&self, template: &PodTemplateSpec, ordinal: i32) -> Vec<Shared<Volume>> {
         let mut volumes = template.spec.volumes.clone();
-        // Validation reports templates without a name.
+        // Skip templates without a name. Validation reports them.
         for name in self.spec.volume_claim_templates.iter().map(|c| &c.metadata.name).filter(|name| !name.is_empty()) {
             let source = PersistentVolumeClaimVolumeSource {
                 claim_name: self.claim_name(name, ordinal),

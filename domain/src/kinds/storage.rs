@@ -33,12 +33,13 @@ entity! {
 
     /// Storage and owner of a volume.
     pub struct PersistentVolumeSpec {
-        /// `storage`: the declared size.
+        /// The declared size, under the key `storage`.
         capacity: Map<Quantity> = "capacity",
         host_path: Option<HostPathVolumeSource> = "hostPath",
         local: Option<LocalVolumeSource> = "local",
         access_modes: Vec<Str> = "accessModes",
-        /// The bound claim, or the claim that the volume is reserved for (without a UID).
+        /// The claim that the volume is bound to. If the reference has no UID, the volume is only reserved for that
+        /// claim.
         claim_ref: Option<ObjectReference> = "claimRef",
         /// What happens to the volume after its claim is deleted: `Retain` (the default) or `Delete`.
         reclaim_policy: Str = "persistentVolumeReclaimPolicy",
@@ -140,7 +141,7 @@ entity! {
     }
 }
 
-/// The only resource of volumes.
+/// The only resource that volumes and claims have.
 const STORAGE: &str = "storage";
 
 /// Applies the default to a volume mode.

@@ -15,7 +15,7 @@ pub use page::{InvalidPosition, LogPage, LogPosition, PageQuery};
 pub use retention::{KeptRun, LogRetention, take_portion};
 use serde::{Deserialize, Serialize};
 
-/// The metadata used to find a pod's logs after its object is gone.
+/// The metadata used to find a pod's logs after the pod has been deleted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LogOrigin {
@@ -35,7 +35,8 @@ impl LogOrigin {
         let mut owners = Vec::new();
         if let Some(controller) = pod.metadata.controller() {
             owners.push(owner(&controller.kind, &controller.name));
-            // A node may not read ReplicaSets. Those of a Deployment have its name and the hash of their template.
+            // Nodes are not allowed to read ReplicaSets, so derive the Deployment from the ReplicaSet's name, which is
+            // `DEPLOYMENT-HASH`.
             if controller.kind == "ReplicaSet"
                 && let Some(hash) = pod.metadata.labels.get("pod-template-hash")
                 && let Some(deployment) = controller.name.strip_suffix(&format!("-{hash}"))
@@ -73,14 +74,14 @@ pub struct LogRun {
     /// The run.
     #[serde(flatten)]
     pub id: RunId,
-    /// Its pod.
+    /// The pod that the run belongs to.
     #[serde(flatten)]
     pub origin: LogOrigin,
-    /// The time of its first line, or of its start if it has none.
+    /// The time of the run's first line, or its start time if it has no output.
     pub first: MicroTime,
     /// An upper bound on the timestamps of its lines.
     pub last: MicroTime,
-    /// The size of its files; 0 if it has no output.
+    /// The size of the run's log files, or 0 if it has no output.
     pub bytes: u64,
 }
 
@@ -113,7 +114,7 @@ impl RunFilter {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct RunList {
-    /// The time of the server.
+    /// The server's current time.
     pub now: MicroTime,
     /// The runs, ordered by the time of their first line.
     pub runs: Vec<LogRun>,
@@ -132,13 +133,13 @@ impl RunList {
     }
 }
 
-/// One node's logs. When a runtime deletes a run, it adds the run here if the pod has an origin.
+/// One node's logs. When a runtime deletes a run, it archives the log here, provided that the pod has a [`LogOrigin`].
 #[async_trait::async_trait]
 pub trait NodeLogs: Send + Sync {
     /// Returns whether a pod has a sandbox whose logs could be kept, but no origin yet.
     async fn lacks_origin(&self, pod: &Uid) -> bool;
 
-    /// Stores the origin of a pod with its sandbox.
+    /// Stores a pod's origin alongside its sandbox.
     async fn set_origin(&self, pod: &Uid, origin: LogOrigin) -> Result<(), RuntimeError>;
 
     /// Returns runs in a namespace. A run that moves into the archive during the call is only returned once.

@@ -82,7 +82,7 @@ pub struct LogPosition {
     pub at_line_start: bool,
 }
 
-/// A text that is no [`LogPosition`].
+/// An error returned when a string is not a valid [`LogPosition`].
 #[derive(Debug, thiserror::Error)]
 #[error("invalid log position: pass the `continue` value from the previous page")]
 pub struct InvalidPosition;

@@ -10,9 +10,11 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-/// The space of a run beside its text: a directory, a record, and the rest of the last block of its log.
+/// The disk space that a run uses in addition to its text: a directory, a record, and the unused part of its log's last
+/// block.
 const OVERHEAD_BYTES: u64 = 12 * 1024;
-/// The number of runs that a node keeps. It limits their inodes, their records in memory, and the replies that list them.
+/// The maximum number of runs that a node keeps. This bounds their inodes, their records in memory, and the size of a
+/// run listing.
 const MAX_RUNS: u64 = 5000;
 
 /// How long a node keeps the logs of deleted pods and earlier container runs, and how much space they may use.
@@ -31,12 +33,12 @@ impl Default for LogRetention {
     }
 }
 
-/// A run in the archive of a node.
+/// A run in a node's archive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeptRun {
     /// The run.
     pub run: LogRun,
-    /// The time from which its age counts.
+    /// When the run was archived. Its age counts from this time.
     pub kept: MicroTime,
 }
 
@@ -55,7 +57,8 @@ impl LogRetention {
     /// Removes the runs that exceed the retention limits from a list, and returns them.
     #[doc(hidden)]
     pub fn take_surplus(&self, runs: &mut Vec<KeptRun>, now: Time) -> Vec<KeptRun> {
-        // A run that can never fit must not push out the other runs of its namespace first.
+        // Remove expired and oversized runs first, so that a run that can never fit does not push out the other runs in
+        // its namespace.
         let mut surplus: Vec<KeptRun> = runs.extract_if(.., |run| self.rules_out(run, now)).collect();
         surplus.extend(take_above(runs, self.bytes, KeptRun::size));
         surplus.extend(take_above(runs, MAX_RUNS, |_| 1));
@@ -78,11 +81,12 @@ pub fn take_portion(runs: &mut Vec<KeptRun>) -> Vec<KeptRun> {
 #[derive(Default)]
 struct Share {
     weight: u64,
-    /// Their indexes, oldest first.
+    /// The indexes of the runs, oldest first.
     runs: VecDeque<usize>,
 }
 
-/// Removes runs until the weight of the rest is within a limit, and returns them.
+/// Removes runs until the total weight is within `limit`, and returns them. Each step removes the oldest run from the
+/// heaviest namespace.
 fn take_above(runs: &mut Vec<KeptRun>, limit: u64, weight: fn(&KeptRun) -> u64) -> Vec<KeptRun> {
     let mut total: u64 = runs.iter().map(weight).sum();
     if total <= limit {

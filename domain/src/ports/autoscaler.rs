@@ -15,20 +15,20 @@ pub struct PodMetrics {
     pub containers: Vec<(crate::Str, i64, Option<i64>)>,
 }
 
-/// Input of a scaling decision for one workload.
+/// The input to a scaling decision for one workload.
 #[derive(Clone, Debug)]
 pub struct ScaleInput<'a> {
     /// The autoscaler.
     pub autoscaler: &'a HorizontalPodAutoscaler,
-    /// Desired replicas of the workload.
+    /// The workload's desired replica count.
     pub spec_replicas: i32,
-    /// Current replicas of the workload.
+    /// The workload's current replica count.
     pub status_replicas: i32,
-    /// Pods of the workload.
+    /// The workload's pods.
     pub pods: &'a [&'a Pod],
-    /// Each pod's usage, in the same order. `None` if a pod has no measurements.
+    /// Each pod's usage, in the same order as `pods`. `None` if a pod has no measurements.
     pub metrics: &'a [Option<&'a PodMetrics>],
-    /// Custom metrics of pods and other objects, and external metrics.
+    /// The reported custom and external metrics.
     pub reported: &'a ReportedMetrics,
     /// Earlier recommendations and changes.
     pub history: &'a ScaleHistory,
@@ -36,21 +36,21 @@ pub struct ScaleInput<'a> {
     pub now: Time,
 }
 
-/// History of an autoscaler.
+/// An autoscaler's earlier recommendations and scaling changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScaleHistory {
     /// Recommendations, oldest first.
     pub recommendations: Vec<(Time, i32)>,
-    /// Replicas added, oldest first.
+    /// When each scale-up happened and how many replicas it added, oldest first.
     pub ups: Vec<(Time, i32)>,
-    /// Replicas removed, oldest first.
+    /// When each scale-down happened and how many replicas it removed, oldest first.
     pub downs: Vec<(Time, i32)>,
 }
 
 /// An autoscaler condition: type, status, reason and message.
 pub type ScaleCondition = (&'static str, bool, &'static str, String);
 
-/// Desired number of replicas, with reasons.
+/// The desired replica count, and the reasons for it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ScaleDecision {
     /// The desired replica count. `None` means it is unknown, and leaves the workload unchanged.

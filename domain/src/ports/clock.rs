@@ -5,7 +5,8 @@
 use crate::{Time, Uid};
 use std::time::Duration;
 
-/// The core's clock. In production this is the system clock. In the simulator, it only advances when no task can run.
+/// The source of time. In production this is the system clock. In the simulator, time only advances when no task can
+/// run.
 #[cfg_attr(feature = "testing", mockall::automock)]
 #[async_trait::async_trait]
 pub trait Clock: Send + Sync + 'static {

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use std::fmt;
 
-/// How Secrets are stored in a saved state.
+/// How Secrets appear in a saved state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SavedSecrets {
     /// Encrypted, as they are in the store. Reading them requires the cluster's encryption keys.
@@ -15,7 +15,7 @@ pub enum SavedSecrets {
     Plain,
 }
 
-/// A saved state in chunks.
+/// An export of all objects, as a sequence of chunks.
 pub type SavedState = Box<dyn Iterator<Item = Bytes> + Send>;
 
 /// An error from a cluster-wide operation.

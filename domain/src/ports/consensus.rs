@@ -112,15 +112,15 @@ pub enum ConsensusError {
 /// A member of a consensus group with an elected leader and a replicated log.
 ///
 /// - **Accuracy**: the reported state reflects real votes and terms.
-/// - **Leadership**: each term has at most one leader. A member only reports itself as leader while no other member
-///   could have taken over, judged by a clock that keeps running while its process is suspended. Leaders must still
-///   make the term a precondition of their writes (`Store::set_term`), because any amount of time can pass between the
-///   check and the write.
+/// - **Leadership**: each term has at most one leader. A member only reports itself as leader as long as no other
+///   member could have taken over. It measures that time with a clock that keeps running while its process is
+///   suspended. Leaders must still make the term a precondition of their writes (`Store::set_term`), because any amount
+///   of time can pass between the check and the write.
 /// - **Order**: entries have ascending indexes, are identical on all members, and never change once
 ///   committed.
 /// - **Durability**: acknowledged entries survive a member restart. So does the term, which never decreases.
-/// - **Bounds**: members compact old entries, and decide for themselves how many to keep. Readers that need older
-///   entries must store them.
+/// - **Bounds**: members compact old entries, and each decides how many to keep. A reader that needs older entries must
+///   keep its own copy.
 /// - **Cancellation**: if you drop an append future, its outcome is unknown.
 ///
 /// See `testing::consensus` for the conformance suite.
@@ -187,7 +187,7 @@ pub trait Consensus: Send + Sync + 'static {
     /// Returns the current state of this member.
     async fn state(&self) -> ConsensusState;
 
-    /// Returns the current leader from memory.
+    /// Returns the leader that this member last heard of, without any I/O.
     fn leadership(&self) -> Leadership;
 
     /// Waits until the leadership differs from `known`, and returns the new value. This method is cancel safe.

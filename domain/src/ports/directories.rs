@@ -8,10 +8,11 @@ use std::path::Path;
 /// Directories on a node that outlive pods, agents and restarts. Each is created once and only
 /// removed on request.
 ///
-/// A name is a single path segment made of letters, digits, `-`, `_` and `.`, and cannot start with a dot. Any other
-/// name fails with [`RuntimeError::Refused`], which prevents access outside the root. [`Standby`] names follow the same
-/// rules, and a standby may share its name with a volume. All calls are idempotent. If you drop a future, its outcome
-/// is unknown.
+/// A directory name is a single path segment made of letters, digits, `-`, `_` and `.`, and cannot start with a dot.
+/// Any other name fails with [`RuntimeError::Refused`], which prevents access outside the root. [`Standby`] names
+/// follow the same rules, and a standby may share its name with a volume.
+///
+/// All calls are idempotent. If you drop a future, its outcome is unknown.
 #[async_trait::async_trait]
 pub trait VolumeDirectories: Send + Sync {
     /// Returns the root; each directory is `root/name`.
@@ -57,8 +58,8 @@ pub trait VolumeDirectories: Send + Sync {
         Err(without_files())
     }
 
-    /// Walks the files in an existing location. Returns `None` for a host path that cannot be backed up. The default
-    /// implementation always returns `None`.
+    /// Walks the files at `place`, which must exist, without reading their content. Returns `None` for a host path that
+    /// cannot be backed up. The default implementation always returns `None`.
     #[doc(hidden)]
     async fn inventory(&self, _place: &Place) -> Result<Option<Inventory>, RuntimeError> {
         Ok(None)
@@ -70,7 +71,7 @@ pub trait VolumeDirectories: Send + Sync {
         Err(without_files())
     }
 
-    /// Opens a stream that accepts an archive and stages its files next to a location, ready for [`Self::swap`].
+    /// Opens a stream that accepts an archive and unpacks it next to `place`, ready for [`Self::swap`].
     ///
     /// The stream outputs warnings as text. The default implementation returns `None`, meaning that only
     /// [`Self::unpack`] is supported.
@@ -79,21 +80,21 @@ pub trait VolumeDirectories: Send + Sync {
         Ok(None)
     }
 
-    /// Moves the staged files into their location. The old files are kept under another name, which [`Self::list`]
-    /// returns for as long as they exist.
+    /// Moves the unpacked files into `place`. The old files are kept under another name, which [`Self::list`] returns
+    /// for as long as they exist.
     #[doc(hidden)]
     async fn swap(&self, _place: &Place) -> Result<Swap, RuntimeError> {
         Ok(Swap::NotUnpacked)
     }
 
-    /// Removes any files that are staged next to a location.
+    /// Removes any files that were unpacked next to `place` but not swapped in.
     #[doc(hidden)]
     async fn discard_unpacked(&self, _place: &Place) -> Result<(), RuntimeError> {
         Ok(())
     }
 
-    /// Begins a round that sends to a stream opened by [`Self::receive_round`], on this node or another. The default
-    /// implementation refuses.
+    /// Starts the sending end of a replication round. `standby` is a stream opened by [`Self::receive_round`], on this
+    /// node or another. The default implementation refuses.
     async fn begin_round(&self, _request: &RoundRequest, _standby: PodStream) -> Result<Box<dyn Round>, RuntimeError> {
         Err(without_files())
     }
@@ -108,14 +109,14 @@ pub trait VolumeDirectories: Send + Sync {
 
     /// Returns a standby, or `None` if it does not hold a point-in-time copy.
     ///
-    /// If a round was stored but not applied, for example because of a crash, this applies it first. The default
-    /// implementation returns `None`.
+    /// If a round was received but not applied, for example because of a crash, this method applies it first. The
+    /// default implementation returns `None`.
     async fn standby(&self, _name: &str) -> Result<Option<Standby>, RuntimeError> {
         Ok(None)
     }
 
-    /// Checks a standby against what its rounds wrote. If anything else has modified its files since the last round,
-    /// returns a difference, which the next round will repair. The default implementation finds no differences.
+    /// Checks whether anything has modified a standby's files since its last round. If so, returns a description of the
+    /// first difference. The next round repairs the damage. The default implementation finds no differences.
     async fn standby_damage(&self, _name: &str) -> Result<Option<String>, RuntimeError> {
         Ok(None)
     }
@@ -136,23 +137,23 @@ pub trait VolumeDirectories: Send + Sync {
         Ok(())
     }
 
-    /// Promotes a standby to be a volume's directory. If the volume already had a directory, it is kept under another
-    /// name. Fails if the standby does not hold a point-in-time copy.
+    /// Turns a standby into a volume's directory. If the volume already had a directory, the old one is kept under
+    /// another name. Fails if the standby does not hold a point-in-time copy.
     ///
-    /// Afterwards, the standby no longer holds a copy. It keeps its generation, and calling this again succeeds, until
-    /// the standby is removed or receives a round. The default implementation refuses.
+    /// The promoted standby holds no copy, but still records its generation. Repeating the call succeeds until the
+    /// standby is removed or receives a new round. The default implementation refuses.
     async fn promote(&self, _standby: &str, _volume: &str) -> Result<(), RuntimeError> {
         Err(without_files())
     }
 
-    /// Returns the generation of the standby that was promoted to be a volume's directory, or 0 if there was none. The
-    /// default implementation returns 0.
+    /// Returns the generation of a volume's directory. A directory inherits the generation of the standby that it was
+    /// promoted from, and has generation 0 if it was never a standby. The default implementation returns 0.
     async fn generation(&self, _volume: &str) -> Result<u64, RuntimeError> {
         Ok(0)
     }
 
-    /// Demotes a volume's directory to a standby for the given point in time, replacing any standby with that name. The
-    /// volume must not be in use by any pod. The default implementation refuses.
+    /// Turns a volume's directory into a standby whose copy dates from `at`, replacing any standby with that name. No
+    /// pod may be using the volume. The default implementation refuses.
     async fn demote(&self, _volume: &str, _standby: &str, _generation: u64, _at: Time) -> Result<(), RuntimeError> {
         Err(without_files())
     }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-/// A directory that a runtime cannot work without. A node whose disk fails is not ready.
+/// A health check for a directory that a runtime cannot work without. If the check fails, the node is not ready.
 #[async_trait::async_trait]
 pub trait DiskCheck: Send + Sync {
     /// Returns the directory, for use in messages.

@@ -59,11 +59,11 @@ impl std::iter::Sum for TreeSize {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DiskUsage {
-    /// Per container: its changes to the image or, for a process, its working directory.
+    /// Each container's writable files: its changes to the image or, for a process, its working directory.
     pub roots: Vec<(Str, TreeSize)>,
-    /// Per container: the logs from all attempts.
+    /// Each container's logs, across all attempts.
     pub logs: Vec<(Str, TreeSize)>,
-    /// Per volume, for disk-backed volumes.
+    /// The size of each disk-backed volume.
     pub volumes: Vec<(Str, TreeSize)>,
 }
 

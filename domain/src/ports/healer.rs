@@ -20,7 +20,7 @@ pub struct Failure {
     pub restart: i32,
 }
 
-/// Input of a healing decision for one pod.
+/// The input to a healing decision for one pod.
 #[derive(Clone, Copy)]
 pub struct HealInput<'a> {
     /// The failed pod; [`Pod::healing_rule`] returns its healing rule.
@@ -31,8 +31,9 @@ pub struct HealInput<'a> {
     pub departures: &'a [Departure],
     /// `Ok` if the pod's disruption budget allows an eviction right now. Otherwise, the reason it does not.
     pub budget: &'a Result<(), String>,
-    /// Finds another node for the pod, or explains why there is none. Under the compatibility rule, nodes where the pod
-    /// has already failed are excluded. This checks every node, so only call it if nothing else prevents a move.
+    /// Finds another node for the pod, or explains why there is none. Under the `founding` healing rule, nodes where
+    /// the pod has already failed are excluded. The search visits every node, so only call it if nothing else prevents
+    /// a move.
     pub elsewhere: &'a dyn Fn() -> Result<Str, String>,
     /// Current time.
     pub now: Time,
@@ -50,7 +51,7 @@ impl fmt::Debug for HealInput<'_> {
     }
 }
 
-/// Action for a failing pod.
+/// What to do with a failing pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Remedy {
     /// The pod stays on its node, and the agent restarts the container after its back-off.
@@ -70,8 +71,8 @@ pub struct HealDecision {
     pub reason: String,
 }
 
-/// The state of the nodes in a zone and in the other zones. A node counts as lost if it has gone silent or reports that
-/// it is not ready.
+/// How many nodes a zone has lost, and whether the whole cluster is affected. A node counts as lost if it has stopped
+/// sending heartbeats or reports that it is not ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ZoneHealth {
     /// Number of nodes in the zone.
@@ -85,7 +86,7 @@ pub struct ZoneHealth {
 /// Eviction rate for the nodes of a zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EvictionRate {
-    /// The interval between evicting one node and the next. `None` disables evictions.
+    /// How long to wait after evicting one node's pods before moving on to the next node. `None` disables evictions.
     pub every: Option<Duration>,
     /// A human-readable reason.
     pub reason: String,

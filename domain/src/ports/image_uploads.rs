@@ -27,14 +27,14 @@ pub enum UploadError {
         mebibytes(*.needed), mebibytes(*.used), mebibytes(*.quota)
     )]
     Quota {
-        /// The number of bytes in the image that the namespace does not have yet.
+        /// The size of the image's blobs that the namespace does not have yet, in bytes.
         needed: u64,
         /// The number of bytes used by the namespace's images and unfinished uploads.
         used: u64,
-        /// The limit.
+        /// The namespace's quota, in bytes.
         quota: u64,
     },
-    /// The same request would fail again.
+    /// The request was rejected, and retrying it would not help.
     #[error("{0}")]
     Refused(String),
     /// A network or disk error.

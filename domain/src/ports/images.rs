@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-/// An image under one of its names.
+/// An image on a node. An image with several names has one entry for each.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Image {
     /// The fully qualified name.
@@ -19,12 +19,12 @@ pub struct Image {
     pub digest: Str,
     /// Size of the layers as they were transferred.
     pub size_bytes: u64,
-    /// Whether the image was loaded from an archive. It might not exist in any registry, so only its copies on other
-    /// nodes are garbage collected.
+    /// Whether the image was loaded from an archive. Such an image might not exist in any registry, so garbage
+    /// collection keeps the original and only removes its copies on other nodes.
     pub is_loaded: bool,
 }
 
-/// The image settings that tell a node whether a container is serving, and where it stores data.
+/// The settings in an image that tell a node how to check the container's health, and where the container stores data.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -39,7 +39,7 @@ pub struct ImageDetails {
     pub volumes: Vec<Str>,
 }
 
-/// An image as a node describes it to other nodes.
+/// The description of an image that a node gives to other nodes, so that they can copy it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct HeldImage {
@@ -57,7 +57,7 @@ impl HeldImage {
         HeldImage { image, blobs, origin }
     }
 
-    /// Returns whether a pod on another node may get the image. `secrets` are the pod's pull secrets, each as
+    /// Returns whether a pod on another node may get a copy of the image. `secrets` are the pod's pull secrets, each as
     /// `NAMESPACE/NAME`.
     pub fn is_for(&self, secrets: &[Str]) -> bool {
         match &self.origin.audience {
@@ -67,7 +67,8 @@ impl HeldImage {
         }
     }
 
-    /// Returns whether this image keeps its name when another image finishes copying.
+    /// Returns whether this image keeps its name when `copy` arrives from another node under the same name. It does if
+    /// both are the same image, or if this one was loaded on this node more recently.
     pub fn outranks(&self, copy: &HeldImage) -> bool {
         let is_later_load = self.origin.copied_from.is_none() && self.origin.loaded_at > copy.origin.loaded_at;
         self.image.id == copy.image.id || is_later_load
@@ -91,14 +92,14 @@ impl ImageBlob {
     }
 }
 
-/// How an image got onto a node. Images from releases up to 0.1.2 have the default value.
+/// How an image got onto a node. Image records that have no origin get the default value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct ImageOrigin {
     /// When the image was loaded, according to the host that read the archive.
     pub loaded_at: Option<MicroTime>,
-    /// If the image is a copy, the node that was trusted for its name.
+    /// If the image is a copy, the node that said which image this name refers to.
     pub copied_from: Option<Str>,
     /// Which pods on other nodes may get the image.
     pub audience: ImageAudience,
@@ -107,7 +108,8 @@ pub struct ImageOrigin {
     pub verified_secrets: Vec<Str>,
 }
 
-/// Limits the size of an image's record. If a Secret is dropped from the list, the registry is asked about it again.
+/// Limits the size of an image's record. The oldest Secret is dropped first, and is verified with the registry again
+/// the next time a pod uses it.
 const MAX_VERIFIED_SECRETS: usize = 64;
 
 impl ImageOrigin {
@@ -130,7 +132,8 @@ impl ImageOrigin {
         }
     }
 
-    /// Records that the registry also serves a restricted image to another audience. Returns whether the record changed.
+    /// Grants another audience access to a restricted image, after the registry has confirmed that it serves the image
+    /// to them. Returns whether the record changed.
     pub fn widen(&mut self, audience: &ImageAudience) -> bool {
         match (&self.audience, audience) {
             (ImageAudience::Secret(_), ImageAudience::All) => {
@@ -189,9 +192,9 @@ pub struct PullRequest {
     pub reference: ImageReference,
     /// Credentials to try in order, before falling back to the host's.
     pub credentials: Vec<RegistryCredential>,
-    /// Whether the pull is for a pod that is not trusted with access to its host. If so, the pull can only reach
-    /// loopback and link-local addresses for registries listed in the node's settings, and its errors do not quote any
-    /// other server.
+    /// Whether the pull is for a pod that is not trusted with access to its host. If so, the pull may only connect to a
+    /// loopback or link-local address if the node's settings list that registry, and its errors never quote a response
+    /// from any other server.
     pub is_confined: bool,
     /// The Secret that each credential came from, as `NAMESPACE/NAME`.
     pub secrets: BTreeMap<RegistryCredential, Str>,
@@ -203,8 +206,8 @@ impl PullRequest {
         PullRequest { reference, credentials: Vec::new(), is_confined: false, secrets: BTreeMap::new() }
     }
 
-    /// Returns the audience for an image that was pulled with the given credentials, or anonymously. The host's
-    /// credentials are valid for every pod.
+    /// Returns which pods may use an image that was pulled with `account`. If the pull was anonymous or used the host's
+    /// credentials, every pod may.
     pub fn audience(&self, account: Option<&RegistryCredential>) -> ImageAudience {
         match account {
             Some(account) if self.credentials.contains(account) => {
@@ -215,7 +218,7 @@ impl PullRequest {
     }
 }
 
-/// How much of the missing layers a pull has downloaded.
+/// A pull's download progress. Only the layers that the node was missing count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PullProgress {
     /// Bytes received.
@@ -263,7 +266,7 @@ pub enum ImageError {
 /// A callback that receives pull progress.
 pub type ProgressFn<'a> = dyn Fn(PullProgress) + Send + Sync + 'a;
 
-/// Another node that has an image.
+/// Another node, from which an image's blobs can be downloaded.
 #[async_trait::async_trait]
 pub trait BlobSource: Send + Sync {
     /// Opens a blob of the image. The content is not verified.
@@ -287,7 +290,8 @@ pub trait ImageStore: Send + Sync {
         Ok(ImageDetails::default())
     }
 
-    /// Adds another name to an image, provided that `name` still refers to this ID. The default implementation fails.
+    /// Tags an image with the additional name `further`, provided that `name` still refers to the image `id`. The
+    /// default implementation fails.
     async fn add_name(&self, _name: &ImageReference, _id: &str, _further: &ImageReference) -> Result<(), ImageError> {
         Err(ImageError::Unavailable("the node's image store does not support tagging images".into()))
     }
@@ -330,8 +334,8 @@ pub trait ImageStore: Send + Sync {
 
     /// Fetches and verifies the missing blobs, then adds the image with its name and origin.
     ///
-    /// If in the meantime the name has come to refer to the same content or to a more recent load, that image is kept
-    /// and returned instead.
+    /// The name may have been assigned while the blobs were being fetched. If it refers to the same content, or to an
+    /// image that was loaded more recently, that image is kept and returned instead.
     async fn add_copy(
         &self,
         _image: &HeldImage,

@@ -67,7 +67,7 @@ pub enum MembershipError {
     Unavailable(String),
 }
 
-/// Membership of this server's group. Any member accepts requests; the leader executes them.
+/// Manages the members of this server's group. Any member accepts requests, and the leader executes them.
 ///
 /// - **Order**: changes run one at a time.
 /// - **Idempotence**: a change that is already in effect succeeds.
@@ -83,7 +83,7 @@ pub trait Membership: fmt::Debug + Send + Sync + 'static {
         BTreeMap::new()
     }
 
-    /// Returns the data that a new server needs. It grants full access to the cluster.
+    /// Returns the keys and addresses that a new server needs to join. They grant full access to the cluster.
     async fn inheritance(&self) -> Result<JoinBundle, MembershipError>;
 
     /// Removes a server, even one that is already down. Unless `force` is set, this fails if the group would lose its
@@ -100,12 +100,12 @@ pub trait Membership: fmt::Debug + Send + Sync + 'static {
     /// promptly whether or not the transfer succeeds.
     async fn resign(&self);
 
-    /// Completes only if this server is removed from the group. From then on, its data is stale and its watches end
-    /// with an error.
+    /// Waits until this server is removed from the group, which may never happen. After a removal, the server's data is
+    /// stale and its watches end with an error.
     async fn dismissed(&self);
 
-    /// Returns why this server stopped participating without being removed, or `None` if it is still participating or
-    /// was removed.
+    /// Returns the failure that made this server stop participating in the group. Returns `None` if it is still
+    /// participating, or if it was removed.
     fn failure(&self) -> Option<String> {
         None
     }

@@ -135,8 +135,8 @@ impl MessageError {
         }
     }
 
-    /// Reconstructs an error from the name and text that another process reported. `waited` is how long the call
-    /// waited.
+    /// Reconstructs an error that another process reported, from its [`reason`](Self::reason) and text. `waited` is how
+    /// long the call waited.
     pub fn reported(reason: &str, text: &str, to: &Recipient, waited: Duration) -> Self {
         let to = to.clone();
         match reason {

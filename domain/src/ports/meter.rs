@@ -17,7 +17,8 @@ pub enum FamilyKind {
 /// A group of series that differ only in their labels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Family<'a> {
-    /// The Prometheus name, such as `http_requests`. It ends with the unit, and omits the `_total` suffix for counters.
+    /// The Prometheus name, such as `http_requests`. If the metric has a unit, the name ends with it. Leave out the
+    /// `_total` suffix for counters.
     pub name: &'a str,
     /// A one-sentence description.
     pub help: &'a str,
@@ -65,7 +66,7 @@ pub trait Series {
 
 /// Receives metrics family by family.
 pub trait Page {
-    /// Adds a family: `series` is called once and adds all series.
+    /// Adds a family. The page calls `series` once, and that callback adds all of the family's series.
     fn family(&mut self, family: &Family<'_>, series: &mut dyn FnMut(&mut dyn Series));
 }
 

@@ -1,5 +1,5 @@
-//! Mocks that cannot be derived, because the runtime combines three ports, decision inputs are borrowed, and stores and
-//! repositories keep some of their default methods.
+//! Hand-written mocks, for the ports that `automock` cannot handle: the runtime combines three ports, the decision
+//! ports borrow their input, and stores and repositories need to keep some of their default methods.
 
 #![allow(missing_debug_implementations, reason = "mocks have nothing to display")]
 

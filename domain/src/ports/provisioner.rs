@@ -26,7 +26,7 @@ impl fmt::Debug for JoinCredentials {
 pub struct NodeRequest {
     /// Node name that the agent registers.
     pub name: Str,
-    /// The sequence number of this agent start, reported back in [`ProvisionedNode::start`].
+    /// A number that identifies this start of the agent. The provisioner reports it back in [`ProvisionedNode::start`].
     pub start: u32,
     /// Credentials for joining; `None` if the node does not join over a network.
     pub invitation: Option<JoinCredentials>,
@@ -46,7 +46,8 @@ pub struct ProvisionedNode {
 /// All the nodes that a provisioner manages.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fleet {
-    /// Version that increases with each change, for [`NodeProvisioner::changed`].
+    /// A version number that increases with each change. Pass it to [`NodeProvisioner::changed`] to wait for the next
+    /// one.
     pub turn: u64,
     /// Nodes, sorted by name.
     pub nodes: Vec<ProvisionedNode>,
@@ -74,7 +75,7 @@ pub enum ProvisionError {
 /// - **Pods** outlive their agent. `restart` leaves them running for the new agent to adopt, while `provision` and
 ///   `remove` stop them.
 /// - **Completeness**: a node that is not listed has no running agent or pods. Other nodes take over a removed node's
-///   pods, including unique ones, so `remove` only returns once everything has stopped.
+///   pods, including pods that must never run twice, so `remove` only returns once everything has stopped.
 /// - **Idempotence**: every call can be repeated, including after a failure.
 /// - **Persistence**: nodes outlive the process that created them. A new provisioner lists the nodes that its
 ///   predecessor created.

@@ -34,11 +34,11 @@ impl Standby {
 pub struct RoundRequest {
     /// Name of the volume's directory.
     pub volume: Str,
-    /// A number that increases whenever a different directory becomes the volume. A standby rejects rounds from a lower
-    /// generation than its own.
+    /// The volume's generation, which increases whenever another directory takes over as the volume, for example after
+    /// a move. A standby rejects rounds from a lower generation than its own.
     pub generation: u64,
-    /// If true, the volume caches the standby's table of hashes so that the next round doesn't have to fetch it. A
-    /// volume only caches one table, so use this for its standby on another node.
+    /// If true, the sender caches the standby's table of block hashes, so that the next round doesn't have to fetch it.
+    /// Only one table is cached per volume, so set this for the volume's standby on another node.
     pub keeps_table: bool,
     /// A host path to send instead of the volume. It becomes the standby's only entry.
     #[doc(hidden)]
@@ -62,8 +62,8 @@ pub trait Round: Send {
     /// Sends whatever differs from the standby. The files may still be in use.
     async fn copy(&mut self) -> Result<(), RuntimeError>;
 
-    /// Reads whatever has changed since the copy, without waiting for the standby, and returns whether anything did. If
-    /// nothing changed, the round is a consistent point-in-time copy even without a pause.
+    /// Reads whatever has changed since `copy`, without waiting for the standby, and returns whether there were any
+    /// changes. If there were none, the round is a consistent point-in-time copy even if the writers were not paused.
     async fn capture(&mut self) -> Result<bool, RuntimeError>;
 
     /// Sends the captured changes and waits until the standby has applied them and written them to disk.

@@ -49,10 +49,10 @@ pub enum Precondition {
     Revision(Key, Revision),
     /// No object exists with this key.
     Absent(Key),
-    /// The controllers' leader term is exactly this value.
+    /// The store's leader term is exactly this value. This keeps a deposed leader's controllers from writing.
     Term(u64),
-    /// No retained change belongs to this request. This is checked before any other precondition, and the transaction's
-    /// changes are then recorded under the request.
+    /// The request has not been applied before, as far as the retained history shows. This is checked before any other
+    /// precondition. If the transaction is applied, its changes are recorded under this request ID.
     Once(RequestId),
 }
 
@@ -92,7 +92,7 @@ pub struct Txn {
     pub preconditions: Vec<Precondition>,
     /// Operations in order.
     pub ops: Vec<Op>,
-    /// When the writer made its decision. `revision_at` uses this, because stores never read a clock.
+    /// When the writer decided on this change. `revision_at` uses this time, because stores never read a clock.
     pub at: Time,
     /// A user-facing description of the writer, or empty if unknown. It is stored with every object that is written or
     /// removed.
@@ -100,7 +100,7 @@ pub struct Txn {
 }
 
 impl Txn {
-    /// Creates an object that must not exist.
+    /// Returns a transaction that creates an object, provided that it does not exist.
     pub fn create(key: Key, object: Object, at: Time) -> Self {
         Txn {
             preconditions: vec![Precondition::Absent(key.clone())],
@@ -110,13 +110,13 @@ impl Txn {
         }
     }
 
-    /// Replaces an object that must be at `revision`.
+    /// Returns a transaction that replaces an object, provided that it is still at `revision`.
     pub fn replace(key: Key, revision: Revision, object: Object, at: Time) -> Self {
         let preconditions = vec![Precondition::Revision(key.clone(), revision)];
         Txn { preconditions, ops: vec![Op::Put(key, object)], at, by: Str::default() }
     }
 
-    /// Removes an object that must be at `revision`.
+    /// Returns a transaction that removes an object, provided that it is still at `revision`.
     pub fn remove(key: Key, revision: Revision, at: Time) -> Self {
         let preconditions = vec![Precondition::Revision(key.clone(), revision)];
         Txn { preconditions, ops: vec![Op::Delete(key)], at, by: Str::default() }
@@ -195,7 +195,7 @@ pub enum TxnError {
     /// The store failed.
     #[error("{error}")]
     Failed {
-        /// The offending object, if any. The transaction may succeed without it.
+        /// The object that caused the failure, if any. The transaction may succeed without it.
         key: Option<Key>,
         /// The failure.
         error: StoreError,
@@ -239,8 +239,9 @@ pub struct Scope {
     pub dynamic: Option<KindId>,
     /// The namespace to select, or `None` for all namespaces.
     pub namespace: Option<Str>,
-    /// Selects only pods that are bound to this node, or were before the change. Every node runs a watch like this. A
-    /// store with no node index may return other pods too, in both watches and lists, so callers must filter.
+    /// Selects only the pods that are bound to this node, or were bound to it before the change. Every node watches its
+    /// pods this way. A store without a node index may return other pods too, in both watches and lists, so callers
+    /// must still filter.
     pub node: Option<Str>,
 }
 
@@ -288,7 +289,7 @@ impl Scope {
 pub struct ListQuery {
     /// The objects to list.
     pub scope: Scope,
-    /// Key after which the page starts.
+    /// The page starts after this key. Pass the last key of the previous page, or `None` for the first page.
     pub after: Option<Key>,
     /// The maximum number of objects, or 0 for no limit.
     pub limit: usize,
@@ -321,7 +322,7 @@ pub enum Change {
     Delete {
         /// Previous object.
         before: Arc<Stored>,
-        /// The same object with the revision of its removal.
+        /// The same object, stamped with the revision at which it was removed.
         last: Arc<Stored>,
     },
 }
@@ -344,7 +345,7 @@ impl Change {
     }
 }
 
-/// Changes in revision order, without gaps.
+/// A stream of changes in revision order, without gaps.
 #[cfg_attr(feature = "testing", mockall::automock)]
 #[async_trait::async_trait]
 pub trait WatchStream: Send {
@@ -386,8 +387,8 @@ pub trait Store: Send + Sync + 'static {
     /// Applies transactions in order and returns one result for each.
     async fn commit(&self, txns: Vec<Txn>) -> Result<Vec<Result<Committed, Rejected>>, StoreError>;
 
-    /// Like [`Self::commit`], but allows individual transactions to fail. Only implement this if that can happen in
-    /// your store. Any wrapper around such a store must forward this method.
+    /// Like [`Self::commit`], but one transaction can fail with an error while the others succeed. Only override this
+    /// method if that can happen in your store. Any wrapper around such a store must forward it.
     async fn commit_each(&self, txns: Vec<Txn>) -> Result<Vec<Result<Committed, TxnError>>, StoreError> {
         Ok(self.commit(txns).await?.into_iter().map(|result| result.map_err(TxnError::from)).collect())
     }
@@ -403,7 +404,7 @@ pub trait Store: Send + Sync + 'static {
     async fn watch(&self, scope: Scope, after: Revision) -> Result<Box<dyn WatchStream>, StoreError>;
 
     /// Waits until reads and watches reflect everything that any server committed before this call. Returns `true` if
-    /// there are other writers, in which case data read before the call may be stale.
+    /// other servers write to the store too, in which case data that was read before the call may be stale.
     async fn fresh(&self) -> Result<bool, StoreError> {
         Ok(false)
     }
@@ -422,7 +423,7 @@ pub trait Store: Send + Sync + 'static {
     /// Returns the time of a retained revision.
     async fn time_of(&self, revision: Revision) -> Result<Time, StoreError>;
 
-    /// Sets the controllers' leader term, which never decreases. From then on, commits with a different term are
-    /// rejected.
+    /// Sets the leader term, which never decreases. From then on, a transaction whose precondition expects a different
+    /// term is rejected.
     async fn set_term(&self, term: u64) -> Result<(), StoreError>;
 }

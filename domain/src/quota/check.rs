@@ -48,7 +48,8 @@ impl fmt::Display for ExceededQuota {
 }
 
 impl ExceededQuota {
-    /// Returns whether the current quota is still exceeded; false if it was deleted.
+    /// Returns whether the request would still exceed `quota`, which is the quota's current version. Returns false if
+    /// the quota was deleted.
     pub fn holds(&self, quota: Option<&ResourceQuota>) -> bool {
         let amount = |list: &Map<Quantity>, name: &Str| list.get(name).map(Quantity::amount);
         quota.is_some_and(|quota| {
@@ -61,8 +62,8 @@ impl ExceededQuota {
 }
 
 impl ResourceQuota {
-    /// Returns the resources that an object would exceed with its new usage, or `None` if it is
-    /// allowed. Usage that does not grow is always allowed, even if the quota is already exceeded.
+    /// Returns the limits that an object would exceed if its usage changed from `old` to `new`, or `None` if the change
+    /// is allowed. Usage that does not grow is always allowed, even if the quota is already exceeded.
     pub fn exceeded(&self, ledger: &QuotaLedger, old: Option<&Charge>, new: &Charge) -> Option<ExceededQuota> {
         let mut resources = Vec::new();
         for (name, hard) in self.spec.hard.iter() {
@@ -78,8 +79,8 @@ impl ResourceQuota {
         (!resources.is_empty()).then(|| ExceededQuota { quota: self.metadata.name.clone(), resources })
     }
 
-    /// Returns the requests and limits that this quota requires but a new pod's containers omit, such as
-    /// `limits.cpu for: a,b`. As in Kubernetes, only CPU and memory are required.
+    /// Returns an error message if a new pod's containers omit requests or limits that this quota requires. The message
+    /// lists them, as in `limits.cpu for: a,b`. As in Kubernetes, only CPU and memory can be required.
     pub fn unsaid(&self, class: &Charge, pod: &Pod) -> Option<String> {
         if !self.covers(class.class.as_ref()) {
             return None;

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// The options of one mount. Its text form is that of `mount -o`, such as `noexec,mode=700`.
+/// The options of one mount. They are written as for `mount -o`, such as `noexec,mode=700`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MountOptions {
@@ -22,19 +22,19 @@ pub struct MountOptions {
     pub user: Option<u32>,
     /// The group of the volume's directory, or of the mounted file.
     pub group: Option<u32>,
-    /// Whether the mounts below a read-only mount are read-only too. It has no text form.
+    /// Whether the submounts of a read-only mount are read-only too. This option has no text form.
     pub recursive_read_only: RecursiveReadOnly,
 }
 
 /// The values of a volume mount's `recursiveReadOnly`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RecursiveReadOnly {
-    /// The mounts below stay writable.
+    /// Submounts stay writable.
     #[default]
     Disabled,
-    /// They are read-only if the runtime supports that.
+    /// Submounts are read-only if the runtime supports that.
     IfPossible,
-    /// They are read-only, or the container does not start.
+    /// Submounts are read-only. If the runtime cannot enforce that, the container does not start.
     Enabled,
 }
 
@@ -101,7 +101,7 @@ pub(super) fn parse(text: &str) -> Option<BTreeMap<Str, MountOptions>> {
     Some(mounts)
 }
 
-/// Returns the options of a container's mounts: the annotated ones, and those of the Kubernetes fields.
+/// Returns the options for each of a container's mounts, combining the annotation with the Kubernetes fields.
 pub(super) fn of_container(
     spec: &PodSpec,
     container: &Container,

@@ -19,8 +19,8 @@ pub struct Profile {
     /// The rules.
     #[serde(default, deserialize_with = "or_default")]
     pub syscalls: Vec<Rule>,
-    // Calls of other architectures are always blocked, the flags only tune logging and speculation, and Podman repeats
-    // each error number as a name.
+    // These keys are accepted but ignored. Calls for other architectures are always blocked, the flags only tune
+    // logging and speculation, and Podman's `defaultErrno` only repeats the error number as a name.
     #[serde(default, rename = "architectures")]
     _architectures: Unused,
     #[serde(default, rename = "archMap")]
@@ -39,7 +39,7 @@ pub struct Profile {
 pub struct Rule {
     #[serde(default, deserialize_with = "or_default")]
     names: Vec<String>,
-    /// Older profiles have one rule for each call.
+    /// A single call. Older profiles use this instead of `names`.
     name: Option<String>,
     /// The action if the rule matches.
     pub action: Action,
@@ -60,7 +60,7 @@ pub struct Rule {
     _comment: Unused,
 }
 
-/// What the kernel does with a call. `SCMP_ACT_NOTIFY` is missing, because it needs a supervisor.
+/// What the kernel does with a call. `SCMP_ACT_NOTIFY` is not supported, because it needs a supervisor process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 pub enum Action {
     /// Kills the process.
@@ -129,7 +129,7 @@ pub enum Operator {
     MaskedEqual,
 }
 
-/// Properties of a container and its host.
+/// Criteria that select containers by their capabilities and their host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct Criteria {
@@ -175,12 +175,12 @@ impl<'de> Deserialize<'de> for Unused {
     }
 }
 
-/// Go writes an empty list as null.
+/// Deserializes null as the default value, because Go writes an empty list as null.
 fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(deserializer: D) -> Result<T, D::Error> {
     Option::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
-/// The reason why a text is not a usable profile.
+/// An error returned when a string is not a usable profile.
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidProfile {
     /// The text is not JSON, or has a key or a value that is not supported.
@@ -195,7 +195,7 @@ impl Profile {
     /// Parses a profile.
     ///
     /// # Errors
-    /// If the profile is malformed, or cannot be enforced as written.
+    /// Fails if the profile is malformed, or cannot be enforced as written.
     pub fn parse(json: &[u8]) -> Result<Self, InvalidProfile> {
         let profile: Profile = serde_json::from_slice(json)?;
         let is_valid = |rule: &Rule| {

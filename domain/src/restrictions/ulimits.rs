@@ -15,7 +15,7 @@ pub struct Ulimit {
     pub hard: Option<u64>,
 }
 
-/// A resource of `setrlimit`, by its name in Docker.
+/// A `setrlimit` resource, named as in Docker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[allow(missing_docs, reason = "setrlimit(2) describes each of these names")]
