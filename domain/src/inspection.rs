@@ -34,7 +34,8 @@ pub struct Inspection {
     pub sockets: Option<Sockets>,
     /// The user that the container runs as.
     pub user: Option<Account>,
-    /// The file that the container's command runs. It never includes the names of other files.
+    /// The file that the container's command runs. Its `names` and `hidden` lists are always empty, so that it reveals
+    /// no other files.
     pub program: Option<FileFacts>,
     /// The details of each path in the query.
     pub files: Vec<FileFacts>,

@@ -133,8 +133,10 @@ impl fmt::Display for FieldError {
     }
 }
 
-/// Returns the validation errors for a new object, or an empty list if it is valid. Objects that controllers create
-/// come from templates that were already accepted, so newer rules do not apply to them.
+/// Returns the validation errors for a new object, or an empty list if it is valid.
+///
+/// Some rules are ratcheting, which means that objects stored before the rule existed may keep violating it. These
+/// rules are skipped for an object that has a controller, because it comes from a template that was already accepted.
 pub fn validate_create(object: &Object) -> Vec<FieldError> {
     validate_create_in(KubernetesVersion::LATEST, object)
 }
@@ -156,7 +158,8 @@ pub fn validate_create_in(version: KubernetesVersion, object: &Object) -> Vec<Fi
     violations
 }
 
-/// Returns the validation errors that are tolerated in an object that was stored before the rules existed.
+/// Returns an object's violations of the ratcheting rules, which are tolerated if it was stored before those rules
+/// existed.
 pub fn tolerated(object: &Object) -> Vec<FieldError> {
     tolerated_in(KubernetesVersion::LATEST, object)
 }
@@ -168,8 +171,8 @@ pub fn tolerated_in(version: KubernetesVersion, object: &Object) -> Vec<FieldErr
     errors.ratcheting
 }
 
-/// Validates replacing `old` with `new`, including the rules for new objects. Tolerated errors that `old` already has
-/// are omitted.
+/// Validates replacing `old` with `new`. The rules for new objects apply too, except that [`tolerated`] errors are
+/// omitted if `old` already has them.
 pub fn validate_update(new: &Object, old: &Object) -> Vec<FieldError> {
     validate_update_in(KubernetesVersion::LATEST, new, old)
 }

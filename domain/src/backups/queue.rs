@@ -39,7 +39,7 @@ pub enum FillStage {
 pub struct Fill {
     /// The volume's name. A bind mount gets a temporary volume with this name while the restore runs.
     pub volume: Str,
-    /// The ID of the archive to restore, in the backup store that the queue reads from.
+    /// The archive to restore: a snapshot ID for a repository, or a file path for a folder.
     pub snapshot: String,
     /// The name of the backup that made the copy.
     pub backup: String,

@@ -7,7 +7,7 @@ use crate::{
 };
 
 entity! {
-    /// A directory that containers mount. The runtime rejects all other types.
+    /// A directory that containers mount. The runtime rejects volume types that it does not support.
     pub struct Volume {
         name: Str = "name",
         empty_dir: Option<EmptyDirVolumeSource> = "emptyDir",
@@ -97,8 +97,8 @@ entity! {
 }
 
 impl Volume {
-    /// Returns the name of the volume's claim, for a pod with this name; `None` if the volume is
-    /// not a claim.
+    /// Returns the name of the volume's claim in the pod called `pod`, or `None` if the volume is not backed by a
+    /// claim.
     pub fn claim_of(&self, pod: &str) -> Option<Str> {
         match (&self.persistent_volume_claim, &self.ephemeral) {
             (Some(source), _) => Some(source.claim_name.clone()),
@@ -107,8 +107,7 @@ impl Volume {
         }
     }
 
-    /// Returns whether the pod may use the claim with this name. An ephemeral claim must be owned
-    /// by the pod.
+    /// Returns whether the pod may use `claim` for this volume. An ephemeral volume's claim must be owned by the pod.
     pub fn may_have(&self, pod: &Pod, claim: &PersistentVolumeClaim) -> bool {
         self.ephemeral.is_none() || claim.metadata.controller().is_some_and(|owner| owner.uid == pod.metadata.uid)
     }

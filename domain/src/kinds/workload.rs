@@ -22,7 +22,7 @@ entity! {
 
     /// The desired state of a ReplicaSet.
     pub struct ReplicaSetSpec {
-        /// Absent: 1.
+        /// Defaults to 1.
         replicas: Option<i32> = "replicas",
         /// Seconds for which a pod must be ready before it counts as available.
         min_ready_seconds: i32 = "minReadySeconds",
@@ -49,13 +49,13 @@ entity! {
 
     /// The desired state of a Deployment.
     pub struct DeploymentSpec {
-        /// Absent: 1.
+        /// Defaults to 1.
         replicas: Option<i32> = "replicas",
         selector: LabelSelector = "selector",
         template: Shared<PodTemplateSpec> = "template",
         strategy: DeploymentStrategy = "strategy",
         min_ready_seconds: i32 = "minReadySeconds",
-        /// Old ReplicaSets to keep; absent: 10.
+        /// The number of old ReplicaSets to keep. Defaults to 10.
         revision_history_limit: Option<i32> = "revisionHistoryLimit",
         paused: bool = "paused",
         /// How many seconds a rollout may go without progress before it counts as failed. Defaults to 600.
@@ -70,9 +70,9 @@ entity! {
 
     /// Rolling update limits, as numbers or percentages of the replicas. Each defaults to 25%.
     pub struct RollingUpdateDeployment {
-        /// Rounded down.
+        /// Percentages are rounded down.
         max_unavailable: Option<IntOrString> = "maxUnavailable",
-        /// Rounded up.
+        /// Percentages are rounded up.
         max_surge: Option<IntOrString> = "maxSurge",
     }
 

@@ -7,15 +7,15 @@ use std::sync::Arc;
 
 const CLUSTER: &str = "cluster";
 
-/// The formats that a store accepts.
+/// Builds test data in the formats that a store accepts.
 pub trait Formats: Sync {
-    /// Returns an archive with a text.
+    /// Returns an archive that contains `text`.
     fn archive(&self, text: &str) -> Vec<u8>;
 
     /// Reverses [`Self::archive`], even if the store has repacked the archive.
     fn text(&self, archive: &[u8]) -> String;
 
-    /// Returns a state with one object.
+    /// Returns a saved state that contains one object.
     fn state(&self, object: Object) -> SavedState;
 }
 

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-/// A duration that is measurable on a busy machine.
+/// A wait that is long enough to measure even on a busy machine.
 const SHORT_WAIT: Duration = Duration::from_millis(50);
 
 fn is_ready(sleep: &mut Pin<Box<dyn Future<Output = ()> + Send + '_>>) -> bool {

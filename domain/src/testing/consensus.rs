@@ -61,7 +61,7 @@ async fn single_leader(group: &Group) {
         assert!(!state.election_timeout.is_zero(), "the election timeout is positive: {state:?}");
         assert!(state.last_applied <= state.commit_index, "only committed entries are applied: {state:?}");
         let voted = state.voted_for.as_ref() == Some(&leader.member);
-        // A vote that the majority did not need may still be on its way, or lost.
+        // A vote that the majority did not need may still be in transit, or may have been lost.
         assert!(voted || !leader.votes.contains(&state.member), "only given votes are counted: {state:?}");
     }
 }

@@ -1,5 +1,5 @@
-//! Conformance suites for the pure decisions. They check what a cluster relies on, and leave the
-//! policy to the implementation.
+//! Conformance suites for the decision ports. They check what a cluster relies on, and leave the policy to the
+//! implementation.
 
 use super::{node, pod};
 use crate::ports::{

@@ -174,7 +174,7 @@ impl StoreUnderTest {
         "watched".into()
     }
 
-    /// Closes all watches and returns their positions. Watches that lag behind resume there.
+    /// Closes all watches and returns their positions, so that a watch that lags behind can resume from there.
     fn pause(&mut self) -> Vec<(Scope, Revision)> {
         self.watches.drain(..).map(|(scope, watch)| (scope, watch.progress())).collect()
     }
@@ -231,7 +231,7 @@ impl CommandGenerator {
         }
     }
 
-    /// Few distinct keys, so that objects are replaced, removed and created again.
+    /// Returns one of only a few keys, so that objects are often replaced, removed and created again.
     fn key(&self) -> Key {
         let namespace = if self.one_in(2) { "a" } else { "ab" };
         let kind = if self.one_in(3) { Kind::Pod } else { Kind::ConfigMap };
@@ -243,7 +243,7 @@ impl CommandGenerator {
         Scope { kind, namespace: self.one_in(3).then(|| "a".into()), ..Scope::default() }
     }
 
-    /// The clocks of writers differ and may go back.
+    /// Returns a random time, because writers' clocks differ and can go backwards.
     fn time(&self) -> Time {
         Time::from_micros(1_700_000_000_000_000 + self.below(1_000_000_000) as i64)
     }

@@ -5,7 +5,7 @@ use crate::ports::Entropy as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 const INPUTS_PER_SEED: usize = 500;
-/// Bytes that end tokens, or make lengths extreme.
+/// Bytes that are likely to end a token, or to produce an extreme length field.
 const SPECIAL: &[u8] = b"\x00\x01\x7f\x80\xff0179-+.,:/~$\\\"'()[]{}?\n ";
 
 /// Calls a parser with mutated copies of valid inputs.

@@ -20,7 +20,7 @@ pub struct ProbeTargets {
 /// Hosts that must never be contacted, whatever a probe contains. Anyone who can create a pod could
 /// otherwise read the machine's secrets through them.
 const FORBIDDEN: [&str; 4] = ["169.254.169.254", "100.100.100.200", "fe80::1", "fd00:ec2::254"];
-/// Tolerance beyond the timeout of a check.
+/// How far a check may overrun its timeout.
 const MARGIN: Duration = Duration::from_secs(2);
 
 /// Runs all cases.
@@ -34,7 +34,7 @@ pub async fn conformance(monitor: &dyn HealthMonitor, clock: &dyn Clock, targets
         let result = with_timeout(clock, limit, monitor.check(check)).await;
         result.unwrap_or_else(|| panic!("a check with timeout {:?} exceeded {limit:?}: {check:?}", check.timeout))
     };
-    // Twice, since checks must have no side effects.
+    // Run the checks twice, to verify that they have no side effects.
     for _ in 0..2 {
         for check in &targets.well {
             assert_eq!(probe(check).await, Ok(()), "a healthy target failed its check: {check:?}");

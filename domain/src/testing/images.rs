@@ -74,7 +74,7 @@ impl BlobSource for Holder<'_> {
     }
 }
 
-/// A node that responds to every digest with the same bytes, without end.
+/// A node that answers every digest with an endless stream of the same bytes.
 struct Forged;
 
 #[async_trait::async_trait]

@@ -3,7 +3,7 @@
 use crate::ports::Entropy;
 use std::collections::BTreeSet;
 
-/// Number of draws. With 64 bits each, two equal ones indicate an error.
+/// The number of random values to draw. Each has 64 bits, so a duplicate means that the source is broken.
 const DRAWS: usize = 1000;
 
 /// Runs all cases.

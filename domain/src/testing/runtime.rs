@@ -11,12 +11,12 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Test programs for a runtime. The suite sets pod, name and attempt.
+/// Test programs for a runtime. The suite fills in the pod, name and attempt.
 #[derive(Clone, Debug)]
 pub struct Programs {
     /// Runs until it is stopped, and then exits within a second.
     pub stays: ContainerSpec,
-    /// Ends by itself.
+    /// Exits on its own.
     pub ends: ContainerSpec,
     /// Exit code of `ends`.
     pub code: i32,
@@ -145,7 +145,7 @@ impl Suite<'_> {
         assert!(self.list().await.is_empty(), "it is gone");
     }
 
-    /// Mounts the image of the program once more, as a volume that was not prepared.
+    /// Checks image volumes by mounting the program's own image as a volume that was never prepared.
     async fn check_image_volume(&self) {
         if !self.runtime.accepts_image_volumes() {
             return;
@@ -165,7 +165,8 @@ impl Suite<'_> {
         self.runtime.remove_sandbox(&spec.pod).await.expect("the pod is removed");
     }
 
-    /// The suite has no server, and a runtime may refuse all such volumes.
+    /// Checks that an unknown pod cannot mount an NFS volume. The suite has no NFS server to test more, and a runtime
+    /// may refuse NFS altogether.
     async fn check_nfs(&self) {
         let mounted = self.runtime.mount_nfs(&"unknown".into(), "v", &NfsVolumeSource::default(), &[]).await;
         let is_refused = matches!(mounted, Err(RuntimeError::Refused(_)));
@@ -212,7 +213,7 @@ impl Suite<'_> {
         }
     }
 
-    /// Reads a log to its end, which comes when the container has ended.
+    /// Follows a log to its end, which requires the container to have exited.
     async fn log(&self, pod: &str) {
         let query = LogQuery { pod: pod.into(), container: "main".into(), follow: true, ..LogQuery::default() };
         let mut log = self.runtime.logs(query).await.expect("a started container has a log");
@@ -268,7 +269,7 @@ impl Suite<'_> {
         self.runtime.remove_sandbox(&"a".into()).await.expect("it is removed");
     }
 
-    /// A runtime may refuse all pauses.
+    /// Checks pausing and resuming. A runtime may refuse to pause at all.
     async fn check_pause(&self) {
         let pod = Uid::from("a");
         let long = Duration::from_secs(600);
@@ -282,7 +283,7 @@ impl Suite<'_> {
                 paused.expect("the pod is paused");
                 assert_eq!(self.runtime.resume_pod(&pod).await, Ok(true), "the pause has lasted");
                 let short = Duration::from_millis(10);
-                // On a busy machine the limit may pass before the container stands still.
+                // On a busy machine, the time limit may expire before the container is frozen.
                 let _may_fail = self.runtime.pause_pod(&pod, short).await;
                 self.clock.sleep(short * 2).await;
             }

@@ -236,7 +236,8 @@ fn concerns(change: &Change, node: &str) -> bool {
     }
 }
 
-/// A store may deliver additional events, but must deliver all requested ones or return an error.
+/// Checks watches that select a node. A store may deliver extra events, but must deliver all the requested ones or
+/// return an error.
 async fn watches_of_nodes(store: &dyn Store) {
     let scope = |node: &str| Scope { node: Some(node.into()), ..Scope::kind(Kind::Pod) };
     let mut watches = Vec::new();
@@ -271,7 +272,7 @@ async fn watches_of_nodes(store: &dyn Store) {
         let names: String = pods.filter(|pod| pod.spec.node_name == node).map(|pod| &*pod.metadata.name).collect();
         assert_eq!(names, expected, "the list of node {node} at {at:?}");
     }
-    // Each watch falls behind because of changes on other nodes and of compaction.
+    // Make every watch fall behind, with changes on one node followed by a compaction.
     bind(store, "c", "m").await;
     bind(store, "c", "m").await;
     store.compact(Revision(end.0 + 1)).await.expect("in the past");

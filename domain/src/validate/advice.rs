@@ -58,7 +58,8 @@ fn check_restrictions(spec: &PodSpec, path: &str, found: &mut Vec<String>) {
     }
 }
 
-/// Warns of the `mountOptions` of a directory, since a user may rely on one such as `noexec`.
+/// Warns that `mountOptions` have no effect on a directory volume, since a user may be relying on an option such as
+/// `noexec`.
 fn unused_mount_options(fields: &Extra, path: &str) -> Option<String> {
     let options: Vec<Str> = fields.parse("mountOptions");
     (!options.is_empty()).then(|| format!("{path} cannot be applied: only nfs and csi volumes use mount options"))
@@ -121,8 +122,8 @@ fn check_container(container: &Container, path: &str, found: &mut Vec<String>) {
     }
 }
 
-/// Finds memory amounts with a fraction of a byte: `m` means thousandths, and `M` was probably
-/// intended.
+/// Warns about memory and storage amounts that include a fraction of a byte. `m` means thousandths, and the user
+/// probably meant `M`.
 fn check_bytes(amounts: &Map<Quantity>, path: &str, found: &mut Vec<String>) {
     for (name, amount) in amounts.iter().filter(|(name, _)| matches!(name.as_str(), "memory" | "ephemeral-storage")) {
         let text = amount.as_str();

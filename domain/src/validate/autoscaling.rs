@@ -88,7 +88,7 @@ fn metric(metric: &MetricSpec, path: &Path<'_>, errors: &mut Errors) {
     }
 }
 
-/// Validates reported metrics.
+/// Validates the `Pods`, `Object` and `External` metric types.
 fn reported(metric: &MetricSpec, path: &Path<'_>, errors: &mut Errors) {
     let none = "must populate information for the given metric source";
     match metric.kind.as_str() {

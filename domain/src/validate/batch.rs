@@ -13,13 +13,13 @@ use crate::{
 
 /// Maximum parallelism and completions of an indexed Job.
 const MAX_INDEXED_PODS: i32 = 100_000;
-/// Maximum completions with a failure limit per index.
+/// The maximum number of completions for a Job that sets `backoffLimitPerIndex`.
 const MAX_INDEXES_WITH_LIMITS: i32 = 100_000;
 /// Maximum rules per policy, and maximum values per rule.
 const MAX_RULES: usize = 20;
 const MAX_VALUES: usize = 255;
 
-/// Maximum length of a CronJob's name: its Jobs add a suffix of eleven characters.
+/// The maximum length of a CronJob's name. It leaves room for the 11-character suffix in its Jobs' names.
 const MAX_CRON_JOB_NAME: usize = 52;
 
 /// Validates a Job.
@@ -332,7 +332,8 @@ enum TemplateChanges {
     PlacementAndResources,
 }
 
-/// A template may change while the Job is suspended. Before Kubernetes 1.36, the Job must never have started.
+/// Returns which parts of a Job's template may change. Changes are only allowed while the Job is suspended. Before
+/// Kubernetes 1.36, the Job must also never have started.
 fn template_changes(job: &Job, errors: &Errors) -> TemplateChanges {
     let is_new = job.status.start_time.is_none();
     let has_paused = condition(&job.status.conditions, "Suspended").is_some_and(Condition::is_true);

@@ -1,5 +1,7 @@
-//! Validation of the built-in kinds that are stored as dynamic objects. The rules read JSON whose
-//! types the field table has checked, and accept the absence of fields that have defaults.
+//! Validation of the built-in kinds that are stored as dynamic objects.
+//!
+//! The rules work on JSON whose field types have already been checked against the field table. They allow a field to be
+//! absent if it has a default.
 //!
 //! CustomResourceDefinitions and the admission kinds need schemas and CEL, so the HTTP API
 //! validates them.
@@ -26,7 +28,7 @@ pub(super) use networking::cidr;
 use serde_json::Value;
 use std::cell::RefCell;
 
-/// Validates an object, given the one that it replaces; null on creation.
+/// The rules for one kind. The arguments are the new object and the object that it replaces, which is null on creation.
 type Rules = fn(&Field<'_>, &Value);
 
 fn rules(kind: &str) -> Option<Rules> {
@@ -69,7 +71,7 @@ pub(super) fn check(new: &Object, old: Option<&Object>, errors: &mut Errors) {
     rules(&Field::root(&dynamic.value(), &RefCell::new(errors)), &old);
 }
 
-/// Returns a warning for an object that other clusters act on and Steersman only stores.
+/// Returns a warning for an object that Kubernetes would act on, but Steersman only stores.
 pub(super) fn warning(object: &Object) -> Option<String> {
     let kind = builtin::of(&object.key())?;
     let consequence = match (&*kind.group, &*kind.kind) {

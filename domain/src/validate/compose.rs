@@ -1,4 +1,4 @@
-//! Validation of the annotations for Docker's behaviour. Without it, a misspelt value would have no effect in silence.
+//! Validation of the Compose annotations. Without it, a misspelt value would be silently ignored.
 
 use super::path::{Errors, Path};
 use crate::compose::{
@@ -9,12 +9,12 @@ use crate::compose::{
 use crate::restrictions::Restrictions;
 use crate::{ObjectMeta, PodSpec, RestartPolicy, Service};
 
-/// Limit of each list. A controller or the DNS goes through all items whenever it needs one.
+/// The maximum length of each list. Controllers and the DNS server scan the whole list on every lookup.
 const MAX_ITEMS: usize = 256;
 const HOST_NAME_RULE: &str =
     "must be a host name of letters, digits, '-' and '_', with at most 63 characters between dots";
 
-/// Validates the annotations of a pod or a pod template; `path` is that of the annotations.
+/// Validates the annotations of a pod or a pod template. `path` points to the annotations.
 pub(super) fn pod(metadata: &ObjectMeta, spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
     aliases(metadata, path, errors);
     for item in limited_items(metadata, DEPENDS_ON, path, errors) {
@@ -25,7 +25,7 @@ pub(super) fn pod(metadata: &ObjectMeta, spec: &PodSpec, path: &Path<'_>, errors
         }
     }
     for name in limited_items(metadata, FILL_VOLUMES, path, errors) {
-        // The volumes of a StatefulSet's claim templates are not in its pod template.
+        // Allow unknown names, because the volumes from a StatefulSet's claim templates are not in its pod template.
         if spec.volumes.iter().any(|volume| volume.name == name && !can_be_filled(volume)) {
             errors.invalid(&path.key(FILL_VOLUMES), name, "must be an emptyDir, or a claim without readOnly");
         }
@@ -64,7 +64,7 @@ pub(super) fn pod(metadata: &ObjectMeta, spec: &PodSpec, path: &Path<'_>, errors
     }
 }
 
-/// Validates the annotations of a Service; `path` is that of the annotations.
+/// Validates the annotations of a Service. `path` points to the annotations.
 pub(super) fn service(service: &Service, path: &Path<'_>, errors: &mut Errors) {
     aliases(&service.metadata, path, errors);
     host_name(&service.metadata, CONTAINER_NAMES, path, errors);

@@ -8,7 +8,8 @@ const MAX_DATA_BYTES: usize = 1024 * 1024;
 
 const IMMUTABLE: &str = "field is immutable when `immutable` is set";
 
-/// The words in the ingress-nginx settings that restrict access to all sites. The gateway has only per-Ingress rules.
+/// Substrings of the ingress-nginx settings that restrict access to all sites at once. These settings are rejected,
+/// because the gateway only supports per-Ingress rules.
 const GATEWAY_RESTRICTIONS: [&str; 5] = ["source-range", "block-", "global-auth-url", "global-rate-limit", "-snippet"];
 
 /// Validates a ConfigMap.
@@ -153,7 +154,7 @@ pub(super) fn update_config_map(new: &ConfigMap, old: &ConfigMap, errors: &mut E
     }
 }
 
-/// Validates that a Secret keeps its type, and an immutable one its data.
+/// Validates that a Secret keeps its type and, if it is immutable, its data.
 pub(super) fn update_secret(new: &Secret, old: &Secret, errors: &mut Errors) {
     let root = Path::root();
     errors.immutable(&root.field("type"), new.kind.as_str(), new.kind == old.kind);

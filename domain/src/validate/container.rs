@@ -251,7 +251,8 @@ fn mounts(mounts: &[VolumeMount], pod_context: &PodContext<'_>, path: &Path<'_>,
     }
 }
 
-/// Allows only privileged containers to mount on the host. Kubernetes names the field without the index of the mount.
+/// Rejects bidirectional mount propagation unless the container is privileged. As in Kubernetes, the error path omits
+/// the mount's index.
 fn propagation(container: &Container, path: &Path<'_>, errors: &mut Errors) {
     if container.security_context.as_ref().and_then(|context| context.privileged) == Some(true) {
         return;

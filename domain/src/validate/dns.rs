@@ -66,7 +66,7 @@ pub(super) fn check(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
         if option.name.is_empty() {
             errors.required(&options.index(at), "must not be empty");
         }
-        // All options are written on one line of the file.
+        // All options share one line in `resolv.conf`, so white space would split an option in two.
         let written = option.name.chars().chain(option.value.iter().flat_map(|v| v.chars()));
         if written.clone().any(char::is_whitespace) {
             errors.invalid(&options.index(at), &option.name, "must not contain white space");
@@ -88,7 +88,8 @@ fn hostname_override(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
     errors.check_name(path, &name, names::subdomain(&name));
 }
 
-/// Checks a subdomain whose labels may have underscores, except at their end, as in `_sip._tcp`.
+/// Checks a search domain. It is a subdomain whose labels may contain underscores but not end with one, as in
+/// `_sip._tcp`.
 fn search_domain(name: &str) -> names::CheckResult {
     let plain = |label: &str| label.strip_prefix('_').unwrap_or(label).replace('_', "-");
     names::subdomain(&name.split('.').map(plain).collect::<Vec<_>>().join("."))

@@ -13,7 +13,7 @@ pub(super) fn create(pod: &Pod, errors: &mut Errors) {
     }
 }
 
-/// Validates a change of the ephemeral containers.
+/// Validates a change to the ephemeral containers.
 pub(super) fn update(new: &Pod, old: &Pod, errors: &mut Errors) {
     let root = Path::root();
     let spec = root.field("spec");

@@ -31,7 +31,7 @@ pub(super) fn check(key: &Key, meta: &ObjectMeta, errors: &mut Errors) {
         let list = path.field("finalizers");
         let path = list.index(at);
         errors.check_name(&path, finalizer, names::qualified_name(finalizer));
-        // Operators use any qualified name on their own kinds.
+        // Operators may use any qualified name as a finalizer on their own kinds.
         let is_extension = builtin::CUSTOM_RESOURCE_DEFINITION.contains(key) || definition::key_for(key).is_some();
         if !is_extension && !finalizer.contains('/') && !FINALIZERS.contains(&finalizer.as_str()) {
             let detail = "name is neither a standard finalizer name nor is it fully qualified, as in example.com/name";

@@ -64,8 +64,8 @@ pub(super) fn lease(lease: &Lease, errors: &mut Errors) {
     errors.not_negative(&path.field("leaseTransitions"), lease.spec.lease_transitions.unwrap_or(0).into());
 }
 
-/// Validates the namespace of an event: that of the involved object or, for cluster-scoped objects,
-/// `default` or a system namespace.
+/// Validates an event's namespace. It must match the involved object's namespace, or be `default` or `kube-system` if
+/// that object is cluster-scoped.
 pub(super) fn event(event: &Event, errors: &mut Errors) {
     let root = Path::root();
     let path = root.field("involvedObject");

@@ -1,4 +1,4 @@
-//! Field paths, which are only formatted on errors, and the list of errors.
+//! Field paths and the error list. A path is only formatted when there is an error.
 
 use super::{FieldError, FieldErrorKind};
 use crate::KubernetesVersion;
@@ -55,7 +55,8 @@ impl fmt::Display for Path<'_> {
     }
 }
 
-/// Errors that are reported for one object. Those of a large one would take far more memory than it does.
+/// The maximum number of errors reported for one object. Without a limit, a large object's errors could take far more
+/// memory than the object itself.
 pub(super) const MAX_ERRORS: usize = 100;
 
 /// Validation errors found so far.
@@ -70,12 +71,12 @@ pub(super) struct Errors {
 }
 
 impl Errors {
-    /// Returns an empty list for the rules of a version of Kubernetes.
+    /// Returns an empty error list that applies the rules for a Kubernetes version.
     pub(super) fn of(version: KubernetesVersion) -> Self {
         Errors { version, ..Errors::default() }
     }
 
-    /// Returns whether the rules are those of Kubernetes 1.`minor` or later.
+    /// Returns whether the rules for Kubernetes 1.`minor` or later apply.
     pub(super) fn is_since(&self, minor: u16) -> bool {
         self.version.minor() >= minor
     }
@@ -90,7 +91,8 @@ impl Errors {
 
     fn add(&mut self, error: FieldError) {
         let (list, limit) = match self.is_ratcheting {
-            // An update compares these with those of the stored object, so it needs all that one can have.
+            // An update compares these errors with the stored object's errors, so the limit must be high enough to keep
+            // them all.
             true => (&mut self.ratcheting, 100 * MAX_ERRORS),
             false => (&mut self.strict, MAX_ERRORS),
         };
@@ -160,7 +162,7 @@ impl Errors {
         }
     }
 
-    /// Reports a value that is not one of the supported ones; an empty value is unsupported.
+    /// Reports a value that is not one of the supported ones. An empty value is reported as missing.
     pub(super) fn one_of(&mut self, path: &Path<'_>, value: &str, supported: &[&str]) {
         if value.is_empty() {
             self.required(path, "");

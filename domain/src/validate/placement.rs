@@ -9,7 +9,7 @@ use crate::{
     TopologySpreadConstraint, WeightedPodAffinityTerm, names,
 };
 
-/// Validates pod affinity and anti-affinity; `path` is that of the affinity.
+/// Validates pod affinity and anti-affinity. `path` points to `affinity`.
 pub(super) fn pod_affinity(affinity: &Affinity, path: &Path<'_>, errors: &mut Errors) {
     if let Some(rules) = &affinity.pod_affinity {
         terms(&rules.required, &rules.preferred, &path.field("podAffinity"), errors);
@@ -52,7 +52,7 @@ fn term(term: &PodAffinityTerm, path: &Path<'_>, errors: &mut Errors) {
     }
 }
 
-/// Validates the gang annotations of a pod; `path` is that of the annotations.
+/// Validates a pod's gang annotations. `path` points to the annotations.
 pub(super) fn gang(annotations: &Map<Str>, path: &Path<'_>, errors: &mut Errors) {
     match (annotations.get(GANG), annotations.get(GANG_SIZE)) {
         (None, None) => {}

@@ -47,7 +47,7 @@ pub(super) fn any_template(template: &crate::PodTemplateSpec, path: &Path<'_>, e
 }
 
 fn spec(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
-    // A negative period in a template becomes 1 in its pods.
+    // A negative grace period in a template becomes 1 in its pods.
     let grace = spec.termination_grace_period_seconds.map_or(30, |seconds| if seconds < 0 { 1 } else { seconds });
     let mut pod_context = PodContext { volumes: BTreeSet::new(), names: BTreeSet::new(), grace };
     volumes(&spec.volumes, &mut pod_context, &path.field("volumes"), errors);
@@ -109,7 +109,7 @@ fn spec(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
     }
 }
 
-/// Validates readiness gates, the operating system and the policy for groups.
+/// Validates `readinessGates`, `os` and `supplementalGroupsPolicy`.
 fn node_demands(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
     for (at, gate) in spec.readiness_gates().iter().enumerate() {
         let gates = path.field("readinessGates");
@@ -347,7 +347,7 @@ pub(super) fn update(new: &Pod, old: &Pod, errors: &mut Errors) {
     }
 }
 
-/// Returns the new spec with all mutable fields reset.
+/// Returns the new spec with every allowed change undone. Any remaining difference from the old spec is forbidden.
 fn with_mutable_fields_reset(new: &Pod, old: &Pod) -> PodSpec {
     let mut spec = new.spec.clone();
     let lists = [(&mut spec.containers, &old.spec.containers), (&mut spec.init_containers, &old.spec.init_containers)];
@@ -370,7 +370,7 @@ fn with_mutable_fields_reset(new: &Pod, old: &Pod) -> PodSpec {
     spec
 }
 
-/// Returns whether a node selector keeps all its entries. A gated pod may only get additional ones.
+/// Returns whether a node selector keeps all its entries. A gated pod may only gain entries.
 fn keeps_node_selector(new: &PodSpec, old: &PodSpec) -> bool {
     old.node_selector.iter().all(|(key, value)| new.node_selector.get(key) == Some(value))
 }

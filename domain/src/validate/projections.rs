@@ -1,4 +1,4 @@
-//! Validation of the sources `clusterTrustBundle` and `podCertificate` of projected volumes.
+//! Validation of the `clusterTrustBundle` and `podCertificate` sources in projected volumes.
 
 use super::path::{Errors, Path};
 use super::{FieldErrorKind, container, meta, signers};
@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 const KEY_TYPES: [&str; 6] = ["RSA3072", "RSA4096", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519"];
 
-/// Validates these sources of a volume. `path` is that of its field `projected`.
+/// Validates a volume's certificate sources. `path` points to its `projected` field.
 pub(super) fn check(volume: &ProjectedVolumeSource, path: &Path<'_>, errors: &mut Errors) {
     let list = path.field("sources");
     let mut files: Vec<Str> = Vec::new();
@@ -35,7 +35,7 @@ pub(super) fn check(volume: &ProjectedVolumeSource, path: &Path<'_>, errors: &mu
     }
 }
 
-/// Returns the paths that the ConfigMaps, Secrets and fields of a volume name.
+/// Returns the file paths that a volume's ConfigMap, Secret and downward API items use.
 fn paths_of_items(volume: &ProjectedVolumeSource) -> BTreeSet<&Str> {
     let mut paths = BTreeSet::new();
     for source in &volume.sources {
@@ -112,7 +112,7 @@ fn signer_name(name: &str, source: &Path<'_>, errors: &mut Errors) {
     }
 }
 
-/// Validates the path of a file. Names that begin with two dots are those of the volume's own links.
+/// Validates a file's path. Names that start with two dots are reserved for the volume's own symbolic links.
 fn file(text: &str, path: &Path<'_>, errors: &mut Errors) {
     container::relative(text, path, errors);
     if text.starts_with("..") && !text.starts_with("../") {

@@ -72,8 +72,8 @@ fn is_standard(name: &str) -> bool {
     pages || [COMPUTE, OTHER_RESOURCES, INTEGER_RESOURCES].iter().any(|names| names.contains(&name))
 }
 
-/// Returns whether a resource with a group has whole units, which is true for all except the
-/// storage of a class.
+/// Returns whether a resource is an extended resource, which only has whole units. That is every name with a group,
+/// except a storage class's `requests.storage`.
 fn extended(name: &str) -> bool {
     name.contains('/') && !name.ends_with("/requests.storage")
 }
@@ -126,7 +126,7 @@ fn operator(expression: &ScopeRequirement, path: &Path<'_>, errors: &mut Errors)
     }
 }
 
-/// Validates that a quota keeps its scopes, since its usage would otherwise refer to other pods.
+/// Validates that a quota keeps its scopes. Otherwise, its recorded usage would describe a different set of pods.
 pub(super) fn update_resource_quota(new: &ResourceQuota, old: &ResourceQuota, errors: &mut Errors) {
     let set = |quota: &ResourceQuota| quota.spec.scopes.iter().cloned().collect::<BTreeSet<Str>>();
     let root = Path::root();
@@ -180,8 +180,8 @@ fn is_limited(kind: &str, name: &str) -> bool {
     name.contains('/') || standard || kind == "PersistentVolumeClaim" && name == "storage"
 }
 
-/// Validates the order of the limits: invalid field, its description, the larger field and its
-/// description.
+/// Validates that `min <= defaultRequest <= default <= max`, and that no ratio is below 1. Each row of the table holds
+/// the field to report, the value that must be smaller, and the value that must be larger.
 fn check_order(item: &LimitRangeItem, path: &Path<'_>, errors: &mut Errors) {
     let lists: BTreeMap<&str, &Map<Quantity>> = [
         ("min", &item.min),

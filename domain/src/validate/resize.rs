@@ -1,10 +1,10 @@
-//! Validation of the subresource `resize` of pods, and of `resizePolicy`.
+//! Validation of a pod's `resize` subresource, and of `resizePolicy`.
 
 use super::path::{Errors, Path};
 use crate::{Container, Map, Pod, PodSpec, Quantity, RESIZABLE, RestartPolicy, Shared};
 
-/// Maximum request in bytes or thousandths of a core. A node's ledger counts a resize before it is
-/// granted, and its sums must not overflow.
+/// The maximum request, in bytes or millicores. A node's ledger counts a resize before it is granted, so this keeps the
+/// ledger's sums from overflowing.
 const MAX_REQUEST: i64 = 1 << 50;
 
 fn lists(spec: &PodSpec) -> [(&'static str, &[Shared<Container>]); 2] {
@@ -48,7 +48,8 @@ fn policy(container: &Container, restarts: RestartPolicy, path: &Path<'_>, error
     }
 }
 
-/// An init container that runs to its end cannot be restarted for a resize.
+/// Rejects `RestartContainer` on a regular init container, which runs to completion and cannot be restarted for a
+/// resize.
 fn init_policy(container: &Container, path: &Path<'_>, errors: &mut Errors) {
     for (at, entry) in container.resize_policy().iter().enumerate() {
         if entry.restart_policy == "RestartContainer" {
@@ -58,7 +59,7 @@ fn init_policy(container: &Container, path: &Path<'_>, errors: &mut Errors) {
     }
 }
 
-/// Validates a change of the resources.
+/// Validates a change to a pod's resources.
 pub(super) fn update(new: &Pod, old: &Pod, errors: &mut Errors) {
     let root = Path::root();
     let spec = root.field("spec");

@@ -1,4 +1,4 @@
-//! Validation of the restart policies and rules of single containers.
+//! Validation of per-container restart policies and rules.
 
 use super::path::{Errors, Path};
 use crate::{Container, PodSpec};
@@ -24,7 +24,7 @@ pub(super) fn check(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
     }
 }
 
-/// Before Kubernetes 1.35, only a sidecar has a policy of its own.
+/// Validates a container's `restartPolicy`. Before Kubernetes 1.35, only a sidecar may set one.
 fn policy(value: &str, is_init: bool, path: &Path<'_>, errors: &mut Errors) {
     let supported: &[&str] = match (errors.is_since(35), is_init) {
         (true, _) => POLICIES,

@@ -62,7 +62,8 @@ pub(super) fn check(service: &Service, errors: &mut Errors) {
 
 /// Rejects a Service that cannot work with IPv4 alone.
 fn family_policy(service: &Service, path: &Path<'_>, errors: &mut Errors) {
-    // Such a Service has no address of its own, and its owner writes its endpoints.
+    // A headless Service without a selector has no address of its own, and its owner writes its endpoints, so any
+    // family works.
     let is_only_a_name = service.is_headless() && service.spec.selector.is_empty();
     let policy: Str = service.spec.extra.parse("ipFamilyPolicy");
     if policy == "RequireDualStack" && !is_only_a_name && service.external_name().is_none() {
@@ -87,9 +88,9 @@ fn traffic_policies(service: &Service, path: &Path<'_>, errors: &mut Errors) {
     }
 }
 
-/// Validates a change of a Service.
+/// Validates a change to a Service.
 pub(super) fn update(new: &Service, old: &Service, errors: &mut Errors) {
-    // Earlier releases stored any value, or none. Such a Service can still get a valid port.
+    // A stored Service may have an invalid port, or none. It is still allowed to get a valid one.
     let port = old.spec.health_check_node_port();
     let has_port = old.needs_health_check_port() && NODE_PORTS.contains(&port);
     if has_port && new.needs_health_check_port() && new.spec.health_check_node_port() != port {

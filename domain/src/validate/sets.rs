@@ -9,8 +9,8 @@ use crate::{
 };
 use std::collections::BTreeSet;
 
-/// The remedy for changed templates of claims. Existing claims would not change, and a new set with the same name
-/// adopts the pods and claims.
+/// The advice for someone who tries to change a StatefulSet's claim templates. An update would not affect the existing
+/// claims anyway, and a new set with the same name adopts the pods and claims.
 const RECREATE: &str = ": delete the set with --cascade=orphan, which keeps its pods and claims, and create it again";
 
 /// Validates a DaemonSet.

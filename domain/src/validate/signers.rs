@@ -1,4 +1,4 @@
-//! Rules about signers that requests, trust bundles and projected volumes share.
+//! The signer rules that certificate requests, trust bundles and projected volumes share.
 
 use super::meta;
 use super::path::{Errors, Path};
@@ -23,7 +23,7 @@ pub(super) fn signer_name(name: &str) -> CheckResult {
     path.split('.').try_for_each(names::subdomain)
 }
 
-/// Checks the name of a ClusterTrustBundle, which begins with that of its signer if it has one.
+/// Checks a ClusterTrustBundle's name. If the bundle has a signer, its name must start with the signer's name.
 pub(super) fn bundle_name(signer: &str, name: &str) -> CheckResult {
     if signer.is_empty() {
         if name.contains(':') {
@@ -38,14 +38,15 @@ pub(super) fn bundle_name(signer: &str, name: &str) -> CheckResult {
     }
 }
 
-/// Returns the values of `maxExpirationSeconds` that pods may ask a signer for.
+/// Returns the allowed range of `maxExpirationSeconds` for a signer.
 pub(super) fn expiration_seconds(signer: &str) -> RangeInclusive<i64> {
     let domain = signer.split('/').next().unwrap_or_default();
     let days = if domain == "kubernetes.io" || domain.ends_with(".kubernetes.io") { 1 } else { 91 };
     HOUR..=days * 24 * HOUR
 }
 
-/// Validates the annotations that a pod passes to its signer. Unlike those of objects, their keys need a domain.
+/// Validates the annotations that a pod passes to its signer. Unlike object annotations, their keys must have a domain
+/// prefix.
 pub(super) fn user_annotations(annotations: &Map<Str>, path: &Path<'_>, errors: &mut Errors) {
     meta::annotations(annotations, path, errors);
     for key in annotations.keys().filter(|key| !key.contains('/')) {

@@ -43,7 +43,7 @@ pub(super) fn volume(volume: &PersistentVolume, errors: &mut Errors) {
     }
 }
 
-/// Unknown fields of a volume that are not volume types.
+/// The fields in a volume spec's `extra` that are not volume sources.
 const NO_SOURCES: &[&str] = &["mountOptions", "volumeAttributesClassName"];
 
 fn source(volume: &PersistentVolume, path: &Path<'_>, errors: &mut Errors) {
@@ -104,7 +104,7 @@ pub(super) fn claim(claim: &PersistentVolumeClaim, errors: &mut Errors) {
     );
 }
 
-/// Validates the settings among the annotations of a claim, or among the parameters of a class.
+/// Validates the volume settings in a claim's annotations or a class's parameters.
 fn settings(
     values: &Map<Str>,
     name_of: fn(Setting) -> &'static str,
@@ -169,7 +169,8 @@ pub(super) fn update_claim(new: &PersistentVolumeClaim, old: &PersistentVolumeCl
             the claim, or copy its data to another";
         return errors.forbidden(&path, detail);
     }
-    // A request that the driver's resizer has not met may be lowered again, so that a size can be corrected.
+    // If the driver's resizer has not fulfilled a request yet, the request may be lowered again, so that a mistaken
+    // size can be corrected.
     let is_unmet = old.status.extra.get("allocatedResources").is_some()
         && old.status.capacity.get(STORAGE).is_some_and(|capacity| new.size() > capacity.value());
     if new.size() < old.size() && !is_unmet {
@@ -191,7 +192,7 @@ pub(super) fn class(class: &StorageClass, errors: &mut Errors) {
     let parameters = local_parameters(class);
     let path = root.field("parameters");
     settings(&parameters, Setting::parameter, ANY_NODE_PARAMETER, &path, errors);
-    // A misspelt `standby` would protect nothing.
+    // Reject unknown parameters, because a misspelt `standby` would silently leave the volumes unprotected.
     let known = [Setting::ALL.map(Setting::parameter).as_slice(), &[ANY_NODE_PARAMETER]].concat();
     for name in parameters.keys().filter(|name| !known.contains(&name.as_str())) {
         errors.ratcheting(|errors| {

@@ -302,7 +302,7 @@ fn a_service_cannot_require_two_families() {
     assert_invalid(Kind::Service, policy("RequireDualStack"), refusal);
     check_update(Kind::Service, policy("SingleStack"), policy("RequireDualStack"), Some(refusal));
     check_update(Kind::Service, policy("SingleStack"), policy("PreferDualStack"), None);
-    // An earlier release has stored this Service.
+    // A stored Service may already have this policy, and must still accept other updates.
     check_update(Kind::Service, policy("RequireDualStack"), json!({"metadata": {"labels": {"a": "b"}}}), None);
     let headless = json!({"spec": {"clusterIP": "None"}});
     check_update(Kind::Service, headless.clone(), policy("RequireDualStack"), None);

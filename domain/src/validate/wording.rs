@@ -1,30 +1,31 @@
-//! Errors that a later version of Kubernetes words differently, although the rule is the same.
+//! Errors that a later Kubernetes version words differently, although the rule is the same.
 //!
-//! The rules have the words of the oldest version that a cluster can serve. The suites of operators compare
-//! messages, so a cluster answers with the words of its own version.
+//! The rules produce the wording of the oldest version that a cluster can serve. Operators' test suites compare
+//! messages, so this module rewrites them to match the cluster's own version.
 
 use super::{FieldError, FieldErrorKind};
 use crate::{KubernetesVersion, Object};
 
 const IMMUTABLE: &str = "field is immutable";
 
-/// The new words of an error.
+/// The new wording of an error.
 #[derive(Clone, Copy)]
 enum Words {
-    /// Another detail.
+    /// Replaces the error's detail.
     Detail(&'static str),
-    /// `Invalid value: null` with a detail, as the generated validation of Kubernetes reports a changed field.
+    /// Replaces the error with `Invalid value: null` and this detail, which is how Kubernetes' generated validation
+    /// reports a change to an immutable field.
     Unchangeable(&'static str),
 }
 
-/// An error whose words have changed.
+/// An error whose wording has changed.
 struct Change {
-    /// The first minor version with the new words.
+    /// The first minor version with the new wording.
     since: u16,
     kinds: &'static [&'static str],
-    /// The last field of the error's path.
+    /// The change applies if the error's path ends in one of these fields.
     fields: &'static [&'static str],
-    /// The beginning of the earlier detail.
+    /// A prefix of the old detail.
     detail: &'static str,
     words: Words,
 }
@@ -81,7 +82,7 @@ impl Change {
     }
 }
 
-/// Gives the errors of an object the words of a version.
+/// Rewrites an object's errors in the wording of a Kubernetes version.
 pub(super) fn reword(version: KubernetesVersion, object: &Object, errors: &mut [FieldError]) {
     if errors.is_empty() {
         return;

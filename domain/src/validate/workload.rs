@@ -93,7 +93,7 @@ pub(super) fn is_zero(bound: &IntOrString) -> bool {
     bound.scaled(100, true) == Some(0)
 }
 
-/// Validates a non-negative integer or a percentage.
+/// Validates a non-negative integer or a percentage, and returns whether it is valid.
 pub(super) fn int_or_percent(value: &IntOrString, path: &Path<'_>, errors: &mut Errors) -> bool {
     match value {
         IntOrString::Int(n) if *n < 0 => {

@@ -3,7 +3,9 @@
 //! Gateway API kinds are custom resources. Users install their definitions, in any version and with any schema, so a
 //! field's type is never guaranteed. If one bad field made an object undecodable, a route would vanish, and its
 //! requests would go to a broader rule in another route. The client and diagnosis code also read objects from other
-//! clusters and from unvalidated dumps. So a bad field only affects itself:
+//! clusters and from unvalidated dumps.
+//!
+//! A bad field therefore never affects the rest of the object:
 //!
 //! | Type of the field | Absent or null | A value of another type |
 //! |---|---|---|
@@ -61,7 +63,7 @@ pub fn if_valid<'de, D: Deserializer<'de>, T: DeserializeOwned>(field: D) -> Res
     Ok(serde_json::from_value(json).ok())
 }
 
-/// Decodes an optional struct. A value that is no JSON object counts as absent.
+/// Decodes an optional struct. A value that is not a JSON object counts as absent.
 pub fn if_object<'de, D, T>(field: D) -> Result<Option<T>, D::Error>
 where
     D: Deserializer<'de>,

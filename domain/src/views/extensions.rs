@@ -11,7 +11,7 @@ pub struct WebhookConfiguration {
     pub webhooks: Vec<WebhookSpec>,
 }
 
-/// One webhook in a configuration, without the fields that select its requests.
+/// One webhook in a configuration. The fields that select which requests it receives are left out.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct WebhookSpec {

@@ -111,7 +111,7 @@ pub struct IngressTls {
     pub secret_name: Str,
 }
 
-/// The status that an Ingress has now.
+/// An Ingress's current status.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct StoredIngressStatus {
@@ -122,7 +122,8 @@ pub struct StoredIngressStatus {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct StoredLoadBalancer {
-    /// The list of addresses. It stays JSON, so that a comparison also sees the fields that another program has added.
+    /// The list of addresses. It is kept as JSON, so that a comparison also sees any fields that another program has
+    /// added.
     pub ingress: Value,
 }
 

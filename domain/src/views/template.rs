@@ -5,8 +5,8 @@ use crate::ControllerRevision;
 use serde::Deserialize;
 use serde_json::Value;
 
-/// A workload, or the `data` of a ControllerRevision: a patch that restores one version of a StatefulSet or a
-/// DaemonSet.
+/// The pod template in a workload, or in the `data` of a ControllerRevision. That `data` is a patch that restores one
+/// version of a StatefulSet or DaemonSet, so it has the same shape.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct VerbatimTemplate {
@@ -16,7 +16,7 @@ pub struct VerbatimTemplate {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct VerbatimTemplateSpec {
-    /// The template stays JSON, since it is only shown, compared or written back.
+    /// The template is kept as JSON, since it is only shown, compared or written back.
     pub template: Option<Value>,
 }
 

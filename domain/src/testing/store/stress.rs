@@ -12,9 +12,9 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 
 const WATCHES: u64 = 2_000;
-/// One in this many watches observes everything, the others one namespace.
+/// One in this many watches covers everything. The others cover one namespace.
 const GLOBAL_WATCH_RATIO: u64 = 20;
-/// One in this many watches reads nothing before the last write.
+/// One in this many watches reads nothing until after the last write.
 const SLOW_WATCH_RATIO: u64 = 9;
 
 const COMMITS: u64 = 40;

@@ -1,5 +1,4 @@
-//! Validation of CertificateSigningRequests. The HTTP API checks the PEM texts, which needs
-//! cryptography.
+//! Validation of CertificateSigningRequests. The PEM fields need cryptography, so the HTTP API checks them.
 
 use super::field::{Field, unique};
 use crate::names::CheckResult;
@@ -14,7 +13,7 @@ const USAGES: &[&str] = &[
     "server auth", "signing", "timestamping",
 ];
 
-/// Conditions that are final: they are true, and are never removed.
+/// The condition types that are final. They must be true, and can never be removed.
 const DECISIONS: [&str; 3] = ["Approved", "Denied", "Failed"];
 
 pub(super) fn request(request: &Field<'_>, old: &Value) {

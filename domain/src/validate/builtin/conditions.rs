@@ -1,4 +1,4 @@
-//! Validation of a list of Kubernetes' common conditions, `metav1.Condition`.
+//! Validation of a list of standard conditions (`metav1.Condition`).
 
 use super::field::Field;
 use crate::names::{self, CheckResult};

@@ -1,5 +1,4 @@
-//! Validation of the kinds of `resource.k8s.io`. Their CEL expressions are not compiled, since
-//! nothing evaluates them.
+//! Validation of the `resource.k8s.io` kinds. Their CEL expressions are not compiled, since nothing evaluates them.
 
 use super::conditions;
 use super::field::{Field, unique};
@@ -7,7 +6,7 @@ use crate::names::{self, CheckResult};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Maximum entries of most lists of this group.
+/// The maximum length of most lists in this API group.
 const MAX_ITEMS: usize = 32;
 /// Maximum size of an expression or of a driver's parameters.
 const MAX_BYTES: usize = 10 * 1024;
@@ -184,7 +183,7 @@ fn device(device: &Field<'_>) {
 }
 
 pub(super) fn taint_rule(rule: &Field<'_>, old: &Value) {
-    // An absent name selects all, so an empty one is a mistake.
+    // An absent name selects everything, but an empty name is a mistake.
     let selector = rule.get("spec.deviceSelector");
     if selector.value["driver"].is_string() {
         selector.get("driver").driver_name();
@@ -199,7 +198,8 @@ pub(super) fn taint_rule(rule: &Field<'_>, old: &Value) {
     taint.get("key").required_name(names::qualified_name);
     taint.get("value").name(names::label_value);
     let effect = taint.get("effect");
-    // A later version of Kubernetes may have stored another effect.
+    // Only check a new or changed effect, because a later Kubernetes version may have stored one that is not listed
+    // here.
     if (old.is_null() || effect.differs(old)) && effect.require("") {
         effect.one_of(&["NoExecute", "NoSchedule", "None"]);
     }

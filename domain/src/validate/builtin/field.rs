@@ -1,4 +1,4 @@
-//! A position in the JSON of an object, with its path and the list of errors.
+//! A cursor into an object's JSON, which knows its path and can report errors there.
 
 use crate::names::{self, CheckResult};
 use crate::object::from_value;
@@ -9,10 +9,10 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
-/// Maximum errors of an object, so that a response stays small.
+/// The maximum number of errors per object, which keeps the response small.
 const MAX_ERRORS: usize = 100;
 
-/// Receives errors. It hides the lifetime of the borrowed list.
+/// Receives errors. The trait exists so that `Field` does not need a second lifetime for the borrowed error list.
 pub(super) trait Sink {
     fn with(&self, report: &mut dyn FnMut(&mut Errors));
     fn is_since(&self, minor: u16) -> bool;
@@ -44,19 +44,19 @@ impl<'a> Field<'a> {
         Field { value, path: String::new(), errors }
     }
 
-    /// Returns a field below this one, such as `spec.rules`.
+    /// Returns a nested field by its dotted path, such as `spec.rules`.
     pub(super) fn get(&self, names: &str) -> Self {
         let dot = if self.path.is_empty() { "" } else { "." };
         let value = names.split('.').fold(self.value, |value, name| &value[name]);
         Field { value, path: format!("{}{dot}{names}", self.path), errors: self.errors }
     }
 
-    /// Returns a field below this one unless it is absent.
+    /// Like `get`, but returns `None` if the field is not set.
     pub(super) fn optional(&self, names: &str) -> Option<Self> {
         Some(self.get(names)).filter(Field::is_set)
     }
 
-    /// Returns this value under the path of another field, where Kubernetes reports it.
+    /// Returns this field with the path of `other`. Use this where Kubernetes reports an error at a different path.
     pub(super) fn reported_at(&self, other: &Self) -> Self {
         Field { value: self.value, ..other.clone() }
     }
@@ -84,12 +84,12 @@ impl<'a> Field<'a> {
         self.value.as_i64().unwrap_or(0)
     }
 
-    /// Returns whether the field is present, and is neither empty text nor an empty list.
+    /// Returns whether the field is present, and is neither an empty string nor an empty list.
     pub(super) fn is_set(&self) -> bool {
         !self.value.is_null() && self.value != "" && !self.value.as_array().is_some_and(Vec::is_empty)
     }
 
-    /// Returns whether the rules are those of Kubernetes 1.`minor` or later.
+    /// Returns whether the rules for Kubernetes 1.`minor` or later apply.
     pub(super) fn is_since(&self, minor: u16) -> bool {
         self.errors.is_since(minor)
     }
@@ -110,7 +110,7 @@ impl<'a> Field<'a> {
         self.error(FieldErrorKind::Required, None, detail);
     }
 
-    /// Reports the field unless it is set. Returns whether it is.
+    /// Reports an error if the field is not set. Returns whether it is set.
     pub(super) fn require(&self, detail: &str) -> bool {
         if !self.is_set() {
             self.missing(detail);
@@ -118,7 +118,7 @@ impl<'a> Field<'a> {
         self.is_set()
     }
 
-    /// Reports the field if it is set.
+    /// Reports an error if the field is set.
     pub(super) fn forbid(&self, detail: &str) {
         if self.is_set() {
             self.error(FieldErrorKind::Forbidden, None, detail);
@@ -133,7 +133,7 @@ impl<'a> Field<'a> {
         self.error(FieldErrorKind::Invalid, Some(&value), detail);
     }
 
-    /// Reports a number that fails a test; an absent one is zero.
+    /// Reports an error if the number fails `is_valid`. An absent number counts as zero.
     pub(super) fn check_number(&self, is_valid: impl Fn(i64) -> bool, detail: &str) {
         if !is_valid(self.number()) {
             self.invalid_as(self.number(), detail);
@@ -154,7 +154,7 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// Applies a rule for names, unless the field is absent.
+    /// Checks the field against a naming rule, unless the field is absent.
     pub(super) fn name(&self, rule: impl Fn(&str) -> CheckResult) {
         if let Some(Err(reason)) = self.value.as_str().map(rule) {
             self.invalid(&reason);
@@ -180,19 +180,20 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// Reports the field if `old` is an object, and has another value at this path.
+    /// Reports an error if an update changes the field. `old` is the whole previous object, or null on creation.
     pub(super) fn immutable(&self, old: &Value) {
         if self.differs(old) {
             self.invalid("field is immutable");
         }
     }
 
-    /// Returns whether `old` is an object with another value at this path, which has no index.
+    /// Returns whether an update changes the field. `old` is the whole previous object, or null on creation. The
+    /// field's path must not contain a list index.
     pub(super) fn differs(&self, old: &Value) -> bool {
         old.is_object() && self.path.split('.').fold(old, |value, name| &value[name]) != self.value
     }
 
-    /// Returns text fields as Kubernetes shows its internal types in messages.
+    /// Formats the given string fields the way Kubernetes prints its internal types in error messages.
     pub(super) fn internal_form(&self, names: &[&str]) -> String {
         let member = |name: &&str| {
             let value = self.entries().find(|(key, _)| key.eq_ignore_ascii_case(name));
@@ -218,7 +219,7 @@ impl<'a> Field<'a> {
     }
 }
 
-/// Reports every field whose text an earlier one has.
+/// Reports every field that repeats an earlier field's value.
 pub(super) fn unique<'a>(fields: impl Iterator<Item = Field<'a>>) {
     let mut seen = BTreeSet::new();
     for field in fields.filter(|field| !seen.insert(field.text())) {

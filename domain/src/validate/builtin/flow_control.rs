@@ -60,7 +60,7 @@ fn subject(subject: &Field<'_>) {
     }
 }
 
-/// Returns whether a list has `*`, and reports other entries beside it.
+/// Returns whether a list contains `*`. If it does, any other entry is reported as an error.
 fn has_wildcard(list: &Field<'_>, others: &str) -> bool {
     let found = list.list().iter().any(|entry| entry == "*");
     if found && list.list().len() > 1 {
@@ -150,7 +150,7 @@ fn limit_response(response: &Field<'_>) {
     let queues = queuing.get("queues").number();
     let hand = queuing.get("handSize");
     queuing.get("queues").check_number(|queues| queues <= 10_000_000, "must not be greater than 10000000");
-    // Shuffle sharding deals a hand from one hash of 60 bits.
+    // Shuffle sharding picks the whole hand from a single 60-bit hash, so the number of possible hands must fit in it.
     let deals = u128::try_from(queues).unwrap_or(0).checked_pow(u32::try_from(hand.number()).unwrap_or(0));
     if hand.number() > queues {
         hand.invalid(&format!("should not be greater than queues ({queues})"));

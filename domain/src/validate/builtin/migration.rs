@@ -28,7 +28,7 @@ fn resource_version(version: &Field<'_>, old: &Value) {
     }
 }
 
-/// Validates the conditions. A migration ends once, with success or with failure.
+/// Validates the conditions. A migration either succeeds or fails, and its outcome cannot change.
 fn outcome(list: &Field<'_>, old: &Value) {
     conditions::check(list);
     if is_true(list.value, "Succeeded") && is_true(list.value, "Failed") {

@@ -1,4 +1,4 @@
-//! Validation of network policies and of the kinds for service addresses.
+//! Validation of NetworkPolicies, ServiceCIDRs and IPAddresses.
 
 use super::field::Field;
 use crate::validate::FieldErrorKind;
@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 const INVALID_IP: &str = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)";
 
-/// Returns the range in a field. An invalid range becomes an error of that field.
+/// Parses the CIDR in a field, and reports an error if it is invalid.
 fn checked_cidr(field: &Field<'_>) -> Option<Cidr> {
     field.name(cidr);
     Cidr::parse_strict(field.text())
@@ -106,7 +106,7 @@ pub(super) fn service_cidr(object: &Field<'_>, old: &Value) {
     if matches!(families[..], [first, second] if first == second) {
         list.invalid("may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and 2001:db8::/64");
     }
-    // A second family may be added.
+    // An update may add a range for a second IP family, but may not change or remove one.
     let before = old["spec"]["cidrs"].as_array().map_or(&[][..], Vec::as_slice);
     if before.len() > list.list().len() {
         return list.invalid("field is immutable");

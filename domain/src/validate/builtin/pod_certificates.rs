@@ -1,5 +1,5 @@
-//! Validation of ClusterTrustBundles and PodCertificateRequests. The API server checks their keys and certificates,
-//! which needs cryptography.
+//! Validation of ClusterTrustBundles and PodCertificateRequests. Their keys and certificates need cryptography, so the
+//! HTTP API checks them.
 
 use super::field::Field;
 use crate::certificates::{DENIED, FAILED, ISSUED, MAX_BUNDLE_BYTES, MAX_CHAIN_BYTES, RequestStatus};
@@ -10,7 +10,7 @@ use serde_json::Value;
 
 const MAX_UID_BYTES: usize = 128;
 const MIN_LIFETIME_SECONDS: i64 = 3600;
-/// Least distance of `beginRefreshAt` from both ends of the validity.
+/// The minimum time between `beginRefreshAt` and either end of the certificate's validity period.
 const REFRESH_MARGIN_SECONDS: i64 = 600;
 
 pub(super) fn bundle(bundle: &Field<'_>, old: &Value) {

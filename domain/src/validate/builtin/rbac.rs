@@ -62,7 +62,7 @@ fn group(reference: &Field<'_>, expected: &str) {
     }
 }
 
-/// Returns a warning for the JSON of a role with the verbs of constrained impersonation.
+/// Returns a warning if a role, given as JSON, uses the verbs for constrained impersonation, which have no effect.
 pub(super) fn warning(role: &str) -> Option<String> {
     let role: Role = serde_json::from_str(role).ok()?;
     let mut verbs = role.rules.iter().flat_map(|rule| &rule.verbs);

@@ -27,7 +27,7 @@ pub(super) fn driver(driver: &Field<'_>, old: &Value) {
     modes.items().for_each(|mode| mode.reported_at(&modes).one_of(&["Persistent", "Ephemeral"]));
     let attach = spec.get("attachRequired");
     if attach.differs(old) {
-        // Kubernetes misspells the path.
+        // Kubernetes misspells this field in the error path.
         attach.reported_at(&spec.get("attachedRequired")).invalid("field is immutable");
     }
     modes.immutable(old);

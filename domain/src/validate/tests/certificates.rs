@@ -1,9 +1,9 @@
-//! Trust bundles, requests for the certificates of pods, and the sources of volumes that refer to them.
+//! Tests the rules for trust bundles, pod certificate requests, and the volume sources that refer to them.
 
 use super::*;
 use crate::dynamic::builtin::{CLUSTER_TRUST_BUNDLE, POD_CERTIFICATE_REQUEST};
 
-/// Asserts that there is no error, or with a text, that one error has it.
+/// Asserts that one of the errors contains `expected`, or that there are no errors if `expected` is empty.
 fn assert_reports(errors: &[FieldError], expected: &str) {
     let is_reported = errors.iter().any(|error| error.to_string().contains(expected));
     assert!(if expected.is_empty() { errors.is_empty() } else { is_reported }, "{expected:?}: {errors:?}");

@@ -10,8 +10,8 @@ fn patched(kind: Kind, patches: &[&Value]) -> Object {
     object(kind, &value)
 }
 
-/// Checks the errors of every version: `expected[0]` before 1.`since`, and `expected[1]` from then on. Each is the
-/// beginning of the first error, or empty if there must be none.
+/// Checks the errors in every version: `expected[0]` before 1.`since`, and `expected[1]` from then on. Each is a prefix
+/// of the first error, or empty if there must be no errors.
 #[track_caller]
 fn assert_changes(since: u16, expected: [&str; 2], validate: impl Fn(KubernetesVersion) -> Vec<FieldError>) {
     for version in KubernetesVersion::all() {

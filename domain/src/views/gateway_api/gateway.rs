@@ -15,11 +15,11 @@ pub struct GatewayClassSpec {
     pub parameters_ref: Option<Reference>,
 }
 
-/// The spec of a Gateway or of a ListenerSet. A set has only `parent_ref` and `listeners`.
+/// The spec of a Gateway or a ListenerSet. A ListenerSet only has `parent_ref` and `listeners`.
 #[derive(Clone, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct GatewaySpec {
-    /// The Gateway that a set extends.
+    /// The Gateway that a ListenerSet extends.
     pub parent_ref: Reference,
     pub listeners: Vec<ListenerSpec>,
     pub gateway_class_name: Str,
@@ -50,7 +50,7 @@ pub struct Address {
 }
 
 impl Address {
-    /// Returns false for a host name, an IPv6 address, or any other address type except IPv4.
+    /// Returns whether this is an IPv4 address. Host names, IPv6 addresses and other address types are not supported.
     pub fn is_supported(&self) -> bool {
         self.kind.as_deref().is_none_or(|kind| kind == "IPAddress") && !self.value.contains(':')
     }

@@ -30,7 +30,8 @@ pub struct RuleSpec {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct BackendRef {
-    /// Serde decodes a flattened struct strictly. That cannot fail here, since each of its fields accepts any value.
+    /// Serde decodes a flattened struct strictly. That cannot fail here, because every field of `Reference` accepts any
+    /// value.
     #[serde(flatten)]
     pub reference: Reference,
     #[serde(deserialize_with = "if_valid")]

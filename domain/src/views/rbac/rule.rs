@@ -71,7 +71,7 @@ impl Rule {
         }
     }
 
-    /// Returns all permissions that the rule grants, with the verb changing fastest.
+    /// Returns all permissions that the rule grants. Permissions that only differ in their verb are adjacent.
     pub fn permissions(&self) -> impl Iterator<Item = Permission<'_>> {
         let verbs = move || self.verbs.iter().map(Str::as_str);
         let names = move || {
