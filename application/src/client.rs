@@ -1,14 +1,13 @@
 //! The API client interface, implemented in the same process (`usecase::Api`) and over the network.
 //! Agents, controllers and host programs depend only on this trait.
 
+use crate::image_sharing::ImageRequest;
 use crate::service_account::{Token, TokenRequest};
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_domain::ports::{
-    ListPage, PodStream, Precondition, RequestId, Scope, StoreError, StreamRequest, WatchStream,
-};
+use steersman_domain::ports::{ListPage, PodStream, Precondition, RequestId, Scope, StoreError, WatchStream};
 use steersman_domain::quota::ExceededQuota;
 use steersman_domain::selector::{FieldSelector, Selector};
 use steersman_domain::validate::FieldError;
@@ -307,10 +306,9 @@ pub trait Client: Send + Sync + 'static {
         Err(ApiError::NotSupported("this client cannot request service account tokens".into()))
     }
 
-    /// Opens a stream by which the agent of `node` gets an image for one of its pods from other nodes. The target is an
-    /// [`ImageCommand`](crate::image_sharing::ImageCommand).
+    /// Opens a stream through which the agent of `node` gets an image from other nodes.
     #[doc(hidden)]
-    async fn open_image(&self, _node: &str, _pod: &Key, _request: &StreamRequest) -> Result<PodStream, ApiError> {
+    async fn open_image(&self, _node: &str, _request: &ImageRequest) -> Result<PodStream, ApiError> {
         Err(ApiError::NotSupported("this client cannot reach the images of other nodes".into()))
     }
 

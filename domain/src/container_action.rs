@@ -1,19 +1,13 @@
 //! Actions on a running container that Docker has and Kubernetes' `exec` lacks, such as running a command as another user.
 //!
 //! A client passes an [`Action`] as JSON in the `action` parameter of `pods/exec`, instead of `command`. The server
-//! authorizes it, and sends an [`ActionRequest`] to the pod's node. Servers and nodes of earlier releases reject both, so
-//! an action is never silently ignored.
+//! authorizes it, and sends an [`ActionRequest`] to the pod's node.
 
 use crate::Str;
-use crate::ports::{StdioOptions, StreamTarget};
 use serde::{Deserialize, Serialize};
 
 /// The query parameter of `pods/exec` that holds an [`Action`].
 pub const ACTION_PARAMETER: &str = "action";
-
-/// Stands in for the container name in a stream to a node. No container can have this name, so a client cannot send an
-/// [`ActionRequest`] past the server's authorization, even through a server of an earlier release.
-const RESERVED_NAME: &str = "steersman.io/action";
 
 /// An operation on a running container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,7 +22,7 @@ pub enum Action {
     Signal(String),
     /// Freezes all processes.
     Pause,
-    /// Thaws them.
+    /// Resumes all processes.
     Unpause,
     /// Prints the container's processes as a JSON list of [`Process`].
     ListProcesses,
@@ -101,36 +95,5 @@ impl ActionRequest {
     /// Creates a request.
     pub fn new(container: Str, action: Action, user_refusal: Option<String>) -> Self {
         ActionRequest { container, action, user_refusal }
-    }
-
-    /// Returns the target of the stream that carries the request.
-    pub fn target(&self, stdio: StdioOptions) -> StreamTarget {
-        let command = vec![serde_json::json!(self).to_string()];
-        StreamTarget::Exec { container: RESERVED_NAME.into(), command, stdio }
-    }
-
-    /// Reverses [`ActionRequest::target`].
-    pub fn of(target: &StreamTarget) -> Option<Self> {
-        match target {
-            StreamTarget::Exec { container, command, .. } if container == RESERVED_NAME => {
-                serde_json::from_str(command.first()?).ok()
-            }
-            StreamTarget::Exec { .. } | StreamTarget::Attach { .. } | StreamTarget::Port(_) => None,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_command_in_a_real_container_is_never_a_request() {
-        let request = ActionRequest::new("web".into(), Action::Pause, None);
-        let target = request.target(StdioOptions::default());
-        assert_eq!(ActionRequest::of(&target), Some(request));
-        let StreamTarget::Exec { container, command, stdio } = target else { panic!("not a command") };
-        assert!(crate::names::subdomain(&container).is_err());
-        assert_eq!(ActionRequest::of(&StreamTarget::Exec { container: "web".into(), command, stdio }), None);
     }
 }

@@ -13,18 +13,15 @@ mod tests;
 use serde::{Deserialize, Serialize};
 pub use sources::{Provision, Sources, Start};
 use steersman_domain::compose::ImagePin;
-use steersman_domain::ports::{HeldImage, StdioOptions, StreamTarget};
+use steersman_domain::ports::HeldImage;
 use steersman_domain::sent_images::{namespace_secret, owner, written_name};
-use steersman_domain::{ImageReference, MicroTime, Node, Pod, Str, Time};
+use steersman_domain::{ImageReference, Key, MicroTime, Node, Pod, Str, Time, Uid};
 pub use suppliers::Suppliers;
 
 /// The label that says how far the images of a node count. Agents cannot set labels with this prefix.
 pub const TRUST_LABEL: &str = "node-restriction.kubernetes.io/steersman-images";
 /// The value for a node whose loads come before registries. The nodes of servers have it.
 pub const TRUSTED: &str = "trusted";
-
-/// The first word of an [`ImageCommand`].
-const VERB: &str = "image";
 
 /// The nodes whose offers can have an effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,7 +34,7 @@ pub enum Search {
     All,
 }
 
-/// The target of a stream about an image. `image` is its complete name.
+/// A request about an image. `image` is its fully qualified name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ImageCommand {
@@ -51,22 +48,15 @@ pub enum ImageCommand {
     Send { image: Str, secrets: Vec<Str>, digest: Str },
 }
 
-impl ImageCommand {
-    /// Returns the command as the target of a stream.
-    pub fn target(&self) -> StreamTarget {
-        let command = vec![VERB.to_owned(), serde_json::json!(self).to_string()];
-        let stdio = StdioOptions { stdout: true, ..StdioOptions::default() };
-        StreamTarget::Exec { container: Str::default(), command, stdio }
-    }
-
-    /// Reverses [`ImageCommand::target`].
-    pub fn of(target: &StreamTarget) -> Option<Self> {
-        let StreamTarget::Exec { command, .. } = target else { return None };
-        match command.as_slice() {
-            [verb, arguments] if verb == VERB => serde_json::from_str(arguments).ok(),
-            _ => None,
-        }
-    }
+/// A node's request to its server, on behalf of one of its pods.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ImageRequest {
+    /// The pod that needs the image.
+    pub pod: Key,
+    /// The pod's UID.
+    pub uid: Uid,
+    /// What the node asks for.
+    pub command: ImageCommand,
 }
 
 /// An image that another node has under the wanted name.

@@ -1,4 +1,4 @@
-//! Connections that a node opens and closes at once, to see whether a way is open. Only a visit sends data.
+//! Connections that a node opens and immediately closes, to test a network path. Only a visit sends data.
 //!
 //! `connection` plans the trials, and a server sends them to the node's agent as a stream. The agent checks that a pod
 //! could open them itself, and the network of its host opens them. Servers and agents of different releases exchange
@@ -9,8 +9,7 @@ use crate::gateway::visit::{self, Visit, VisitResult};
 use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
-use steersman_domain::ports::{StdioOptions, StreamTarget};
-use steersman_domain::{Str, Uid};
+use steersman_domain::Uid;
 
 /// The most trials in one request. A plan stays below it.
 pub const MAX_TRIALS: usize = 32;
@@ -63,11 +62,11 @@ pub enum Outcome {
     Visited(VisitResult),
 }
 
-/// The trials for one node.
+/// The trials for one node. The node replies with a list of [`Outcome`]s, in the same order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct TrialRequest {
-    /// The pod for which a user has named the trials. `None`: the server has planned them itself.
+    /// The pod for which a user requested the trials, or `None` if the server planned them itself.
     pub pod: Option<Uid>,
     /// The trials.
     pub trials: Vec<Trial>,
@@ -77,18 +76,5 @@ impl TrialRequest {
     /// Creates a request.
     pub fn new(pod: Option<Uid>, trials: Vec<Trial>) -> Self {
         TrialRequest { pod, trials }
-    }
-
-    /// Returns the target of a stream to the node. Its output is a list with the [`Outcome`] of each trial.
-    pub fn target(&self) -> StreamTarget {
-        let command = vec![serde_json::json!(self).to_string()];
-        let stdio = StdioOptions { stdout: true, ..StdioOptions::default() };
-        StreamTarget::Exec { container: Str::default(), command, stdio }
-    }
-
-    /// Reverses [`TrialRequest::target`].
-    pub fn of(target: &StreamTarget) -> Option<Self> {
-        let StreamTarget::Exec { command, .. } = target else { return None };
-        serde_json::from_str(command.first()?).ok()
     }
 }

@@ -1,10 +1,11 @@
-//! Streams into pods: a new command, the main process of a container, or a TCP port.
+//! Streams into pods: a new command, a container's main process, an action on a container, or a TCP port.
 //!
-//! All three have the same shape, so everything between a client and a runtime only has to handle one type. Input and
+//! They all have the same shape, so everything between a client and a runtime only has to handle one type. Input and
 //! output are independent, and each applies backpressure. Dropping both ends the stream and kills any command it
 //! started.
 
 use super::runtime::RuntimeError;
+use crate::container_action::ActionRequest;
 pub use crate::container_stdio::ContainerStdio;
 use crate::{Str, Uid};
 use bytes::Bytes;
@@ -40,6 +41,13 @@ pub enum StreamTarget {
     },
     /// A TCP port of the pod.
     Port(u16),
+    /// An [action](crate::container_action) on a running container.
+    Action {
+        /// The action, as authorized by the server.
+        request: Box<ActionRequest>,
+        /// Standard streams to connect.
+        stdio: StdioOptions,
+    },
 }
 
 impl StreamTarget {
@@ -47,6 +55,17 @@ impl StreamTarget {
     pub fn container(&self) -> Option<&Str> {
         match self {
             StreamTarget::Exec { container, .. } | StreamTarget::Attach { container, .. } => Some(container),
+            StreamTarget::Action { request, .. } => Some(&request.container),
+            StreamTarget::Port(_) => None,
+        }
+    }
+
+    /// Returns the standard streams to connect, or `None` for a port.
+    pub fn stdio_mut(&mut self) -> Option<&mut StdioOptions> {
+        match self {
+            StreamTarget::Exec { stdio, .. }
+            | StreamTarget::Attach { stdio, .. }
+            | StreamTarget::Action { stdio, .. } => Some(stdio),
             StreamTarget::Port(_) => None,
         }
     }

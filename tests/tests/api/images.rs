@@ -4,15 +4,15 @@ use crate::fixture::{key, pod};
 use crate::remote::TestServer;
 use serde_json::json;
 use steersman_application::client::{ApiError, Client as _};
-use steersman_application::image_sharing::{ImageCommand, Search};
+use steersman_application::image_sharing::{ImageCommand, ImageRequest, Search};
 use steersman_domain::Kind;
-use steersman_domain::ports::{StreamOutput, StreamRequest};
+use steersman_domain::ports::StreamOutput;
 
 /// Sends a command with the certificate of `n1` in the name of a node, and returns the first output.
 async fn ask(served: &TestServer, node: &str, pod: &str, command: &ImageCommand) -> Result<StreamOutput, ApiError> {
     let client = served.client("system:node:n1", "system:nodes");
-    let request = StreamRequest { pod: "any".into(), target: command.target() };
-    let mut stream = client.open_image(node, &key(Kind::Pod, pod), &request).await?;
+    let request = ImageRequest { pod: key(Kind::Pod, pod), uid: "any".into(), command: command.clone() };
+    let mut stream = client.open_image(node, &request).await?;
     Ok(stream.output.next().await.expect("an output"))
 }
 

@@ -10,9 +10,10 @@ use steersman_application::image_sharing::sent::GRACE;
 use steersman_application::image_sharing::{TRUST_LABEL, TRUSTED};
 use steersman_domain::ports::{
     Clock as _, HeldImage, Image, ImageOrigin, PodStream, RuntimeError, StreamInput, StreamOutput, StreamReceiver,
-    StreamRequest, StreamSender, StreamTarget,
+    StreamSender,
 };
-use steersman_domain::{Key, Kind, MicroTime};
+use steersman_domain::{Kind, MicroTime};
+use steersman_driver::api::node_request::NodeRequest;
 use steersman_driver::api::sent_images::keep_up;
 use steersman_driver::api::streams::OtherServers;
 use tokio::sync::Notify;
@@ -54,9 +55,9 @@ impl Nodes {
 
 #[async_trait::async_trait]
 impl OtherServers for Nodes {
-    async fn relay(&self, node: &str, _: &Key, request: &StreamRequest) -> Option<Result<PodStream, ApiError>> {
-        let StreamTarget::Exec { command, .. } = &request.target else { return None };
-        let reply = json!({"Ok": self.run(node, &serde_json::from_str(&command[1]).expect("a command is JSON"))});
+    async fn relay(&self, node: &str, request: &NodeRequest) -> Option<Result<PodStream, ApiError>> {
+        let NodeRequest::SentImage(command) = request else { return None };
+        let reply = json!({"Ok": self.run(node, &json!(command))});
         Some(Ok(PodStream { input: Box::new(NoInput), output: Box::new(Reply(Some(reply.to_string().into()))) }))
     }
 }

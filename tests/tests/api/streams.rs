@@ -17,6 +17,7 @@ use steersman_domain::ports::{
 };
 use steersman_domain::{Key, Kind, Pod};
 use steersman_driver::api::logs::LogSource;
+use steersman_driver::api::node_request::NodeRequest;
 use steersman_http::{Body, RemoteClient, User, WithoutStreams};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
@@ -55,7 +56,10 @@ impl LogSource for FakeAgent {
         Err(ApiError::NotFound(pod.clone()))
     }
 
-    async fn open_stream(&self, _: &str, _: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
+    async fn open_stream(&self, _: &str, request: &NodeRequest) -> Result<PodStream, ApiError> {
+        let NodeRequest::Pod { stream: request, .. } = request else {
+            return Err(ApiError::NotSupported("this agent has only pods".into()));
+        };
         if request.target == StreamTarget::Port(1) {
             return Err(ApiError::BadRequest("connection refused".into()));
         }
@@ -104,8 +108,8 @@ async fn with_pod() -> TestServer {
 }
 
 async fn open_port(served: &TestServer, port: u16) -> Result<PodStream, ApiError> {
-    let request = StreamRequest { pod: "any".into(), target: StreamTarget::Port(port) };
-    served.env.api.open_stream("n1", &key(Kind::Pod, "p"), &request).await
+    let stream = StreamRequest { pod: "any".into(), target: StreamTarget::Port(port) };
+    served.env.api.open_stream("n1", &NodeRequest::Pod { key: key(Kind::Pod, "p"), stream }).await
 }
 
 async fn connect_agent(served: &TestServer, agent: FakeAgent) -> RemoteClient {

@@ -196,7 +196,8 @@ impl Runtime for TaskRuntime {
         let port = match &request.target {
             StreamTarget::Port(port) if self.0.config.live => *port,
             StreamTarget::Port(_) => return Err(RuntimeError::Refused("simulated pods have no ports".to_owned())),
-            StreamTarget::Exec { container, .. } | StreamTarget::Attach { container, .. } => {
+            StreamTarget::Exec { .. } | StreamTarget::Attach { .. } | StreamTarget::Action { .. } => {
+                let container = request.target.container().cloned().unwrap_or_default();
                 return Err(RuntimeError::Refused(format!(
                     "{container} is a function, which supports neither exec nor attach: send it a message instead"
                 )));

@@ -23,6 +23,7 @@ mod watch;
 
 use crate::auth::pki::Identity;
 use crate::node::log_relay::{decode_log_request, decode_page_request};
+use crate::node::request_codec::Open;
 use crate::node::stream_link::LinkBuilder;
 use crate::node::stream_relay::decode_stream_request;
 use crate::wire::body::Body;
@@ -44,9 +45,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Selection, Write, WriteOptions};
 use steersman_application::gateway::Source;
+use steersman_application::image_sharing::ImageRequest;
 use steersman_application::service_account::{Token, TokenRequest};
 use steersman_domain::meter::MetricsSnapshot;
-use steersman_domain::ports::{ListPage, LogStream, PodStream, StreamRequest, WatchStream};
+use steersman_domain::ports::{ListPage, LogStream, PodStream, WatchStream};
 use steersman_domain::{Key, Kind, MetricReport, Revision, Stored, Str};
 use steersman_driver::api::logs::LogSource;
 
@@ -309,10 +311,10 @@ impl Client for RemoteClient {
         Ok(())
     }
 
-    async fn open_image(&self, node: &str, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
+    async fn open_image(&self, node: &str, request: &ImageRequest) -> Result<PodStream, ApiError> {
         let (link, body) = LinkBuilder::new();
         let body = self.open_stream(&format!("/apis/steersman.io/v1/nodes/{node}/images"), body).await?;
-        link.connect(body).open(pod, request).await
+        link.connect(body).open(Open::from_image_request(request)?).await
     }
 
     async fn leave_server(&self) {

@@ -1,6 +1,7 @@
 //! The agent's side of streams into its pods. The server requests each on the connection for logs.
 
 use super::RemoteClient;
+use crate::node::request_codec::Open;
 use crate::node::stream_link::LinkBuilder;
 use steersman_driver::api::logs::LogSource;
 
@@ -10,8 +11,8 @@ impl RemoteClient {
         let (link, body) = LinkBuilder::new();
         match self.open_stream(&format!("/apis/steersman.io/v1/nodes/{node}/streams/{id}"), body).await {
             Ok(body) => {
-                let open = |pod, request| async move { source.open_stream(node, &pod, &request).await };
-                link.connect(body).serve(open).await;
+                let open = |request| async move { source.open_stream(node, &request).await };
+                link.connect(body).serve(Open::into_node_request, open).await;
             }
             Err(error) => tracing::debug!(%error, "failed to open a stream to the server"),
         }

@@ -2,9 +2,9 @@
 //! agents and other servers take part in their streams.
 
 use crate::call::Call;
+use crate::node::request_codec::Open;
 use crate::node::stream_link::LinkBuilder;
 use crate::streams::channels::{V1, V1_BASE64, V4, V4_BASE64, V5};
-use crate::streams::command::Command;
 use crate::streams::dialer::Dialer;
 use crate::streams::ports::{self, MAX_PORTS, PORT_FORWARD, TUNNELED_SPDY};
 use crate::streams::socket::{Transport, Upgrade};
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use steersman_apiserver::address::Address;
 use steersman_apiserver::status::Failure;
 use steersman_application::client::{ApiError, Client as _};
-use steersman_domain::ports::{PodStream, StdioOptions, StreamRequest, StreamTarget, TerminalSize};
+use steersman_domain::ports::{PodStream, StdioOptions, StreamTarget, TerminalSize};
 use steersman_domain::{Key, Pod};
 use steersman_driver::api::streams::container_of;
 
@@ -56,7 +56,10 @@ impl Call<'_> {
         }
         let target = match self.action()? {
             _ if address.subresource != "exec" => StreamTarget::Attach { container, stdio },
-            Some(action) => Box::pin(self.authorize_action(address, &pod, container, action)).await?.target(stdio),
+            Some(action) => {
+                let request = Box::pin(self.authorize_action(address, &pod, container, action)).await?;
+                StreamTarget::Action { request: Box::new(request), stdio }
+            }
             None => {
                 let command: Vec<String> = self.query.all("command").map(String::from).collect();
                 if command.first().is_none_or(String::is_empty) {
@@ -66,7 +69,7 @@ impl Call<'_> {
             }
         };
         let upgrade = Upgrade::of(self.headers, self.extensions, self.grant)?;
-        let command = Command { dialer, target, stdio };
+        let command = dialer.command(target, stdio);
         let stopping = self.service.stopping();
         Ok(match upgrade.transport {
             Transport::Spdy => {
@@ -115,29 +118,39 @@ impl Call<'_> {
     pub(crate) fn serve_peer_stream(&self, node: &str, body: Body) -> Result<Response<Body>, Failure> {
         let api = self.api().clone();
         let node = node.to_owned();
-        self.serve_link(body, move |pod, request| async move { api.open_stream(&node, &pod, &request).await })
+        self.serve_link(
+            body,
+            Open::into_node_request,
+            move |request| async move { api.open_stream(&node, &request).await },
+        )
     }
 
     /// Opens the stream by which an agent gets an image from other nodes (`POST …/images`).
     pub(crate) fn serve_image_stream(&self, node: &str, body: Body) -> Result<Response<Body>, Failure> {
         let api = self.api().clone();
         let node = node.to_owned();
-        self.serve_link(body, move |pod, request| async move { api.open_image(&node, &pod, &request).await })
+        self.serve_link(
+            body,
+            Open::into_image_request,
+            move |request| async move { api.open_image(&node, &request).await },
+        )
     }
 
     /// Serves the stream that the client requests on a link, until it ends or the server stops.
-    fn serve_link<F>(
+    fn serve_link<R, F>(
         &self,
         body: Body,
-        open: impl FnOnce(Key, StreamRequest) -> F + Send + 'static,
+        decode: fn(Open) -> Option<R>,
+        open: impl FnOnce(R) -> F + Send + 'static,
     ) -> Result<Response<Body>, Failure>
     where
+        R: Send + 'static,
         F: Future<Output = Result<PodStream, ApiError>> + Send + 'static,
     {
         self.check_streams_allowed()?;
         let (link, response) = LinkBuilder::new();
         let mut stopping = self.service.stopping();
-        let serve = link.connect(body).serve(open);
+        let serve = link.connect(body).serve(decode, open);
         tokio::spawn(async move {
             tokio::select! {
                 () = serve => {}

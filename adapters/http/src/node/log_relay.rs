@@ -16,9 +16,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use steersman_apiserver::status::Failure;
 use steersman_application::client::ApiError;
-use steersman_domain::ports::{LogQuery, LogStream, PodStream, RuntimeError, StreamRequest};
+use steersman_domain::ports::{LogQuery, LogStream, PodStream, RuntimeError};
 use steersman_domain::{Key, Kind, Time, Uid};
 use steersman_driver::api::logs::{LogRegistry, LogSource, NodePage, PageContent};
+use steersman_driver::api::node_request::NodeRequest;
 use tokio::sync::{mpsc, oneshot, watch};
 
 /// Timeout for an agent to start its response.
@@ -176,9 +177,9 @@ impl LogSource for RemoteLogs {
         })
     }
 
-    async fn open_stream(&self, node: &str, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
+    async fn open_stream(&self, node: &str, request: &NodeRequest) -> Result<PodStream, ApiError> {
         match &self.streams {
-            Some(streams) => streams.open(&self.relay.links, node, pod, request).await,
+            Some(streams) => streams.open(&self.relay.links, node, request).await,
             None => Err(ApiError::NotSupported(format!(
                 "the agent of node {node} is too old for exec, attach and port-forward: update steer on that node"
             ))),

@@ -5,6 +5,7 @@ pub(crate) mod log_relay;
 pub(crate) mod node_metrics;
 mod outcomes;
 pub(crate) mod port_access;
+pub(crate) mod request_codec;
 pub(crate) mod request_counts;
 pub(crate) mod stream_link;
 pub(crate) mod stream_relay;

@@ -1,4 +1,4 @@
-//! One stream into a pod on the two bodies of an HTTP/2 request: between a server and an agent, or
+//! One stream to a node on the two bodies of an HTTP/2 request: between a server and an agent, or
 //! between two servers. Each frame has a type byte, a four-byte length and a payload.
 //!
 //! | Direction | Frames |
@@ -11,6 +11,7 @@
 //! each side always reads its body, and the link has its own flow control: a sender may be one
 //! window ahead of the credit that the receiver has returned.
 
+use super::request_codec::Open;
 use crate::wire::body::Body;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use futures_util::stream;
@@ -20,9 +21,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_domain::ports::{
-    PodStream, RuntimeError, StreamInput, StreamOutput, StreamReceiver, StreamRequest, StreamSender, TerminalSize,
+    PodStream, RuntimeError, StreamInput, StreamOutput, StreamReceiver, StreamSender, TerminalSize,
 };
-use steersman_domain::{Key, Kind, Str};
 use tokio::sync::{Semaphore, mpsc, watch};
 
 const OPEN: u8 = 1;
@@ -45,40 +45,6 @@ const FRAME_COST: usize = 128;
 const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The failure of a stream that this side cannot decode. All releases with streams send this text.
 pub(crate) const UNKNOWN_STREAM: &str = "this version of steer does not know the requested stream";
-
-#[derive(Serialize, Deserialize)]
-struct Open {
-    #[serde(flatten)]
-    subject: Subject,
-    request: StreamRequest,
-}
-
-/// The object that a stream leads to. Earlier releases cannot decode the later variants, and fail with [`UNKNOWN_STREAM`].
-#[derive(Serialize, Deserialize)]
-#[serde(untagged)]
-enum Subject {
-    Pod { namespace: Str, name: Str },
-    Volume { volume: Str },
-    Node { node: Str },
-}
-
-impl Subject {
-    fn of(key: &Key) -> Self {
-        match key.kind {
-            Kind::PersistentVolume => Subject::Volume { volume: key.name.clone() },
-            Kind::Node => Subject::Node { node: key.name.clone() },
-            _ => Subject::Pod { namespace: key.namespace.clone(), name: key.name.clone() },
-        }
-    }
-
-    fn key(&self) -> Key {
-        match self {
-            Subject::Pod { namespace, name } => Key::new(Kind::Pod, namespace, name),
-            Subject::Volume { volume } => Key::cluster(Kind::PersistentVolume, volume),
-            Subject::Node { node } => Key::cluster(Kind::Node, node),
-        }
-    }
-}
 
 #[derive(Serialize, Deserialize)]
 struct Failed {
@@ -232,9 +198,8 @@ fn failure(frame: Option<Frame>) -> Failed {
 
 impl StreamLink {
     /// Opens a stream through the other side.
-    pub(crate) async fn open(mut self, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
-        let open = Open { subject: Subject::of(pod), request: request.clone() };
-        let open = serde_json::to_vec(&open).ok().filter(|json| json.len() <= MAX_PAYLOAD_BYTES);
+    pub(crate) async fn open(mut self, request: Open) -> Result<PodStream, ApiError> {
+        let open = serde_json::to_vec(&request).ok().filter(|json| json.len() <= MAX_PAYLOAD_BYTES);
         self.writer.write(OPEN, &open.ok_or_else(|| ApiError::BadRequest("the command is too long".into()))?).await;
         match self.reader.read_first().await {
             Some(Frame { kind: OPENED, .. }) => {
@@ -248,16 +213,16 @@ impl StreamLink {
     }
 
     /// Opens the stream that the other side requests, and relays it until either end closes.
-    pub(crate) async fn serve<F>(self, open: impl FnOnce(Key, StreamRequest) -> F)
+    pub(crate) async fn serve<R, F>(self, decode: fn(Open) -> Option<R>, open: impl FnOnce(R) -> F)
     where
         F: Future<Output = Result<PodStream, ApiError>>,
     {
         let StreamLink { writer, mut reader, mut is_open } = self;
         let first = reader.read_first().await.filter(|frame| frame.kind == OPEN);
-        let Some(Open { subject, request }) = first.and_then(|f| serde_json::from_slice(&f.payload).ok()) else {
+        let Some(request) = first.and_then(|frame| decode(serde_json::from_slice(&frame.payload).ok()?)) else {
             return writer.fail(false, UNKNOWN_STREAM.into()).await;
         };
-        let PodStream { mut input, mut output } = match open(subject.key(), request).await {
+        let PodStream { mut input, mut output } = match open(request).await {
             Ok(stream) => stream,
             Err(error) => return writer.fail(matches!(error, ApiError::Unavailable(_)), error.to_string()).await,
         };

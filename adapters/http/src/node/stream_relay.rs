@@ -1,6 +1,7 @@
-//! Streams into pods on remote nodes. The server sends a line with an ID on the agent's connection
+//! Streams to remote nodes. The server sends a line with an ID on the agent's connection
 //! for logs, and the agent opens a [`StreamLink`] with that ID.
 
+use super::request_codec::Open;
 use super::stream_link::{LinkBuilder, StreamLink};
 use crate::wire::body::Body;
 use bytes::Bytes;
@@ -11,8 +12,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use steersman_application::client::ApiError;
-use steersman_domain::Key;
-use steersman_domain::ports::{PodStream, RuntimeError, StreamOutput, StreamReceiver, StreamRequest};
+use steersman_domain::ports::{PodStream, RuntimeError, StreamOutput, StreamReceiver};
+use steersman_driver::api::node_request::NodeRequest;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 /// Timeout for an agent to open a link.
@@ -51,9 +52,9 @@ impl RemoteStreams {
         &self,
         pending: &PendingLinks,
         node: &str,
-        pod: &Key,
-        request: &StreamRequest,
+        request: &NodeRequest,
     ) -> Result<PodStream, ApiError> {
+        let request = Open::from_node_request(node, request)?;
         let full = |_| {
             ApiError::BadRequest(format!(
                 "node {node} reached its limit of {MAX_STREAMS} open pod streams: close some and retry"
@@ -72,7 +73,7 @@ impl RemoteStreams {
         let Ok(Some(link)) = tokio::time::timeout(LINK_TIMEOUT, linked).await else {
             return Err(ApiError::Unavailable(format!("the agent of node {node} did not respond")));
         };
-        let PodStream { input, output } = link.open(pod, request).await?;
+        let PodStream { input, output } = link.open(request).await?;
         Ok(PodStream { input, output: Box::new(Counted { output, _permit: permit }) })
     }
 }

@@ -2,14 +2,17 @@
 //! size of the terminal each have a channel of a WebSocket or a stream of SPDY.
 
 use super::channels::{CLOSE, Channels, V4, V4_BASE64, V5};
-use super::dialer::{Dialer, send_input};
+use super::dialer::send_input;
 use super::socket::Messages;
 use super::spdy::{self, Event};
+use crate::service::ApiService;
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Duration;
-use steersman_domain::ports::{PodStream, StdioOptions, StreamInput, StreamOutput, StreamTarget, TerminalSize};
+use steersman_domain::Str;
+use steersman_domain::ports::{PodStream, StdioOptions, StreamInput, StreamOutput, TerminalSize};
+use steersman_driver::api::node_request::NodeRequest;
 use tokio::sync::mpsc;
 
 const STDIN: u8 = 0;
@@ -29,12 +32,13 @@ const MAX_SIZE_BYTES: usize = 256;
 /// Maximum input that a SPDY client may send before it has opened all streams.
 const MAX_EARLY_MESSAGES: usize = 16;
 
-/// A validated request for exec or attach.
+/// A validated request to a node, whose stream is relayed to the client in the protocol of exec and attach.
 #[derive(Debug)]
 pub(crate) struct Command {
-    pub(crate) dialer: Dialer,
-    pub(crate) target: StreamTarget,
-    /// The target's standard streams. The terminal's size arrives later.
+    pub(crate) service: ApiService,
+    pub(crate) node: Str,
+    pub(crate) request: NodeRequest,
+    /// The client's standard streams. The terminal's size arrives later.
     pub(crate) stdio: StdioOptions,
 }
 
@@ -108,7 +112,7 @@ impl Command {
         outgoing: &mpsc::Sender<Bytes>,
         encode: impl Fn(u8, &[u8]) -> Bytes,
     ) -> Option<Outcome> {
-        let Command { dialer, mut target, mut stdio } = self;
+        let Command { service, node, mut request, mut stdio } = self;
         let mut first = None;
         if let Some(terminal) = &mut stdio.terminal {
             match tokio::time::timeout(FIRST_SIZE_TIMEOUT, messages.recv()).await {
@@ -116,10 +120,12 @@ impl Command {
                 other => first = other.ok().flatten(),
             }
         }
-        if let StreamTarget::Exec { stdio: sent, .. } | StreamTarget::Attach { stdio: sent, .. } = &mut target {
+        if let NodeRequest::Pod { stream, .. } = &mut request
+            && let Some(sent) = stream.target.stdio_mut()
+        {
             *sent = stdio;
         }
-        let PodStream { mut input, mut output } = match dialer.open(target).await {
+        let PodStream { mut input, mut output } = match service.api().dial(&node, &request).await {
             Ok(stream) => stream,
             Err(error) => return Some(Err(error.to_string())),
         };
@@ -141,11 +147,14 @@ impl Command {
                 let _gone = outgoing.send(message).await;
             }
         };
+        let server_stops = async {
+            let _stopped = service.stopping().wait_for(|stop| *stop).await.is_ok();
+        };
         tokio::select! {
             () = to_pod => None,
             outcome = from_pod => Some(outcome),
             // Without a result, a SPDY client would report success.
-            () = dialer.server_stops() => Some(Err("the server is stopping".to_owned())),
+            () = server_stops => Some(Err("the server is stopping".to_owned())),
         }
     }
 }

@@ -1,12 +1,15 @@
 //! Opens streams into one pod: through this server, or the one that its node is connected to.
 
+use super::command::Command;
 use crate::client::peers::Peers;
+use crate::node::request_codec::Open;
 use crate::node::stream_link::LinkBuilder;
 use crate::service::ApiService;
 use std::time::Duration;
 use steersman_application::client::ApiError;
-use steersman_domain::ports::{PodStream, StreamInput, StreamRequest, StreamSender, StreamTarget};
-use steersman_domain::{Key, Kind, PersistentVolume, Pod, Str, Uid};
+use steersman_domain::ports::{PodStream, StdioOptions, StreamInput, StreamRequest, StreamSender, StreamTarget};
+use steersman_domain::{Key, Kind, Pod, Str, Uid};
+use steersman_driver::api::node_request::NodeRequest;
 use steersman_driver::api::streams::{OtherServers, node_of};
 use tokio::sync::mpsc;
 
@@ -34,52 +37,38 @@ impl Dialer {
         Ok(Dialer { service: service.clone(), node: node_of(pod)?.clone(), key, uid: pod.metadata.uid.clone() })
     }
 
-    /// Creates a dialer for the files of a volume.
-    ///
-    /// # Errors
-    /// If no node has provisioned it.
-    pub(crate) fn for_volume(service: &ApiService, volume: &PersistentVolume) -> Result<Self, ApiError> {
-        let key = Key::cluster(Kind::PersistentVolume, &volume.metadata.name);
-        let foreign = || ApiError::BadRequest(format!("volume {} was not provisioned by a node", key.name));
-        let node = volume.made_by().ok_or_else(foreign)?.clone();
-        Ok(Dialer { service: service.clone(), node, key, uid: volume.metadata.uid.clone() })
-    }
-
-    /// Creates a dialer for the trials of a node.
-    pub(crate) fn for_node(service: &ApiService, node: &Str) -> Self {
-        Dialer {
-            service: service.clone(),
-            node: node.clone(),
-            key: Key::cluster(Kind::Node, node),
-            uid: Uid::default(),
-        }
-    }
-
     pub(crate) fn pod_name(&self) -> &str {
         &self.key.name
     }
 
-    /// Returns when the server begins to stop.
-    pub(crate) async fn server_stops(&self) {
-        let _stopped = self.service.stopping().wait_for(|stop| *stop).await.is_ok();
+    pub(crate) async fn open(&self, target: StreamTarget) -> Result<PodStream, ApiError> {
+        self.service.api().dial(&self.node, &self.request(target)).await
     }
 
-    pub(crate) async fn open(&self, target: StreamTarget) -> Result<PodStream, ApiError> {
-        let request = StreamRequest { pod: self.uid.clone(), target };
-        self.service.api().dial(&self.node, &self.key, &request).await
+    /// Returns a command that connects a client's standard streams to a target in the pod.
+    pub(crate) fn command(self, target: StreamTarget, stdio: StdioOptions) -> Command {
+        Command { request: self.request(target), service: self.service, node: self.node, stdio }
+    }
+
+    fn request(&self, target: StreamTarget) -> NodeRequest {
+        NodeRequest::Pod { key: self.key.clone(), stream: StreamRequest { pod: self.uid.clone(), target } }
     }
 }
 
 #[async_trait::async_trait]
 impl OtherServers for Peers {
-    async fn relay(&self, node: &str, key: &Key, request: &StreamRequest) -> Option<Result<PodStream, ApiError>> {
+    async fn relay(&self, node: &str, request: &NodeRequest) -> Option<Result<PodStream, ApiError>> {
         let path = format!("/apis/steersman.io/v1/nodes/{node}/podstreams");
         for peer in self.others().await {
+            let open = match Open::from_node_request(node, request) {
+                Ok(open) => open,
+                Err(error) => return Some(Err(error)),
+            };
             let (link, body) = LinkBuilder::new();
             let Ok(Ok(body)) = tokio::time::timeout(PEER_TIMEOUT, peer.open_stream(&path, body)).await else {
                 continue;
             };
-            match link.connect(body).open(key, request).await {
+            match link.connect(body).open(open).await {
                 Err(ApiError::Unavailable(_)) => {}
                 result => return Some(result),
             }

@@ -2,12 +2,12 @@
 
 use crate::node::stream_link::UNKNOWN_STREAM;
 use crate::service::ApiService;
-use crate::streams::dialer::Dialer;
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_application::network::trial::{Outcome, TrialRequest, extra_time};
 use steersman_domain::Str;
 use steersman_domain::ports::StreamOutput;
+use steersman_driver::api::node_request::NodeRequest;
 
 /// The wait for a node: about twice what its slowest connection takes.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -20,12 +20,12 @@ pub(crate) async fn ask(service: &ApiService, node: &Str, request: TrialRequest)
 /// Works like [`ask`], with an error that tells a refusal from an outage.
 pub(crate) async fn send(service: &ApiService, node: &Str, request: TrialRequest) -> Result<Vec<Outcome>, ApiError> {
     let limit = TIMEOUT + extra_time(&request.trials);
-    let outcomes = tokio::time::timeout(limit, outcomes(Dialer::for_node(service, node), request)).await;
+    let outcomes = tokio::time::timeout(limit, outcomes(service, node, request)).await;
     outcomes.unwrap_or_else(|_| Err(ApiError::Unavailable(format!("node {node} did not respond"))))
 }
 
-async fn outcomes(dialer: Dialer, request: TrialRequest) -> Result<Vec<Outcome>, ApiError> {
-    let mut stream = dialer.open(request.target()).await?;
+async fn outcomes(service: &ApiService, node: &str, request: TrialRequest) -> Result<Vec<Outcome>, ApiError> {
+    let mut stream = service.api().dial(node, &NodeRequest::Trials(request)).await?;
     // The outcomes are far smaller than one frame.
     let outcomes = match stream.output.next().await {
         Ok(StreamOutput::Data(json)) => serde_json::from_slice(&json).ok(),

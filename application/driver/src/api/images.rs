@@ -5,6 +5,7 @@
 //! what a registry can replace.
 
 use super::Api;
+use super::node_request::NodeRequest;
 use super::read::page::PageQuery;
 use crate::replies;
 use futures_util::StreamExt as _;
@@ -14,11 +15,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client as _, Selection};
 use steersman_application::image_sharing::{
-    ImageCommand, Offer, Search, Suppliers, is_trusted, secret_names, uses_image,
+    ImageCommand, ImageRequest, Offer, Search, Suppliers, is_trusted, secret_names, uses_image,
 };
-use steersman_domain::ports::{PodStream, Scope, StreamRequest};
+use steersman_domain::ports::{PodStream, Scope};
 use steersman_domain::sent_images::owner;
-use steersman_domain::{ImageReference, Key, Kind, Node, Pod, Str, Uid};
+use steersman_domain::{ImageReference, Key, Kind, Node, Pod, Str};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The wait for a node whose load may come before the registry. Without its offer, a pod could get the wrong image.
@@ -72,21 +73,17 @@ impl ImageRelay {
 }
 
 impl Api {
-    /// Serves a command of the agent of `node` for one of its pods.
-    pub(super) async fn serve_image(
-        &self,
-        node: &str,
-        pod: &Key,
-        request: &StreamRequest,
-    ) -> Result<PodStream, ApiError> {
-        match ImageCommand::of(&request.target) {
-            Some(ImageCommand::Offers { image, search }) => {
+    /// Serves an image request from the agent of `node`.
+    pub(super) async fn serve_image(&self, node: &str, request: &ImageRequest) -> Result<PodStream, ApiError> {
+        let pod = &request.pod;
+        match request.command.clone() {
+            ImageCommand::Offers { image, search } => {
                 let secrets = self.pull_secrets(node, pod, &image).await?;
                 let is_sent = image.parse::<ImageReference>().is_ok_and(|name| owner(&name).is_some());
                 let offers = self.offers(node, search, is_sent, &ImageCommand::Describe { image, secrets }).await?;
                 Ok(replies::json(&offers))
             }
-            Some(ImageCommand::Fetch { image, node: holder, digest, is_optional }) => {
+            ImageCommand::Fetch { image, node: holder, digest, is_optional } => {
                 let secrets = self.pull_secrets(node, pod, &image).await?;
                 // The name becomes part of a path for other servers, so it must be that of a node.
                 self.get_local(&Key::cluster(Kind::Node, &holder)).await?;
@@ -159,7 +156,7 @@ impl Api {
         Ok(offers.into_iter().flatten().collect())
     }
 
-    /// Returns the offer of a node. A node without the image refuses, and so does one of an earlier release.
+    /// Returns the offer of a node. A node that lacks the image refuses.
     async fn offer_within(&self, limit: Duration, node: &Node, command: &ImageCommand) -> Option<Offer> {
         tokio::select! {
             biased;
@@ -178,8 +175,7 @@ impl Api {
     }
 
     pub(super) async fn command_node(&self, node: &str, command: &ImageCommand) -> Result<PodStream, ApiError> {
-        let request = StreamRequest { pod: Uid::default(), target: command.target() };
-        self.dial(node, &Key::cluster(Kind::Node, node), &request).await
+        self.dial(node, &NodeRequest::Image(command.clone())).await
     }
 }
 

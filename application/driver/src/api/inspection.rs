@@ -1,39 +1,36 @@
-//! Asks the node of a pod to look into it, through whichever server the node is connected to.
+//! Asks a pod's node to inspect it, through whichever server the node is connected to.
 
 use crate::api::Api;
-use crate::api::streams::{VolumeCommand, node_of};
+use crate::api::node_request::NodeRequest;
+use crate::api::streams::node_of;
 use crate::replies;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use steersman_domain::inspection::{Inspection, Query};
-use steersman_domain::ports::StreamRequest;
-use steersman_domain::{Key, Kind, Pod, Uid};
+use steersman_domain::{Pod, Uid};
 
 /// The size of a reply: enough for all names of all paths.
 const MAX_REPLY_BYTES: usize = 4 << 20;
 /// The wait for a node, which may be gone, or have a file system that hangs.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The reply is an [`Inspection`], or null if the runtime of the pod has none.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct InspectCommand {
-    pub(crate) pod: Uid,
-    pub(crate) query: Query,
-}
-
-impl VolumeCommand for InspectCommand {
-    const VERB: &'static str = "inspect";
+/// Asks a node to inspect a pod. The reply is an [`Inspection`], or null if the pod's runtime cannot inspect pods.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InspectCommand {
+    /// The pod's UID.
+    pub pod: Uid,
+    /// What to inspect.
+    pub query: Query,
 }
 
 impl Api {
-    /// Returns what the node of a pod sees in it, or `None` if the node does not answer or is of an earlier release.
+    /// Inspects a pod on its node. Returns `None` if the node does not answer.
     #[doc(hidden)]
     pub async fn inspect(&self, pod: &Pod, query: Query) -> Option<Inspection> {
         let node = node_of(pod).ok()?;
-        let command = InspectCommand { pod: pod.metadata.uid.clone(), query };
-        let request = StreamRequest { pod: Uid::default(), target: command.target() };
+        let request = NodeRequest::Inspect(InspectCommand { pod: pod.metadata.uid.clone(), query });
         let read = async {
-            let stream = self.dial(node, &Key::cluster(Kind::Node, node), &request).await.ok()?;
+            let stream = self.dial(node, &request).await.ok()?;
             replies::decode::<Option<Inspection>>(stream, MAX_REPLY_BYTES).await.ok()?
         };
         tokio::select! {

@@ -4,6 +4,7 @@ mod pages;
 pub(crate) mod runs;
 
 use super::Api;
+use super::node_request::NodeRequest;
 pub use pages::{NodePage, PageContent};
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
@@ -11,7 +12,7 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client};
 use steersman_domain::pod_logs::last_terminated_attempt;
-use steersman_domain::ports::{LogQuery, LogStream, PodStream, StreamRequest};
+use steersman_domain::ports::{LogQuery, LogStream, PodStream};
 use steersman_domain::{Container, ContainerStatus, Key, Pod, Shared, Str, Time};
 
 /// Reads the logs of the pods on a node, opens streams into them, and reads the node's pages.
@@ -21,9 +22,9 @@ pub trait LogSource: Send + Sync + 'static {
     /// node agent is unreachable. Dropping the stream ends the read.
     async fn logs(&self, node: &str, pod: &Key, query: LogQuery) -> Result<Box<dyn LogStream>, ApiError>;
 
-    /// Opens a stream into a pod. Returns `Unavailable` if the node agent is unreachable. The default
-    /// implementation refuses all streams.
-    async fn open_stream(&self, node: &str, _pod: &Key, _request: &StreamRequest) -> Result<PodStream, ApiError> {
+    /// Sends a request to a node. Returns `Unavailable` if the node agent is unreachable. The default
+    /// implementation refuses all requests.
+    async fn open_stream(&self, node: &str, _request: &NodeRequest) -> Result<PodStream, ApiError> {
         Err(ApiError::NotSupported(format!("node {node} does not support exec, attach or port-forward")))
     }
 
@@ -91,8 +92,8 @@ impl LogSource for LogRegistry {
         }
     }
 
-    async fn open_stream(&self, node: &str, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
-        self.connected(node)?.open_stream(node, pod, request).await
+    async fn open_stream(&self, node: &str, request: &NodeRequest) -> Result<PodStream, ApiError> {
+        self.connected(node)?.open_stream(node, request).await
     }
 
     async fn page(&self, node: &str, page: NodePage) -> Result<PageContent, ApiError> {

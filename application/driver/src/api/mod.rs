@@ -12,6 +12,7 @@ mod history;
 mod images;
 pub(crate) mod inspection;
 pub mod logs;
+pub mod node_request;
 mod prediction;
 pub(crate) mod read;
 #[doc(hidden)]
@@ -50,11 +51,10 @@ use std::time::Duration;
 use steersman_application::autoscaling::MetricBoard;
 use steersman_application::client::{ApiError, Client, DeleteOptions, Selection, Write, WriteOptions};
 use steersman_application::controllers::nodes::node_lifecycle::NODE_GRACE;
+use steersman_application::image_sharing::ImageRequest;
 use steersman_application::pod_security::PodSecurity;
 use steersman_application::service_account::{Token, TokenRequest, TokenSigner};
-use steersman_domain::ports::{
-    Clock, Entropy, Head, ListPage, PodStream, Store, StoreError, StreamRequest, WatchStream,
-};
+use steersman_domain::ports::{Clock, Entropy, Head, ListPage, PodStream, Store, StoreError, WatchStream};
 use steersman_domain::{
     Key, KubernetesVersion, MetricReport, ReportError, Revision, Shared, Stored, Str, Time, Toleration,
 };
@@ -337,8 +337,8 @@ impl Client for Api {
         self.issue_token(request).await
     }
 
-    async fn open_image(&self, node: &str, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
-        self.serve_image(node, pod, request).await
+    async fn open_image(&self, node: &str, request: &ImageRequest) -> Result<PodStream, ApiError> {
+        self.serve_image(node, request).await
     }
 
     async fn report(&self, reports: Vec<MetricReport>) -> Result<(), ApiError> {

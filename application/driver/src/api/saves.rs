@@ -1,6 +1,5 @@
 //! The messages between a backup or a restore, and a node.
 
-use super::streams::VolumeCommand;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use steersman_domain::Str;
@@ -22,10 +21,6 @@ pub enum FilesCommand {
     Swap(Place),
     /// Removes the unpacked files.
     Discard(Place),
-}
-
-impl VolumeCommand for FilesCommand {
-    const VERB: &'static str = "files";
 }
 
 /// The reply to [`FilesCommand::Measure`] for one place.
@@ -59,10 +54,6 @@ impl SaveVolumes {
     pub fn new(volumes: Vec<Str>) -> Self {
         SaveVolumes { volumes }
     }
-}
-
-impl VolumeCommand for SaveVolumes {
-    const VERB: &'static str = "save-together";
 }
 
 /// A message beside the archives of [`SaveVolumes`].

@@ -1,8 +1,8 @@
 //! The way from a backup or a restore to the files on nodes.
 
 use super::server::{Server, change, options};
+use crate::api::node_request::NodeRequest;
 use crate::api::saves::{FilesCommand, SaveVolumes};
-use crate::api::streams::{VolumeCommand as _, VolumeTransfer};
 use crate::replies;
 use async_trait::async_trait;
 use serde::de::DeserializeOwned;
@@ -10,8 +10,8 @@ use std::time::Duration;
 use steersman_application::claims::last_backup::{LAST_BACKUP, LastBackup};
 use steersman_application::client::{ApiError, Part};
 use steersman_domain::backups::{Place, PlaceState};
-use steersman_domain::ports::{PodStream, RuntimeError, StreamRequest};
-use steersman_domain::{Key, Kind, Object, PersistentVolume, Resource as _, Str, Uid};
+use steersman_domain::ports::{PodStream, RuntimeError};
+use steersman_domain::{Key, Kind, Object, PersistentVolume, Resource as _, Str};
 
 /// Maximum wait for a node to say whether it has files.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -61,15 +61,16 @@ impl Source for Server {
     }
 
     async fn command(&self, node: &str, command: &FilesCommand) -> Result<Option<PodStream>, ApiError> {
-        let request = StreamRequest { pod: Uid::default(), target: command.target() };
-        if_known(self.api.dial(node, &Key::cluster(Kind::Node, node), &request).await)
+        if_known(self.api.dial(node, &NodeRequest::Files(command.clone())).await)
     }
 
     async fn request(&self, volume: &PersistentVolume, request: &VolumeRequest) -> Result<Option<PodStream>, ApiError> {
         let node = self.node_of(volume).await?;
         match request {
-            VolumeRequest::Together(request) => if_known(self.api.open_volume(&node, volume, request.target()).await),
-            VolumeRequest::Single => self.api.open_volume(&node, volume, VolumeTransfer::Save.target()).await.map(Some),
+            VolumeRequest::Together(request) => {
+                if_known(self.api.dial(&node, &NodeRequest::SaveVolumes(volume.into(), request.clone())).await)
+            }
+            VolumeRequest::Single => self.api.dial(&node, &NodeRequest::SaveVolume(volume.into())).await.map(Some),
         }
     }
 

@@ -1,15 +1,14 @@
-//! The commands by which the leader has nodes work on standbys. A node carries one out only if the volume's record, as the
-//! node itself reads it, still asks for it. So the commands of a former leader change nothing.
+//! The standby commands that the leader sends to nodes. A node rereads the volume's record, and runs a command only if
+//! the record still asks for it. Commands from a former leader therefore have no effect.
 
-use crate::api::streams::VolumeCommand;
 use serde::{Deserialize, Serialize};
 use steersman_application::volume_jobs::{RoundKind, VolumeStep};
 use steersman_domain::volume_copies::Cleanup;
 
-/// A command. The output of the last three is one `JobResult` as JSON.
+/// A step in the work on a standby. `Send`, `Activate` and `Tidy` reply with one `JobResult` as JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
-pub(crate) enum StandbyCommand {
+pub enum StandbyCommand {
     /// To the node of the standby: the stream receives one round.
     Receive { step: u64 },
     /// To the node of the volume: the stream leads to the standby, and the next `Send` uses it.
@@ -20,8 +19,4 @@ pub(crate) enum StandbyCommand {
     Activate { volumes: Vec<VolumeStep>, accepts_mixed_moments: bool },
     /// To a node with a leftover.
     Tidy(Cleanup),
-}
-
-impl VolumeCommand for StandbyCommand {
-    const VERB: &'static str = "standby";
 }

@@ -2,7 +2,8 @@
 
 use super::command::StandbyCommand;
 use crate::api::Api;
-use crate::api::streams::{UNKNOWN_STREAM, VolumeCommand as _};
+use crate::api::node_request::NodeRequest;
+use crate::api::streams::UNKNOWN_STREAM;
 use std::future::{pending, poll_fn};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -69,7 +70,7 @@ async fn open(
     volume: &PersistentVolume,
     command: &StandbyCommand,
 ) -> Result<PodStream, Failure> {
-    api.open_volume(node, volume, command.target()).await.map_err(|error| match error {
+    api.dial(node, &NodeRequest::Standby(volume.into(), command.clone())).await.map_err(|error| match error {
         ApiError::BadRequest(message) if REFUSALS.iter().any(|refusal| message.contains(*refusal)) => {
             on_node(node, EARLIER_RELEASE)
         }

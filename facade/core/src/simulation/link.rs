@@ -4,7 +4,8 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Selection, Write, WriteOptions};
-use steersman_domain::ports::{Change, Clock, ListPage, PodStream, StoreError, StreamRequest, WatchStream};
+use steersman_application::image_sharing::ImageRequest;
+use steersman_domain::ports::{Change, Clock, ListPage, PodStream, StoreError, WatchStream};
 use steersman_domain::{Key, Revision, Stored};
 use steersman_driver::virtual_time::SeededRng;
 use tokio::sync::watch;
@@ -108,9 +109,9 @@ impl Client for NetworkLink {
         }
     }
 
-    async fn open_image(&self, node: &str, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
+    async fn open_image(&self, node: &str, request: &ImageRequest) -> Result<PodStream, ApiError> {
         self.shared.transmit().await?;
-        self.api.open_image(node, pod, request).await
+        self.api.open_image(node, request).await
     }
 }
 

@@ -3,9 +3,10 @@
 use super::link::NetworkLink;
 use std::sync::{Arc, Weak};
 use steersman_application::client::ApiError;
-use steersman_domain::ports::{LogQuery, LogStream, PodStream, StreamRequest};
-use steersman_domain::{Key, Kind};
+use steersman_domain::Key;
+use steersman_domain::ports::{LogQuery, LogStream, PodStream};
 use steersman_driver::api::logs::{LogSource, NodePage, PageContent};
+use steersman_driver::api::node_request::NodeRequest;
 
 /// An agent as the server reaches it.
 pub(super) struct LinkedAgent {
@@ -21,14 +22,14 @@ impl LogSource for LinkedAgent {
         self.agent.logs(node, pod, query).await
     }
 
-    async fn open_stream(&self, node: &str, key: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
-        if key.kind == Kind::PersistentVolume {
+    async fn open_stream(&self, node: &str, request: &NodeRequest) -> Result<PodStream, ApiError> {
+        if request.volume().is_some() {
             self.link.transmit().await?;
             if self.alive.strong_count() == 0 {
                 return Err(ApiError::Unavailable(format!("the agent of node {node} is not connected")));
             }
         }
-        self.agent.open_stream(node, key, request).await
+        self.agent.open_stream(node, request).await
     }
 
     async fn page(&self, node: &str, page: NodePage) -> Result<PageContent, ApiError> {

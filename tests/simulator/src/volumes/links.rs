@@ -13,12 +13,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use steersman::simulation::hooks::Network;
 use steersman_application::client::ApiError;
-use steersman_domain::Key;
 use steersman_domain::ports::{
     Clock as _, LogQuery, LogStream, PodStream, RuntimeError, Spawner as _, StreamInput, StreamOutput, StreamReceiver,
-    StreamRequest, StreamSender,
+    StreamSender,
 };
+use steersman_domain::{Key, Kind};
 use steersman_driver::api::logs::LogSource;
+use steersman_driver::api::node_request::NodeRequest;
 use steersman_driver::node_agent::AgentLogs;
 use steersman_driver::virtual_time::{SeededRng, VirtualClock};
 use steersman_raft::testing::TaskGroup;
@@ -114,9 +115,9 @@ impl Link {
     }
 
     /// Opens a stream, and returns the server's end.
-    async fn open(self, agent: Arc<Agent>, volume: Key, request: StreamRequest) -> Result<PodStream, ApiError> {
+    async fn open(self, agent: Arc<Agent>, volume: Key, request: NodeRequest) -> Result<PodStream, ApiError> {
         self.transmit(self.server, self.machine).await.ok_or_else(not_connected)?;
-        let opened = agent.source.open_stream(&name(self.machine), &volume, &request).await;
+        let opened = agent.source.open_stream(&name(self.machine), &request).await;
         let opened = opened.map(|stream| self.clone().relay(agent, volume, stream));
         self.transmit(self.machine, self.server).await.ok_or_else(not_connected)?;
         opened
@@ -185,9 +186,13 @@ impl LogSource for Link {
         Err(ApiError::NotSupported(format!("the link to node {node} carries only the streams of volumes")))
     }
 
-    async fn open_stream(&self, _: &str, volume: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
+    async fn open_stream(&self, node: &str, request: &NodeRequest) -> Result<PodStream, ApiError> {
         let agent = self.agents.by_address.lock().get(&self.machine).cloned().ok_or_else(not_connected)?;
-        let open = self.clone().open(agent.clone(), volume.clone(), request.clone());
+        let subject = match request.volume() {
+            Some(volume) => Key::cluster(Kind::PersistentVolume, &volume.name),
+            None => Key::cluster(Kind::Node, node),
+        };
+        let open = self.clone().open(agent.clone(), subject, request.clone());
         self.network.run_on(&agent.tasks, open).await.ok_or_else(not_connected)?
     }
 }

@@ -309,9 +309,9 @@ impl Runtime for ProcessRuntime {
     async fn open_stream(&self, request: &StreamRequest) -> Result<PodStream, RuntimeError> {
         let pod = self.inner.pod(&request.pod)?;
         match &request.target {
-            StreamTarget::Exec { stdio, .. } | StreamTarget::Attach { stdio, .. } => {
-                streams::open(&pod, &request.target, *stdio).await
-            }
+            StreamTarget::Exec { stdio, .. }
+            | StreamTarget::Attach { stdio, .. }
+            | StreamTarget::Action { stdio, .. } => streams::open(&pod, &request.target, *stdio).await,
             StreamTarget::Port(port) => network::connect(&self.inner, &pod, *port).await,
         }
     }

@@ -13,7 +13,6 @@ use std::mem::MaybeUninit;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_domain::container_action::ActionRequest;
 use steersman_domain::ports::{
     PodStream, RuntimeError, StdioOptions, StreamInput, StreamOutput, StreamReceiver, StreamSender, StreamTarget,
 };
@@ -32,20 +31,19 @@ fn lost(error: impl std::fmt::Display) -> RuntimeError {
     RuntimeError::Unavailable(format!("lost the connection to the pod's shim: {error}"))
 }
 
-/// Opens an exec or attach stream.
+/// Opens an exec, attach or action stream.
 pub(super) async fn open(pod: &Pod, target: &StreamTarget, stdio: StdioOptions) -> Result<PodStream, RuntimeError> {
-    let action = ActionRequest::of(target);
-    let name = action.as_ref().map(|it| &it.container).or(target.container()).cloned().unwrap_or_default();
+    let name = target.container().cloned().unwrap_or_default();
     let Some(container) = pod.container(&name).filter(|container| container.exit.is_none()) else {
         return Err(RuntimeError::NotFound(format!("running container {name}")));
     };
-    let request = match action {
-        Some(action) if container.has_actions => Request::Act(Box::new(action), stdio),
-        Some(_) => {
+    let request = match target {
+        StreamTarget::Action { request, .. } if container.has_actions => Request::Act(request.clone(), stdio),
+        StreamTarget::Action { .. } => {
             let message = "the pod was started by an earlier version of steer that cannot do this: recreate the pod";
             return Err(RuntimeError::Refused(message.to_owned()));
         }
-        None => Request::OpenStream(target.clone()),
+        _ => Request::OpenStream(target.clone()),
     };
     let mut socket = connect_socket(&pod.dir).await.map_err(lost)?;
     socket.write_all(&wire::encode(1, request).map_err(lost)?).await.map_err(lost)?;

@@ -42,7 +42,9 @@ impl Shim {
                 (self.exec(&container, &command, changed, stdio)?, container)
             }
             StreamTarget::Attach { container, stdio } => (self.attach(&container, stdio)?, container),
-            StreamTarget::Port(_) => return Err(Failure::Refused("the shim does not connect to ports".to_owned())),
+            StreamTarget::Port(_) | StreamTarget::Action { .. } => {
+                return Err(Failure::Refused("the shim opens only exec and attach sessions".to_owned()));
+            }
         };
         self.sessions.insert(waiter.connection, Session { container, request: waiter.request, kind: opened.kind });
         let reply = Reply::StreamOpened(opened.ends);

@@ -1,14 +1,13 @@
 //! Asks a node for the runs of a namespace and for their text, through whichever server the node is connected to.
 
 use crate::api::Api;
-use crate::api::streams::VolumeCommand;
+use crate::api::node_request::NodeRequest;
 use crate::replies;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client as _};
 use steersman_domain::pod_logs::{LogPage, LogRun, PageQuery, RunFilter};
-use steersman_domain::ports::StreamRequest;
 use steersman_domain::{Key, Kind, Uid};
 
 /// The size of a reply: enough for all runs that a node keeps, with the longest names.
@@ -16,22 +15,22 @@ const MAX_REPLY_BYTES: usize = 16 << 20;
 /// The wait for a page, for which a node may have to pass over all files of a run.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(20);
 
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct RunCommand {
-    pub(crate) namespace: Uid,
-    pub(crate) request: RunRequest,
+/// Asks a node for the logs that it keeps for a namespace.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunCommand {
+    /// The namespace's UID.
+    pub namespace: Uid,
+    /// What to read.
+    pub request: RunRequest,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum RunRequest {
+/// What a [`RunCommand`] reads.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RunRequest {
     /// The reply is a list of [`LogRun`].
     List(RunFilter),
     /// The reply is a [`LogPage`], or null if the node does not have the run.
     Page(PageQuery),
-}
-
-impl VolumeCommand for RunCommand {
-    const VERB: &'static str = "logs";
 }
 
 impl Api {
@@ -74,8 +73,7 @@ impl Api {
     }
 
     async fn ask_for_logs<T: DeserializeOwned>(&self, node: &str, command: RunCommand) -> Result<T, ApiError> {
-        let request = StreamRequest { pod: Uid::default(), target: command.target() };
-        let stream = self.dial(node, &Key::cluster(Kind::Node, node), &request).await?;
+        let stream = self.dial(node, &NodeRequest::Logs(command)).await?;
         replies::read_json(stream, MAX_REPLY_BYTES).await
     }
 }

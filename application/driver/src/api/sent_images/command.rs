@@ -1,15 +1,15 @@
 //! The commands by which a server handles the images of namespaces on a node.
 
 use crate::api::Api;
-use crate::api::streams::VolumeCommand;
+use crate::api::node_request::NodeRequest;
 use crate::replies;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use steersman_application::client::ApiError;
-use steersman_domain::ports::{HeldImage, ImageBlob, PodStream, StreamRequest};
+use steersman_domain::Str;
+use steersman_domain::ports::{HeldImage, ImageBlob, PodStream};
 use steersman_domain::sent_images::UploadError;
-use steersman_domain::{Key, Kind, Str, Uid};
 
 /// The wait for a list. A node that is lost counts as ready for most of a minute, and must not delay an upload for long.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,15 +22,15 @@ const MAX_REPLY_BYTES: usize = 16 << 20;
 pub(crate) type Reply<T> = Result<T, UploadError>;
 
 /// A command for a node. All images have their stored names.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum SentCommand {
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SentCommand {
     /// Replies with the namespaces of which the node has images.
     Namespaces,
     /// Replies with the images of a namespace.
     List { namespace: Str },
     /// Replies with the details of a listed image.
     Details { image: HeldImage },
-    /// The input is a [`Lookup`](super::lookup::Lookup). Replies with its image, if the node has it.
+    /// The input is a `Lookup` as JSON. Replies with the image, if the node has it.
     Lookup,
     /// Replies with the blobs to write.
     Begin { namespace: Str, blobs: Vec<ImageBlob>, quota: u64 },
@@ -42,10 +42,6 @@ pub(crate) enum SentCommand {
     Remove { image: HeldImage },
 }
 
-impl VolumeCommand for SentCommand {
-    const VERB: &'static str = "sent-image";
-}
-
 impl SentCommand {
     /// Runs a command without input on a node.
     pub(super) async fn run<T: DeserializeOwned>(&self, api: &Api, node: &str) -> Reply<T> {
@@ -55,8 +51,7 @@ impl SentCommand {
     }
 
     pub(super) async fn open(&self, api: &Api, node: &str) -> Reply<PodStream> {
-        let request = StreamRequest { pod: Uid::default(), target: self.target() };
-        api.dial(node, &Key::cluster(Kind::Node, node), &request).await.map_err(|error| match error {
+        api.dial(node, &NodeRequest::SentImage(self.clone())).await.map_err(|error| match error {
             // A node that knows the command reports its errors in the reply.
             ApiError::BadRequest(_) => {
                 UploadError::Refused(format!("node {node} does not accept image uploads: update steer on it"))

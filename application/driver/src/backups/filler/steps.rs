@@ -2,8 +2,9 @@
 
 use super::missing::{ask_all, has_files};
 use super::{Filler, StepError};
+use crate::api::node_request::NodeRequest;
 use crate::api::saves::FilesCommand;
-use crate::api::streams::{VolumeTransfer, mounts};
+use crate::api::streams::mounts;
 use crate::backups::fills::Progress;
 use crate::backups::nodes::{Source as _, reply};
 use crate::backups::server::{Server, change, options};
@@ -104,8 +105,8 @@ impl Steps<'_> {
             }
             (FillStage::Stopped, Some(volume)) => Next::Stage(self.swap(volume, remarks).await?),
             (FillStage::Blocked, Some(volume)) => {
-                let target = VolumeTransfer::Restore.target();
-                self.copy(self.server().api.open_volume(self.node(volume), volume, target).await?, stage).await?;
+                let request = NodeRequest::RestoreVolume(volume.into());
+                self.copy(self.server().api.dial(self.node(volume), &request).await?, stage).await?;
                 Next::Stage(FillStage::Copied)
             }
         };

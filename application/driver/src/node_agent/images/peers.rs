@@ -4,8 +4,8 @@ use crate::node_agent::core::Context;
 use crate::replies;
 use std::time::Duration;
 use steersman_application::client::ApiError;
-use steersman_application::image_sharing::{ImageCommand, Offer, Search};
-use steersman_domain::ports::{BlobSource, ImageError, PodStream, StreamReceiver, StreamRequest};
+use steersman_application::image_sharing::{ImageCommand, ImageRequest, Offer, Search};
+use steersman_domain::ports::{BlobSource, ImageError, PodStream, StreamReceiver};
 use steersman_domain::{ImageReference, Key, Kind, Str};
 
 /// The wait for the server: a little longer than the server waits for the other nodes.
@@ -13,11 +13,11 @@ const OFFERS_TIMEOUT: Duration = Duration::from_secs(8);
 /// Maximum size of all offers, above what a server accepts from the nodes that it asks.
 const MAX_OFFERS_BYTES: usize = 4 << 20;
 
-/// Returns the offers for an image. There are none if the server is out of reach or of an earlier release, so that the
-/// node goes on with its own image or the registry.
+/// Returns the offers for an image. If the server is unreachable, there are none, and the node falls back to its own
+/// image or the registry.
 pub(super) async fn offers(context: &Context, image: &ImageReference, search: Search) -> Vec<Offer> {
     let command = ImageCommand::Offers { image: image.to_string().into(), search };
-    let asking = async { replies::read_json::<Vec<Offer>>(open(context, &command).await?, MAX_OFFERS_BYTES).await };
+    let asking = async { replies::read_json::<Vec<Offer>>(open(context, command).await?, MAX_OFFERS_BYTES).await };
     let reply = tokio::select! {
         biased;
         reply = asking => reply,
@@ -29,11 +29,11 @@ pub(super) async fn offers(context: &Context, image: &ImageReference, search: Se
     })
 }
 
-async fn open(context: &Context, command: &ImageCommand) -> Result<PodStream, ApiError> {
+async fn open(context: &Context, command: ImageCommand) -> Result<PodStream, ApiError> {
     let meta = &context.pod.metadata;
-    let key = Key::new(Kind::Pod, &meta.namespace, &meta.name);
-    let request = StreamRequest { pod: meta.uid.clone(), target: command.target() };
-    context.core.client.open_image(&context.core.config.node_name, &key, &request).await
+    let pod = Key::new(Kind::Pod, &meta.namespace, &meta.name);
+    let request = ImageRequest { pod, uid: meta.uid.clone(), command };
+    context.core.client.open_image(&context.core.config.node_name, &request).await
 }
 
 /// The blobs of an image on another node.
@@ -54,7 +54,7 @@ impl BlobSource for Peer<'_> {
             digest: digest.into(),
             is_optional: self.is_optional,
         };
-        match open(self.context, &command).await {
+        match open(self.context, command).await {
             Ok(stream) => Ok(stream.output),
             Err(error) => Err(ImageError::Unavailable(error.to_string())),
         }

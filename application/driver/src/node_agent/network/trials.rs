@@ -1,4 +1,4 @@
-//! Makes the trials of `steer why`. Their outcomes are the output of a stream to the node itself.
+//! Runs the connection tests of `steer why`.
 
 use super::TrafficDrain;
 use crate::node_agent::core::{Core, PodView};
@@ -6,17 +6,15 @@ use crate::replies;
 use steersman_application::client::ApiError;
 use steersman_application::network::trial::{MAX_TRIALS, Trial, TrialRequest};
 use steersman_domain::PodPhase;
-use steersman_domain::ports::{PodStream, StreamRequest};
+use steersman_domain::ports::PodStream;
 
 pub(crate) async fn open(
     core: &Core,
     traffic: &dyn TrafficDrain,
-    request: &StreamRequest,
+    request: TrialRequest,
 ) -> Result<PodStream, ApiError> {
     let refused = |reason: &str| ApiError::BadRequest(reason.into());
-    let Some(TrialRequest { pod, trials, .. }) = TrialRequest::of(&request.target) else {
-        return Err(refused("the node does not support these connection tests: update steer on that node"));
-    };
+    let TrialRequest { pod, trials, .. } = request;
     if trials.len() > MAX_TRIALS {
         return Err(refused(&format!("a node runs at most {MAX_TRIALS} connection tests at a time")));
     }

@@ -5,10 +5,11 @@ mod streams;
 
 use super::features::Features;
 use crate::api::logs::{LogSource, NodePage, PageContent};
+use crate::api::node_request::NodeRequest;
 use std::sync::Arc;
 use steersman_application::client::ApiError;
 use steersman_domain::Key;
-use steersman_domain::ports::{LogQuery, LogStream, Meter, PodStream, StreamRequest};
+use steersman_domain::ports::{LogQuery, LogStream, Meter, PodStream};
 
 /// Logs of one agent's pods, for the log registry of the API.
 #[derive(Clone)]
@@ -37,8 +38,8 @@ impl LogSource for AgentLogs {
         logs::open(&self.features, node, pod, query).await
     }
 
-    async fn open_stream(&self, _node: &str, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
-        streams::open(&self.features, pod, request).await
+    async fn open_stream(&self, _node: &str, request: &NodeRequest) -> Result<PodStream, ApiError> {
+        streams::open(&self.features, request.clone()).await
     }
 
     async fn page(&self, _node: &str, page: NodePage) -> Result<PageContent, ApiError> {

@@ -1,47 +1,41 @@
-//! Opens streams into the node's pods.
+//! Dispatches a server's requests to the node's features.
 
-use crate::api::inspection::InspectCommand;
-use crate::api::logs::runs::RunCommand;
-use crate::api::saves::FilesCommand;
-use crate::api::sent_images::command::SentCommand;
-use crate::api::streams::VolumeCommand as _;
+use crate::api::node_request::{InspectCommand, NodeRequest};
+use crate::node_agent::core::Core;
 use crate::node_agent::features::Features;
 use crate::node_agent::images;
 use crate::node_agent::network::trials;
 use crate::replies;
+use std::sync::Arc;
 use steersman_application::client::ApiError;
-use steersman_application::image_sharing::ImageCommand;
-use steersman_domain::container_action::ActionRequest;
-use steersman_domain::ports::{PodStream, RuntimeError, StreamRequest};
-use steersman_domain::{Key, Kind};
+use steersman_domain::Key;
+use steersman_domain::ports::{ImageStore, PodStream, RuntimeError, StreamRequest};
 
-/// Opens a stream to a volume, to the node itself, or in the runtime of a pod.
-pub(super) async fn open(features: &Features, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
-    let core = &features.core;
-    if pod.kind == Kind::PersistentVolume {
-        return features.storage.open_volume(pod, request).await;
+/// Opens the stream that answers a request.
+pub(super) async fn open(features: &Features, request: NodeRequest) -> Result<PodStream, ApiError> {
+    let Features { core, storage, .. } = features;
+    match request {
+        NodeRequest::Pod { key, stream } => open_in_pod(core, &key, &stream).await,
+        NodeRequest::Files(command) => storage.open_files(command).await,
+        NodeRequest::Logs(command) => features.pod_logs.open(command).await,
+        NodeRequest::Inspect(command) => Ok(inspect(features, command)),
+        NodeRequest::SentImage(command) => Ok(images::receive::open(image_store(core)?, command)),
+        NodeRequest::Image(command) => images::supply::open(&*image_store(core)?, command).await,
+        NodeRequest::Trials(request) => trials::open(core, &*features.traffic, request).await,
+        NodeRequest::Standby(volume, command) => storage.open_standby(&volume.name, command).await,
+        NodeRequest::SaveVolume(volume) => storage.open_save(&[volume.name], false).await,
+        NodeRequest::SaveVolumes(_, request) => storage.open_save(&request.volumes, true).await,
+        NodeRequest::RestoreVolume(volume) => storage.open_restore(&volume.name).await,
     }
-    if pod.kind == Kind::Node {
-        if let Some(command) = FilesCommand::of(&request.target) {
-            return features.storage.open_files(command).await;
-        }
-        if let Some(command) = RunCommand::of(&request.target) {
-            return features.pod_logs.open(command).await;
-        }
-        if let Some(command) = InspectCommand::of(&request.target) {
-            return Ok(inspect(features, command));
-        }
-        let store = core.runtimes.values().find_map(|runtime| runtime.images());
-        let store = store.ok_or_else(|| ApiError::BadRequest("the node has no images".into()));
-        if let Some(command) = SentCommand::of(&request.target) {
-            return Ok(images::receive::open(store?, command));
-        }
-        let Some(command) = ImageCommand::of(&request.target) else {
-            return trials::open(core, &*features.traffic, request).await;
-        };
-        return images::supply::open(&*store?, command).await;
-    }
-    // The address of an ended pod may belong to another one.
+}
+
+fn image_store(core: &Core) -> Result<Arc<dyn ImageStore>, ApiError> {
+    let store = core.runtimes.values().find_map(|runtime| runtime.images());
+    store.ok_or_else(|| ApiError::BadRequest("the node has no images".into()))
+}
+
+async fn open_in_pod(core: &Core, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
+    // A finished pod's address may already belong to another pod.
     let view = core.registry.view(&request.pod).filter(|view| !view.status.phase.is_terminal());
     let runtime = view.and_then(|view| core.runtimes.get(view.handler?)).ok_or_else(|| not_running(pod, request))?;
     runtime.open_stream(request).await.map_err(|error| match error {
@@ -55,14 +49,13 @@ pub(super) async fn open(features: &Features, pod: &Key, request: &StreamRequest
 
 /// Returns the error for a stream to a pod or container that is not running.
 fn not_running(pod: &Key, request: &StreamRequest) -> ApiError {
-    let of_action = ActionRequest::of(&request.target).map(|action| action.container);
-    ApiError::BadRequest(match of_action.as_ref().or(request.target.container()) {
+    ApiError::BadRequest(match request.target.container() {
         Some(container) => format!("container {container:?} in pod {:?} is not running", pod.name),
         None => format!("pod {:?} is not running", pod.name),
     })
 }
 
-/// Returns a stream with what the runtime of a pod sees in it. The work does not hold up the node's other requests.
+/// Inspects a pod when the stream is read, so that the work does not delay the node's other requests.
 fn inspect(features: &Features, command: InspectCommand) -> PodStream {
     let InspectCommand { pod, query } = command;
     let core = &features.core;

@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use steersman_application::client::{ApiError, Client, DeleteOptions, Part, Selection, Write, WriteOptions};
-use steersman_application::image_sharing::{ImageCommand, Offer};
+use steersman_application::image_sharing::{ImageCommand, ImageRequest, Offer};
 use steersman_application::service_account::{Token, TokenRequest};
-use steersman_domain::ports::{Change, Clock as _, ListPage, PodStream, StoreError, StreamRequest, WatchStream};
+use steersman_domain::ports::{Change, Clock as _, ListPage, PodStream, StoreError, WatchStream};
 use steersman_domain::testing::ManualClock;
 use steersman_domain::{Event, Key, Kind, Node, Object, Pod, Revision, Stored, Uid};
 use tokio::sync::Notify;
@@ -214,18 +214,18 @@ impl Client for ApiHandle {
         Ok(Token { text: "token".into(), expires, authority: "PEM".into() })
     }
 
-    async fn open_image(&self, _: &str, _: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
+    async fn open_image(&self, _: &str, request: &ImageRequest) -> Result<PodStream, ApiError> {
         let peer = self.0.peer.lock().clone();
-        let (node, images) = peer.ok_or_else(|| ApiError::Unavailable("an earlier release".into()))?;
+        let (node, images) = peer.ok_or_else(|| ApiError::Unavailable("no other node".into()))?;
         let secrets = Vec::new();
-        match ImageCommand::of(&request.target) {
-            Some(ImageCommand::Offers { image, .. }) => {
+        match request.command.clone() {
+            ImageCommand::Offers { image, .. } => {
                 let reply = images::supply::open(&*images, ImageCommand::Describe { image, secrets }).await?;
                 let held = replies::read_json(reply, usize::MAX).await?;
                 let now = self.0.clock.lock().now();
                 Ok(replies::json(&[Offer::new(&node, held, now)]))
             }
-            Some(ImageCommand::Fetch { image, digest, .. }) if !self.0.loses_blobs.load(Ordering::Relaxed) => {
+            ImageCommand::Fetch { image, digest, .. } if !self.0.loses_blobs.load(Ordering::Relaxed) => {
                 images::supply::open(&*images, ImageCommand::Send { image, secrets, digest }).await
             }
             _ => Err(ApiError::Unavailable("the link is lost".into())),

@@ -13,7 +13,6 @@ mod token_renewal;
 
 use super::core::Core;
 use crate::api::saves::FilesCommand;
-use crate::api::streams::VolumeCommand as _;
 use crate::spawner::SpawnHandle;
 use crate::volume_jobs::command::StandbyCommand;
 pub(crate) use certificates::PodCertificates;
@@ -31,7 +30,7 @@ use steersman_application::authority::NODE_AUTHORITIES;
 use steersman_application::client::ApiError;
 use steersman_application::pod_certificates::KeyGenerator;
 use steersman_domain::csi::VolumeDrivers;
-use steersman_domain::ports::{PodStream, StreamRequest, VolumeDirectories};
+use steersman_domain::ports::{PodStream, VolumeDirectories};
 use steersman_domain::{Condition, Key, Node, Str, Uid};
 use tokio::sync::{OnceCell, watch};
 
@@ -133,16 +132,23 @@ impl Storage {
         readings
     }
 
-    /// Opens a stream to a volume, for a standby, a backup or a restore.
-    pub(crate) async fn open_volume(
+    /// Runs a command on a volume's standby.
+    pub(crate) async fn open_standby(
         self: &Arc<Self>,
-        key: &Key,
-        request: &StreamRequest,
+        volume: &Str,
+        command: StandbyCommand,
     ) -> Result<PodStream, ApiError> {
-        match StandbyCommand::of(&request.target) {
-            Some(command) => standbys::open(self, &key.name, command).await,
-            None => claims::transfer::open(self, key, request).await,
-        }
+        standbys::open(self, volume, command).await
+    }
+
+    /// Opens a stream that outputs the archives of volumes.
+    pub(crate) async fn open_save(self: &Arc<Self>, volumes: &[Str], has_notes: bool) -> Result<PodStream, ApiError> {
+        claims::transfer::open_save(self, volumes, has_notes).await
+    }
+
+    /// Opens a stream that replaces a volume's files in place.
+    pub(crate) async fn open_restore(&self, volume: &Str) -> Result<PodStream, ApiError> {
+        claims::transfer::open_restore(self, volume).await
     }
 
     /// Carries out a command of a backup or a restore.

@@ -1,57 +1,42 @@
-//! Opens the streams by which servers and clients of earlier releases save and restore the node's volumes.
+//! Opens the streams that save and restore whole volumes.
 
 use super::{Volume, save};
-use crate::api::saves::SaveVolumes;
-use crate::api::streams::{RESTORING, UNKNOWN_STREAM, VolumeCommand as _, VolumeTransfer, mounts};
+use crate::api::streams::{RESTORING, mounts};
 use crate::node_agent::core::{PodFiles, PodView};
 use crate::node_agent::volumes::Storage;
 use std::sync::Arc;
 use steersman_application::client::ApiError;
-use steersman_domain::ports::{PodStream, RuntimeError, StreamRequest};
+use steersman_domain::ports::{PodStream, RuntimeError};
 use steersman_domain::{Key, Kind, PersistentVolume, Str};
 
-/// Opens a stream from or to the directory of a volume.
-pub(crate) async fn open(storage: &Arc<Storage>, key: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
-    if let Some(command) = SaveVolumes::of(&request.target) {
-        let mut volumes = Vec::new();
-        for name in &command.volumes {
-            volumes.push(PodFiles::Volume(volume_to_save(storage, name).await?));
-        }
-        return Ok(save::open(storage, volumes, true));
+/// Opens a stream that outputs the archives of volumes.
+pub(crate) async fn open_save(storage: &Arc<Storage>, names: &[Str], has_notes: bool) -> Result<PodStream, ApiError> {
+    let mut volumes = Vec::new();
+    for name in names {
+        volumes.push(PodFiles::Volume(volume_to_save(storage, name).await?));
     }
+    Ok(save::open(storage, volumes, has_notes))
+}
+
+/// Opens a stream that replaces a volume's files in place.
+pub(crate) async fn open_restore(storage: &Storage, name: &Str) -> Result<PodStream, ApiError> {
     let node = &storage.core.config.node_name;
-    let name = &key.name;
     let refused = |reason: &str| ApiError::BadRequest(format!("volume {name} on node {node}: {reason}"));
-    let stored = storage.core.client.get(key).await?;
+    let stored = storage.core.client.get(&Key::cluster(Kind::PersistentVolume, name)).await?;
     let volume = stored.typed::<PersistentVolume>().filter(|volume| volume.made_by() == Some(node));
     let (Some(volume), Some(claims)) = (volume, &storage.claims) else {
         return Err(refused("this node did not provision it"));
     };
-    let is_restoring = volume.metadata.annotations.contains_key(RESTORING);
-    let opened = match (VolumeTransfer::of(&request.target), is_restoring) {
-        (None, _) => return Err(refused(UNKNOWN_STREAM)),
-        (Some(VolumeTransfer::Save), true) => {
-            return Err(refused("its restore is not complete: run the restore again, or delete its claim"));
-        }
-        (Some(VolumeTransfer::Save), false) => {
-            Ok(save::open(storage, vec![PodFiles::Volume(Arc::clone(volume))], false))
-        }
-        // Only the annotation keeps pods from starting meanwhile.
-        (Some(VolumeTransfer::Restore), false) => return Err(refused("it is not marked for a restore")),
-        (Some(VolumeTransfer::Restore), true) => {
-            let mut pods = storage
-                .core
-                .registry
-                .all()
-                .into_iter()
-                .filter_map(|(inbox, _)| storage.core.registry.view(inbox.uid()));
-            if let Some(view) = pods.find(|view| runs_with(view, volume)) {
-                return Err(ApiError::Unavailable(format!("pod {} is still using it", view.pod.metadata.name)));
-            }
-            claims.directories.unpack(name).await
-        }
-    };
-    opened.map_err(|error| match error {
+    // Only this annotation keeps pods from starting during the restore.
+    if !volume.metadata.annotations.contains_key(RESTORING) {
+        return Err(refused("it is not marked for a restore"));
+    }
+    let registry = &storage.core.registry;
+    let mut pods = registry.all().into_iter().filter_map(|(inbox, _)| registry.view(inbox.uid()));
+    if let Some(view) = pods.find(|view| runs_with(view, volume)) {
+        return Err(ApiError::Unavailable(format!("pod {} is still using it", view.pod.metadata.name)));
+    }
+    claims.directories.unpack(name).await.map_err(|error| match error {
         RuntimeError::Unavailable(message) => ApiError::Unavailable(format!("node {node}: {message}")),
         error => refused(&error.to_string()),
     })
@@ -68,7 +53,7 @@ pub(super) async fn volume_to_save(storage: &Storage, name: &Str) -> Result<Volu
     Err(ApiError::BadRequest(format!("volume {name} on node {node}: {reason}")))
 }
 
-/// Returns whether a pod has the claim of a volume, and a running container.
+/// Returns whether a pod uses a volume and has a running container.
 fn runs_with(view: &PodView, volume: &PersistentVolume) -> bool {
     let mut containers = view.status.init_container_statuses.iter().chain(&view.status.container_statuses);
     mounts(&view.pod, volume) && containers.any(|container| container.state.running.is_some())
