@@ -5,7 +5,6 @@ use super::events::{COMPONENT, Warning};
 use parking_lot::RwLock;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Selection, WriteOptions, only};
 use steersman_application::controllers::fnv64;
 use steersman_application::network::services::DNS_SETTINGS;
@@ -15,8 +14,6 @@ use steersman_domain::{CLUSTER_DOMAIN, ConfigMap, Kind, Stored};
 use steersman_network::dns::{CustomNames, Zone};
 use tokio::sync::oneshot;
 
-/// Delay before a server is asked again that shows nodes no settings, as those of earlier releases.
-const FORBIDDEN_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// The problems that an Event spells out.
 const MAX_NAMED_PROBLEMS: usize = 5;
 
@@ -62,10 +59,7 @@ impl DnsSettings {
         let mut listed = Some(listed);
         loop {
             let Err(error) = self.list_and_watch(&mut listed).await;
-            if matches!(error, ApiError::Forbidden { .. }) {
-                listed = None;
-                self.clock.sleep(FORBIDDEN_RETRY_INTERVAL).await;
-            }
+            tracing::debug!(%error, "failed to watch the DNS settings");
             self.clock.sleep(RETRY_INTERVAL).await;
         }
     }
@@ -107,48 +101,6 @@ impl DnsSettings {
 mod tests {
     use super::*;
     use serde_json::json;
-    use steersman_application::client::Write;
-    use steersman_domain::ports::{ListPage, WatchStream};
-    use steersman_domain::{Key, Revision};
-    use steersman_system::SystemClock;
-
-    /// A server of an earlier release, which shows a node only the ConfigMaps of its pods.
-    struct EarlierServer;
-
-    fn forbidden() -> ApiError {
-        let (namespace, name) = DNS_SETTINGS;
-        ApiError::Forbidden { key: Key::new(Kind::ConfigMap, namespace, name), message: "no pod uses it".into() }
-    }
-
-    #[async_trait::async_trait]
-    impl Client for EarlierServer {
-        async fn get(&self, _: &Key) -> Result<Arc<Stored>, ApiError> {
-            Err(forbidden())
-        }
-
-        async fn list(&self, _: &Selection) -> Result<ListPage, ApiError> {
-            Err(forbidden())
-        }
-
-        async fn watch(&self, _: &Selection, _: Revision) -> Result<Box<dyn WatchStream>, ApiError> {
-            Err(forbidden())
-        }
-
-        async fn write(&self, _: Vec<Write>, _: &WriteOptions) -> Vec<Result<Arc<Stored>, ApiError>> {
-            panic!("there is nothing to report")
-        }
-    }
-
-    #[tokio::test]
-    async fn a_server_that_forbids_the_settings_does_not_hold_up_the_services() {
-        let zone = Arc::new(RwLock::new(Zone::new(CLUSTER_DOMAIN)));
-        let settings = DnsSettings { zone, client: Arc::new(EarlierServer), clock: Arc::new(SystemClock::new()) };
-        let (listed, is_listed) = oneshot::channel();
-        tokio::select! {
-            () = settings.follow(listed) => panic!("it must ask again, since the server may be updated"),
-            waited = tokio::time::timeout(Duration::from_secs(60), is_listed) => assert!(waited.is_ok()),
-        }
-    }
 
     fn message(data: serde_json::Value) -> Option<String> {
         parse(&serde_json::from_value(json!({"data": data})).unwrap()).1

@@ -91,7 +91,7 @@ pub(crate) async fn follow(gateway: Arc<Gateway>, ports: PathPorts, listed: ones
     let mut known = BTreeSet::new();
     loop {
         let Err(error) = list_and_watch(&gateway, &*ports.client, &mut known, &mut listed).await;
-        // A server of an earlier release refuses too, so the entries stay.
+        // The server refuses a node that does not serve the gateway. The known entries are kept.
         if matches!(error, ApiError::Forbidden { .. }) {
             listed = None;
             ports.clock.sleep(FORBIDDEN_RETRY_INTERVAL).await;

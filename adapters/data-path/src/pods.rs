@@ -32,9 +32,6 @@ use steersman_system::spawn;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
-/// Delay before a server is asked again that shows nodes no policies, as those of earlier releases.
-const UNSUPPORTED_RETRY_INTERVAL: Duration = Duration::from_secs(10);
-
 const LOAD_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The network as the agents of this process see it.
@@ -54,8 +51,6 @@ pub(crate) struct LocalPods {
     state: Mutex<State>,
     /// True once earlier processes have retired, and the router has the rules of all Services and policies.
     has_taken_over: watch::Sender<bool>,
-    /// True while the servers refuse to list policies.
-    pub(crate) lacks_policies: watch::Sender<bool>,
 }
 
 #[derive(Debug, Default)]
@@ -97,7 +92,6 @@ impl LocalPods {
         supervisor: Supervisor,
     ) -> Self {
         let route_conflicts = RouteConflicts::new(cluster_cidr, routing.as_ref().ok().map(|it| it.router.clone()));
-        let [has_taken_over, lacks_policies] = Default::default();
         LocalPods {
             links: watch::Sender::new(link_condition(&[])),
             trials: Trials::new(proxy.clone()),
@@ -109,8 +103,7 @@ impl LocalPods {
             route_conflicts,
             supervisor,
             state: Mutex::default(),
-            has_taken_over,
-            lacks_policies,
+            has_taken_over: watch::Sender::default(),
         }
     }
 
@@ -139,7 +132,6 @@ impl LocalPods {
     /// Follows pods, policies or their peers until its future is dropped. `listed` is dropped after the first list.
     async fn follow(&self, selection: Selection, client: &dyn Client, clock: &dyn Clock, listed: oneshot::Sender<()>) {
         let mut listed = Some(listed);
-        let is_of_policies = selection.scope == NETWORK_POLICY.scope();
         let mut known = BTreeMap::<Key, Object>::new();
         loop {
             let followed = async {
@@ -151,9 +143,6 @@ impl LocalPods {
                 let removed =
                     before.iter().filter(|(key, _)| !known.contains_key(*key)).map(|(_, object)| (object, false));
                 self.apply(&removed.chain(known.values().map(|object| (object, true))).collect::<Vec<_>>());
-                if is_of_policies {
-                    self.lacks_policies.send_replace(false);
-                }
                 drop(listed.take());
                 let mut changes = client.watch(&selection, page.revision).await?;
                 loop {
@@ -173,11 +162,7 @@ impl LocalPods {
                 }
             };
             let Err::<std::convert::Infallible, ApiError>(error) = followed.await;
-            if is_of_policies && matches!(error, ApiError::Forbidden { .. }) {
-                self.lacks_policies.send_replace(true);
-                listed = None;
-                clock.sleep(UNSUPPORTED_RETRY_INTERVAL).await;
-            }
+            tracing::debug!(%error, "failed to watch pods or network policies");
             clock.sleep(super::RETRY_INTERVAL).await;
         }
     }
@@ -389,12 +374,6 @@ impl TrafficDrain for LocalPods {
 
     fn conditions(&self) -> Vec<Condition> {
         let (reason, message) = match &self.routing {
-            Ok(_) if *self.lacks_policies.borrow() => (
-                "RoutedWithoutPolicies",
-                "NetworkPolicies are not enforced because the servers do not provide them to this node: update the \
-                 servers"
-                    .into(),
-            ),
             Ok(_) => {
                 ("Routed", "containers have routes to other routed nodes, and NetworkPolicies are enforced".into())
             }

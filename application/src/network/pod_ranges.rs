@@ -16,8 +16,8 @@ pub fn assigned_range(node: &Node) -> Option<Ipv4Addr> {
     node.spec.pod_cidr.strip_suffix("/24")?.parse().ok().map(range_of)
 }
 
-/// Returns the first address of the /24 for a node without an [`assigned_range`], as under servers of
-/// an earlier release. It depends on the name, so that two such nodes rarely share one.
+/// Returns the first address of the /24 for a node without an [`assigned_range`]. It depends on the name, so that two
+/// such nodes rarely share one.
 pub fn provisional_range(node: &str) -> Ipv4Addr {
     let [.., high, low] = fnv64(&[node]).to_be_bytes();
     let cluster = ClusterCidr::default();

@@ -231,7 +231,7 @@ async fn a_stream_that_is_not_read_holds_up_only_itself() {
 }
 
 #[tokio::test]
-async fn a_missing_or_old_agent_is_reported() {
+async fn a_missing_agent_is_reported_and_an_old_one_is_refused() {
     let served = with_pod().await;
     let message = || async {
         let mut socket = Socket::open(&served, "exec?command=true&stdout=1", &["v4.channel.k8s.io"]).await;
@@ -240,8 +240,9 @@ async fn a_missing_or_old_agent_is_reported() {
     };
     assert!(message().await.contains("the agent of node n1 is not connected"));
     let listen = http::Request::get("/apis/steersman.io/v1/nodes/n1/logs").header("authorization", "Bearer node-token");
-    let _old_agent = served.env.service.call(listen.body(Body::empty()).expect("a request")).await;
-    assert!(message().await.contains("the agent of node n1 is too old"));
+    let response = served.env.service.call(listen.body(Body::empty()).expect("a request")).await;
+    assert_eq!(response.status(), 400);
+    assert!(message().await.contains("the agent of node n1 is not connected"));
 }
 
 #[tokio::test]

@@ -119,7 +119,6 @@ fn identity(keys: &Keys) -> Identity {
 
 /// Reports each change of the status to `steer`, and takes renewed certificates from it. Fails when `steer` ends.
 async fn follow_parent(parent: &mut Wire, path: &DataPath, keys: &TunnelKeys) -> io::Result<std::convert::Infallible> {
-    let mut changes = path.pods.lacks_policies.subscribe();
     let mut conflicts = path.pods.route_conflicts.condition.subscribe();
     let mut links = path.pods.links.subscribe();
     let mut problems = path.pods.supervisor.subscribe();
@@ -130,7 +129,6 @@ async fn follow_parent(parent: &mut Wire, path: &DataPath, keys: &TunnelKeys) ->
         };
         parent.send(&status).await?;
         tokio::select! {
-            _ = changes.changed() => {}
             _ = conflicts.changed() => {}
             _ = links.changed() => {}
             _ = problems.changed() => {}

@@ -21,8 +21,6 @@ const CERTIFICATES_PATH: &str = "/apis/steersman.io/v1/authority/certificates";
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before a node looks for an announcement again after an error.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The same delay if the server is of an earlier release.
-const UNSUPPORTED_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 /// Attempts to write a Node that its agent and the controllers write too.
 const MAX_ATTEMPTS: usize = 5;
 
@@ -77,7 +75,6 @@ impl RemoteClient {
 
     pub(crate) async fn server_report(&self) -> Result<ServerReport, ApiError> {
         match tokio::time::timeout(REPORT_TIMEOUT, self.get_decoded(SERVER_PATH)).await {
-            Ok(Err(ApiError::NotFound(_))) => Err(ApiError::NotSupported("the server runs an earlier release".into())),
             Ok(report) => report,
             Err(_) => Err(ApiError::Unavailable("no response".into())),
         }
@@ -100,8 +97,7 @@ impl RemoteClient {
                 Err(error) => error,
             };
             tracing::debug!(%error, "failed to check for changes to the cluster CA");
-            let is_unsupported = matches!(error, ApiError::Forbidden { .. });
-            clock.sleep(if is_unsupported { UNSUPPORTED_RETRY_INTERVAL } else { RETRY_INTERVAL }).await;
+            clock.sleep(RETRY_INTERVAL).await;
         }
     }
 

@@ -99,8 +99,8 @@ pub async fn join_as_node(
     node: &str,
 ) -> Result<(RemoteConfig, ClusterCidr), ClientError> {
     let (config, reply) = redeem_token(server, token, "node", node).await?;
-    // Servers of earlier releases name none, and have the default.
-    Ok((config, reply["clusterCidr"].as_str().and_then(|text| text.parse().ok()).unwrap_or_default()))
+    let too_old = || ClientError::Refused("the server is older than 0.1.5: update steer on it".into());
+    Ok((config, reply["clusterCidr"].as_str().and_then(|text| text.parse().ok()).ok_or_else(too_old)?))
 }
 
 /// Exchanges a join token for the configuration that all servers share, and for the ID of the new

@@ -18,6 +18,7 @@ const COUNTS_TIMEOUT: Duration = Duration::from_secs(3);
 impl RemoteClient {
     /// Returns the recent requests of the gateways that report to this server, or `None` if it returns none.
     pub(crate) async fn request_counts(&self) -> Option<RequestCounts> {
+        // Without `unmatched`, a 0.1.5 server leaves out the requests that matched no rule.
         let path = "/apis/steersman.io/v1/traffic?local=true&unmatched=true";
         let request = self.request(Method::GET, path, Body::empty()).ok()?;
         let (code, body) = self.round_trip(request, COUNTS_TIMEOUT).await.ok()?;

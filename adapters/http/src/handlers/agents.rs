@@ -3,7 +3,6 @@
 
 use crate::call::Call;
 use crate::node::links::accept_link;
-use crate::node::log_relay::Features;
 use crate::wire::body::Body;
 use crate::wire::error::json_response;
 use http::{HeaderValue, Method, Response, StatusCode, header};
@@ -29,8 +28,11 @@ impl Call<'_> {
         };
         match (self.method, id) {
             (&Method::GET, None) => {
-                let features = Features { streams: self.query.flag("streams")?, pages: self.query.flag("pages")? };
-                let requests = relay.listen(node, features, self.service.stopping());
+                if !(self.query.flag("streams")? && self.query.flag("pages")?) {
+                    let message = format!("the agent of node {node} is older than 0.1.5: update steer on that node");
+                    return Err(Failure::bad_request(message));
+                }
+                let requests = relay.listen(node, self.service.stopping());
                 Ok(streaming_response("application/json", requests))
             }
             (&Method::POST, Some(id)) => {

@@ -32,8 +32,8 @@ fn parse_body<'a, T: Deserialize<'a>>(body: &'a [u8], description: &str) -> Resu
 
 impl Call<'_> {
     /// `GET` returns the text of all objects, with readable Secrets if the query has
-    /// `secrets=plain`, or the files of one volume with `volume=NAME`. `POST` moves the objects to
-    /// another store.
+    /// `secrets=plain`, or a node's files with `node=NAME&files=COMMAND`. `POST` moves the objects
+    /// to another store.
     pub(crate) async fn state(self, body: Body) -> Result<Response<Body>, Failure> {
         let is_move = *self.method == Method::POST;
         if !self.server().is_admin(self.user).await? {
@@ -50,11 +50,10 @@ impl Call<'_> {
         if !self.query.get("files").is_empty() {
             return self.files_of_node(self.query.get("node"), self.query.get("files"));
         }
-        if !self.query.get("volumes").is_empty() {
-            return self.volume_archives(self.query.get("volumes")).await;
-        }
-        if !self.query.get("volume").is_empty() {
-            return self.volume_archive(self.query.get("volume")).await;
+        if !self.query.get("volume").is_empty() || !self.query.get("volumes").is_empty() {
+            return Err(Failure::bad_request(
+                "this client or the volume's node is older than 0.1.5: update steer there",
+            ));
         }
         let secrets = match self.query.get("secrets") {
             "" | "encrypted" => SavedSecrets::Encrypted,

@@ -54,7 +54,7 @@ impl Call<'_> {
 
     /// `POST {token, node, csr}` returns `{certificate, certificateAuthority}`, both PEM. `token`
     /// is `<id>.<secret>`. With `server` instead of `node` the response also contains the `id` of
-    /// the new server. The response has the `clusterCidr`, and a request must say `takesClusterCidr` unless that is the default.
+    /// the new server. The response includes the `clusterCidr`, and the request must set `takesClusterCidr`.
     pub(crate) async fn join(&self, body: Body) -> Result<Response<Body>, Failure> {
         let Some(authority) = &self.service.config().authority else {
             return Err(Failure::not_supported("this server has no CA key: nodes cannot join it"));
@@ -68,7 +68,11 @@ impl Call<'_> {
         let csr = text("csr");
         let joins = if server.is_empty() { Joins::Node } else { Joins::Server };
         let stored = check_join_token(self.api(), &token, joins).await?;
-        let cluster_cidr = self.cluster_cidr_for(request["takesClusterCidr"] == true).await?;
+        if request["takesClusterCidr"] != true {
+            let message = "the joining host is older than 0.1.5: update steer on it, then retry with the same token";
+            return Err(Failure::bad_request(message));
+        }
+        let cluster_cidr = ClusterCidr::recorded_in(self.api().get(&ClusterCidr::key()).await?.object.meta());
         let (certificate, registration) = match joins {
             Joins::Node => {
                 let registration = self.claim_node_name(&node).await?;
@@ -97,19 +101,6 @@ impl Call<'_> {
             response["id"] = json!(stored.revision.0);
         }
         Ok(json_response(StatusCode::CREATED, &response))
-    }
-
-    /// Returns the range of containers. Rejects a host that would use the default in its place.
-    async fn cluster_cidr_for(&self, takes_any: bool) -> Result<ClusterCidr, Failure> {
-        let range = ClusterCidr::recorded_in(self.api().get(&ClusterCidr::key()).await?.object.meta());
-        if takes_any || range == ClusterCidr::default() {
-            return Ok(range);
-        }
-        Err(Failure::bad_request(format!(
-            "this cluster uses the container address range {range}, but releases up to 0.1.2 support only {}: update \
-             steer on the joining host, then retry with the same token",
-            ClusterCidr::default()
-        )))
     }
 
     /// Returns the Node of a name, if there is one. Rejects invalid names.

@@ -2,8 +2,7 @@
 //! or a Service or a Namespace that stands for its routes. `Namespace//` stands for all. The user gets the routes that
 //! they may read, and must be allowed to read each other object that they name.
 //!
-//! Each server has the metrics of only some nodes, so it asks the other servers for theirs with `local=true`. A server
-//! that can read the requests without a rule adds `unmatched=true`.
+//! Each server has the metrics of only some nodes, so it asks the other servers for theirs with `local=true`.
 
 use crate::call::Call;
 use crate::node::request_counts::RequestCounts;
@@ -82,9 +81,7 @@ pub(crate) async fn traffic_of(service: &ApiService, reader: &ServerReader, entr
 impl Call<'_> {
     pub(crate) async fn traffic(self) -> Result<Response<Body>, Failure> {
         if self.user.is_server() && self.query.flag("local")? {
-            let counts = RequestCounts::of_server(self.service);
-            let counts = if self.query.flag("unmatched")? { counts } else { counts.without_unmatched() };
-            return Ok(self.json(StatusCode::OK, &json!(counts)));
+            return Ok(self.json(StatusCode::OK, &json!(RequestCounts::of_server(self.service))));
         }
         let objects: Option<Vec<Source>> = self.query.all("object").map(Source::parse).collect();
         let Some(objects) = objects.filter(|objects| (1..=MAX_OBJECTS).contains(&objects.len())) else {
@@ -121,7 +118,7 @@ impl Inquiry<'_> {
         }
         let namespaces = namespaces(self.service.api()).await?;
         if !traffic.routes.is_empty() {
-            let gap = |server| format!("server {server} is not responding, or runs an earlier release");
+            let gap = |server| format!("server {server} is not responding");
             traffic.gaps.extend(silent.iter().map(gap));
             self.count_requests(&mut traffic, counts, &namespaces);
         }
@@ -200,10 +197,7 @@ impl Inquiry<'_> {
             let mut readings = Vec::new();
             let by_node = counts.take(&name);
             for (node, count) in &by_node {
-                let Some(count) = count.clone() else {
-                    traffic.gaps.insert(format!("node {node} runs an earlier release"));
-                    continue;
-                };
+                let Some(count) = count.clone() else { continue };
                 route.requests = route.requests.saturating_add(count.requests);
                 route.failures = route.failures.saturating_add(count.failures);
                 for (service, requests) in count.recent_requests_by_service() {

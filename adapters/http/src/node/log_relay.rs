@@ -31,13 +31,6 @@ const MAX_BUFFERED_CHUNKS: usize = 8;
 /// Maximum size of a page: about ten times that of a node with a thousand containers.
 const MAX_PAGE_BYTES: usize = 64 << 20;
 
-/// The requests that an agent serves beside logs. Agents of earlier releases serve less.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Features {
-    pub(crate) streams: bool,
-    pub(crate) pages: bool,
-}
-
 type Chunks = mpsc::Receiver<Bytes>;
 type OpenResult = Result<Chunks, ApiError>;
 
@@ -77,11 +70,10 @@ impl LogRelay {
 
     /// Registers the logs of a node and returns the log requests to its agent as the lines of a
     /// body. It ends when `stopping` becomes true.
-    pub(crate) fn listen(self: Arc<Self>, node: &str, features: Features, stopping: watch::Receiver<bool>) -> Body {
+    pub(crate) fn listen(self: Arc<Self>, node: &str, stopping: watch::Receiver<bool>) -> Body {
         let (sender, requests) = mpsc::channel(MAX_PENDING_LOG_REQUESTS);
-        let streams = features.streams.then(|| RemoteStreams::new(sender.clone()));
-        let source: Arc<dyn LogSource> =
-            Arc::new(RemoteLogs { relay: self.clone(), requests: sender, streams, has_pages: features.pages });
+        let streams = RemoteStreams::new(sender.clone());
+        let source: Arc<dyn LogSource> = Arc::new(RemoteLogs { relay: self.clone(), requests: sender, streams });
         self.registry.register(node, source.clone());
         let agent = AgentConnection { relay: self, node: node.to_owned(), source, requests };
         Body::stream(stream::unfold((agent, stopping), |(mut agent, mut stopping)| async move {
@@ -127,9 +119,7 @@ impl Drop for PendingGuard<'_> {
 struct RemoteLogs {
     relay: Arc<LogRelay>,
     requests: mpsc::Sender<Bytes>,
-    /// `None` for an agent of an earlier release.
-    streams: Option<RemoteStreams>,
-    has_pages: bool,
+    streams: RemoteStreams,
 }
 
 impl RemoteLogs {
@@ -161,10 +151,6 @@ impl LogSource for RemoteLogs {
     }
 
     async fn page(&self, node: &str, page: NodePage) -> Result<PageContent, ApiError> {
-        if !self.has_pages {
-            let message = format!("the agent of node {node} is too old to serve metrics: update steer on that node");
-            return Err(ApiError::NotSupported(message));
-        }
         let mut chunks = self.request(node, |id| format!("{}\n", json!({"id": id, "page": page})).into()).await?;
         let mut bytes = Vec::new();
         while bytes.len() < MAX_PAGE_BYTES
@@ -178,12 +164,7 @@ impl LogSource for RemoteLogs {
     }
 
     async fn open_stream(&self, node: &str, request: &NodeRequest) -> Result<PodStream, ApiError> {
-        match &self.streams {
-            Some(streams) => streams.open(&self.relay.links, node, request).await,
-            None => Err(ApiError::NotSupported(format!(
-                "the agent of node {node} is too old for exec, attach and port-forward: update steer on that node"
-            ))),
-        }
+        self.streams.open(&self.relay.links, node, request).await
     }
 }
 

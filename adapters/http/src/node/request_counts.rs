@@ -16,9 +16,9 @@ use steersman_domain::ports::{Family, Labels, Meter as _, Page, Series, Value};
 
 /// The metric that every gateway has for a route with requests.
 const TOTAL: &str = "steersman_gateway_requests";
-/// The metric that the gateways of earlier releases lack.
+/// The same requests in the last few minutes. Requests without a route are not included.
 const RECENT: &str = "steersman_gateway_recent_requests";
-/// The metric that also names the Service. Only the gateways of 0.1.4 and later have it.
+/// The total for each Service.
 const BY_SERVICE: &str = "steersman_gateway_service_requests";
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -26,7 +26,7 @@ pub(crate) struct Count {
     /// The requests of the last minutes.
     pub(crate) requests: u64,
     pub(crate) failures: u64,
-    /// The requests since the gateway has started. Servers of earlier releases do not report them.
+    /// The requests since the gateway started.
     #[serde(default)]
     total: releases::Count,
     #[serde(default)]
@@ -34,7 +34,7 @@ pub(crate) struct Count {
     /// The same total by `NAMESPACE/NAME` of the Service; the empty name has the requests that have reached none.
     #[serde(default)]
     by_service: BTreeMap<String, releases::Count>,
-    /// The outcomes of the same requests. Only the gateways of 0.1.5 and later report them.
+    /// The outcomes of the same requests.
     #[serde(default)]
     flows: BTreeMap<String, FlowCounts>,
 }
@@ -78,7 +78,7 @@ impl Count {
     }
 }
 
-/// The counts of one route by node. `None` stands for a node that has served the route, and does not report when.
+/// The counts of one route by node. `None` means that the node reports a total but no recent requests.
 pub(crate) type ByNode = BTreeMap<String, Option<Count>>;
 
 /// The counts of all routes.
@@ -125,11 +125,6 @@ impl RequestCounts {
     /// Returns the hosts whose requests match no rule, by their routes.
     pub(crate) fn unmatched(&self, now: Time) -> BTreeMap<String, Vec<Unmatched>> {
         unmatched::join(&self.unmatched, &self.routes, now)
-    }
-
-    /// Returns the counts for a server of an earlier release, which takes every key for a route.
-    pub(crate) fn without_unmatched(self) -> Self {
-        RequestCounts { unmatched: Vec::new(), ..self }
     }
 
     /// Reads the counts from a server's own meters, and from the metrics that its agents have pushed.

@@ -23,6 +23,7 @@ use steersman_application::client::ApiError;
 use steersman_domain::ports::{
     PodStream, RuntimeError, StreamInput, StreamOutput, StreamReceiver, StreamSender, TerminalSize,
 };
+use steersman_driver::api::node_request::{UNKNOWN_REQUEST, unknown_request};
 use tokio::sync::{Semaphore, mpsc, watch};
 
 const OPEN: u8 = 1;
@@ -43,14 +44,26 @@ const MAX_PAYLOAD_BYTES: usize = WINDOW_BYTES / 2;
 const FRAME_COST: usize = 128;
 /// Timeout for the first frame: more than a runtime may take to start a program.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
-/// The failure of a stream that this side cannot decode. All releases with streams send this text.
-pub(crate) const UNKNOWN_STREAM: &str = "this version of steer does not know the requested stream";
+/// What a 0.1.5 node answers to any unknown request, because it tries to parse each one as connection tests last.
+const UNKNOWN_TO_0_1_5: &str = "the node does not support these connection tests: update steer on that node";
 
 #[derive(Serialize, Deserialize)]
 struct Failed {
     /// True if another server may succeed.
     unavailable: bool,
     message: String,
+}
+
+impl From<Failed> for ApiError {
+    fn from(Failed { unavailable, message }: Failed) -> Self {
+        if unavailable {
+            ApiError::Unavailable(message)
+        } else if message.ends_with(UNKNOWN_REQUEST) || message == UNKNOWN_TO_0_1_5 {
+            unknown_request()
+        } else {
+            ApiError::BadRequest(message)
+        }
+    }
 }
 
 struct Frame {
@@ -205,10 +218,7 @@ impl StreamLink {
             Some(Frame { kind: OPENED, .. }) => {
                 Ok(PodStream { input: Box::new(self.writer), output: Box::new(self.reader) })
             }
-            other => Err(match failure(other) {
-                Failed { unavailable: true, message } => ApiError::Unavailable(message),
-                Failed { unavailable: false, message } => ApiError::BadRequest(message),
-            }),
+            other => Err(failure(other).into()),
         }
     }
 
@@ -220,7 +230,7 @@ impl StreamLink {
         let StreamLink { writer, mut reader, mut is_open } = self;
         let first = reader.read_first().await.filter(|frame| frame.kind == OPEN);
         let Some(request) = first.and_then(|frame| decode(serde_json::from_slice(&frame.payload).ok()?)) else {
-            return writer.fail(false, UNKNOWN_STREAM.into()).await;
+            return writer.fail(false, UNKNOWN_REQUEST.into()).await;
         };
         let PodStream { mut input, mut output } = match open(request).await {
             Ok(stream) => stream,
@@ -289,5 +299,24 @@ impl StreamReceiver for Reader {
             Some(Frame { kind: END, mut payload }) => Ok(StreamOutput::End(payload.try_get_i32().unwrap_or(-1))),
             other => Err(RuntimeError::Unavailable(failure(other).message)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_refusal_of_an_unknown_request_becomes_the_typed_error() {
+        let error = |unavailable, message: &str| ApiError::from(Failed { unavailable, message: message.into() });
+        for message in [
+            "this version of steer does not know the requested stream",
+            "volume v on node n1: this version of steer does not know the requested stream",
+            "the node does not support these connection tests: update steer on that node",
+        ] {
+            assert_eq!(error(false, message), unknown_request());
+        }
+        assert_eq!(error(false, "the node has no images"), ApiError::BadRequest("the node has no images".into()));
+        assert_eq!(error(true, "not connected"), ApiError::Unavailable("not connected".into()));
     }
 }

@@ -7,7 +7,7 @@ use steersman_diagnosis::{Unmatched, UnmatchedReason};
 use steersman_domain::Time;
 use steersman_domain::ports::{Labels, Series, Value};
 
-/// The metrics of such requests. Only the gateways of 0.1.4 and later have them.
+/// The metrics of such requests.
 pub(super) const REQUESTS: &str = "steersman_gateway_unmatched_requests";
 pub(super) const AGES: &str = "steersman_gateway_unmatched_age_seconds";
 
@@ -90,7 +90,7 @@ pub(super) fn join(
 /// Joins the streaks of one host. `busy` has the nodes that have served its route in the last minutes.
 fn join_host(streaks: &[&Streak], busy: &BTreeSet<&String>, now: Time) -> Option<Unmatched> {
     let worst = streaks.iter().max_by_key(|it| (it.state, !it.path.is_empty(), it.requests))?;
-    // A busy node without a streak may be serving the host, and one of an earlier release does not say.
+    // A busy node without a streak may be serving the host.
     if worst.state != UnmatchedReason::Lost && !busy.iter().all(|node| has_streak(streaks, node)) {
         return None;
     }
@@ -138,7 +138,7 @@ mod tests {
         let one = [streak("a", UnmatchedReason::Unused, 60), streak("a", UnmatchedReason::Unused, 60)];
         assert_eq!(joined(&one, served(0)), Some((10, 60)));
         assert_eq!(joined(&one, served(1)), None);
-        assert_eq!(joined(&one, json!(null)), None, "a node of an earlier release");
+        assert_eq!(joined(&one, json!(null)), None, "a node that reports no recent requests");
         assert_eq!(
             joined(&[streak("a", UnmatchedReason::Unused, 60), streak("b", UnmatchedReason::Edited, 2)], served(1)),
             Some((20, 2))
@@ -151,13 +151,11 @@ mod tests {
     }
 
     #[test]
-    fn the_counts_keep_the_form_of_earlier_servers_unless_the_streaks_are_asked_for() {
+    fn the_streaks_are_sent_next_to_the_routes() {
         let mut text = json!({"Ingress/default/shop": {"a": null}});
-        let earlier = text.clone();
+        assert!(serde_json::from_value::<RequestCounts>(text.clone()).is_ok());
         text["unmatched"] = json!([streak("a", UnmatchedReason::Lost, 60)]);
         let counts: RequestCounts = serde_json::from_value(text.clone()).unwrap();
         assert_eq!(json!(counts), text);
-        assert_eq!(json!(counts.without_unmatched()), earlier);
-        assert!(serde_json::from_value::<RequestCounts>(earlier).is_ok());
     }
 }

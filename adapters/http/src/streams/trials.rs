@@ -1,6 +1,5 @@
 //! Asks a node for trials, through whichever server its agent is connected to.
 
-use crate::node::stream_link::UNKNOWN_STREAM;
 use crate::service::ApiService;
 use std::time::Duration;
 use steersman_application::client::ApiError;
@@ -12,7 +11,7 @@ use steersman_driver::api::node_request::NodeRequest;
 /// The wait for a node: about twice what its slowest connection takes.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Returns the outcomes of trials, or the reason why the node has made none.
+/// Returns the outcomes of trials, or the reason why the node ran none.
 pub(crate) async fn ask(service: &ApiService, node: &Str, request: TrialRequest) -> Result<Vec<Outcome>, String> {
     send(service, node, request).await.map_err(|error| reason(node, error))
 }
@@ -35,10 +34,8 @@ async fn outcomes(service: &ApiService, node: &str, request: TrialRequest) -> Re
 }
 
 pub(crate) fn reason(node: &str, error: ApiError) -> String {
-    let too_old = format!("cannot query node {node}: the node or its server runs an earlier release of steer");
     match error {
-        ApiError::NotSupported(_) => too_old,
-        ApiError::BadRequest(message) if message.contains(UNKNOWN_STREAM) => too_old,
+        ApiError::NotSupported(_) => format!("node {node} does not support these connection tests: update steer on it"),
         ApiError::BadRequest(message) | ApiError::Unavailable(message) => message,
         other => other.to_string(),
     }

@@ -5,14 +5,10 @@ use crate::auth::registration::{RETRY_INTERVAL, Registration};
 use rustls::CommonState;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::time::Duration;
 use steersman_application::client::{ApiError, Client};
 use steersman_domain::ports::{Change, Clock};
 use steersman_domain::{Stored, Str};
 use tokio::sync::watch;
-
-/// Delay before a server is asked again that keeps no registrations, as those of earlier releases.
-const UNSUPPORTED_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 type Registrations = BTreeMap<Str, Registration>;
 
@@ -20,7 +16,7 @@ type Registrations = BTreeMap<Str, Registration>;
 #[derive(Default)]
 pub(super) struct Revocations {
     registrations: watch::Sender<Registrations>,
-    /// True once the servers have listed them, or have said that they keep none.
+    /// True once the servers have listed them.
     pub(super) are_known: watch::Sender<bool>,
 }
 
@@ -34,14 +30,10 @@ impl Revocations {
         loop {
             let Err(error) = self.list_and_watch(client).await;
             tracing::debug!(%error, "failed to watch node registrations");
-            match error {
-                ApiError::Unauthorized(reason) => return reason,
-                ApiError::Forbidden { .. } => {
-                    self.are_known.send_replace(true);
-                    clock.sleep(UNSUPPORTED_RETRY_INTERVAL).await;
-                }
-                _ => clock.sleep(RETRY_INTERVAL).await,
+            if let ApiError::Unauthorized(reason) = error {
+                return reason;
             }
+            clock.sleep(RETRY_INTERVAL).await;
         }
     }
 

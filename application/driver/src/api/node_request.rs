@@ -6,15 +6,24 @@
 
 pub use super::inspection::InspectCommand;
 pub use super::logs::runs::{RunCommand, RunRequest};
-use super::saves::{FilesCommand, SaveVolumes};
+use super::saves::FilesCommand;
 pub use super::sent_images::command::SentCommand;
 pub use crate::volume_jobs::command::StandbyCommand;
+use steersman_application::client::ApiError;
 use steersman_application::image_sharing::ImageCommand;
 use steersman_application::network::trial::TrialRequest;
 use steersman_domain::ports::StreamRequest;
 use steersman_domain::{Key, PersistentVolume, Str, Uid};
 
-/// A request from a server to a node. If the node does not know the request, opening it fails with `NotSupported`.
+/// The message of [`unknown_request`]. Peers recognize the error by this text, so it must not change.
+pub const UNKNOWN_REQUEST: &str = "this version of steer does not know the requested stream";
+
+/// Returns the error for a request that a node, or a server on the way to it, does not know.
+pub fn unknown_request() -> ApiError {
+    ApiError::NotSupported(UNKNOWN_REQUEST.into())
+}
+
+/// A request from a server to a node. If the node does not know the request, opening it fails with [`unknown_request`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NodeRequest {
     /// Opens a stream into a pod: exec, attach, a container action or a TCP port.
@@ -38,11 +47,7 @@ pub enum NodeRequest {
     Trials(TrialRequest),
     /// Works on a volume's standby. The node need not be the one that holds the volume.
     Standby(VolumeId, StandbyCommand),
-    /// Outputs an archive of a volume.
-    SaveVolume(VolumeId),
-    /// Outputs archives of several volumes, starting with this one.
-    SaveVolumes(VolumeId, SaveVolumes),
-    /// Replaces a volume's files in place with the archive in the input.
+    /// Replaces a volume's files in place with the archive in the input, on a node that cannot stage them first.
     RestoreVolume(VolumeId),
 }
 
@@ -50,10 +55,7 @@ impl NodeRequest {
     /// Returns the volume that the request is addressed to, if any.
     pub fn volume(&self) -> Option<&VolumeId> {
         match self {
-            NodeRequest::Standby(volume, _)
-            | NodeRequest::SaveVolume(volume)
-            | NodeRequest::SaveVolumes(volume, _)
-            | NodeRequest::RestoreVolume(volume) => Some(volume),
+            NodeRequest::Standby(volume, _) | NodeRequest::RestoreVolume(volume) => Some(volume),
             NodeRequest::Pod { .. }
             | NodeRequest::Files(_)
             | NodeRequest::Logs(_)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use steersman_domain::Str;
 use steersman_domain::backups::{Inventory, Place};
 
-/// A command about files, in a stream to the node itself. A node of an earlier release refuses to open it.
+/// A command that reads or replaces files on a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum FilesCommand {
@@ -13,7 +13,8 @@ pub enum FilesCommand {
     Look(Place),
     /// The output is a list of [`Measured`] as JSON.
     Measure(Vec<Place>),
-    /// The output is that of [`SaveVolumes`].
+    /// Outputs one archive per place, all captured at the same moment. Each message on standard error is a
+    /// [`SaveNote`]. The exit code is 0 only if the archives are consistent with each other.
     Save(Vec<Place>),
     /// The input is an archive, which the node unpacks beside the place. The output has warnings as text.
     Unpack(Place),
@@ -35,8 +36,7 @@ pub enum Measured {
     Unreadable(String),
 }
 
-/// Asks a node for archives that show its volumes at one common moment. The output has the archives in order, and
-/// standard error a [`SaveNote`] in each message. The exit code is 0 only if there was such a moment.
+/// The volumes whose archives are saved together.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SaveVolumes {
@@ -49,14 +49,9 @@ impl SaveVolumes {
     pub const CHANGED: i32 = 1;
     /// The exit code if several pauses were too short. Another attempt would only pause the pods again.
     pub const TOO_BUSY: i32 = 2;
-
-    /// Creates the request.
-    pub fn new(volumes: Vec<Str>) -> Self {
-        SaveVolumes { volumes }
-    }
 }
 
-/// A message beside the archives of [`SaveVolumes`].
+/// A message that accompanies the archives of [`FilesCommand::Save`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum SaveNote {

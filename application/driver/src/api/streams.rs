@@ -13,10 +13,6 @@ use steersman_domain::{PersistentVolume, Pod, Str};
 #[doc(hidden)]
 pub const RESTORING: &str = steersman_domain::volume_copies::RESTORING;
 
-/// The text by which a node refuses a stream that only later releases know.
-#[doc(hidden)]
-pub const UNKNOWN_STREAM: &str = "this version of steer does not know the requested stream";
-
 /// The cluster's other servers, which relay requests to the nodes that are connected to them.
 #[doc(hidden)]
 #[async_trait::async_trait]

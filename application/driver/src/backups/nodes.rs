@@ -1,4 +1,4 @@
-//! The way from a backup or a restore to the files on nodes.
+//! How backups and restores reach the files on nodes.
 
 use super::server::{Server, change, options};
 use crate::api::node_request::NodeRequest;
@@ -19,12 +19,12 @@ const LOOK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Far more than the reply for the volumes of a pod.
 const MAX_REPLY_BYTES: usize = 1 << 20;
 
-/// The requests for archives that nodes of earlier releases know.
+/// What [`Source::request`] reads.
 #[derive(Clone, Debug)]
 pub enum VolumeRequest {
-    /// Several volumes at one moment, since 0.1.3.
+    /// Several volumes at one moment.
     Together(SaveVolumes),
-    /// One volume, without a pause in 0.1.2.
+    /// One volume, without pausing its pods.
     Single,
 }
 
@@ -34,22 +34,20 @@ pub trait Source: Send + Sync {
     /// Returns the node that has a volume now.
     async fn node_of(&self, volume: &PersistentVolume) -> Result<Str, ApiError>;
 
-    /// Sends a command to a node. Returns `None` if that node or its server is of a release that does not know it.
+    /// Sends a command to a node. Returns `None` if the cluster is stopped.
     async fn command(&self, node: &str, command: &FilesCommand) -> Result<Option<PodStream>, ApiError>;
 
-    /// Like [`Source::command`], for the node of a volume.
-    async fn request(&self, volume: &PersistentVolume, request: &VolumeRequest) -> Result<Option<PodStream>, ApiError>;
+    /// Reads a volume's archive from the data directory of a stopped cluster. Returns `None` if the cluster is running.
+    async fn request(
+        &self,
+        _volume: &PersistentVolume,
+        _request: &VolumeRequest,
+    ) -> Result<Option<PodStream>, ApiError> {
+        Ok(None)
+    }
 
     /// Notes the last backup of a volume in its object, for `steer why`.
     async fn note_backup(&self, volume: &str, backup: &LastBackup) -> Result<(), ApiError>;
-}
-
-/// Turns the refusal of an unknown stream into `None`.
-fn if_known(opened: Result<PodStream, ApiError>) -> Result<Option<PodStream>, ApiError> {
-    match opened {
-        Err(ApiError::BadRequest(_)) => Ok(None),
-        opened => opened.map(Some),
-    }
 }
 
 #[async_trait]
@@ -61,17 +59,7 @@ impl Source for Server {
     }
 
     async fn command(&self, node: &str, command: &FilesCommand) -> Result<Option<PodStream>, ApiError> {
-        if_known(self.api.dial(node, &NodeRequest::Files(command.clone())).await)
-    }
-
-    async fn request(&self, volume: &PersistentVolume, request: &VolumeRequest) -> Result<Option<PodStream>, ApiError> {
-        let node = self.node_of(volume).await?;
-        match request {
-            VolumeRequest::Together(request) => {
-                if_known(self.api.dial(&node, &NodeRequest::SaveVolumes(volume.into(), request.clone())).await)
-            }
-            VolumeRequest::Single => self.api.dial(&node, &NodeRequest::SaveVolume(volume.into())).await.map(Some),
-        }
+        self.send(node, command.clone()).await.map(Some)
     }
 
     async fn note_backup(&self, volume: &str, backup: &LastBackup) -> Result<(), ApiError> {
@@ -90,11 +78,16 @@ pub(super) async fn reply<T: DeserializeOwned>(stream: PodStream) -> Result<T, R
 }
 
 impl Server {
-    /// Asks a node what it has at a place. Returns `None` for a node of an earlier release.
-    pub(super) async fn look(&self, node: &str, place: Place) -> Result<Option<PlaceState>, ApiError> {
+    /// Sends a command to a node.
+    pub(super) async fn send(&self, node: &str, command: FilesCommand) -> Result<PodStream, ApiError> {
+        self.api.dial(node, &NodeRequest::Files(command)).await
+    }
+
+    /// Asks a node what it has at a place.
+    pub(super) async fn look(&self, node: &str, place: Place) -> Result<PlaceState, ApiError> {
         let look = async {
-            let Some(stream) = self.command(node, &FilesCommand::Look(place)).await? else { return Ok(None) };
-            reply(stream).await.map(Some).map_err(|error| ApiError::Unavailable(format!("node {node}: {error}")))
+            let stream = self.send(node, FilesCommand::Look(place)).await?;
+            reply(stream).await.map_err(|error| ApiError::Unavailable(format!("node {node}: {error}")))
         };
         tokio::select! {
             biased;

@@ -22,7 +22,7 @@ pub(super) enum CopyError {
     Api(#[from] ApiError),
     #[error(transparent)]
     Node(#[from] RuntimeError),
-    #[error("its node is too old to send volumes: update steer on that node and on the server")]
+    #[error("its node or the server is older than 0.1.5: update steer there")]
     TooOld,
     #[error("its node sent {0}")]
     Unexpected(&'static str),
@@ -32,7 +32,7 @@ pub(super) enum CopyError {
     TooSlow(Duration),
 }
 
-/// The output of a node for [`SaveVolumes`], or the one archive of [`VolumeRequest::Single`].
+/// A node's output for [`FilesCommand::Save`], or a single archive from a stopped cluster.
 struct NodeArchives {
     stream: PodStream,
     /// The time for which the pods were paused.
@@ -112,15 +112,10 @@ pub(super) struct Receiver<'a> {
 }
 
 impl Receiver<'_> {
-    /// Asks in the best way that the node knows, and receives the archives.
+    /// Receives the archives from their node, or reads them one at a time if the cluster is stopped.
     pub(super) async fn receive(&self, node: &str) -> Result<Received, CopyError> {
         let places = self.items.iter().map(|(item, _)| item.place()).collect();
-        if let Some(stream) = self.source.command(node, &FilesCommand::Save(places)).await? {
-            return self.together(NodeArchives::new(stream)).await;
-        }
-        let first = self.items.first().and_then(|(item, _)| item.volume()).ok_or(CopyError::TooOld)?;
-        let names = self.items.iter().map(|(item, _)| item.name.clone()).collect();
-        match self.source.request(first, &VolumeRequest::Together(SaveVolumes::new(names))).await? {
+        match self.source.command(node, &FilesCommand::Save(places)).await? {
             Some(stream) => self.together(NodeArchives::new(stream)).await,
             None => self.singly().await,
         }
@@ -231,7 +226,7 @@ mod tests {
     async fn only_the_exit_code_0_vouches_for_a_moment() {
         let end = note(&SaveNote::EndOfArchive);
         verdict(vec![end.clone(), StreamOutput::End(0)]).await.expect("one moment");
-        verdict(vec![StreamOutput::End(0)]).await.expect("one moment, from an earlier release");
+        verdict(vec![StreamOutput::End(0)]).await.expect("one moment, from a stopped cluster");
         let changed = verdict(vec![StreamOutput::End(1)]).await;
         assert!(matches!(changed, Err(CopyError::NoMoment { is_worth_repeating: true, .. })), "{changed:?}");
         let busy = verdict(vec![end.clone(), note(&SaveNote::NoMoment("busy".into())), StreamOutput::End(2)]).await;

@@ -89,14 +89,14 @@ impl Restore<'_> {
         }
         for (name, node, place) in selected.places(&present) {
             // A plan assumes that a silent node has the files.
-            let state = server.look(&node, place).await.ok().flatten();
+            let state = server.look(&node, place).await.ok();
             present.has_files.extend(state.map(|state| (name, state.has_files)));
         }
         for volume in present.claims.values().filter_map(|claim| present.volumes.get(&claim.spec.volume_name)) {
             let name = &volume.metadata.name;
             let copies = Copies::of(volume).filter(|copies| copies.previous.is_none());
             if let Some(node) = copies.as_ref().and_then(Copies::standby_node)
-                && let Ok(Some(PlaceState { standby: None, .. })) = server.look(node, Place::Volume(name.clone())).await
+                && let Ok(PlaceState { standby: None, .. }) = server.look(node, Place::Volume(name.clone())).await
             {
                 present.lost_standbys.insert(name.clone());
             }

@@ -333,7 +333,7 @@ impl<'a> Save<'a> {
         }
     }
 
-    /// Returns the measurement of each item by its node; `None` if it is of an earlier release.
+    /// Asks the node to measure each item. Returns `None` if the cluster is stopped.
     async fn measure(&self, node: &str, group: &[Item]) -> Result<Option<Vec<Measured>>, CopyError> {
         let command = FilesCommand::Measure(group.iter().map(Item::place).collect());
         let Some(stream) = self.source.command(node, &command).await? else { return Ok(None) };
@@ -374,7 +374,7 @@ impl<'a> Save<'a> {
                     continue;
                 }
                 (None, Some(_)) => {
-                    let cause = "its node is stopped, or too old to save bind mounts: start or upgrade that node";
+                    let cause = "its node is stopped: start it to save bind mounts";
                     outcomes[index] = Some(Outcome::Failed(cause.into()));
                     continue;
                 }

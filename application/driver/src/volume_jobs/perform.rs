@@ -3,21 +3,15 @@
 use super::command::StandbyCommand;
 use crate::api::Api;
 use crate::api::node_request::NodeRequest;
-use crate::api::streams::UNKNOWN_STREAM;
 use std::future::{pending, poll_fn};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
-use steersman_application::client::ApiError;
 use steersman_application::volume_jobs::{Job, JobResult, Work};
 use steersman_domain::ports::{PodStream, StreamInput, StreamOutput, StreamReceiver, StreamSender};
-use steersman_domain::volume_copies::{Cleanup, Failure};
+use steersman_domain::volume_copies::Failure;
 use steersman_domain::{PersistentVolume, Str};
 
-/// The texts by which nodes of earlier releases refuse a command: that of the volume, and any other one.
-const REFUSALS: [&str; 2] = [UNKNOWN_STREAM, "this node did not provision it"];
-/// The failure on such a node.
-const EARLIER_RELEASE: &str = "it runs an earlier release, which does not support standbys: update steer there";
 /// Maximum length of the error output of a standby that is kept, since it becomes part of an annotation.
 const MAX_MESSAGE_BYTES: usize = 1024;
 
@@ -28,15 +22,7 @@ type Relay = Pin<Box<dyn Future<Output = Failure> + Send>>;
 pub(super) async fn perform(api: &Api, job: &Job, volumes: &[Arc<PersistentVolume>]) -> JobResult {
     let Some(first) = volumes.first() else { return Ok(None) };
     match &job.work {
-        Work::Tidy(leftover) => match ask(api, &leftover.node, first, &StandbyCommand::Tidy(leftover.cleanup)).await {
-            // That node never took the standby, and must not keep the volume from being deleted.
-            Err(failure)
-                if leftover.cleanup == Cleanup::RemoveStandby && failure.message.ends_with(EARLIER_RELEASE) =>
-            {
-                Ok(None)
-            }
-            result => result,
-        },
+        Work::Tidy(leftover) => ask(api, &leftover.node, first, &StandbyCommand::Tidy(leftover.cleanup)).await,
         Work::Activate { node, accepts_mixed_moments } => {
             let volumes = job.volumes.clone();
             let command = StandbyCommand::Activate { volumes, accepts_mixed_moments: *accepts_mixed_moments };
@@ -70,12 +56,7 @@ async fn open(
     volume: &PersistentVolume,
     command: &StandbyCommand,
 ) -> Result<PodStream, Failure> {
-    api.dial(node, &NodeRequest::Standby(volume.into(), command.clone())).await.map_err(|error| match error {
-        ApiError::BadRequest(message) if REFUSALS.iter().any(|refusal| message.contains(*refusal)) => {
-            on_node(node, EARLIER_RELEASE)
-        }
-        error => on_node(node, error),
-    })
+    api.dial(node, &NodeRequest::Standby(volume.into(), command.clone())).await.map_err(|error| on_node(node, error))
 }
 
 /// Sends a command, and returns the result that the node reports.

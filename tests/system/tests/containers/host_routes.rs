@@ -182,7 +182,7 @@ fn a_chosen_range_must_be_free_and_serves_pods_without_a_router() {
         let request = up.data().path().join("join.json");
         std::fs::write(&request, json!({"token": secret, "node": "old"}).to_string()).unwrap();
         let joined = k.run(&["create", "--raw", "/apis/steersman.io/v1/join", "-f", request.to_str().unwrap()]);
-        has(&joined.stderr, "address range 192.168.64.0/20, but releases up to 0.1.2 support only 10.216.0.0/13");
+        has(&joined.stderr, "the joining host is older than 0.1.5");
     });
 }
 

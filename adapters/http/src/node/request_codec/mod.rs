@@ -27,8 +27,6 @@ const INSPECT: &str = "inspect";
 const SENT_IMAGE: &str = "sent-image";
 const IMAGE: &str = "image";
 const STANDBY: &str = "standby";
-const SAVE: &str = "save";
-const SAVE_TOGETHER: &str = "save-together";
 const RESTORE: &str = "restore";
 
 const INPUT: StdioOptions = StdioOptions { stdin: true, stdout: false, stderr: false, terminal: None };
@@ -86,8 +84,6 @@ impl Open {
             NodeRequest::Image(command) => to_node(words(IMAGE, command)?, OUTPUT),
             NodeRequest::Trials(trials) => to_node(vec![to_json(trials)?], OUTPUT),
             NodeRequest::Standby(volume, command) => to_volume(volume, words(STANDBY, command)?, DUPLEX),
-            NodeRequest::SaveVolume(volume) => to_volume(volume, vec![SAVE.into()], OUTPUT),
-            NodeRequest::SaveVolumes(volume, all) => to_volume(volume, words(SAVE_TOGETHER, all)?, DUPLEX),
             NodeRequest::RestoreVolume(volume) => to_volume(volume, vec![RESTORE.into()], INPUT),
         })
     }
@@ -113,8 +109,6 @@ impl Open {
                 let volume = VolumeId { name, uid };
                 match target.words()?[..] {
                     [STANDBY, json] => Some(NodeRequest::Standby(volume, from_json(json)?)),
-                    [SAVE] => Some(NodeRequest::SaveVolume(volume)),
-                    [SAVE_TOGETHER, json] => Some(NodeRequest::SaveVolumes(volume, from_json(json)?)),
                     [RESTORE] => Some(NodeRequest::RestoreVolume(volume)),
                     _ => None,
                 }

@@ -12,7 +12,7 @@ use steersman_domain::pod_logs::{PageQuery, RunFilter};
 use steersman_domain::ports::{HeldImage, Image, ImageBlob, ImageOrigin, TerminalSize};
 use steersman_domain::volume_copies::Cleanup;
 use steersman_driver::api::node_request::{InspectCommand, RunCommand, RunRequest, SentCommand, StandbyCommand};
-use steersman_driver::api::saves::{FilesCommand, SaveVolumes};
+use steersman_driver::api::saves::FilesCommand;
 
 const TO_NODE: &str = r#""node":"n1","request":{"pod":"""#;
 const TO_VOLUME: &str = r#""volume":"v","request":{"pod":"u""#;
@@ -195,9 +195,6 @@ fn volume_requests_keep_their_bytes() {
     ] {
         pin(NodeRequest::Standby(volume(), command), &exec_frame(TO_VOLUME, "", &["standby", json], BOTH));
     }
-    pin(NodeRequest::SaveVolume(volume()), &exec_frame(TO_VOLUME, "", &["save"], STDOUT));
-    let together = NodeRequest::SaveVolumes(volume(), SaveVolumes::new(vec!["v".into()]));
-    pin(together, &exec_frame(TO_VOLUME, "", &["save-together", r#"{"volumes":["v"]}"#], BOTH));
     pin(NodeRequest::RestoreVolume(volume()), &exec_frame(TO_VOLUME, "", &["restore"], STDIN));
 }
 

@@ -44,15 +44,11 @@ impl Api {
         }
     }
 
-    /// Returns the runs of a namespace on a node, or `NotSupported` for a node of an earlier release. Has no timeout.
+    /// Returns the runs of a namespace on a node. The caller must set a timeout.
     #[doc(hidden)]
     pub async fn log_runs(&self, node: &str, namespace: &Uid, filter: &RunFilter) -> Result<Vec<LogRun>, ApiError> {
         let command = RunCommand { namespace: namespace.clone(), request: RunRequest::List(filter.clone()) };
-        let mut runs: Vec<LogRun> = self.ask_for_logs(node, command).await.map_err(|error| match error {
-            // Each earlier release refuses an unknown command with these words.
-            ApiError::BadRequest(message) if message.contains("does not know") => ApiError::NotSupported(message),
-            other => other,
-        })?;
+        let mut runs: Vec<LogRun> = self.ask_for_logs(node, command).await?;
         for run in &mut runs {
             run.node = node.into();
         }

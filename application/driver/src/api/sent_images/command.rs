@@ -52,10 +52,10 @@ impl SentCommand {
 
     pub(super) async fn open(&self, api: &Api, node: &str) -> Reply<PodStream> {
         api.dial(node, &NodeRequest::SentImage(self.clone())).await.map_err(|error| match error {
-            // A node that knows the command reports its errors in the reply.
-            ApiError::BadRequest(_) => {
-                UploadError::Refused(format!("node {node} does not accept image uploads: update steer on it"))
+            ApiError::NotSupported(_) => {
+                UploadError::Refused(format!("node {node} does not support this image request: update steer on it"))
             }
+            ApiError::BadRequest(message) => UploadError::Refused(format!("node {node}: {message}")),
             other => unreachable(node, other),
         })
     }

@@ -1,6 +1,6 @@
 //! The steps between the stages of one entry of the queue.
 
-use super::missing::{ask_all, has_files};
+use super::missing::ask_all;
 use super::{Filler, StepError};
 use crate::api::node_request::NodeRequest;
 use crate::api::saves::FilesCommand;
@@ -158,7 +158,7 @@ impl Steps<'_> {
     async fn unless_present(&self, volume: &PersistentVolume) -> Result<Next, StepError> {
         let node = self.node(volume);
         let found = match &self.fill.bind {
-            Some(_) if has_files(self.server(), node, &self.place(), volume).await? => Location::Recorded,
+            Some(_) if self.server().look(node, self.place()).await?.has_files => Location::Recorded,
             Some(_) => Location::Backup,
             None => locate::find(volume, &ask_all(self.server(), volume).await?, self.fill.time),
         };
@@ -234,29 +234,29 @@ impl Steps<'_> {
     }
 
     async fn unpack(&self, volume: &PersistentVolume, remarks: &mut Vec<String>) -> Result<FillStage, StepError> {
-        match self.server().command(self.node(volume), &FilesCommand::Unpack(self.place())).await? {
-            Some(stream) => {
+        match self.server().send(self.node(volume), FilesCommand::Unpack(self.place())).await {
+            Ok(stream) => {
                 *remarks = Vec::from_iter(self.copy(stream, FillStage::Marked).await?);
                 Ok(FillStage::Unpacked)
             }
-            None if self.fill.bind.is_some() => {
-                Err(RuntimeError::Refused("its node is too old for bind mounts: update steer there".into()).into())
+            Err(ApiError::NotSupported(_)) if self.fill.bind.is_some() => {
+                Err(RuntimeError::Refused("its node cannot restore bind mounts".into()).into())
             }
-            None => {
-                // No pod ends for an archive that cannot be read.
+            // A host program's volume directories may only be able to unpack in place, which requires stopping the pods.
+            Err(ApiError::NotSupported(_)) => {
+                // Read the whole archive first, so that no pod is stopped for a damaged one.
                 let mut archive = self.filler.fills.queue.read_archive(&self.fill.volume, FillStage::Marked).await?;
                 while archive.next().await?.is_some() {}
                 self.replace_pods(volume, Pods::All).await?;
                 Ok(FillStage::Blocked)
             }
+            Err(error) => Err(error.into()),
         }
     }
 
     async fn swap(&self, volume: &PersistentVolume, remarks: &mut Vec<String>) -> Result<FillStage, StepError> {
         let node = self.node(volume);
-        let Some(stream) = self.server().command(node, &FilesCommand::Swap(self.place())).await? else {
-            return Ok(FillStage::Marked);
-        };
+        let stream = self.server().send(node, FilesCommand::Swap(self.place())).await?;
         match reply(stream).await? {
             Swap::NotUnpacked => return Ok(FillStage::Marked),
             Swap::Filled => {}
@@ -387,7 +387,7 @@ impl Steps<'_> {
     async fn discard(&self, volume: Option<&PersistentVolume>) {
         let node = self.fill.bind.as_ref().map(|bind| &bind.node).or(volume.and_then(PersistentVolume::made_by));
         if let Some(node) = node
-            && let Ok(Some(stream)) = self.server().command(node, &FilesCommand::Discard(self.place())).await
+            && let Ok(stream) = self.server().send(node, FilesCommand::Discard(self.place())).await
         {
             let _only_takes_room = reply::<()>(stream).await;
         }
@@ -422,7 +422,7 @@ impl Steps<'_> {
         let volume = self.server().find::<PersistentVolume>(&self.key()).await.ok().flatten();
         let mut is_released = false;
         if let Some(volume) = &volume
-            && matches!(has_files(self.server(), self.node(volume), &self.place(), volume).await, Ok(true))
+            && self.server().look(self.node(volume), self.place()).await.is_ok_and(|state| state.has_files)
             && self.release().await.is_ok()
         {
             self.discard(Some(volume)).await;

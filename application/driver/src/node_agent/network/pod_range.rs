@@ -9,8 +9,7 @@ use steersman_application::pod::Block;
 use steersman_domain::container_network::ClusterCidr;
 use steersman_domain::{Key, Kind, Node};
 
-/// Delays between the reads of a node without a range. It gets one right after its first status,
-/// but never from servers of earlier releases.
+/// Delays between reads of a Node that has no range yet. It normally gets one right after its first status.
 const DELAYS_MILLIS: [u64; 7] = [10, 40, 150, 300, 500, 1000, 1000];
 
 /// Returns the first address of the node's /24.
@@ -34,10 +33,9 @@ pub(super) async fn pod_range(context: &Context, cluster: ClusterCidr) -> Result
                 }
             },
             (None, Some(delay)) => core.clock.sleep(Duration::from_millis(delay)).await,
-            (None, None) if cluster != ClusterCidr::default() => {
+            (None, None) => {
                 break format!("no spec.podCIDR (see its Events: all ranges of {cluster} may be in use)");
             }
-            (None, None) => break "no spec.podCIDR (servers that run earlier releases do not assign one)".to_owned(),
         }
     };
     // Only the default range is known to be so large that an unreserved part of it is probably free.

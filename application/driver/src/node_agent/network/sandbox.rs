@@ -5,7 +5,7 @@ use super::pod_range::pod_range;
 use crate::node_agent::core::{Context, DEPENDENCY_RETRY_INTERVAL};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
-use steersman_application::client::{ApiError, Selection};
+use steersman_application::client::Selection;
 use steersman_application::network::policy::{Policies, missing_router, missing_router_for_containers};
 use steersman_application::pod::Block;
 use steersman_domain::Pod;
@@ -68,8 +68,6 @@ pub(crate) async fn check_policies(context: &Context, traffic: &dyn TrafficDrain
     let Some(network) = missing(&conditions) else { return Ok(()) };
     let page = match core.client.list(&Selection { scope: NETWORK_POLICY.scope(), ..Selection::default() }).await {
         Ok(page) => page,
-        // Servers of earlier releases show nodes no policies, and enforce none.
-        Err(ApiError::Forbidden { .. }) => return Ok(()),
         Err(error) => return Err(context.unreachable("ContainerCreating", &error)),
     };
     let selecting = Policies::from_iter(page.items.iter().map(|stored| &stored.object)).selecting(pod);

@@ -23,8 +23,6 @@ pub(super) async fn open(features: &Features, request: NodeRequest) -> Result<Po
         NodeRequest::Image(command) => images::supply::open(&*image_store(core)?, command).await,
         NodeRequest::Trials(request) => trials::open(core, &*features.traffic, request).await,
         NodeRequest::Standby(volume, command) => storage.open_standby(&volume.name, command).await,
-        NodeRequest::SaveVolume(volume) => storage.open_save(&[volume.name], false).await,
-        NodeRequest::SaveVolumes(_, request) => storage.open_save(&request.volumes, true).await,
         NodeRequest::RestoreVolume(volume) => storage.open_restore(&volume.name).await,
     }
 }

@@ -1,5 +1,5 @@
 //! The credentials with which the programs in a pod reach the API. A pod whose token is refused
-//! starts without one: its service account may be missing, or the server may be of an earlier release.
+//! starts without one, for example if its service account is missing.
 
 use super::Storage;
 use super::token_renewal::TokenRenewal;

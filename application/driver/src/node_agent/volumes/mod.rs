@@ -141,11 +141,6 @@ impl Storage {
         standbys::open(self, volume, command).await
     }
 
-    /// Opens a stream that outputs the archives of volumes.
-    pub(crate) async fn open_save(self: &Arc<Self>, volumes: &[Str], has_notes: bool) -> Result<PodStream, ApiError> {
-        claims::transfer::open_save(self, volumes, has_notes).await
-    }
-
     /// Opens a stream that replaces a volume's files in place.
     pub(crate) async fn open_restore(&self, volume: &Str) -> Result<PodStream, ApiError> {
         claims::transfer::open_restore(self, volume).await

@@ -1,12 +1,13 @@
 //! Carries out the commands of backups and restores.
 //!
-//! The server takes a refusal to open the stream for the sign of an earlier release. So a command reports its errors in
-//! its output, and the opening fails only while the server is to wait.
+//! If a stream fails to open, the server waits and retries. A command therefore reports its errors in its output, and
+//! fails to open only when waiting can help, or when the node does not support it.
 
 use super::save;
 use super::transfer::volume_to_save;
+use crate::api::node_request::unknown_request;
 use crate::api::saves::{FilesCommand, Measured};
-use crate::api::streams::{RESTORING, UNKNOWN_STREAM};
+use crate::api::streams::RESTORING;
 use crate::node_agent::core::PodFiles;
 use crate::node_agent::volumes::Storage;
 use crate::node_agent::volumes::rounds::{self, directories};
@@ -74,7 +75,7 @@ async fn open_save(storage: &Arc<Storage>, places: &[Place]) -> Result<PodStream
     for place in places {
         files.push(files_to_save(storage, place).await?);
     }
-    Ok(save::open(storage, files, true))
+    Ok(save::open(storage, files))
 }
 
 /// Checks that files are this node's to send.
@@ -125,7 +126,7 @@ async fn open_unpack(storage: &Storage, place: &Place) -> Result<PodStream, ApiE
     match opened.await {
         Ok(Some(stream)) => Ok(stream),
         // The directories of a host program can only unpack in place.
-        Ok(None) => Err(ApiError::BadRequest(UNKNOWN_STREAM.into())),
+        Ok(None) => Err(unknown_request()),
         Err(error) => Ok(replies::failure(error)),
     }
 }

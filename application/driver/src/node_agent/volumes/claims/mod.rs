@@ -154,7 +154,7 @@ impl ClaimDirectories {
             if volume.metadata.is_deleting() {
                 return Err(RuntimeError::Unavailable(format!("volume {name} is being deleted")));
             }
-            // A server of an earlier release binds a clone before it has its files.
+            // A pod must not start on a clone that does not have its files yet.
             if let Some(original) = awaited_original(&volume) {
                 return Err(RuntimeError::Unavailable(format!("volume {name} is still being copied from {original}")));
             }

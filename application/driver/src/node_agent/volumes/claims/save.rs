@@ -14,10 +14,10 @@ use tokio::sync::mpsc;
 
 type Message = Result<StreamOutput, RuntimeError>;
 
-/// Opens the stream of [`SaveVolumes`]. Without notes, it is that of one volume for a client of an earlier release.
-pub(super) fn open(storage: &Arc<Storage>, volumes: Vec<PodFiles>, has_notes: bool) -> PodStream {
+/// Opens a stream that outputs one archive for each of `volumes`.
+pub(super) fn open(storage: &Arc<Storage>, volumes: Vec<PodFiles>) -> PodStream {
     let (output, receiver) = mpsc::channel(1);
-    let save = Save { storage: Arc::clone(storage), volumes, has_notes, output };
+    let save = Save { storage: Arc::clone(storage), volumes, output };
     // The task ends with its reader, but must remove its standbys first.
     storage.core.spawner.spawn("agent-save", Box::pin(save.run())).detach();
     replies::from_output(Box::new(Output(receiver)))
@@ -26,7 +26,6 @@ pub(super) fn open(storage: &Arc<Storage>, volumes: Vec<PodFiles>, has_notes: bo
 struct Save {
     storage: Arc<Storage>,
     volumes: Vec<PodFiles>,
-    has_notes: bool,
     output: mpsc::Sender<Message>,
 }
 
@@ -116,10 +115,8 @@ impl Save {
     }
 
     async fn note(&self, note: &SaveNote) {
-        if self.has_notes {
-            let json = serde_json::json!(note).to_string();
-            let _no_reader = self.output.send(Ok(StreamOutput::Stderr(json.into()))).await;
-        }
+        let json = serde_json::json!(note).to_string();
+        let _no_reader = self.output.send(Ok(StreamOutput::Stderr(json.into()))).await;
     }
 }
 

@@ -1,22 +1,13 @@
-//! Opens the streams that save and restore whole volumes.
+//! Restores a volume in place, and checks that a volume may be saved.
 
-use super::{Volume, save};
+use super::Volume;
 use crate::api::streams::{RESTORING, mounts};
-use crate::node_agent::core::{PodFiles, PodView};
+use crate::node_agent::core::PodView;
 use crate::node_agent::volumes::Storage;
 use std::sync::Arc;
 use steersman_application::client::ApiError;
 use steersman_domain::ports::{PodStream, RuntimeError};
 use steersman_domain::{Key, Kind, PersistentVolume, Str};
-
-/// Opens a stream that outputs the archives of volumes.
-pub(crate) async fn open_save(storage: &Arc<Storage>, names: &[Str], has_notes: bool) -> Result<PodStream, ApiError> {
-    let mut volumes = Vec::new();
-    for name in names {
-        volumes.push(PodFiles::Volume(volume_to_save(storage, name).await?));
-    }
-    Ok(save::open(storage, volumes, has_notes))
-}
 
 /// Opens a stream that replaces a volume's files in place.
 pub(crate) async fn open_restore(storage: &Storage, name: &Str) -> Result<PodStream, ApiError> {

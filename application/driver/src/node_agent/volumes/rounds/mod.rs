@@ -175,8 +175,7 @@ async fn max_pause(storage: &Storage, volume: &PersistentVolume) -> Result<Durat
     if !volume.spec.storage_class_name.is_empty() {
         match storage.core.client.get(&Key::cluster(Kind::StorageClass, &volume.spec.storage_class_name)).await {
             Ok(stored) => class = stored.typed::<StorageClass>().cloned(),
-            // A server of an earlier release does not let nodes read classes.
-            Err(ApiError::NotFound(_) | ApiError::Forbidden { .. }) => {}
+            Err(ApiError::NotFound(_)) => {}
             Err(error) => return Err(error),
         }
     }
