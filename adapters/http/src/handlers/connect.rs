@@ -5,6 +5,7 @@ use crate::call::Call;
 use crate::node::request_codec::Open;
 use crate::node::stream_link::LinkBuilder;
 use crate::streams::channels::{V1, V1_BASE64, V4, V4_BASE64, V5};
+use crate::streams::command::Command;
 use crate::streams::dialer::Dialer;
 use crate::streams::ports::{self, MAX_PORTS, PORT_FORWARD, TUNNELED_SPDY};
 use crate::streams::socket::{Transport, Upgrade};
@@ -69,7 +70,7 @@ impl Call<'_> {
             }
         };
         let upgrade = Upgrade::of(self.headers, self.extensions, self.grant)?;
-        let command = dialer.command(target, stdio);
+        let command = Command::in_pod(dialer, target, stdio);
         let stopping = self.service.stopping();
         Ok(match upgrade.transport {
             Transport::Spdy => {

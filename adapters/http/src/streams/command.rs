@@ -2,7 +2,7 @@
 //! size of the terminal each have a channel of a WebSocket or a stream of SPDY.
 
 use super::channels::{CLOSE, Channels, V4, V4_BASE64, V5};
-use super::dialer::send_input;
+use super::dialer::{Dialer, send_input};
 use super::socket::Messages;
 use super::spdy::{self, Event};
 use crate::service::ApiService;
@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Duration;
 use steersman_domain::Str;
-use steersman_domain::ports::{PodStream, StdioOptions, StreamInput, StreamOutput, TerminalSize};
+use steersman_domain::ports::{PodStream, StdioOptions, StreamInput, StreamOutput, StreamTarget, TerminalSize};
 use steersman_driver::api::node_request::NodeRequest;
 use tokio::sync::mpsc;
 
@@ -46,6 +46,11 @@ pub(crate) struct Command {
 type Outcome = Result<i32, String>;
 
 impl Command {
+    /// Creates a command that connects a client's standard streams to a target in a pod.
+    pub(crate) fn in_pod(dialer: Dialer, target: StreamTarget, stdio: StdioOptions) -> Self {
+        Command { request: dialer.request(target), service: dialer.service, node: dialer.node, stdio }
+    }
+
     /// Serves a WebSocket with one of the protocols in [`channels`](super::channels).
     pub(crate) async fn over_websocket(self, protocol: &str, messages: Messages) {
         let Messages { mut incoming, outgoing } = messages;

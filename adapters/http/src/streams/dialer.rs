@@ -1,13 +1,12 @@
 //! Opens streams into one pod: through this server, or the one that its node is connected to.
 
-use super::command::Command;
 use crate::client::peers::Peers;
 use crate::node::request_codec::Open;
 use crate::node::stream_link::LinkBuilder;
 use crate::service::ApiService;
 use std::time::Duration;
 use steersman_application::client::ApiError;
-use steersman_domain::ports::{PodStream, StdioOptions, StreamInput, StreamRequest, StreamSender, StreamTarget};
+use steersman_domain::ports::{PodStream, StreamInput, StreamRequest, StreamSender, StreamTarget};
 use steersman_domain::{Key, Kind, Pod, Str, Uid};
 use steersman_driver::api::node_request::NodeRequest;
 use steersman_driver::api::streams::{OtherServers, node_of};
@@ -21,8 +20,8 @@ const LAST_INPUT_GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// A pod that streams are opened into. A later pod of the same name is another one.
 #[derive(Clone, Debug)]
 pub(crate) struct Dialer {
-    service: ApiService,
-    node: Str,
+    pub(super) service: ApiService,
+    pub(super) node: Str,
     key: Key,
     uid: Uid,
 }
@@ -45,12 +44,7 @@ impl Dialer {
         self.service.api().dial(&self.node, &self.request(target)).await
     }
 
-    /// Returns a command that connects a client's standard streams to a target in the pod.
-    pub(crate) fn command(self, target: StreamTarget, stdio: StdioOptions) -> Command {
-        Command { request: self.request(target), service: self.service, node: self.node, stdio }
-    }
-
-    fn request(&self, target: StreamTarget) -> NodeRequest {
+    pub(super) fn request(&self, target: StreamTarget) -> NodeRequest {
         NodeRequest::Pod { key: self.key.clone(), stream: StreamRequest { pod: self.uid.clone(), target } }
     }
 }

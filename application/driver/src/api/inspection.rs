@@ -1,27 +1,17 @@
 //! Asks a pod's node to inspect it, through whichever server the node is connected to.
 
 use crate::api::Api;
-use crate::api::node_request::NodeRequest;
+use crate::api::node_request::{InspectCommand, NodeRequest};
 use crate::api::streams::node_of;
 use crate::replies;
-use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use steersman_domain::Pod;
 use steersman_domain::inspection::{Inspection, Query};
-use steersman_domain::{Pod, Uid};
 
 /// The size of a reply: enough for all names of all paths.
 const MAX_REPLY_BYTES: usize = 4 << 20;
 /// The wait for a node, which may be gone, or have a file system that hangs.
 const TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Asks a node to inspect a pod. The reply is an [`Inspection`], or null if the pod's runtime cannot inspect pods.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct InspectCommand {
-    /// The pod's UID.
-    pub pod: Uid,
-    /// What to inspect.
-    pub query: Query,
-}
 
 impl Api {
     /// Inspects a pod on its node. Returns `None` if the node does not answer.

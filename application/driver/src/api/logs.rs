@@ -1,7 +1,7 @@
 //! Pod logs: the port to the node agents, and validation of log requests.
 
 mod pages;
-pub(crate) mod runs;
+mod runs;
 
 use super::Api;
 use super::node_request::NodeRequest;

@@ -4,15 +4,16 @@
 //! joins two streams to copy data between nodes. That way, nodes need neither write access to volumes nor access to
 //! each other's files.
 
-pub use super::inspection::InspectCommand;
-pub use super::logs::runs::{RunCommand, RunRequest};
 use super::saves::FilesCommand;
-pub use super::sent_images::command::SentCommand;
-pub use crate::volume_jobs::command::StandbyCommand;
+use serde::{Deserialize, Serialize};
 use steersman_application::client::ApiError;
 use steersman_application::image_sharing::ImageCommand;
 use steersman_application::network::trial::TrialRequest;
-use steersman_domain::ports::StreamRequest;
+use steersman_application::volume_jobs::{RoundKind, VolumeStep};
+use steersman_domain::inspection::Query;
+use steersman_domain::pod_logs::{PageQuery, RunFilter};
+use steersman_domain::ports::{HeldImage, ImageBlob, StreamRequest};
+use steersman_domain::volume_copies::Cleanup;
 use steersman_domain::{Key, PersistentVolume, Str, Uid};
 
 /// The message of [`unknown_request`]. Peers recognize the error by this text, so it must not change.
@@ -80,4 +81,71 @@ impl From<&PersistentVolume> for VolumeId {
     fn from(volume: &PersistentVolume) -> Self {
         VolumeId { name: volume.metadata.name.clone(), uid: volume.metadata.uid.clone() }
     }
+}
+
+/// Asks a node for the logs that it keeps for a namespace.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunCommand {
+    /// The namespace's UID.
+    pub namespace: Uid,
+    /// What to read.
+    pub request: RunRequest,
+}
+
+/// What a [`RunCommand`] reads.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RunRequest {
+    /// The reply is a list of `LogRun`.
+    List(RunFilter),
+    /// The reply is a `LogPage`, or null if the node does not have the run.
+    Page(PageQuery),
+}
+
+/// Asks a node to inspect a pod. The reply is an `Inspection`, or null if the pod's runtime cannot inspect pods.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InspectCommand {
+    /// The pod's UID.
+    pub pod: Uid,
+    /// What to inspect.
+    pub query: Query,
+}
+
+/// A command about the images that were uploaded to a namespace. Images are identified by their stored names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SentCommand {
+    /// Replies with the namespaces of which the node has images.
+    Namespaces,
+    /// Replies with the images of a namespace.
+    List { namespace: Str },
+    /// Replies with the details of a listed image.
+    Details { image: HeldImage },
+    /// The input is a `Lookup` as JSON. Replies with the image, if the node has it.
+    Lookup,
+    /// Replies with the blobs to write.
+    Begin { namespace: Str, blobs: Vec<ImageBlob>, quota: u64 },
+    /// The input is a part of a blob.
+    Write { namespace: Str, blob: ImageBlob, offset: u64 },
+    /// Adds an image whose blobs are complete.
+    Finish { image: HeldImage },
+    /// Removes a listed image.
+    Remove { image: HeldImage },
+}
+
+/// A step in the work on a standby. `Send`, `Activate` and `Tidy` reply with one `JobResult` as JSON.
+///
+/// A node rereads the volume's record, and runs a command only if the record still asks for it. Commands from a former
+/// leader therefore have no effect.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub enum StandbyCommand {
+    /// To the node of the standby: the stream receives one round.
+    Receive { step: u64 },
+    /// To the node of the volume: the stream leads to the standby, and the next `Send` uses it.
+    Connect { step: u64 },
+    /// To the node of the volumes: one round on their connected streams.
+    Send { volumes: Vec<VolumeStep>, kind: RoundKind, max_pause_millis: u64 },
+    /// To the node of the standbys: they become the directories of their volumes.
+    Activate { volumes: Vec<VolumeStep>, accepts_mixed_moments: bool },
+    /// To a node with a leftover.
+    Tidy(Cleanup),
 }

@@ -1,7 +1,6 @@
 //! Runs the jobs of `steersman_application::volume_jobs` on the leader: rounds to the standbys on other nodes, and the
 //! steps of moves and promotions. Each job is a task, which is aborted when the records no longer ask for it.
 
-pub(crate) mod command;
 mod perform;
 
 use crate::api::Api;

@@ -1,8 +1,7 @@
 //! One attempt of a job: the commands to its nodes, and the data of a round between them.
 
-use super::command::StandbyCommand;
 use crate::api::Api;
-use crate::api::node_request::NodeRequest;
+use crate::api::node_request::{NodeRequest, StandbyCommand};
 use std::future::{pending, poll_fn};
 use std::pin::Pin;
 use std::sync::Arc;

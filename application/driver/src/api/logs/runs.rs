@@ -1,10 +1,9 @@
 //! Asks a node for the runs of a namespace and for their text, through whichever server the node is connected to.
 
 use crate::api::Api;
-use crate::api::node_request::NodeRequest;
+use crate::api::node_request::{NodeRequest, RunCommand, RunRequest};
 use crate::replies;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client as _};
 use steersman_domain::pod_logs::{LogPage, LogRun, PageQuery, RunFilter};
@@ -14,24 +13,6 @@ use steersman_domain::{Key, Kind, Uid};
 const MAX_REPLY_BYTES: usize = 16 << 20;
 /// The wait for a page, for which a node may have to pass over all files of a run.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// Asks a node for the logs that it keeps for a namespace.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RunCommand {
-    /// The namespace's UID.
-    pub namespace: Uid,
-    /// What to read.
-    pub request: RunRequest,
-}
-
-/// What a [`RunCommand`] reads.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RunRequest {
-    /// The reply is a list of [`LogRun`].
-    List(RunFilter),
-    /// The reply is a [`LogPage`], or null if the node does not have the run.
-    Page(PageQuery),
-}
 
 impl Api {
     /// Returns the UID of the namespace that has a name now. Only its logs can be read under that name.

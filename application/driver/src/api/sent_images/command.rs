@@ -1,14 +1,12 @@
-//! The commands by which a server handles the images of namespaces on a node.
+//! Sends a [`SentCommand`] to a node, and reads the reply.
 
 use crate::api::Api;
-use crate::api::node_request::NodeRequest;
+use crate::api::node_request::{NodeRequest, SentCommand};
 use crate::replies;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use steersman_application::client::ApiError;
-use steersman_domain::Str;
-use steersman_domain::ports::{HeldImage, ImageBlob, PodStream};
+use steersman_domain::ports::PodStream;
 use steersman_domain::sent_images::UploadError;
 
 /// The wait for a list. A node that is lost counts as ready for most of a minute, and must not delay an upload for long.
@@ -20,27 +18,6 @@ const MAX_REPLY_BYTES: usize = 16 << 20;
 
 /// The output of a [`SentCommand`], as JSON.
 pub(crate) type Reply<T> = Result<T, UploadError>;
-
-/// A command for a node. All images have their stored names.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum SentCommand {
-    /// Replies with the namespaces of which the node has images.
-    Namespaces,
-    /// Replies with the images of a namespace.
-    List { namespace: Str },
-    /// Replies with the details of a listed image.
-    Details { image: HeldImage },
-    /// The input is a `Lookup` as JSON. Replies with the image, if the node has it.
-    Lookup,
-    /// Replies with the blobs to write.
-    Begin { namespace: Str, blobs: Vec<ImageBlob>, quota: u64 },
-    /// The input is a part of a blob.
-    Write { namespace: Str, blob: ImageBlob, offset: u64 },
-    /// Adds an image whose blobs are complete.
-    Finish { image: HeldImage },
-    /// Removes a listed image.
-    Remove { image: HeldImage },
-}
 
 impl SentCommand {
     /// Runs a command without input on a node.

@@ -1,7 +1,8 @@
 //! Lists a namespace's images on a set of nodes, and removes or replicates images to keep those nodes in sync.
 
-use super::command::{Reply, SentCommand, WORK_TIMEOUT, read_reply, unreachable, within};
+use super::command::{Reply, WORK_TIMEOUT, read_reply, unreachable, within};
 use crate::api::Api;
+use crate::api::node_request::SentCommand;
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::Arc;

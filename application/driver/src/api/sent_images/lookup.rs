@@ -1,7 +1,8 @@
 //! Looks up the image that a namespace's pods would get under a name, for a client that has no image store.
 
-use super::command::{Reply, SentCommand, WORK_TIMEOUT, read_reply, within};
+use super::command::{Reply, WORK_TIMEOUT, read_reply, within};
 use super::{NamespaceImages, unavailable};
+use crate::api::node_request::SentCommand;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::atomic::Ordering;

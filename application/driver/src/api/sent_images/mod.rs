@@ -12,9 +12,10 @@ pub(crate) mod lookup;
 mod upkeep;
 
 use super::Api;
+use crate::api::node_request::SentCommand;
 pub(crate) use backup::{LocalImage, namespaces_with_images};
 use bytes::Bytes;
-use command::{Reply, SentCommand, WORK_TIMEOUT, read_reply, within};
+use command::{Reply, WORK_TIMEOUT, read_reply, within};
 use inventory::ImageInventory;
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -2,9 +2,10 @@
 //! node that lacks them, such as the node of a server that joined later or was down.
 
 use super::NamespaceImages;
-use super::command::{Reply, SentCommand};
+use super::command::Reply;
 use super::inventory::ImageInventory;
 use crate::api::Api;
+use crate::api::node_request::SentCommand;
 use futures_util::future::join_all;
 use std::collections::BTreeSet;
 use std::sync::Arc;

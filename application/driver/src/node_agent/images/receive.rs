@@ -1,6 +1,7 @@
 //! Receives, lists and removes the images of namespaces, at the command of a server.
 
-use crate::api::sent_images::command::{Reply, SentCommand};
+use crate::api::node_request::SentCommand;
+use crate::api::sent_images::command::Reply;
 use crate::replies;
 use serde::Serialize;
 use std::collections::BTreeSet;

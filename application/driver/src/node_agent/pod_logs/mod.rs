@@ -4,7 +4,7 @@
 mod kept;
 
 use super::core::Core;
-use crate::api::logs::runs::{RunCommand, RunRequest};
+use crate::api::node_request::{RunCommand, RunRequest};
 use crate::replies;
 use crate::spawner::SpawnHandle;
 use std::sync::Arc;

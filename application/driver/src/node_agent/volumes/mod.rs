@@ -12,9 +12,9 @@ mod standbys;
 mod token_renewal;
 
 use super::core::Core;
+use crate::api::node_request::StandbyCommand;
 use crate::api::saves::FilesCommand;
 use crate::spawner::SpawnHandle;
-use crate::volume_jobs::command::StandbyCommand;
 pub(crate) use certificates::PodCertificates;
 use claims::ClaimDirectories;
 pub(crate) use claims::usage::ClaimReading;

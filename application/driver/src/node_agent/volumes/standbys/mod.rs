@@ -5,8 +5,8 @@ mod streams;
 
 use super::Storage;
 use super::rounds::{self, RoundError, Transfer};
+use crate::api::node_request::StandbyCommand;
 use crate::node_agent::core::{PodFiles, guarded};
-use crate::volume_jobs::command::StandbyCommand;
 pub(super) use connections::StandbyState;
 use std::collections::BTreeSet;
 use std::sync::Arc;
