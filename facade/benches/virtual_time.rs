@@ -1,5 +1,4 @@
-//! Benchmark of ten minutes of three servers in virtual time, as a host program tests them. `docs/benchmarks.md` has
-//! the command and the results.
+//! Benchmark of ten minutes of three servers in virtual time, as a host program tests them.
 
 #![allow(clippy::print_stdout, clippy::unwrap_used)]
 

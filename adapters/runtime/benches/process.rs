@@ -1,6 +1,6 @@
 //! Benchmark of process pods: the time of each step of their life, the memory of the shim, binds
 //! with and without rewriting, and log throughput. Run it with `cargo bench -p steersman-runtime
-//! --bench process`; `docs/benchmarks.md` has the results. Results as root differ, since only root
+//! --bench process`. Results as root differ, since only root
 //! has cgroups and mounts.
 
 #![allow(clippy::print_stdout, clippy::unwrap_used)]

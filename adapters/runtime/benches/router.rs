@@ -1,5 +1,5 @@
 //! Benchmark of the router's rules for 5,000 Services of 10 endpoints. Run it as root with `cargo bench -p
-//! steersman-runtime --bench router`; `docs/benchmarks.md` has the results.
+//! steersman-runtime --bench router`.
 
 #![allow(clippy::print_stdout, clippy::unwrap_used)]
 

@@ -1,7 +1,7 @@
 //! Benchmarks of a durable SQLite store: commits by one writer and by many, the number of commits
 //! per write, and the start with 100,000 objects of 1 kB. The file is in the build directory, since
 //! temporary directories may be in memory. Run with `cargo bench -p steersman-store --features
-//! sqlite --bench durable`. `docs/benchmarks.md` contains the results.
+//! sqlite --bench durable`.
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 

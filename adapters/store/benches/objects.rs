@@ -1,6 +1,6 @@
 //! Benchmarks of objects: 100,000 pods of about 4 kB of JSON, as clients of 64 workloads send them,
 //! decoded, stored in memory and encoded, compared with `serde_json::Value`. Run with `cargo bench
-//! -p steersman-store --bench objects`. `docs/benchmarks.md` contains the results.
+//! -p steersman-store --bench objects`.
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 

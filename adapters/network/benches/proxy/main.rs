@@ -6,8 +6,7 @@
 //! bytes. Against the latter, a proxy reaches at most half the throughput when all cores are busy,
 //! since it does the same work once more.
 //!
-//! Run it with `cargo bench -p steersman-network --bench proxy`; `docs/benchmarks.md` has the
-//! results.
+//! Run it with `cargo bench -p steersman-network --bench proxy`.
 
 #![allow(clippy::print_stdout)]
 

@@ -2,7 +2,7 @@
 //! calls as the network. They measure throughput compared with plain openraft on the same log,
 //! recovery times, and throughput compared with etcd. Run all with `cargo bench -p steersman-raft
 //! --features testing --bench group`, or some with `-- rate | latency | leader | behind | start |
-//! image | etcd`. `docs/benchmarks.md` contains the results.
+//! image | etcd`.
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
