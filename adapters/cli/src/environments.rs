@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use steersman_application::controllers::fnv64;
 use steersman_domain::names;
 use steersman_projects::Environment;
-use steersman_projects::files::decode_text;
 use toml::de::{DeTable, DeValue};
 
 /// The file that defines the environments. It belongs in the project's repository.
@@ -19,15 +18,9 @@ pub(crate) fn nearest_file() -> anyhow::Result<Option<PathBuf>> {
     Ok(current.ancestors().map(|directory| directory.join(FILE)).find(|path| path.exists()))
 }
 
-/// Returns the text of an environments file.
-pub(crate) fn read_text(path: &Path) -> anyhow::Result<String> {
-    let text = host::local().workspace.read(path).map_err(anyhow::Error::from).and_then(decode_text);
-    text.with_context(|| format!("cannot read {}", path.display()))
-}
-
 /// Returns the environments in a file, sorted by name.
 pub(crate) fn read(path: &Path) -> anyhow::Result<Vec<Environment>> {
-    parse(&read_text(path)?).with_context(|| format!("in {}", path.display()))
+    parse(&host::read_text(path)?).with_context(|| format!("in {}", path.display()))
 }
 
 /// Returns the names of the project's environments. Only a command that selects one reports mistakes in the file.

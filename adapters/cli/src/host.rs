@@ -7,6 +7,7 @@ mod fingerprint;
 mod terminal;
 mod workspace;
 
+use std::path::Path;
 use std::sync::{Arc, LazyLock};
 use steersman_projects::Host;
 use steersman_system::SystemClock;
@@ -21,6 +22,14 @@ pub fn local() -> &'static Host {
         output: Arc::new(Terminal),
     });
     &LOCAL
+}
+
+/// Reads a text file that a user wrote, and removes its byte order mark.
+///
+/// # Errors
+/// If the file is unreadable, too large or not text. The message includes the path.
+pub fn read_text(path: &Path) -> anyhow::Result<String> {
+    Ok(steersman_projects::files::read_file(local(), path)?)
 }
 
 /// Completes when the user presses Ctrl-C. Once it has been polled, Ctrl-C no longer ends the process.

@@ -23,7 +23,6 @@ impl Patterns {
     pub(crate) fn new<'a>(lines: impl IntoIterator<Item = &'a str>) -> anyhow::Result<Self> {
         let mut patterns = Vec::new();
         for line in lines {
-            let line = line.trim_start_matches('\u{feff}');
             if line.starts_with('#') || line.trim().is_empty() {
                 continue;
             }
@@ -134,7 +133,7 @@ mod tests {
             ("[^a]", "b", "a"),
             (r"\[id\]/(a)+.tsx", "[id]/(a)+.tsx", "i/a.tsx"),
             ("*.md\n!README*.md\nREADME-old.md", "README-old.md", "README.md"),
-            ("\u{feff}my files \r\n\r\n# a\r\n", "my files/a", "# a"),
+            ("my files \r\n\r\n# a\r\n", "my files/a", "# a"),
         ] {
             let patterns = Patterns::new(lines.lines()).unwrap();
             assert!(patterns.matches(Path::new(matching)), "{lines:?} and {matching}");

@@ -1,5 +1,6 @@
 //! The context of a project: the options of the command, its variables, and the files.
 
+use crate::text::decode_text;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::io;
@@ -62,13 +63,12 @@ pub trait Files {
     /// Those of [`std::fs::read`]. An optional file is skipped after `NotFound` or `IsADirectory`.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
 
-    /// Returns the content of a Compose file or of a file of variables. The default knows only UTF-8.
+    /// Returns the content of a text file, decoded by [`decode_text`].
     ///
     /// # Errors
     /// Those of [`read`](Self::read), and `InvalidData` for an unknown encoding.
     fn read_text(&self, path: &Path) -> io::Result<String> {
-        String::from_utf8(self.read(path)?)
-            .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "it is not UTF-8: save it as UTF-8"))
+        decode_text(&self.read(path)?).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }
 
     /// Describes what is at an absolute path, or at the end of its links. The default knows no directories.

@@ -24,10 +24,12 @@
 mod input;
 mod load;
 pub mod model;
+mod text;
 mod translate;
 
 pub use input::{Entry, EntryKind, Files, Input, Purpose};
 pub use load::{LoadError, configuration, default_files, files_of_directory, is_compose, load};
+pub use text::{EncodingError, decode_text};
 pub use translate::{
     CARRIED_FROM, CHECKSUM, CONFIG_TEMPLATE_KEY, CONFIG_VARIABLE_PREFIX, CONTAINER_NAME, Carry, EDITION, Edition,
     HEALTHY_WITHIN, ImageCheck, InvalidCommand, NamedVolume, ONE_OFF, Object, OneOffCommand, Options, PROJECT_LABEL,

@@ -9,6 +9,7 @@ pub(crate) use other_tools::refuse_project_file;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use steersman_compose::Purpose;
+pub use steersman_compose::decode_text;
 use steersman_kubernetes::DoubledKey;
 use steersman_kubernetes::k4s::kind_of;
 
@@ -65,7 +66,7 @@ pub fn no_objects(sources: &[PathBuf]) -> anyhow::Error {
 }
 
 /// Returns whether a file has Kubernetes objects.
-pub(crate) fn is_manifest(content: Vec<u8>) -> bool {
+pub(crate) fn is_manifest(content: &[u8]) -> bool {
     let text = decode_text(content).unwrap_or_default();
     let documents = steersman_kubernetes::yaml_documents(&text).unwrap_or_default();
     documents.iter().map(object_kind).any(|(api_version, kind)| !api_version.is_empty() && !kind.is_empty())
@@ -101,31 +102,7 @@ pub fn read_file(host: &Host, path: &Path) -> anyhow::Result<String> {
 }
 
 fn read_text(content: std::io::Result<Vec<u8>>) -> anyhow::Result<String> {
-    decode_text(content?)
-}
-
-/// Decodes a file in UTF-8, or in UTF-16 as PowerShell's `>` writes it.
-///
-/// # Errors
-/// For any other encoding, with the line.
-pub fn decode_text(bytes: Vec<u8>) -> anyhow::Result<String> {
-    let from_utf16 = |pairs: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = pairs.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
-        String::from_utf16(&units).context("the file starts as UTF-16 but has invalid characters: save it as UTF-8")
-    };
-    match bytes.as_slice() {
-        [0xff, 0xfe, rest @ ..] => return from_utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => return from_utf16(rest, u16::from_be_bytes),
-        // UTF-16 without a byte order mark: every manifest starts with an ASCII character.
-        [1..=255, 0, ..] => return from_utf16(&bytes, u16::from_le_bytes),
-        [0, 1..=255, ..] => return from_utf16(&bytes, u16::from_be_bytes),
-        _ => {}
-    }
-    String::from_utf8(bytes).map_err(|error| {
-        let before = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-        let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;
-        anyhow::anyhow!("line {line} is not UTF-8: save the file as UTF-8")
-    })
+    Ok(decode_text(&content?)?)
 }
 
 pub fn expand(host: &Host, source: &Path, recursive: bool, endings: &[&str]) -> anyhow::Result<Vec<PathBuf>> {
@@ -287,22 +264,10 @@ mod tests {
     }
 
     #[test]
-    fn the_encodings_of_windows_are_read() {
-        let text = "apiVersion: v1\nkind: Ä\n";
-        let from_utf16 = |of: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(of).collect::<Vec<u8>>();
-        for bytes in [
-            [vec![0xff, 0xfe], from_utf16(u16::to_le_bytes)].concat(),
-            [vec![0xfe, 0xff], from_utf16(u16::to_be_bytes)].concat(),
-            from_utf16(u16::to_le_bytes),
-            from_utf16(u16::to_be_bytes),
-            text.as_bytes().to_vec(),
-        ] {
-            assert_eq!(decode_text(bytes).expect("readable"), text);
-        }
-        let marked = [&[0xef, 0xbb, 0xbf], text.as_bytes()].concat();
-        assert_eq!(kinds(&decode_text(marked).expect("readable")).expect("good"), ["f: Ä"]);
-        let latin = decode_text(b"a: 1\nb: caf\xe9\n".to_vec()).expect_err("another encoding");
-        assert_eq!(latin.to_string(), "line 2 is not UTF-8: save the file as UTF-8");
+    fn a_manifest_with_a_byte_order_mark_is_read() {
+        let host = host_with(&[("a.yaml", "\u{feff}apiVersion: v1\nkind: Ä\n")]);
+        let documents = read(&host, &["a.yaml".into()], false).expect("readable");
+        assert_eq!(object_kind(&documents[0].object), ("v1", "Ä"));
     }
 
     #[test]

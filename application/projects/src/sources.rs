@@ -107,11 +107,6 @@ impl Files for ProjectFiles {
         }
     }
 
-    fn read_text(&self, path: &Path) -> io::Result<String> {
-        let decoded = files::decode_text(self.read(path)?);
-        decoded.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))
-    }
-
     fn entry(&self, path: &Path) -> io::Result<Entry> {
         self.host.workspace.entry(path)
     }
@@ -124,7 +119,8 @@ pub fn compose_files(host: &Host, directory: &Path) -> Vec<PathBuf> {
     let disk = ProjectFiles::new(host);
     let found = steersman_compose::default_files(&directory, &disk);
     // Manifests may have such a name too.
-    let is_manifest = found.first().and_then(|file| disk.read(file).ok()).is_some_and(files::is_manifest);
+    let is_manifest =
+        found.first().and_then(|file| disk.read(file).ok()).is_some_and(|content| files::is_manifest(&content));
     if is_manifest { Vec::new() } else { found }
 }
 
@@ -401,8 +397,7 @@ impl ProjectSources {
     fn takes(&self, path: &Path, text: &str) -> bool {
         // The `name` of a `package.json` would rename the project.
         let may_override = !self.files.is_empty() && path.extension().is_none_or(|extension| extension != "json");
-        steersman_compose::is_compose(text.as_bytes())
-            || (may_override && !files::is_manifest(text.as_bytes().to_vec()))
+        steersman_compose::is_compose(text.as_bytes()) || (may_override && !files::is_manifest(text.as_bytes()))
     }
 
     fn add_file(&mut self, path: &Path, text: String) -> anyhow::Result<()> {

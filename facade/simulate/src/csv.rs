@@ -98,7 +98,7 @@ pub(crate) fn round_up(number: f64) -> u64 {
 /// When it cannot be read, or has another encoding.
 pub(crate) fn read_text(path: &Path) -> anyhow::Result<String> {
     let context = || format!("cannot read {}", path.display());
-    files::decode_text(std::fs::read(path).with_context(context)?).with_context(context)
+    files::decode_text(&std::fs::read(path).with_context(context)?).with_context(context)
 }
 
 /// Returns whether the name of a file is that of a table.

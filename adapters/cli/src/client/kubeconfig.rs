@@ -264,7 +264,7 @@ fn read(path: &Path) -> anyhow::Result<File> {
         }
         Err(error) => return Err(error).with_context(|| format!("cannot read the kubeconfig {}", path.display())),
     };
-    let text = steersman_projects::files::decode_text(bytes)
+    let text = steersman_compose::decode_text(&bytes)
         .with_context(|| format!("cannot read the kubeconfig {}", path.display()))?;
     let mut file = parse(&text).with_context(|| format!("the kubeconfig {} is malformed", path.display()))?;
     let dir = path.parent().unwrap_or(Path::new(".")).to_path_buf();

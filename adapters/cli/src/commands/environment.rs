@@ -132,7 +132,7 @@ async fn try_credentials(kubeconfig: &Path, namespace: &str) -> anyhow::Result<(
 /// Adds an environment at the end of the file, which keeps the user's comments.
 fn append(path: &Path, environment: &Environment) -> anyhow::Result<()> {
     let Environment { name, server, namespace, .. } = environment;
-    let earlier = if path.exists() { environments::read_text(path)? } else { String::new() };
+    let earlier = if path.exists() { crate::host::read_text(path)? } else { String::new() };
     let separator = if earlier.trim().is_empty() { "" } else { "\n\n" };
     let text =
         format!("{}{separator}[{name}]\nserver = \"{server}\"\nnamespace = \"{namespace}\"\n", earlier.trim_end());

@@ -2,12 +2,11 @@
 
 use crate::client::{Api, TargetFlags};
 use crate::{host, out};
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 use steersman_application::gateway::maintenance::{DEFAULT_PAGE, page_with_message};
 use steersman_compose::namespace_of;
-use steersman_projects::files::decode_text;
 use steersman_projects::releases::scope;
 use steersman_projects::{History, maintenance};
 
@@ -48,8 +47,7 @@ impl On {
         let Some(path) = &self.page else {
             return Ok(self.message.as_deref().map_or_else(|| DEFAULT_PAGE.to_owned(), page_with_message));
         };
-        let context = || format!("cannot read {}", path.display());
-        let page = decode_text(host::local().workspace.read(path).with_context(context)?).with_context(context)?;
+        let page = host::read_text(path)?;
         ensure!(!page.trim().is_empty(), "{} is empty", path.display());
         Ok(page)
     }

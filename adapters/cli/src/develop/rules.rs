@@ -1,11 +1,10 @@
 //! The entries of `develop.watch`: the files that each selects, and their place in the container.
 
-use crate::out;
 use crate::patterns::Patterns;
+use crate::{host, out};
 use anyhow::{Context as _, bail, ensure};
 use std::path::{Path, PathBuf};
 use steersman_compose::model::{Build, Hook, Project, VariableFiles, Watch, WatchAction};
-use steersman_projects::files;
 use steersman_projects::images::build_of;
 
 /// The names of the state of Git and editors, and of the file with which Vim tests a directory.
@@ -114,9 +113,8 @@ fn read_docker_ignore(build: &Build) -> anyhow::Result<Patterns> {
     let own = format!("{}.dockerignore", build.dockerfile.as_deref().unwrap_or_default());
     for file in [own.as_str(), ".dockerignore"].map(|name| Path::new(&build.context).join(name)) {
         if file.is_file() {
-            let unreadable = || format!("cannot read {}", file.display());
-            let text = files::decode_text(std::fs::read(&file).with_context(unreadable)?).with_context(unreadable)?;
-            return Patterns::new(text.lines()).with_context(unreadable);
+            let text = host::read_text(&file)?;
+            return Patterns::new(text.lines()).with_context(|| format!("cannot read {}", file.display()));
         }
     }
     Ok(Patterns::default())

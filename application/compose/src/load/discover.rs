@@ -10,6 +10,7 @@ use super::reader::{Reader, Source, directory_of, join};
 use super::yaml;
 use crate::input::{Files, Input, Purpose};
 use crate::model::{Place, VariableFiles, Warning};
+use crate::text::decode_text;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -47,8 +48,8 @@ pub fn files_of_directory(directory: &Path, input: &Input, files: &dyn Files) ->
 /// Returns whether the content of a file is a Compose file, possibly a faulty one, and not a manifest.
 #[must_use]
 pub fn is_compose(content: &[u8]) -> bool {
-    let text = String::from_utf8_lossy(content);
-    let text = text.trim_start_matches('\u{feff}');
+    // A file with invalid bytes can still be a Compose file. The loader reports them.
+    let text = decode_text(content).unwrap_or_else(|_| String::from_utf8_lossy(content).into_owned());
     if text.lines().any(|line| line.starts_with("apiVersion:") || line.starts_with("kind:")) {
         return false;
     }
@@ -56,7 +57,7 @@ pub fn is_compose(content: &[u8]) -> bool {
         return true;
     }
     // The keys of JSON, and of a file that is indented as a whole, do not begin their lines.
-    let documents = yaml::documents(text, &Arc::from("")).unwrap_or_default();
+    let documents = yaml::documents(&text, &Arc::from("")).unwrap_or_default();
     documents.first().is_some_and(|document| document.get("services").is_some() && document.get("kind").is_none())
 }
 

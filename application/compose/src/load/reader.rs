@@ -126,14 +126,14 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Returns a file without a byte order mark and with plain line feeds. A missing optional file is empty.
+    /// Returns a file's text with plain line feeds. A missing optional file is empty.
     fn text(&mut self, source: &Source) -> Result<String, LoadError> {
         let error = match self.files.read_text(&source.path) {
             Ok(text) => {
                 if self.known_paths.insert(source.path.clone()) {
                     self.paths.push(source.path.clone());
                 }
-                return Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"));
+                return Ok(text.replace("\r\n", "\n"));
             }
             Err(error) => error,
         };

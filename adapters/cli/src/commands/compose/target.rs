@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::OnceLock;
-use steersman_compose::{Input, model, namespace_of};
+use steersman_compose::{EncodingError, Input, decode_text, model, namespace_of};
 use steersman_domain::Pod;
 use steersman_projects::project::Project;
 use steersman_projects::project::services::{Service, is_running};
@@ -279,8 +279,13 @@ impl ProjectFlags {
 /// Returns whether a directory's `.env` selects Compose files. Otherwise, it probably belongs to a part of the project,
 /// such as its backend.
 fn env_file_names_files(directory: &Path) -> bool {
-    // Without its NUL bytes, a UTF-16 file reads as ASCII.
-    let text = String::from_utf8_lossy(&std::fs::read(directory.join(".env")).unwrap_or_default()).replace('\0', "");
+    let bytes = std::fs::read(directory.join(".env")).unwrap_or_default();
+    let text = match decode_text(&bytes) {
+        Ok(text) => text,
+        Err(EncodingError::InvalidUtf8 { .. }) => String::from_utf8_lossy(&bytes).into_owned(),
+        // The file might select another project, so let the loader report it instead of using the parent's project.
+        Err(_) => return true,
+    };
     text.lines().any(|line| line.contains("COMPOSE_FILE") && !line.trim_start().starts_with('#'))
 }
 

@@ -70,7 +70,7 @@ pub(super) fn merge(old: &str, source: &str, name: Option<&str>) -> anyhow::Resu
 /// Reads a kubeconfig; one without content is an empty object.
 fn read(text: &str) -> anyhow::Result<Value> {
     let is_empty = |line: &str| matches!(line.trim_start().chars().next(), None | Some('#'));
-    if text.trim_start_matches('\u{feff}').lines().all(is_empty) {
+    if text.lines().all(is_empty) {
         return Ok(Value::Object(Map::new()));
     }
     // No snippet, since the text around an error may contain a key.

@@ -7,8 +7,8 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{ErrorKind, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, fchown};
 use std::path::{Path, PathBuf};
+use steersman_compose::decode_text;
 use steersman_files::{Durability, Replacement, follow_links};
-use steersman_projects::files;
 
 /// The lock that `kubectl` takes too while it changes the file.
 struct Lock(PathBuf);
@@ -57,7 +57,7 @@ pub(super) fn replace(path: &Path, change: impl FnOnce(&str) -> anyhow::Result<M
     }
     let _lock = Lock::acquire(path)?;
     let old = match fs::read(path) {
-        Ok(bytes) => Some(files::decode_text(bytes).with_context(|| format!("cannot read {}", path.display()))?),
+        Ok(bytes) => Some(decode_text(&bytes).with_context(|| format!("cannot read {}", path.display()))?),
         Err(error) if error.kind() == ErrorKind::NotFound => None,
         Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),
     };

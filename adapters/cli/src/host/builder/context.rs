@@ -3,15 +3,14 @@
 //! The builders have no common way to exclude a file from the command line: Docker's classic builder reads only
 //! `.dockerignore`, and no flag covers additional contexts. So a context that holds such a file is copied without it.
 
-use crate::out;
 use crate::patterns::Patterns;
+use crate::{host, out};
 use anyhow::{Context as _, ensure};
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 use steersman_compose::model::{Build, VariableFiles};
-use steersman_projects::files::decode_text;
 
 /// The largest context that is copied. The temporary directory may be in memory.
 const MAX_COPY_BYTES: u64 = 1 << 30;
@@ -89,9 +88,7 @@ fn read_patterns(file: &Path) -> anyhow::Result<Patterns> {
     if !file.is_file() {
         return Ok(Patterns::default());
     }
-    let unreadable = || format!("cannot read {}", file.display());
-    let text = decode_text(fs::read(file).with_context(unreadable)?).with_context(unreadable)?;
-    Patterns::new(text.lines()).with_context(unreadable)
+    Patterns::new(host::read_text(file)?.lines()).with_context(|| format!("cannot read {}", file.display()))
 }
 
 /// The part of a context that a builder would see, by relative paths.

@@ -5,6 +5,7 @@ use anyhow::{Context as _, bail, ensure};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use steersman::http::Authentication;
+use steersman_cli::host::read_text;
 
 /// The flags of this module.
 #[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
@@ -55,10 +56,6 @@ pub(crate) struct AuthenticationFlags {
     service_account_key_file: Vec<PathBuf>,
 }
 
-fn read(file: &Path) -> anyhow::Result<String> {
-    std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))
-}
-
 impl AuthenticationFlags {
     /// Returns the settings that the flags stand for.
     ///
@@ -74,10 +71,10 @@ impl AuthenticationFlags {
         }
         let unusable = |file: &Path| format!("cannot use the key file {}", file.display());
         if let Some(file) = &self.service_account_signing_key_file {
-            settings = settings.signing_key(&read(file)?).with_context(|| unusable(file))?;
+            settings = settings.signing_key(&read_text(file)?).with_context(|| unusable(file))?;
         }
         for file in &self.service_account_key_file {
-            settings = settings.verifying_keys(&read(file)?).with_context(|| unusable(file))?;
+            settings = settings.verifying_keys(&read_text(file)?).with_context(|| unusable(file))?;
         }
         Ok(settings)
     }
@@ -125,8 +122,8 @@ impl AuthenticationFlags {
             let (claim, value) = pair.split_once('=').context("write --oidc-required-claim as CLAIM=VALUE")?;
             rules.push(json!({"claim": claim.trim(), "requiredValue": value.trim()}));
         }
-        let authority = self.oidc_ca_file.as_deref().map(read).transpose()?.unwrap_or_default();
-        let issuer = json!({"url": url, "audiences": [client], "certificateAuthority": authority.trim_start_matches('\u{feff}')});
+        let authority = self.oidc_ca_file.as_deref().map(read_text).transpose()?.unwrap_or_default();
+        let issuer = json!({"url": url, "audiences": [client], "certificateAuthority": authority});
         Ok(Some(json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AuthenticationConfiguration",
             "jwt": [{"issuer": issuer, "claimMappings": mappings, "claimValidationRules": rules}]})))
     }

@@ -10,8 +10,8 @@ use super::filters::{Filter, passes};
 use super::inspect::mounts;
 use super::lookup::{connect, find, find_running};
 use crate::container_streams::Streams;
-use crate::out;
 use crate::project_logs::Prefix;
+use crate::{host, out};
 use anyhow::{Context as _, ensure};
 use clap::Args;
 use std::io::IsTerminal as _;
@@ -153,8 +153,8 @@ impl Exec {
     pub(super) async fn run(mut self) -> anyhow::Result<ExitCode> {
         // Later variables override earlier ones, and --env overrides every file.
         for file in self.env_file.iter().rev() {
-            let text = std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
-            let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim_start);
+            let text = host::read_text(file)?;
+            let lines = text.lines().map(str::trim_start);
             let variables = lines.filter(|line| !line.is_empty() && !line.starts_with('#')).map(str::to_owned);
             self.command.environment.splice(..0, variables);
         }
