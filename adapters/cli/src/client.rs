@@ -15,6 +15,8 @@ mod select;
 mod target;
 mod websocket;
 
+use crate::errors::connection_error;
+pub use crate::errors::has_status;
 use crate::host;
 pub use announcement::announce_changes;
 use anyhow::Context as _;
@@ -43,13 +45,14 @@ use std::time::Duration;
 use steersman_application::client::IdempotencyKey;
 use steersman_domain::Time;
 use steersman_network::retries::failover_order;
+use steersman_projects::Error;
 pub(crate) use steersman_projects::api::{
     ACCEPT_TABLE, JSON_PATCH, MERGE_PATCH, ResumingWatch, STRATEGIC_PATCH, encode,
 };
 pub use steersman_projects::api::{
-    ApiClient, ApiRequest, ChannelReceiver, ChannelSender, Discovery, Resource, StatusError, has_status,
+    ApiClient, ApiRequest, ChannelReceiver, ChannelSender, Discovery, Resource, StatusError,
 };
-use steersman_projects::ports::{ByteStream, Transport, TransportError, WebSocket};
+use steersman_projects::ports::{ByteStream, Transport, WebSocket};
 pub use target::{Target, resolve, resolve_one};
 
 /// Timeout for response headers. Watches and logs send theirs immediately; the slowest regular
@@ -253,23 +256,28 @@ impl Transport for HttpTransport {
         announcement::announce(self.server(), self.environment.as_deref(), Some(namespace), files);
     }
 
-    async fn send(&self, call: &ApiRequest) -> Result<Bytes, TransportError> {
+    async fn send(&self, call: &ApiRequest) -> Result<Bytes, Error> {
         let mut attempts = Attempts::new(self, call);
         loop {
-            match read_body(attempts.response().await?).await {
+            match read_body(attempts.response().await.map_err(connection_error)?).await {
                 Ok(body) => return Ok(body),
-                Err(error) => attempts.prepare_retry(AttemptError::ResponseLost(error)).await?,
+                Err(error) => {
+                    attempts.prepare_retry(AttemptError::ResponseLost(error)).await.map_err(connection_error)?
+                }
             }
         }
     }
 
-    async fn stream(&self, call: &ApiRequest) -> Result<ByteStream, TransportError> {
-        let body = Attempts::new(self, call).response().await?.into_body().into_data_stream();
-        Ok(body.map(|data| Ok(data.context("the connection closed during the response")?)).boxed())
+    async fn stream(&self, call: &ApiRequest) -> Result<ByteStream, Error> {
+        let response = Attempts::new(self, call).response().await.map_err(connection_error)?;
+        let body = response.into_body().into_data_stream();
+        Ok(body
+            .map(|data| data.context("the connection closed during the response").map_err(Error::connection))
+            .boxed())
     }
 
-    async fn upgrade(&self, call: &ApiRequest, protocol: &'static str) -> Result<WebSocket, TransportError> {
-        Ok(self.open_websocket(call, protocol).await?)
+    async fn upgrade(&self, call: &ApiRequest, protocol: &'static str) -> Result<WebSocket, Error> {
+        self.open_websocket(call, protocol).await.map_err(connection_error)
     }
 }
 

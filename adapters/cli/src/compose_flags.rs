@@ -59,6 +59,6 @@ pub(crate) struct ReleasedFlag {
 impl ReleasedFlag {
     /// Asks for confirmation if the project is released and the flag is not set. `effect` says what the command does.
     pub(crate) async fn confirm(self, project: &Project, effect: &str) -> anyhow::Result<()> {
-        if self.allow_released { Ok(()) } else { confirm_change(project, effect).await }
+        if self.allow_released { Ok(()) } else { Ok(confirm_change(project, effect).await?) }
     }
 }

@@ -110,7 +110,7 @@ async fn by_name(
                 Ok(Some(_)) => return Ok(located),
                 Ok(None) => has_looked = true,
                 Err(error) if has_status(&error, 403) => refusal = refusal.or(Some(error)),
-                Err(error) => return Err(error),
+                Err(error) => return Err(error.into()),
             }
         }
     }
@@ -119,7 +119,7 @@ async fn by_name(
     }
     let absence = format!("no service or workload {word:?} was found in the namespace {}", namespaces.join(" or "));
     match refusal {
-        Some(refusal) if !has_looked => Err(refusal),
+        Some(refusal) if !has_looked => Err(refusal.into()),
         Some(refusal) => bail!("{absence}, but you lack permission to search some resource types: {refusal}"),
         None => bail!("{absence}: select another namespace with --namespace, or write TYPE/NAME"),
     }

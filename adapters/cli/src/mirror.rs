@@ -36,7 +36,7 @@ impl Api {
         match self.json(ApiRequest::get(REVISIONS)).await {
             // Kubernetes checks the permission for a path before it looks for the path.
             Err(error) if has_status(&error, 404) || has_status(&error, 403) => Ok(false),
-            result => result.map(|_| true),
+            result => Ok(result.map(|_| true)?),
         }
     }
 

@@ -192,7 +192,7 @@ async fn copy(api: ApiClient, requests: Vec<ApiRequest>, prefix: String) -> anyh
             Ok(lines) => lines,
             // A node that has restarted has no earlier run, and a rollout may have removed the pod.
             Err(error) if requests.peek().is_some() || has_status(&error, 404) => continue,
-            Err(error) => return Err(error),
+            Err(error) => return Err(error.into()),
         };
         while let Some(line) = lines.next().await? {
             out::println(format!("{prefix}{}", String::from_utf8_lossy(&line).trim_end_matches('\r')))?;

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use steersman_http::{Body, BoxError};
 use steersman_projects::errors::format_causes;
 use steersman_projects::memory::{MemoryOutput, MemoryWorkspace};
-use steersman_projects::ports::{ApiRequest, ByteStream, StatusError, Transport, TransportError};
+use steersman_projects::ports::{ApiRequest, ByteStream, StatusError, Transport};
 use steersman_projects::releases::start_rollback;
 use steersman_projects::releases::undo::Undo;
 use steersman_projects::{ApiClient, Error, History, Host};
@@ -73,7 +73,7 @@ fn run_blocking(api: Api, rollback: Rollback) -> Result<Response<Body>, Rejectio
     match tokio::runtime::Handle::current().block_on(Box::pin(rollback.run(&client))) {
         Ok(result) => Ok(json_response(StatusCode::OK, &result)),
         Err(error) => {
-            let code = error.downcast_ref::<StatusError>().and_then(|status| StatusCode::from_u16(status.code).ok());
+            let code = error.status().and_then(|status| StatusCode::from_u16(status.code).ok());
             Err(Rejection::new(code.unwrap_or(StatusCode::CONFLICT), format_causes(&error)))
         }
     }
@@ -82,7 +82,7 @@ fn run_blocking(api: Api, rollback: Rollback) -> Result<Response<Body>, Rejectio
 struct ApiTransport(Api);
 
 impl ApiTransport {
-    async fn call(&self, call: &ApiRequest) -> Result<Body, TransportError> {
+    async fn call(&self, call: &ApiRequest) -> Result<Body, Error> {
         let request = Request::builder().method(call.method.clone()).uri(call.target());
         let request = request.header(header::ACCEPT, call.accept);
         let request = match &call.body {
@@ -97,8 +97,8 @@ impl ApiTransport {
     }
 }
 
-fn failed(error: impl std::fmt::Display) -> TransportError {
-    TransportError::Failed(Error::msg(error.to_string()))
+fn failed(error: impl std::fmt::Display) -> Error {
+    Error::connection(error.to_string())
 }
 
 #[async_trait::async_trait]
@@ -107,11 +107,11 @@ impl Transport for ApiTransport {
         "the cluster"
     }
 
-    async fn send(&self, request: &ApiRequest) -> Result<Bytes, TransportError> {
+    async fn send(&self, request: &ApiRequest) -> Result<Bytes, Error> {
         self.call(request).await?.collect_all().await.map_err(failed)
     }
 
-    async fn stream(&self, request: &ApiRequest) -> Result<ByteStream, TransportError> {
+    async fn stream(&self, request: &ApiRequest) -> Result<ByteStream, Error> {
         Ok(self.call(request).await?.into_data_stream().map_err(failed).boxed())
     }
 }

@@ -2,10 +2,10 @@
 
 mod orders;
 
-use crate::api::{ApiClient, ApiRequest, has_status};
+use crate::api::{ApiClient, ApiRequest};
+use crate::errors::{Error, Result};
 use crate::files::Document;
 use crate::typed;
-use anyhow::bail;
 use orders::{Order, last_failure};
 use serde::Deserialize;
 use std::time::Duration;
@@ -34,7 +34,7 @@ pub struct ObjectTrace {
 ///
 /// # Errors
 /// When the server does not support traces or cannot be reached.
-pub async fn trace(api: &ApiClient, object: &str) -> anyhow::Result<ObjectTrace> {
+pub async fn trace(api: &ApiClient, object: &str) -> Result<ObjectTrace> {
     Ok(serde_json::from_value(api.json(ApiRequest::get(TRACE_PATH).query("object", object)).await?)?)
 }
 
@@ -73,7 +73,7 @@ impl Promise {
 ///
 /// # Errors
 /// When the server cannot be asked.
-pub async fn print_addresses(api: &ApiClient, documents: &[Document], namespace: &str) -> anyhow::Result<()> {
+pub async fn print_addresses(api: &ApiClient, documents: &[Document], namespace: &str) -> Result<()> {
     report(api, documents, namespace, Promise::None).await.map(drop)
 }
 
@@ -93,26 +93,26 @@ pub async fn verify_addresses(
     documents: &[Document],
     namespace: &str,
     promise: Promise,
-) -> anyhow::Result<()> {
+) -> Result<()> {
     match report(api, documents, namespace, promise).await.as_deref() {
         Ok([]) => {}
-        Ok(broken @ [first, ..]) => bail!("visitors cannot reach {}: see `steer why {first}`", broken.join(", ")),
+        Ok(broken @ [first, ..]) => {
+            return Err(Error::NotReady(format!(
+                "visitors cannot reach {}: see `steer why {first}`",
+                broken.join(", ")
+            )));
+        }
         Err(error) => note_failure(api, error),
     }
     Ok(())
 }
 
-fn note_failure(api: &ApiClient, error: &anyhow::Error) {
+fn note_failure(api: &ApiClient, error: &Error) {
     api.host.note(format!("cannot show the addresses of Ingresses: {error:#}"));
 }
 
 /// Prints every Ingress, and returns those with a problem.
-async fn report(
-    api: &ApiClient,
-    documents: &[Document],
-    namespace: &str,
-    promise: Promise,
-) -> anyhow::Result<Vec<String>> {
+async fn report(api: &ApiClient, documents: &[Document], namespace: &str, promise: Promise) -> Result<Vec<String>> {
     let mut broken = Vec::new();
     let began = api.host.monotonic();
     for object in documents.iter().map(|document| &document.object).filter(|object| object["kind"] == "Ingress") {
@@ -121,7 +121,7 @@ async fn report(
         let ObjectTrace { trace: traced, orders } = loop {
             let response = match trace(api, &format!("Ingress/{namespace}/{name}")).await {
                 // The server is Kubernetes, or of an earlier release, or this user may not ask.
-                Err(error) if has_status(&error, 404) || has_status(&error, 403) => return Ok(broken),
+                Err(error) if error.has_status(404) || error.has_status(403) => return Ok(broken),
                 // The failure that was already printed decides the result.
                 Err(error) if !broken.is_empty() => {
                     note_failure(api, &error);

@@ -8,10 +8,10 @@ mod lines;
 mod objects;
 mod paths;
 
+use crate::errors::{Error, Result, WithContext as _};
 use crate::host::Host;
-pub use crate::ports::{ApiRequest, StatusError, encode, has_status};
-use crate::ports::{Transport, TransportError};
-use anyhow::Context as _;
+use crate::ports::Transport;
+pub use crate::ports::{ApiRequest, StatusError, encode};
 use bytes::Bytes;
 pub use channels::{ChannelReceiver, ChannelSender};
 pub use deletion::{ObjectAddress, wait_gone};
@@ -70,28 +70,29 @@ impl ApiClient {
     }
 
     /// Fails if the server is older than 0.1.5, and so would silently ignore `feature`.
-    pub(crate) async fn require_0_1_5(&self, feature: &str) -> anyhow::Result<()> {
+    pub(crate) async fn require_0_1_5(&self, feature: &str) -> Result<()> {
         let version = self.json(ApiRequest::get("/version")).await?;
         let version = version.get("gitVersion").and_then(Value::as_str).unwrap_or_default();
         let numbers = version.split_once("+steersman-").map_or("", |(_, own)| own).split(['.', '-']);
         let numbers: Vec<u64> = numbers.map_while(|number| number.parse().ok()).collect();
-        anyhow::ensure!(
-            numbers[..] >= [0, 1, 5][..],
-            "{feature} needs Steersman 0.1.5 or later, but the server is {version}"
-        );
+        if numbers[..] < [0, 1, 5][..] {
+            return Err(Error::Unsupported(format!(
+                "{feature} needs Steersman 0.1.5 or later, but the server is {version}"
+            )));
+        }
         Ok(())
     }
 
     /// Sends a request and returns the whole response body.
-    pub(crate) async fn bytes(&self, call: &ApiRequest) -> anyhow::Result<Bytes> {
-        self.transport.send(call).await.map_err(TransportError::into_cause)
+    pub(crate) async fn bytes(&self, call: &ApiRequest) -> Result<Bytes> {
+        self.transport.send(call).await
     }
 
     /// Sends a request and parses the response as JSON.
     ///
     /// # Errors
     /// A [`StatusError`] for any error status. Also fails if the server is unreachable or the response is not JSON.
-    pub async fn json(&self, call: ApiRequest) -> anyhow::Result<Value> {
+    pub async fn json(&self, call: ApiRequest) -> Result<Value> {
         let body = self.bytes(&call).await?;
         serde_json::from_slice(&body)
             .with_context(|| format!("the response of {} to {} is not JSON", self.server(), call.path))
@@ -101,10 +102,10 @@ impl ApiClient {
     ///
     /// # Errors
     /// As [`ApiClient::json`], except `NotFound`.
-    pub async fn find(&self, call: ApiRequest) -> anyhow::Result<Option<Value>> {
+    pub async fn find(&self, call: ApiRequest) -> Result<Option<Value>> {
         match self.json(call).await {
             Ok(value) => Ok(Some(value)),
-            Err(error) if has_status(&error, 404) => Ok(None),
+            Err(error) if error.has_status(404) => Ok(None),
             Err(error) => Err(error),
         }
     }
@@ -113,7 +114,7 @@ impl ApiClient {
     ///
     /// # Errors
     /// A [`StatusError`] for any error status. Also fails if the server is unreachable.
-    pub async fn lines(&self, call: ApiRequest) -> anyhow::Result<Lines> {
-        Ok(Lines::new(self.transport.stream(&call).await.map_err(TransportError::into_cause)?))
+    pub async fn lines(&self, call: ApiRequest) -> Result<Lines> {
+        Ok(Lines::new(self.transport.stream(&call).await?))
     }
 }

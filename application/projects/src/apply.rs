@@ -9,14 +9,14 @@ pub mod project;
 mod three_way;
 
 use crate::api::{ApiClient, Discovery};
-use crate::data::{self, Command, DataAtRisk, Guard};
+use crate::data::{self, Command, Guard};
+use crate::errors::{Error, Result, WithContext as _};
 use crate::files;
 use crate::host::Host;
 use crate::ports::NodeImages;
 use crate::project::Project;
 use crate::sources::Sources;
 use crate::typed::text;
-use anyhow::Context as _;
 use applier::Applier;
 pub(crate) use applier::{AppliedObject, Effect};
 pub(crate) use dry_run::DryRun;
@@ -90,7 +90,7 @@ pub async fn apply(
     namespace: Option<&str>,
     images: &dyn NodeImages,
     options: ApplyOptions,
-) -> anyhow::Result<()> {
+) -> Result<()> {
     if !sources.adjacent.is_empty() {
         sources.take_adjacent(&api.host, &Discovery::load(api).await?, namespace.unwrap_or(&api.namespace))?;
     }
@@ -101,7 +101,7 @@ pub async fn apply(
         let guard = Guard { api, namespace, command: Command::Apply, is_waived: options.allows_volume_change };
         Box::pin(data::check_by_namespace(guard, &sources.manifests)).await?;
         match Box::pin(project::apply_and_resume(&project, compose, images, options)).await {
-            Err(error) if error.is::<DataAtRisk>() => return Err(error),
+            Err(error) if matches!(error.root(), Error::DataAtRisk(_)) => return Err(error),
             applied => failures.extend(applied.err()),
         }
     }
@@ -119,7 +119,7 @@ pub async fn apply_documents(
     documents: &[files::Document],
     namespace: Option<&str>,
     options: ApplyOptions,
-) -> anyhow::Result<()> {
+) -> Result<()> {
     let (definitions, others): (Vec<_>, Vec<_>) = documents.iter().partition(|document| files::is_definition(document));
     let mut failures = Vec::new();
     let mut printed = Ok(());
@@ -148,7 +148,7 @@ async fn apply_known(
     discovery: &Discovery,
     documents: &[files::Document],
     options: ApplyOptions,
-) -> anyhow::Result<()> {
+) -> Result<()> {
     let applier = Applier { api, discovery, namespace: None, options };
     let mut failures = Vec::new();
     for document in documents {
@@ -161,7 +161,7 @@ async fn apply_known(
 }
 
 /// Loads the resource types as soon as they include those of the definitions, or the time is up.
-async fn discover(api: &ApiClient, definitions: &[&Value]) -> anyhow::Result<Discovery> {
+async fn discover(api: &ApiClient, definitions: &[&Value]) -> Result<Discovery> {
     let deadline = api.host.monotonic() + DEFINITION_TIMEOUT;
     loop {
         let discovery = Discovery::load(api).await?;

@@ -18,7 +18,8 @@ mod rule;
 #[cfg(test)]
 mod tests;
 
-use crate::api::{ApiClient, ApiRequest, encode, has_status, path_of};
+use crate::api::{ApiClient, ApiRequest, encode, path_of};
+use crate::errors::Result;
 use crate::files::object_kind;
 use crate::project::list;
 use crate::typed;
@@ -59,7 +60,7 @@ pub(crate) struct Change {
 impl Guard<'_> {
     /// Fails if a change would take data away from a workload. Otherwise returns the claims that it detaches, which are
     /// empty or which the user gave up. `file` is the Compose project that the workloads come from.
-    pub(crate) async fn check(self, change: &Change, file: Option<&Project>) -> anyhow::Result<BTreeSet<String>> {
+    pub(crate) async fn check(self, change: &Change, file: Option<&Project>) -> Result<BTreeSet<String>> {
         let mut risks = rule::risks(&change.before, &change.after);
         // Docker users swap source folders all day, and the files stay in plain sight.
         if self.command == Command::ComposeUp {
@@ -80,7 +81,7 @@ impl Guard<'_> {
     }
 
     /// Checks manifests against their live objects. `removed` are the objects that the change deletes.
-    pub(crate) async fn check_manifests(self, manifests: &[&Value], removed: &[Reference]) -> anyhow::Result<()> {
+    pub(crate) async fn check_manifests(self, manifests: &[&Value], removed: &[Reference]) -> Result<()> {
         let wanted = manifests.iter().copied().filter(|it| layout::workload_kind(object_kind(it).1).is_some());
         let wanted: Vec<&Value> = wanted.collect();
         let mut live = BTreeMap::new();
@@ -107,7 +108,7 @@ impl Guard<'_> {
         namespace: &str,
         record: &Record,
         is_waived: bool,
-    ) -> anyhow::Result<()> {
+    ) -> Result<()> {
         let guard = Guard { api, namespace, command: Command::Rollback, is_waived };
         let manifests: Vec<&Value> = record.objects.iter().map(|entry| &entry.manifest).collect();
         Box::pin(guard.check_manifests(&manifests, &record.removed)).await
@@ -138,17 +139,17 @@ impl Guard<'_> {
     }
 
     /// Returns the names of the claims that have a volume, or `None` if the user may not list them.
-    async fn bound_claims(self) -> anyhow::Result<Option<BTreeSet<String>>> {
+    async fn bound_claims(self) -> Result<Option<BTreeSet<String>>> {
         let Some(claims) = self.list::<PersistentVolumeClaim>().await? else { return Ok(None) };
         Ok(Some(claims.iter().filter(|claim| is_bound(claim)).map(|claim| claim.metadata.name.to_string()).collect()))
     }
 
-    async fn list<T>(self) -> anyhow::Result<Option<Vec<T>>>
+    async fn list<T>(self) -> Result<Option<Vec<T>>>
     where
         T: steersman_domain::Resource + serde::de::DeserializeOwned,
     {
         match list(self.api, Some(self.namespace), "").await {
-            Err(error) if has_status(&error, 403) => Ok(None),
+            Err(error) if error.has_status(403) => Ok(None),
             listed => listed.map(Some),
         }
     }
@@ -160,7 +161,7 @@ fn is_bound(claim: &PersistentVolumeClaim) -> bool {
 }
 
 /// Checks the manifests that are applied together with a project. Each is in its own namespace, or else in `default`.
-pub(crate) async fn check_by_namespace(default: Guard<'_>, documents: &[crate::files::Document]) -> anyhow::Result<()> {
+pub(crate) async fn check_by_namespace(default: Guard<'_>, documents: &[crate::files::Document]) -> Result<()> {
     let mut by_namespace: BTreeMap<String, Vec<&Value>> = BTreeMap::new();
     for document in documents {
         let own = typed::metadata(&document.object).namespace;

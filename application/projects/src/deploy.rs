@@ -14,8 +14,9 @@ mod preview;
 mod stages;
 mod variables;
 
-use crate::api::{ApiClient, ApiRequest, Discovery, has_status, path_of};
+use crate::api::{ApiClient, ApiRequest, Discovery, path_of};
 use crate::apply::project;
+use crate::errors::{Error, Result};
 use crate::host::Host;
 use crate::images::{Builds, build_for_release, keep_builds};
 use crate::maintenance;
@@ -27,7 +28,6 @@ use crate::releases::scope::{named_namespace, project_of_folder};
 use crate::releases::verdict::verify_release;
 use crate::sources::{ComposeOptions, Sources};
 use crate::typed;
-use anyhow::{bail, ensure};
 pub use changes::Changes;
 pub use plan::Plan;
 use plan::Planner;
@@ -114,33 +114,36 @@ impl DeployOptions {
         if host.is_dir(first) { first } else { parent.unwrap_or(Path::new(".")) }
     }
 
-    fn project_name(&self, host: &Host, sources: &Sources) -> anyhow::Result<String> {
+    fn project_name(&self, host: &Host, sources: &Sources) -> Result<String> {
         match (&sources.compose, &self.project) {
-            (Some(_), Some(_)) => {
-                bail!("--project applies only to manifests: set `name` or COMPOSE_PROJECT_NAME for a Compose file")
-            }
+            (Some(_), Some(_)) => Err(Error::Invalid(
+                "--project applies only to manifests: set `name` or COMPOSE_PROJECT_NAME for a Compose file".to_owned(),
+            )),
             (Some(compose), None) => Ok(namespace_of(&compose.project.name)),
             (None, Some(name)) => Ok(namespace_of(name)),
             (None, None) => match project_of_folder(host, self.folder(host)) {
                 Some(name) => Ok(name),
-                None => bail!("cannot derive a project name from the folder: specify one with --project"),
+                None => Err(Error::Invalid(
+                    "cannot derive a project name from the folder: specify one with --project".to_owned(),
+                )),
             },
         }
     }
 
     /// Returns the one namespace of the release.
-    fn namespace(&self, sources: &Sources, api: &ApiClient) -> anyhow::Result<String> {
+    fn namespace(&self, sources: &Sources, api: &ApiClient) -> Result<String> {
         if let Some(compose) = &sources.compose {
             return Ok(compose.translation.namespace.clone());
         }
         let declared = sources.manifests.iter().map(|document| typed::metadata(&document.object).namespace);
         let declared: BTreeSet<String> = declared.filter(|name| !name.is_empty()).map(String::from).collect();
-        ensure!(
-            declared.len() <= 1,
-            "a release is limited to one namespace, but the manifests use {}: deploy them separately, or use `steer \
-             apply`",
-            Vec::from_iter(declared).join(", ")
-        );
+        if declared.len() > 1 {
+            return Err(Error::Invalid(format!(
+                "a release is limited to one namespace, but the manifests use {}: deploy them separately, or use \
+                 `steer apply`",
+                Vec::from_iter(declared).join(", ")
+            )));
+        }
         Ok(self.namespace.clone().or(declared.into_iter().next()).unwrap_or_else(|| api.namespace.clone()))
     }
 }
@@ -158,7 +161,7 @@ pub async fn deploy(
     store: &dyn NodeImages,
     options: &DeployOptions,
     interrupt: impl Future<Output = ()>,
-) -> anyhow::Result<()> {
+) -> Result<()> {
     let mut candidate = Box::pin(Candidate::prepare(api, store, options)).await?;
     let commit = api.host.workspace.commit(options.folder(&api.host)).await;
     // A plan holds only for the state from which it was made, so a client that loses its turn makes another one.
@@ -205,22 +208,22 @@ pub async fn deploy(
 ///
 /// # Errors
 /// When a file has a mistake, a build fails, or the cluster refuses an object.
-pub async fn plan(api: &ApiClient, store: &dyn NodeImages, options: &DeployOptions) -> anyhow::Result<Plan> {
+pub async fn plan(api: &ApiClient, store: &dyn NodeImages, options: &DeployOptions) -> Result<Plan> {
     let (plan, _) = Box::pin(Candidate::prepare(api, store, options)).await?.plan(options).await?;
     Ok(plan)
 }
 
 /// Creates an environment's namespace if it is missing. A user whose grant covers only that namespace may not even look.
-async fn create_namespace(api: &ApiClient, name: &str) -> anyhow::Result<()> {
+async fn create_namespace(api: &ApiClient, name: &str) -> Result<()> {
     let collection = path_of(Kind::Namespace, None);
     match api.json(ApiRequest::get(format!("{collection}/{name}"))).await {
-        Err(error) if has_status(&error, 404) => {}
+        Err(error) if error.has_status(404) => {}
         _ => return Ok(()),
     }
     let mut namespace = Namespace::default();
     namespace.metadata.name = name.into();
     match api.json(ApiRequest::post(collection, &json!(namespace)).idempotent()).await {
-        Err(error) if !has_status(&error, 409) => Err(error.context(format!("cannot create the namespace {name}"))),
+        Err(error) if !error.has_status(409) => Err(error.context(format!("cannot create the namespace {name}"))),
         _ => Ok(()),
     }
 }
@@ -239,7 +242,7 @@ struct Candidate<'a> {
 }
 
 impl<'a> Candidate<'a> {
-    async fn prepare(api: &'a ApiClient, store: &'a dyn NodeImages, options: &DeployOptions) -> anyhow::Result<Self> {
+    async fn prepare(api: &'a ApiClient, store: &'a dyn NodeImages, options: &DeployOptions) -> Result<Self> {
         let host = &api.host;
         let environment = options.compose.environment.as_ref();
         let requested = named_namespace(api, options.namespace.as_deref());
@@ -283,7 +286,7 @@ impl<'a> Candidate<'a> {
     }
 
     /// Waits until no other release is in progress. Returns the plan, and the releases that it follows.
-    async fn plan(&mut self, options: &DeployOptions) -> anyhow::Result<(Plan, Vec<Release>)> {
+    async fn plan(&mut self, options: &DeployOptions) -> Result<(Plan, Vec<Release>)> {
         let api = self.api;
         let history = History { api, namespace: &self.namespace, project: &self.project };
         // A preview's volumes are disposable: they start empty, and expire with it.

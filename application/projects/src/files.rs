@@ -2,9 +2,9 @@
 
 mod other_tools;
 
+use crate::errors::{Error, Result, WithContext as _};
 use crate::host::Host;
 use crate::ports::FileKind;
-use anyhow::{Context as _, bail};
 pub(crate) use other_tools::refuse_project_file;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -49,7 +49,7 @@ pub fn is_definition(document: &Document) -> bool {
 /// # Errors
 /// When a source cannot be read, a document is malformed (with line and column), or a document is
 /// not an object.
-pub fn read(host: &Host, sources: &[PathBuf], recursive: bool) -> anyhow::Result<Vec<Document>> {
+pub fn read(host: &Host, sources: &[PathBuf], recursive: bool) -> Result<Vec<Document>> {
     let mut documents = Vec::new();
     for (origin, text) in texts(host, sources, recursive, ENDINGS)? {
         documents.extend(parse(host, &origin, &text, Purpose::Development)?);
@@ -60,9 +60,9 @@ pub fn read(host: &Host, sources: &[PathBuf], recursive: bool) -> anyhow::Result
     Ok(documents)
 }
 
-pub fn no_objects(sources: &[PathBuf]) -> anyhow::Error {
+pub fn no_objects(sources: &[PathBuf]) -> Error {
     let names: Vec<String> = sources.iter().map(|source| source.display().to_string()).collect();
-    anyhow::anyhow!("no objects in {}", names.join(", "))
+    Error::Invalid(format!("no objects in {}", names.join(", ")))
 }
 
 /// Returns whether a file has Kubernetes objects.
@@ -73,16 +73,11 @@ pub(crate) fn is_manifest(content: &[u8]) -> bool {
 }
 
 /// Returns the name and the text of each file. In directories, only those with one of some extensions or names count.
-pub fn texts(
-    host: &Host,
-    sources: &[PathBuf],
-    recursive: bool,
-    endings: &[&str],
-) -> anyhow::Result<Vec<(String, String)>> {
+pub fn texts(host: &Host, sources: &[PathBuf], recursive: bool, endings: &[&str]) -> Result<Vec<(String, String)>> {
     let mut texts = Vec::new();
     for source in sources {
         if source == Path::new("-") {
-            let text = read_text(host.workspace.read_stdin()).context("cannot read standard input")?;
+            let text = read_text(host.workspace.read_stdin()).with_context(|| "cannot read standard input")?;
             texts.push(("standard input".to_owned(), text));
             continue;
         }
@@ -97,15 +92,15 @@ pub fn texts(
     Ok(texts)
 }
 
-pub fn read_file(host: &Host, path: &Path) -> anyhow::Result<String> {
+pub fn read_file(host: &Host, path: &Path) -> Result<String> {
     read_text(host.workspace.read(path)).with_context(|| format!("cannot read {}", path.display()))
 }
 
-fn read_text(content: std::io::Result<Vec<u8>>) -> anyhow::Result<String> {
+fn read_text(content: std::io::Result<Vec<u8>>) -> Result<String> {
     Ok(decode_text(&content?)?)
 }
 
-pub fn expand(host: &Host, source: &Path, recursive: bool, endings: &[&str]) -> anyhow::Result<Vec<PathBuf>> {
+pub fn expand(host: &Host, source: &Path, recursive: bool, endings: &[&str]) -> Result<Vec<PathBuf>> {
     let kind = host.workspace.file_kind(source).with_context(|| format!("cannot read {}", source.display()))?;
     if kind != FileKind::Directory {
         return Ok(vec![source.to_path_buf()]);
@@ -129,32 +124,35 @@ pub fn expand(host: &Host, source: &Path, recursive: bool, endings: &[&str]) -> 
 }
 
 /// Parses the objects in a YAML or JSON file.
-pub fn parse(host: &Host, origin: &str, text: &str, purpose: Purpose) -> anyhow::Result<Vec<Document>> {
+pub fn parse(host: &Host, origin: &str, text: &str, purpose: Purpose) -> Result<Vec<Document>> {
     documents(origin, values(host, origin, text, purpose)?)
 }
 
 /// Parses YAML or JSON. As in kubectl, the last value of a duplicate key wins, but not in a release, and not if that
 /// would hide a whole object.
-pub fn values(host: &Host, origin: &str, text: &str, purpose: Purpose) -> anyhow::Result<Vec<Value>> {
+pub fn values(host: &Host, origin: &str, text: &str, purpose: Purpose) -> Result<Vec<Value>> {
     let (values, duplicates) = steersman_kubernetes::yaml_documents_and_doubled_keys(text).map_err(|error| {
         let hint = detect_pasted_characters(text, error.line).map(|hint| format!(" ({hint})")).unwrap_or_default();
-        anyhow::Error::new(error).context(format!("{origin} is malformed{hint}"))
+        Error::Yaml(error).context(format!("{origin} is malformed{hint}"))
     })?;
     let starts_object = |duplicate: &&DoubledKey| ["apiVersion", "kind"].contains(&duplicate.key.as_str());
     if let Some(DoubledKey { key, first, again }) = duplicates.iter().find(starts_object) {
-        bail!(
-            "{origin}: {key} appears on lines {first} and {again}, so an object would be lost: separate objects with `---`"
-        );
+        return Err(Error::Invalid(format!(
+            "{origin}: {key} appears on lines {first} and {again}, so an object would be lost: separate objects with \
+             `---`"
+        )));
     }
     if let (Some(DoubledKey { key, first, again }), false) = (duplicates.first(), purpose == Purpose::Development) {
-        bail!("{origin}: {key} appears on lines {first} and {again}, so its first value would be lost: keep only one");
+        return Err(Error::Invalid(format!(
+            "{origin}: {key} appears on lines {first} and {again}, so its first value would be lost: keep only one"
+        )));
     }
     duplicates.iter().for_each(|key| host.note(format!("Warning: {origin}: {key}")));
     Ok(values)
 }
 
 /// Returns the objects in the values of a file.
-pub fn documents(origin: &str, values: impl IntoIterator<Item = Value>) -> anyhow::Result<Vec<Document>> {
+pub fn documents(origin: &str, values: impl IntoIterator<Item = Value>) -> Result<Vec<Document>> {
     let mut documents = Vec::new();
     for (number, value) in values.into_iter().enumerate() {
         let origin = if number == 0 { origin.to_owned() } else { format!("{origin}, document {}", number + 1) };
@@ -177,22 +175,22 @@ fn detect_pasted_characters(text: &str, line: u64) -> Option<&'static str> {
 }
 
 /// Adds an object, or each object of a list; skips empty documents.
-pub fn flatten(origin: String, value: Value, into: &mut Vec<Document>) -> anyhow::Result<()> {
+pub fn flatten(origin: String, value: Value, into: &mut Vec<Document>) -> Result<()> {
     match &value {
         Value::Null => return Ok(()),
         Value::Object(fields) if fields.is_empty() => return Ok(()),
         Value::Object(_) => {}
-        _ => bail!("{origin} is not an object: it needs apiVersion, kind and metadata"),
+        _ => return Err(Error::Invalid(format!("{origin} is not an object: it needs apiVersion, kind and metadata"))),
     }
     let text = |field: &str| value[field].as_str().filter(|text| !text.is_empty());
     if text("kind").is_none() && value["services"].is_object() {
-        bail!(
+        return Err(Error::Invalid(format!(
             "{origin} is a Compose file: run it with `steer apply -f FILE`, or print its manifests with `steer convert`"
-        );
+        )));
     }
-    let Some(kind) = text("kind") else { bail!("{origin} has no kind") };
+    let Some(kind) = text("kind") else { return Err(Error::Invalid(format!("{origin} has no kind"))) };
     if text("apiVersion").is_none() && kind_of(&value).is_none() {
-        bail!("{origin} ({kind}) has no apiVersion");
+        return Err(Error::Invalid(format!("{origin} ({kind}) has no apiVersion")));
     }
     if kind.ends_with("List") && value["items"].is_array() {
         for (at, item) in crate::lists::items(&value).into_iter().enumerate() {
@@ -203,7 +201,9 @@ pub fn flatten(origin: String, value: Value, into: &mut Vec<Document>) -> anyhow
     let name = &value["metadata"]["name"];
     if !name.is_null() && !name.is_string() {
         let found = if name.is_number() { format!("the number {name}") } else { name.to_string() };
-        bail!("{origin} ({kind}): metadata.name: expected a string, found {found}: put it in quotes");
+        return Err(Error::Invalid(format!(
+            "{origin} ({kind}): metadata.name: expected a string, found {found}: put it in quotes"
+        )));
     }
     into.push(Document { origin, object: value });
     Ok(())
@@ -214,7 +214,7 @@ mod tests {
     use super::*;
     use crate::testing::{host, host_with};
 
-    fn kinds(text: &str) -> anyhow::Result<Vec<String>> {
+    fn kinds(text: &str) -> Result<Vec<String>> {
         let kind =
             |document: &Document| format!("{}: {}", document.origin, document.object["kind"].as_str().unwrap_or(""));
         Ok(parse(&host(), "f", text, Purpose::Development)?.iter().map(kind).collect())

@@ -1,6 +1,6 @@
 //! The ports that every operation needs, with shorthands for using them.
 
-use crate::errors::{AlreadyPrinted, format_error};
+use crate::errors::{AlreadyPrinted, Error, Result, format_error, is_already_printed};
 use crate::ports::{FileKind, Output, Workspace};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ impl fmt::Debug for Host {
 }
 
 impl Host {
-    pub(crate) fn line(&self, text: impl AsRef<str>) -> anyhow::Result<()> {
+    pub(crate) fn line(&self, text: impl AsRef<str>) -> Result<()> {
         Ok(self.output.line(text.as_ref())?)
     }
 
@@ -38,8 +38,8 @@ impl Host {
     }
 
     /// Prints an error, unless it is [`AlreadyPrinted`].
-    pub fn print_error(&self, error: &anyhow::Error) {
-        if !error.is::<AlreadyPrinted>() {
+    pub fn print_error(&self, error: &(dyn std::error::Error + 'static)) {
+        if !is_already_printed(error) {
             self.note(format_error(error));
         }
     }
@@ -48,7 +48,7 @@ impl Host {
     ///
     /// # Errors
     /// A single failure is returned as it is. Several are printed, and replaced by [`AlreadyPrinted`].
-    pub fn combine_errors(&self, mut failures: Vec<anyhow::Error>) -> anyhow::Result<()> {
+    pub fn combine_errors(&self, mut failures: Vec<Error>) -> Result<()> {
         if failures.len() > 1 {
             failures.iter().for_each(|error| self.print_error(error));
             return Err(AlreadyPrinted(failures.len()).into());

@@ -29,8 +29,8 @@
 //! }
 //! ```
 //!
-//! An [`Error`] is a chain of messages, which [`errors::format_error`] turns into one line. To branch on the cause,
-//! downcast it to [`api::StatusError`], [`errors::AlreadyPrinted`] or [`project::control::NotStopped`].
+//! [`errors::format_error`] turns an [`Error`] into one line for the user. To act on the cause, match on
+//! [`Error::root`].
 
 #![warn(clippy::print_stderr)]
 #![allow(missing_debug_implementations, reason = "many types hold ports, which have nothing to display")]
@@ -66,11 +66,11 @@ mod variables;
 mod wait;
 pub mod watchdog;
 
-pub use anyhow::Error;
 pub use api::ApiClient;
 pub use apply::{ApplyOptions, apply};
 pub use deploy::{DeployOptions, deploy, plan};
 pub use environment::Environment;
+pub use errors::{Error, Result};
 pub use host::Host;
 pub use images::build;
 pub use local_node::may_be_tunnelled;

@@ -1,8 +1,8 @@
 //! The node of a cluster that runs on this machine. Pods that mount its folders or publish ports on it must run there.
 
-use crate::api::{ApiClient, ApiRequest, has_status};
+use crate::api::{ApiClient, ApiRequest};
+use crate::errors::{Result, WithContext as _};
 use crate::typed;
-use anyhow::Context as _;
 use std::net::IpAddr;
 use steersman_domain::Node;
 use steersman_domain::meta::condition;
@@ -13,11 +13,11 @@ const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 ///
 /// # Errors
 /// When the nodes cannot be listed.
-pub(crate) async fn local_node(api: &ApiClient) -> anyhow::Result<Option<String>> {
+pub(crate) async fn local_node(api: &ApiClient) -> Result<Option<String>> {
     let workspace = &api.host.workspace;
     let Some(boot_id) = workspace.boot_id() else { return Ok(None) };
     let listed = api.list(&ApiRequest::get("/api/v1/nodes")).await;
-    let listed = listed.context("cannot find out which node runs on this machine")?;
+    let listed = listed.with_context(|| "cannot find out which node runs on this machine")?;
     let nodes: Vec<Node> = listed.into_iter().filter_map(|node| serde_json::from_value(node).ok()).collect();
     Ok(choose(&nodes, &boot_id, |address| workspace.has_address(address)))
 }
@@ -33,7 +33,7 @@ pub async fn may_be_tunnelled(api: &ApiClient) -> bool {
             !boot_ids.is_empty() && boot_ids.iter().all(|id| *id != own.as_str())
         }
         // Any other error also fails the command's next request.
-        Err(error) => has_status(&error, 403),
+        Err(error) => error.has_status(403),
     }
 }
 

@@ -1,9 +1,9 @@
 //! Turns a project's maintenance page on and off, by annotating its Ingresses.
 
 use crate::api::{ApiClient, ApiRequest, MERGE_PATCH, encode};
+use crate::errors::{Error, Result};
 use crate::releases::history::History;
 use crate::typed;
-use anyhow::ensure;
 use serde_json::json;
 use std::collections::BTreeSet;
 use steersman_application::gateway::maintenance::MAX_PAGE_BYTES;
@@ -18,12 +18,12 @@ fn collection(namespace: &str) -> String {
     path + "/ingresses"
 }
 
-async fn ingresses(api: &ApiClient, namespace: &str) -> anyhow::Result<Vec<ObjectMeta>> {
+async fn ingresses(api: &ApiClient, namespace: &str) -> Result<Vec<ObjectMeta>> {
     Ok(api.list(&ApiRequest::get(collection(namespace))).await?.iter().map(typed::metadata).collect())
 }
 
 /// Returns the Ingresses that belong to a project's Compose file or to a `record` of its objects.
-async fn ingresses_of(project: History<'_>, record: &Record) -> anyhow::Result<Vec<ObjectMeta>> {
+async fn ingresses_of(project: History<'_>, record: &Record) -> Result<Vec<ObjectMeta>> {
     let released = record.objects.iter().map(|entry| &entry.reference).filter(|it| it.kind == "Ingress");
     let released: BTreeSet<&str> = released.map(|reference| reference.name.as_str()).collect();
     let mut all = ingresses(project.api, project.namespace).await?;
@@ -39,10 +39,15 @@ async fn ingresses_of(project: History<'_>, record: &Record) -> anyhow::Result<V
 ///
 /// # Errors
 /// If the project has no Ingress, the page is too large, or the server does not support maintenance pages.
-pub async fn set_page(project: History<'_>, page: Option<&str>) -> anyhow::Result<Vec<String>> {
+pub async fn set_page(project: History<'_>, page: Option<&str>) -> Result<Vec<String>> {
     let History { api, namespace, .. } = project;
     let bytes = page.map_or(0, str::len);
-    ensure!(bytes <= MAX_PAGE_BYTES, "the page has {bytes} bytes, but the limit is {} KiB", MAX_PAGE_BYTES / 1024);
+    if bytes > MAX_PAGE_BYTES {
+        return Err(Error::Invalid(format!(
+            "the page has {bytes} bytes, but the limit is {} KiB",
+            MAX_PAGE_BYTES / 1024
+        )));
+    }
     api.announce(namespace, &[]);
     api.require_0_1_5("a maintenance page").await?;
     let record = match current(&project.list().await?) {
@@ -50,11 +55,12 @@ pub async fn set_page(project: History<'_>, page: Option<&str>) -> anyhow::Resul
         None => Record::default(),
     };
     let names: Vec<String> = ingresses_of(project, &record).await?.iter().map(|it| it.name.to_string()).collect();
-    ensure!(
-        !names.is_empty(),
-        "project {} has no Ingress in namespace {namespace}, so it has no site to put into maintenance",
-        project.project
-    );
+    if names.is_empty() {
+        return Err(Error::NotFound(format!(
+            "project {} has no Ingress in namespace {namespace}, so it has no site to put into maintenance",
+            project.project
+        )));
+    }
     let patch = json!({"metadata": {"annotations": {MAINTENANCE: page}}});
     for name in &names {
         let path = format!("{}/{name}", collection(namespace));

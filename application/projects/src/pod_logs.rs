@@ -1,7 +1,7 @@
 //! Reads the runs of containers from the nodes that have them, also after their pods are deleted.
 
-use crate::api::{ApiClient, ApiRequest, has_status};
-use anyhow::{Context as _, bail};
+use crate::api::{ApiClient, ApiRequest};
+use crate::errors::{Error, Result, WithContext as _};
 use steersman_domain::pod_logs::{LogPage, LogRun, PageQuery, RunList};
 use steersman_domain::{Pod, Str};
 
@@ -14,10 +14,10 @@ pub fn list_request(namespace: &str) -> ApiRequest {
 }
 
 /// Lists runs. Returns `None` if the server has no such list, or refuses it. Kubernetes does either.
-pub async fn list(api: &ApiClient, request: ApiRequest) -> anyhow::Result<Option<RunList>> {
+pub async fn list(api: &ApiClient, request: ApiRequest) -> Result<Option<RunList>> {
     match api.json(request).await {
-        Ok(list) => Ok(Some(serde_json::from_value(list).context("the list of logs is invalid")?)),
-        Err(error) if has_status(&error, 403) || has_status(&error, 404) => Ok(None),
+        Ok(list) => Ok(Some(serde_json::from_value(list).with_context(|| "the list of logs is invalid")?)),
+        Err(error) if error.has_status(403) || error.has_status(404) => Ok(None),
         Err(error) => Err(error),
     }
 }
@@ -57,18 +57,18 @@ pub async fn read_page(
     hides_secrets: bool,
     query: &mut Option<PageQuery>,
     text: &mut Vec<u8>,
-) -> anyhow::Result<()> {
+) -> Result<()> {
     let Some(asked) = query.take() else { return Ok(()) };
     let hiding = if hides_secrets { "&hideSecrets=true" } else { "" };
     let page = api.json(ApiRequest::get(asked.path(namespace) + hiding)).await?;
-    let page: LogPage = serde_json::from_value(page).context("the server returned an invalid log page")?;
+    let page: LogPage = serde_json::from_value(page).with_context(|| "the server returned an invalid log page")?;
     text.extend(page.text);
     *query = page.next.map(|position| PageQuery { position: Some(position), ..asked });
     Ok(())
 }
 
 /// Reads a whole log from the route of Kubernetes.
-pub async fn read_live(api: &ApiClient, request: ApiRequest) -> anyhow::Result<Vec<u8>> {
+pub async fn read_live(api: &ApiClient, request: ApiRequest) -> Result<Vec<u8>> {
     let mut lines = api.lines(request).await?;
     let mut text = Vec::new();
     while let Some(line) = lines.next().await? {
@@ -90,11 +90,11 @@ pub(crate) async fn last_lines(
     pod: &str,
     container: &str,
     lines: usize,
-) -> anyhow::Result<String> {
+) -> Result<String> {
     let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}");
     let live: Option<Pod> = match api.json(ApiRequest::get(&path)).await {
         Ok(object) => Some(serde_json::from_value(object)?),
-        Err(error) if has_status(&error, 403) || has_status(&error, 404) => None,
+        Err(error) if error.has_status(403) || error.has_status(404) => None,
         Err(error) => return Err(error),
     };
     // The list has the runs of live pods too, so it does not matter how far a deletion has come.
@@ -106,7 +106,7 @@ pub(crate) async fn last_lines(
     if runs.is_empty() {
         let text = last_live_lines(api, &path, container, lines).await?;
         if text.is_empty() && !gaps(&list).is_empty() {
-            bail!("no logs found for pod {pod}: {}", gaps(&list).join("; "));
+            return Err(Error::NotFound(format!("no logs found for pod {pod}: {}", gaps(&list).join("; "))));
         }
         return Ok(text);
     }
@@ -120,13 +120,13 @@ pub(crate) async fn last_lines(
 }
 
 /// Like [`last_lines`], for a pod whose runs no node lists: a function, or a pod on a node of an earlier release.
-async fn last_live_lines(api: &ApiClient, pod_path: &str, container: &str, lines: usize) -> anyhow::Result<String> {
+async fn last_live_lines(api: &ApiClient, pod_path: &str, container: &str, lines: usize) -> Result<String> {
     for previous in ["false", "true"] {
         let request = ApiRequest::get(format!("{pod_path}/log")).accept("*/*");
         let request = request.query("container", container).query("previous", previous);
         match read_live(api, request.query("tailLines", lines.to_string()).hide_secrets(true)).await {
             Ok(text) if !text.is_empty() => return Ok(String::from_utf8_lossy(&text).into_owned()),
-            Err(error) if !has_status(&error, 400) && !has_status(&error, 404) => return Err(error),
+            Err(error) if !error.has_status(400) && !error.has_status(404) => return Err(error),
             Ok(_) | Err(_) => {}
         }
     }
@@ -145,7 +145,7 @@ mod tests {
     }
 
     /// Returns the last lines from a server whose pages and live logs have their own path as text.
-    async fn last_lines_from(live_uid: Option<&'static str>, list: RunList) -> anyhow::Result<String> {
+    async fn last_lines_from(live_uid: Option<&'static str>, list: RunList) -> Result<String> {
         let api = stub_client(move |_, target| match live_uid {
             _ if target.contains("/logs?") => test_response(200, &json!(list).to_string()),
             _ if target.contains("/logs/") => {

@@ -13,6 +13,6 @@ mod workspace;
 pub use images::{ImageBuilder, LocalBuild, NoImageStore, NodeImages};
 pub use output::{LiveDisplay, Output, RowHealth, StatusRow};
 pub use request::{ApiRequest, encode};
-pub use status::{StatusError, has_status};
-pub use transport::{ByteSink, ByteStream, Transport, TransportError, WebSocket};
+pub use status::StatusError;
+pub use transport::{ByteSink, ByteStream, Transport, WebSocket};
 pub use workspace::{FileKind, Workspace};

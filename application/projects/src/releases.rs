@@ -13,7 +13,7 @@ pub mod scope;
 pub mod undo;
 pub(crate) mod verdict;
 
-use anyhow::{Context as _, bail};
+use crate::errors::{Error, Result};
 use history::History;
 pub use rollback::{RollbackOptions, SecretChoice, rollback, start_rollback};
 use steersman_application::releases::{Release, current};
@@ -21,10 +21,12 @@ use steersman_application::releases::{Release, current};
 /// The reminder that goes with every rollback.
 pub const DATA_NOTE: &str = "data is not rolled back: volumes stay as they are, and no migration is reversed";
 
-fn numbered(releases: &[Release], number: u64) -> anyhow::Result<&Release> {
+fn numbered(releases: &[Release], number: u64) -> Result<&Release> {
     let found = releases.iter().find(|release| release.spec.number == number);
-    found.with_context(|| {
-        format!("the project has no release {number}: run `steer releases` to list the retained releases")
+    found.ok_or_else(|| {
+        Error::NotFound(format!(
+            "the project has no release {number}: run `steer releases` to list the retained releases"
+        ))
     })
 }
 
@@ -33,17 +35,22 @@ fn numbered(releases: &[Release], number: u64) -> anyhow::Result<&Release> {
 ///
 /// # Errors
 /// When a release does not exist, or its objects cannot be read.
-pub async fn compare(history: History<'_>, numbers: &[u64], shows_variables: bool) -> anyhow::Result<Vec<String>> {
+pub async fn compare(history: History<'_>, numbers: &[u64], shows_variables: bool) -> Result<Vec<String>> {
     let all = history.list().await?;
     let mut compared: Vec<&Release> = numbers.iter().map(|number| numbered(&all, *number)).collect::<Result<_, _>>()?;
     if compared.len() == 1 {
-        compared.push(current(&all).context("no release is running: specify a second release to compare")?);
+        let missing = "no release is running: specify a second release to compare";
+        compared.push(current(&all).ok_or_else(|| Error::NotFound(missing.to_owned()))?);
     }
     let mut records = Vec::new();
     for release in compared {
         let record = history.record(release).await?;
-        records.push(record.with_context(|| format!("release {} has no stored objects", release.spec.number))?);
+        records.push(
+            record.ok_or_else(|| Error::NotFound(format!("release {} has no stored objects", release.spec.number)))?,
+        );
     }
-    let [from, to] = records.as_slice() else { bail!("--diff takes one or two releases") };
+    let [from, to] = records.as_slice() else {
+        return Err(Error::Invalid("--diff takes one or two releases".to_owned()));
+    };
     Ok(diff::lines(from, to, shows_variables))
 }

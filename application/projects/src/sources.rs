@@ -5,11 +5,11 @@ mod registry_auth;
 
 use crate::api::Discovery;
 use crate::environment::Environment;
+use crate::errors::{Error, Result, WithContext as _};
 use crate::files::{self, Document};
 use crate::host::Host;
 use crate::shell::shell_quote;
 pub use adjacent::AdjacentManifests;
-use anyhow::{Context as _, ensure};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -38,15 +38,17 @@ pub struct ComposeOptions {
 
 impl ComposeOptions {
     /// Fails if an option is set that only a Compose file can use. Call it when there is no Compose file.
-    pub fn refuse(&self) -> anyhow::Result<()> {
-        ensure!(
-            !self.with_registry_auth,
-            "--with-registry-auth applies only to Compose files: manifests have imagePullSecrets"
-        );
-        ensure!(
-            self.profiles.is_empty() && self.env_files.is_empty(),
-            "--profile and --env-file apply only to Compose files: specify one with -f"
-        );
+    pub fn refuse(&self) -> Result<()> {
+        if self.with_registry_auth {
+            return Err(Error::Invalid(
+                "--with-registry-auth applies only to Compose files: manifests have imagePullSecrets".to_owned(),
+            ));
+        }
+        if !self.profiles.is_empty() || !self.env_files.is_empty() {
+            return Err(Error::Invalid(
+                "--profile and --env-file apply only to Compose files: specify one with -f".to_owned(),
+            ));
+        }
         Ok(())
     }
 }
@@ -148,7 +150,7 @@ impl Sources {
         recursive: bool,
         options: &ComposeOptions,
         namespace: Option<&str>,
-    ) -> anyhow::Result<Self> {
+    ) -> Result<Self> {
         let (mut sources, project) = Self::find(host, paths, recursive, options.purpose)?;
         sources.compose = project.load(options, namespace)?;
         Ok(sources)
@@ -158,12 +160,7 @@ impl Sources {
     ///
     /// # Errors
     /// When a source cannot be read, a manifest is malformed, or the sources have no objects.
-    pub fn find(
-        host: &Host,
-        paths: &[PathBuf],
-        recursive: bool,
-        purpose: Purpose,
-    ) -> anyhow::Result<(Self, ProjectSources)> {
+    pub fn find(host: &Host, paths: &[PathBuf], recursive: bool, purpose: Purpose) -> Result<(Self, ProjectSources)> {
         let mut sources = Self::default();
         sources.adjacent.purpose = purpose;
         let mut project = ProjectSources {
@@ -201,7 +198,7 @@ impl Sources {
     /// # Errors
     /// When an adjacent manifest cannot be used or redefines an object, or the cluster does not serve the kind of any
     /// manifest.
-    pub(crate) fn take_adjacent(&mut self, host: &Host, discovery: &Discovery, namespace: &str) -> anyhow::Result<()> {
+    pub(crate) fn take_adjacent(&mut self, host: &Host, discovery: &Discovery, namespace: &str) -> Result<()> {
         let documents = self.documents();
         let served = self.adjacent.take_served(host, discovery, &documents)?;
         self.manifests.splice(0..0, adjacent::without_repeats(host, served, &documents, namespace)?);
@@ -241,7 +238,7 @@ impl Sources {
 
 impl Compose {
     /// Loads and translates a project, and prints its warnings. `namespace` replaces the project's own.
-    pub fn load(input: &Input, disk: ProjectFiles, namespace: Option<&str>) -> anyhow::Result<Self> {
+    pub fn load(input: &Input, disk: ProjectFiles, namespace: Option<&str>) -> Result<Self> {
         let host = &disk.host;
         let project = steersman_compose::load(input, &disk)?;
         for warning in &project.warnings {
@@ -274,12 +271,14 @@ impl Compose {
     ///
     /// # Errors
     /// When the project has no such service, or the service cannot have that many containers.
-    pub fn scale(&mut self, name: &str, count: u32) -> anyhow::Result<()> {
-        let service = self.project.services.get_mut(name).with_context(|| format!("no such service: {name}"))?;
-        ensure!(
-            count < 2 || service.container_name.is_none(),
-            "{name} sets container_name, so it cannot have more than one container"
-        );
+    pub fn scale(&mut self, name: &str, count: u32) -> Result<()> {
+        let service =
+            self.project.services.get_mut(name).ok_or_else(|| Error::NotFound(format!("no such service: {name}")))?;
+        if count >= 2 && service.container_name.is_some() {
+            return Err(Error::Invalid(format!(
+                "{name} sets container_name, so it cannot have more than one container"
+            )));
+        }
         service.scale = Some(count);
         Ok(())
     }
@@ -288,7 +287,7 @@ impl Compose {
     ///
     /// # Errors
     /// When one of those files cannot be used any longer.
-    pub fn translate(&mut self) -> anyhow::Result<()> {
+    pub fn translate(&mut self) -> Result<()> {
         let translation = translate(&self.project, &self.options, &self.disk)?;
         let shown: BTreeSet<_> = self.translation.warnings.iter().collect();
         for warning in translation.warnings.iter().filter(|warning| !shown.contains(warning)) {
@@ -353,7 +352,7 @@ pub fn input_in(host: &Host, current: &Path, profiles: &[String], env_files: &[P
     input
 }
 
-fn translate(project: &Project, options: &Options, disk: &ProjectFiles) -> anyhow::Result<Translation> {
+fn translate(project: &Project, options: &Options, disk: &ProjectFiles) -> Result<Translation> {
     match steersman_compose::translate(project, options, disk) {
         Ok(translation) => Ok(translation),
         Err(refusal) => {
@@ -400,8 +399,8 @@ impl ProjectSources {
         steersman_compose::is_compose(text.as_bytes()) || (may_override && !files::is_manifest(text.as_bytes()))
     }
 
-    fn add_file(&mut self, path: &Path, text: String) -> anyhow::Result<()> {
-        let path = self.disk.host.absolute(path).context("cannot find the current directory")?;
+    fn add_file(&mut self, path: &Path, text: String) -> Result<()> {
+        let path = self.disk.host.absolute(path).with_context(|| "cannot find the current directory")?;
         self.only_directory = None;
         self.disk.provide(&path, text.into_bytes());
         self.files.push(path);
@@ -412,7 +411,7 @@ impl ProjectSources {
     ///
     /// # Errors
     /// When a file has a mistake, or asks for something that a cluster cannot do. When there are flags without a project.
-    pub fn load(self, options: &ComposeOptions, namespace: Option<&str>) -> anyhow::Result<Option<Compose>> {
+    pub fn load(self, options: &ComposeOptions, namespace: Option<&str>) -> Result<Option<Compose>> {
         if self.files.is_empty() {
             options.refuse()?;
             if let Some(environment) = options.environment.as_ref().filter(|it| !it.variables.is_empty()) {
@@ -424,7 +423,7 @@ impl ProjectSources {
             return Ok(None);
         }
         let host = &self.disk.host;
-        let current = host.workspace.current_dir().context("cannot find the current directory")?;
+        let current = host.workspace.current_dir().with_context(|| "cannot find the current directory")?;
         let mut input = input_in(host, &current, &options.profiles, &options.env_files);
         if let Some(environment) = &options.environment {
             environment.apply_to(&mut input);

@@ -1,9 +1,10 @@
 //! Ports for unit tests: files in memory, and an API that a closure answers.
 
 use crate::api::{ApiClient, ApiRequest, StatusError};
+use crate::errors::Result;
 use crate::host::Host;
 use crate::memory::{MemoryOutput, MemoryWorkspace};
-use crate::ports::{ByteStream, Transport, TransportError};
+use crate::ports::{ByteStream, Transport};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http::StatusCode;
@@ -44,7 +45,7 @@ pub(crate) fn host_with(files: &[(&str, &str)]) -> Host {
     Host { clock: Arc::new(FrozenClock), workspace: Arc::new(workspace), output: Arc::new(MemoryOutput::default()) }
 }
 
-pub(crate) type TestResponse = Result<Bytes, TransportError>;
+pub(crate) type TestResponse = Result<Bytes>;
 
 /// Builds a response with a status and a text.
 pub(crate) fn test_response(code: u16, body: &str) -> TestResponse {
@@ -66,7 +67,7 @@ impl<F: Fn(&str, &str) -> TestResponse + Send + Sync> Transport for Stub<F> {
         self.0(request.method.as_str(), &request.target())
     }
 
-    async fn stream(&self, request: &ApiRequest) -> Result<ByteStream, TransportError> {
+    async fn stream(&self, request: &ApiRequest) -> Result<ByteStream> {
         Ok(stream::iter([Ok(self.send(request).await?)]).boxed())
     }
 }

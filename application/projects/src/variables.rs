@@ -1,6 +1,7 @@
 //! Reads the Secrets that hold the values of a project's variables, and chooses the salt for their checksums.
 
-use crate::api::{ApiClient, ApiRequest, has_status, path_of};
+use crate::api::{ApiClient, ApiRequest, path_of};
+use crate::errors::Result;
 use crate::host::Host;
 use crate::manifest::pod_template;
 use crate::project::list;
@@ -28,7 +29,7 @@ pub(crate) fn secrets_of_record(record: &Record) -> BTreeSet<Reference> {
 }
 
 /// Returns the salt that some live objects record, or else a new one.
-pub(crate) fn salt<'a>(host: &Host, live: impl IntoIterator<Item = &'a ObjectMeta>) -> anyhow::Result<String> {
+pub(crate) fn salt<'a>(host: &Host, live: impl IntoIterator<Item = &'a ObjectMeta>) -> Result<String> {
     match live.into_iter().filter_map(|metadata| metadata.annotations.get(SALT)).min() {
         Some(salt) => Ok(salt.to_string()),
         None => Ok(host.workspace.random_text()?),
@@ -47,11 +48,11 @@ impl StoredValues {
     }
 
     /// Reads a pod's values. Those that the user may not read are left out.
-    pub(crate) async fn of_pod(api: &ApiClient, namespace: &str, spec: &PodSpec) -> anyhow::Result<Self> {
+    pub(crate) async fn of_pod(api: &ApiClient, namespace: &str, spec: &PodSpec) -> Result<Self> {
         let mut values = BTreeMap::new();
         for name in secrets_of_pod(spec) {
             match api.find(ApiRequest::get(format!("{}/{name}", path_of(Kind::Secret, Some(namespace))))).await {
-                Err(error) if has_status(&error, 403) => {}
+                Err(error) if error.has_status(403) => {}
                 found => values.extend(found?.iter().flat_map(|it| secret_values(&typed::resource::<Secret>(it)))),
             }
         }
@@ -88,12 +89,12 @@ impl Compose {
     ///
     /// # Errors
     /// When the Secrets cannot be listed, unless the user just lacks the permission.
-    pub async fn use_live_variables(&mut self, api: &ApiClient) -> anyhow::Result<()> {
+    pub async fn use_live_variables(&mut self, api: &ApiClient) -> Result<()> {
         let objects = &mut self.translation.objects;
         objects.retain(|object| !(object.kind() == "Secret" && is_secret_name(object.name())));
         let selector = project_selector(&self.project);
         let secrets = match list::<Secret>(api, Some(&self.translation.namespace), &selector).await {
-            Err(error) if has_status(&error, 403) => Vec::new(),
+            Err(error) if error.has_status(403) => Vec::new(),
             listed => listed?,
         };
         for Secret { metadata, .. } in secrets.iter().filter(|secret| is_secret_name(&secret.metadata.name)) {

@@ -2,6 +2,7 @@
 
 use crate::api::ApiClient;
 use crate::apply::project;
+use crate::errors::Result;
 use crate::follow::progress::{Workloads, key_of, workloads};
 use crate::follow::{FollowOptions, Source, follow};
 use crate::project::Project;
@@ -21,7 +22,7 @@ pub async fn wait(
     sources: &Sources,
     namespace: &str,
     on_stall: OnStall,
-) -> anyhow::Result<()> {
+) -> Result<()> {
     let only = workloads(&sources.documents(), namespace);
     let keys: Vec<Key> = only.iter().filter_map(|(kind, namespace, name)| key_of(kind, namespace, name)).collect();
     let began = api.host.now().truncated();
@@ -29,7 +30,7 @@ pub async fn wait(
     Box::pin(published::confirm(api, &Publisher::of_manifests(&sources.manifests, namespace), began)).await
 }
 
-async fn until_ready(source: Source, api: &ApiClient, sources: &Sources, only: Workloads) -> anyhow::Result<()> {
+async fn until_ready(source: Source, api: &ApiClient, sources: &Sources, only: Workloads) -> Result<()> {
     let only = Some(only);
     let following =
         follow(&api.host, source, FollowOptions { only, until_ready: true, explain_with: Some(api.clone()) });

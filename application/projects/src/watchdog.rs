@@ -3,6 +3,7 @@
 //! A wait itself only follows statuses. The watchdog runs beside it and supplies the time limits.
 
 use crate::api::{ApiClient, ApiRequest, path_of};
+use crate::errors::{Error, Result};
 use crate::follow::describe_problem;
 use crate::typed;
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,16 +47,16 @@ fn patience(kind: ObstacleKind) -> Duration {
 ///
 /// # Errors
 /// The error of `wait`, or the reason for giving up.
-pub async fn guard<T>(
+pub async fn guard<T, E: From<Error>>(
     api: &ApiClient,
     workloads: &[Key],
     on_stall: OnStall,
-    wait: impl Future<Output = anyhow::Result<T>>,
-) -> anyhow::Result<T> {
+    wait: impl Future<Output = Result<T, E>>,
+) -> Result<T, E> {
     tokio::select! {
         biased;
         result = wait => result,
-        reason = Box::pin(watch(api, workloads, on_stall)) => anyhow::bail!(reason),
+        reason = Box::pin(watch(api, workloads, on_stall)) => Err(Error::NotReady(reason).into()),
     }
 }
 
@@ -79,7 +80,7 @@ async fn watch(api: &ApiClient, workloads: &[Key], on_stall: OnStall) -> String 
 }
 
 /// Reads the workloads and their pending pods.
-async fn read(api: &ApiClient, workloads: &[Key]) -> anyhow::Result<Snapshot> {
+async fn read(api: &ApiClient, workloads: &[Key]) -> Result<Snapshot> {
     let mut collections = BTreeSet::new();
     for key in workloads {
         collections.extend([(key.kind, &key.namespace), (Kind::Pod, &key.namespace)]);

@@ -74,9 +74,9 @@ pub(crate) async fn fetch(flags: &ClientFlags) -> anyhow::Result<Vec<Document>> 
         match api.list(&ApiRequest::get(path)).await {
             Ok(all) => documents.extend(all.into_iter().map(|object| Document { origin: api.server().into(), object })),
             Err(error) if has_status(&error, 403) => {
-                return Err(error.context("a simulation requires access to all namespaces"));
+                return Err(error.context("a simulation requires access to all namespaces").into());
             }
-            Err(error) => return Err(error),
+            Err(error) => return Err(error.into()),
         }
     }
     Ok(documents)

@@ -24,10 +24,9 @@ use steersman_domain::pod_logs::RunList;
 use steersman_domain::ports::ContainerSpec;
 use steersman_http::{ApiService, Body, ServiceConfig, User};
 use steersman_projects::api::{ApiRequest, StatusError};
-use steersman_projects::errors::AlreadyPrinted;
 use steersman_projects::follow::Source;
 use steersman_projects::memory::{MemoryOutput, MemoryWorkspace};
-use steersman_projects::ports::{ByteStream, NoImageStore, Transport, TransportError};
+use steersman_projects::ports::{ByteStream, NoImageStore, Transport};
 use steersman_projects::releases::RollbackOptions;
 use steersman_projects::sources::ComposeOptions;
 use steersman_projects::watchdog::OnStall;
@@ -39,7 +38,7 @@ use steersman_projects::{
 struct InProcess(ApiService);
 
 impl InProcess {
-    async fn call(&self, call: &ApiRequest) -> Result<Body, TransportError> {
+    async fn call(&self, call: &ApiRequest) -> Result<Body, Error> {
         // The endpoint for kept logs uses tokio's timers, which the simulation lacks. Without that endpoint, the client
         // reads the pod's own log, as it does on Kubernetes.
         if call.path.starts_with(&RunList::path("shop")) {
@@ -61,8 +60,8 @@ impl InProcess {
     }
 }
 
-fn broken_body(error: impl std::fmt::Display) -> TransportError {
-    TransportError::Failed(Error::msg(error.to_string()))
+fn broken_body(error: impl std::fmt::Display) -> Error {
+    Error::connection(error.to_string())
 }
 
 #[async_trait::async_trait]
@@ -71,11 +70,11 @@ impl Transport for InProcess {
         "the simulated cluster"
     }
 
-    async fn send(&self, request: &ApiRequest) -> Result<Bytes, TransportError> {
+    async fn send(&self, request: &ApiRequest) -> Result<Bytes, Error> {
         self.call(request).await?.collect_all().await.map_err(broken_body)
     }
 
-    async fn stream(&self, request: &ApiRequest) -> Result<ByteStream, TransportError> {
+    async fn stream(&self, request: &ApiRequest) -> Result<ByteStream, Error> {
         Ok(self.call(request).await?.into_data_stream().map_err(broken_body).boxed())
     }
 }
@@ -158,7 +157,7 @@ fn a_compose_project_is_planned_released_undone_and_rolled_back() {
 
         let error = release(&shop(env, "web:crashing", &output)).await.expect_err("a bad release");
         let printed = output.take();
-        assert!(error.is::<AlreadyPrinted>(), "{error:#}");
+        assert!(matches!(error, Error::AlreadyPrinted(_)), "{error:#}");
         assert!(printed.contains("exited with 3") && printed.contains("release shop-3 was undone"), "{printed}");
         assert!(printed.contains("changes deployment/web: containers"), "{printed}");
         assert_eq!(web_images(&api).await, ["web:2"]);

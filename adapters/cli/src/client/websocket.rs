@@ -10,7 +10,8 @@ use hyper::header::{self, HeaderValue};
 use hyper::{HeaderMap, StatusCode};
 use hyper_util::rt::TokioIo;
 use std::future::ready;
-use steersman_projects::ports::{TransportError, WebSocket};
+use steersman_projects::Error;
+use steersman_projects::ports::WebSocket;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::Role;
@@ -40,6 +41,6 @@ impl HttpTransport {
     }
 }
 
-fn connection_lost(error: tokio_tungstenite::tungstenite::Error) -> TransportError {
-    TransportError::Failed(anyhow::Error::new(error).context("lost the connection to the server"))
+fn connection_lost(error: tokio_tungstenite::tungstenite::Error) -> Error {
+    Error::connection(anyhow::Error::new(error).context("lost the connection to the server"))
 }

@@ -276,14 +276,15 @@ fn bindings(namespace: Option<&str>) -> String {
 }
 
 async fn delete_binding(api: &Api, namespace: Option<&str>, name: &str) -> anyhow::Result<()> {
-    api.find(ApiRequest::delete(format!("{}/{NAMESPACE}:{name}", bindings(namespace)), &json!({}))).await.map(drop)
+    api.find(ApiRequest::delete(format!("{}/{NAMESPACE}:{name}", bindings(namespace)), &json!({}))).await?;
+    Ok(())
 }
 
 /// Creates an object, and returns whether its name was free.
 async fn create(api: &Api, path: &str, object: &Value) -> anyhow::Result<bool> {
     match api.json(ApiRequest::post(path, object)).await {
         Err(error) if has_status(&error, 409) => Ok(false),
-        created => created.map(|_| true),
+        created => Ok(created.map(|_| true)?),
     }
 }
 
@@ -332,5 +333,6 @@ async fn revoke(api: &Api, name: &str) -> anyhow::Result<()> {
         bail!("{name} has no grant: see `steer access list`");
     };
     delete_binding(api, namespace.as_deref(), name).await?;
-    api.find(ApiRequest::delete(path, &json!({}))).await.map(drop)
+    api.find(ApiRequest::delete(path, &json!({}))).await?;
+    Ok(())
 }

@@ -182,5 +182,5 @@ pub async fn run(apply: Apply, images: &dyn NodeImages) -> anyhow::Result<()> {
             }
         },
     }
-    verify_addresses(&api, &documents, &namespace, Promise::Valid).await
+    Ok(verify_addresses(&api, &documents, &namespace, Promise::Valid).await?)
 }

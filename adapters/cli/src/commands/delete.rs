@@ -149,7 +149,7 @@ pub async fn run(delete: Delete) -> anyhow::Result<()> {
             }
             // Selected objects may disappear before their turn, which is the requested result.
             Err(error) if (delete.how.ignore_not_found || delete.selects()) && has_status(&error, 404) => {}
-            Err(error) => failures.push(error),
+            Err(error) => failures.push(error.into()),
         }
     }
     if delete.how.wait && !delete.how.dry_run {

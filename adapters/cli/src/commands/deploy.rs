@@ -106,5 +106,5 @@ pub async fn run(deploy: Deploy, images: &dyn NodeImages) -> anyhow::Result<()> 
         kept_objects: deploy.keep_object,
         waivers: Waivers { dropped_hosts: deploy.drop_host, no_site_checks: deploy.no_site_checks },
     };
-    steersman_projects::deploy(&api, images, &options, host::ctrl_c()).await
+    Ok(steersman_projects::deploy(&api, images, &options, host::ctrl_c()).await?)
 }

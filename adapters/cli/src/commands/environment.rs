@@ -126,7 +126,8 @@ async fn store_credentials(source: &Path, environment: &Environment) -> anyhow::
 async fn try_credentials(kubeconfig: &Path, namespace: &str) -> anyhow::Result<()> {
     let api = Api::new(&ClientFlags::of_file(kubeconfig))
         .context("if it refers to other files, embed them with `kubectl config view --flatten --minify`")?;
-    api.json(ApiRequest::get(format!("/api/v1/namespaces/{namespace}/pods")).query("limit", "1")).await.map(drop)
+    api.json(ApiRequest::get(format!("/api/v1/namespaces/{namespace}/pods")).query("limit", "1")).await?;
+    Ok(())
 }
 
 /// Adds an environment at the end of the file, which keeps the user's comments.

@@ -104,14 +104,14 @@ impl Getter<'_> {
     /// Returns the server's responses for a target: the chunks of a list, or one response per name.
     async fn fetch(&self, target: &Target, accept: &'static str) -> anyhow::Result<Vec<Value>> {
         if target.names.is_empty() {
-            return self.api.chunks(&self.collection(target).accept(accept)).await;
+            return Ok(self.api.chunks(&self.collection(target).accept(accept)).await?);
         }
         let mut responses = Vec::new();
         for name in &target.names {
             match self.api.json(self.single(target, name).accept(accept)).await {
                 Ok(response) => responses.push(response),
                 Err(error) if self.get.ignore_not_found && has_status(&error, 404) => {}
-                Err(error) => return Err(error),
+                Err(error) => return Err(error.into()),
             }
         }
         Ok(responses)

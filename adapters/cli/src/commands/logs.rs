@@ -195,7 +195,7 @@ fn log_request(logs: &Logs, path: &str, container: &str) -> ApiRequest {
 /// Returns the selected pods.
 async fn pods(logs: &Logs, api: &Api, namespace: &str, pods_path: &str) -> anyhow::Result<Vec<Value>> {
     if let Some(selector) = &logs.selector {
-        return api.list(&ApiRequest::get(pods_path).query("labelSelector", selector.as_str())).await;
+        return Ok(api.list(&ApiRequest::get(pods_path).query("labelSelector", selector.as_str())).await?);
     }
     let target = logs.what.first().context("specify a pod")?;
     let (mut found, _) = pods_of(api, namespace, target).await?;

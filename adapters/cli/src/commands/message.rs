@@ -55,7 +55,7 @@ async fn post_message(message: &Message, subresource: &'static str) -> anyhow::R
     let plural = if to.kind == RecipientKind::Service { "services" } else { "pods" };
     let path = format!("/api/v1/namespaces/{namespace}/{plural}/{}/{subresource}", to.name);
     let call = ApiRequest::post(path, &parse_value(message.value.as_deref())?);
-    api.json(call.query("withinMilliseconds", message.timeout.as_millis().to_string())).await
+    Ok(api.json(call.query("withinMilliseconds", message.timeout.as_millis().to_string())).await?)
 }
 
 /// Parses the value argument.

@@ -187,5 +187,5 @@ pub async fn roll_back(args: Rollback) -> anyhow::Result<()> {
         dry_run: args.dry_run,
         allow_volume_change: args.volumes.allow_volume_change,
     };
-    rollback(history, &options, host::ctrl_c()).await
+    Ok(rollback(history, &options, host::ctrl_c()).await?)
 }

@@ -164,8 +164,8 @@ impl Why {
     async fn readable_scope(&self, api: &Api, revision: &str) -> anyhow::Result<Subject> {
         let mut namespace = self.target.namespace.clone();
         match api.json(ApiRequest::get(path_of(Kind::Pod, namespace.as_deref())).query("limit", "1")).await {
-            Err(error) if !has_status(&error, 403) => return Err(error),
-            Err(error) if self.all_namespaces => return Err(error),
+            Err(error) if !has_status(&error, 403) => return Err(error.into()),
+            Err(error) if self.all_namespaces => return Err(error.into()),
             Err(_) if namespace.is_none() => {
                 let own = own_namespace(api, &self.target).await;
                 out::eprintln(format!("note: you may not list all pods, so only the namespace {own} is shown"));

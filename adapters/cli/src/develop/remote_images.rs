@@ -2,8 +2,9 @@
 
 use super::upload;
 use crate::client::{Api, ApiRequest, ClientFlags};
+use crate::errors::tool_error;
 use crate::out;
-use anyhow::{Context as _, anyhow};
+use anyhow::Context as _;
 use serde_json::Value;
 use std::io::Read;
 use std::path::Path;
@@ -13,6 +14,7 @@ use steersman_domain::compose::pinned_name;
 use steersman_domain::ports::{HeldImage, Image, ImageDetails, ImageError};
 use steersman_projects::images::ImageEndpoint;
 use steersman_projects::ports::NodeImages;
+use steersman_projects::{Error, Result};
 
 /// The architecture of this machine, as images and nodes name it.
 const OWN_ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
@@ -50,11 +52,11 @@ impl RemoteImages {
         &self.namespace
     }
 
-    fn endpoint(&self) -> anyhow::Result<ImageEndpoint<'_>> {
+    fn endpoint(&self) -> Result<ImageEndpoint<'_>> {
         let api = match self.api.get() {
             Some(api) => api,
             None => {
-                let api = Api::new(&self.flags)?;
+                let api = Api::new(&self.flags).map_err(tool_error)?;
                 self.api.get_or_init(|| api)
             }
         };
@@ -65,7 +67,7 @@ impl RemoteImages {
     ///
     /// # Errors
     /// When the cluster takes no images, or not from this user.
-    pub async fn list(&self) -> anyhow::Result<Vec<Image>> {
+    pub async fn list(&self) -> Result<Vec<Image>> {
         Ok(self.endpoint()?.list().await?.images.into_iter().map(|held| held.image).collect())
     }
 
@@ -118,14 +120,14 @@ impl RemoteImages {
         Ok(images)
     }
 
-    async fn held(&self, name: &ImageReference) -> anyhow::Result<Option<HeldImage>> {
+    async fn held(&self, name: &ImageReference) -> Result<Option<HeldImage>> {
         let name = name.to_string();
         Ok(self.endpoint()?.list().await?.images.into_iter().find(|held| held.image.name == name))
     }
 }
 
-fn needs_node() -> anyhow::Error {
-    anyhow!("this requires a cluster node on this machine")
+fn needs_node() -> Error {
+    Error::Unsupported("this requires a cluster node on this machine".to_owned())
 }
 
 #[async_trait::async_trait]
@@ -135,48 +137,49 @@ impl NodeImages for RemoteImages {
         false
     }
 
-    async fn platform(&self) -> anyhow::Result<Option<String>> {
+    async fn platform(&self) -> Result<Option<String>> {
         let architecture = self.endpoint()?.list().await?.architecture;
         Ok(architecture.filter(|name| name != OWN_ARCHITECTURE).map(|name| format!("linux/{name}")))
     }
 
-    async fn find(&self, name: &ImageReference) -> anyhow::Result<Option<Image>> {
+    async fn find(&self, name: &ImageReference) -> Result<Option<Image>> {
         Ok(self.held(name).await?.map(|held| held.image))
     }
 
-    async fn details(&self, image: &Image) -> anyhow::Result<ImageDetails> {
+    async fn details(&self, image: &Image) -> Result<ImageDetails> {
         let endpoint = self.endpoint()?;
         endpoint.call(ApiRequest::get(endpoint.path("/details")).query("id", image.id.as_str())).await
     }
 
-    async fn names(&self) -> anyhow::Result<Vec<ImageReference>> {
+    async fn names(&self) -> Result<Vec<ImageReference>> {
         Ok(self.list().await?.iter().filter_map(|image| image.name.parse().ok()).collect())
     }
 
-    async fn pull(&self, _: &ImageReference) -> anyhow::Result<Image> {
+    async fn pull(&self, _: &ImageReference) -> Result<Image> {
         Err(needs_node())
     }
 
-    async fn add_name(&self, name: &ImageReference, id: &str, further: &ImageReference) -> anyhow::Result<()> {
+    async fn add_name(&self, name: &ImageReference, id: &str, further: &ImageReference) -> Result<()> {
         let mut with_id = self.endpoint()?.list().await?.images;
         with_id.retain(|held| held.image.id == id);
         if with_id.iter().any(|held| held.image.name == further.to_string()) {
             return Ok(());
         }
-        let held = with_id.pop().with_context(|| format!("{name} no longer refers to image {id}"))?;
-        upload::send(self.endpoint()?, &held, &further.to_string(), None).await
+        let held = with_id.pop().ok_or_else(|| Error::Conflict(format!("{name} no longer refers to image {id}")))?;
+        upload::send(self.endpoint()?, &held, &further.to_string(), None).await.map_err(tool_error)
     }
 
-    async fn remove(&self, name: &ImageReference) -> anyhow::Result<bool> {
+    async fn remove(&self, name: &ImageReference) -> Result<bool> {
         let endpoint = self.endpoint()?;
         endpoint.call(ApiRequest::post(endpoint.path("/remove"), &Value::Null).query("name", name.to_string())).await
     }
 
-    async fn load(&self, archive: Box<dyn Read + Send>, name: &ImageReference) -> anyhow::Result<Image> {
-        self.send_as(archive, Some(name), Some(name)).await?.pop().context("the archive has no image")
+    async fn load(&self, archive: Box<dyn Read + Send>, name: &ImageReference) -> Result<Image> {
+        let mut sent = self.send_as(archive, Some(name), Some(name)).await.map_err(tool_error)?;
+        sent.pop().ok_or_else(|| Error::Invalid("the archive has no image".to_owned()))
     }
 
-    async fn add_layer(&self, _: &ImageReference, _: Vec<u8>, _: &ImageReference) -> anyhow::Result<Image> {
+    async fn add_layer(&self, _: &ImageReference, _: Vec<u8>, _: &ImageReference) -> Result<Image> {
         Err(needs_node())
     }
 }

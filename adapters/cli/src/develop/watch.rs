@@ -65,11 +65,11 @@ async fn roll_out(
         let following = FollowOptions { only, until_ready: false, explain_with: Some(api.clone()) };
         tokio::select! {
             biased;
-            ended = follow_in_lines(&api.host, Source::Remote(api.clone()), following) => return ended,
+            ended = follow_in_lines(&api.host, Source::Remote(api.clone()), following) => return Ok(ended?),
             changed = Box::pin(watcher.next_rollout(api, compose, images)) => changed?,
         }
         if let Err(error) = Box::pin(project::apply(project, compose, images, options, intent)).await {
-            crate::errors::print_once(&error);
+            crate::errors::print_once(&error.into());
         }
     }
 }

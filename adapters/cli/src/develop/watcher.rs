@@ -55,14 +55,14 @@ pub fn prepare<'a>(
         match &mut sources.compose {
             Some(compose) if is_watching => Watcher::start(compose, images).await.map(Some),
             None if is_watching => Err(anyhow!("--watch needs a Compose file: specify one with -f")),
-            _ => steersman_projects::build(sources, images).await.map(|()| None),
+            _ => Ok(steersman_projects::build(sources, images).await.map(|()| None)?),
         }
     })
 }
 
 async fn build_all(compose: &mut Compose, images: &dyn NodeImages) -> anyhow::Result<()> {
     let services = compose.project.services.keys().cloned().collect();
-    build_images(compose, images, Builds::All, &services).await
+    Ok(build_images(compose, images, Builds::All, &services).await?)
 }
 
 impl Watcher {
@@ -208,7 +208,7 @@ impl Watcher {
             let Some(plan) = plans.get(&service).filter(|plan| plan.rebuilds) else { continue };
             out::eprintln(format!("{service}: rebuilding: {}", plan.describe(&self.project.directory)));
             let built = build_image(crate::host::local(), &self.project, &service, images).await;
-            let Ok(Some(image)) = built.inspect_err(errors::print_once) else { continue };
+            let Ok(Some(image)) = built.map_err(|error| errors::print_once(&error.into())) else { continue };
             let Ok(name) = reference(&self.project, &service) else { continue };
             if compose.built.insert(name, image.clone()).is_some_and(|earlier| earlier.id == image.id) {
                 continue;

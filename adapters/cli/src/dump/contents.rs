@@ -38,7 +38,7 @@ impl Contents {
             }
         }
         if contents.documents.is_empty() {
-            return Err(contents.skipped.into_iter().next().unwrap_or_else(|| files::no_objects(sources)));
+            return Err(contents.skipped.into_iter().next().unwrap_or_else(|| files::no_objects(sources).into()));
         }
         Ok(contents)
     }

@@ -3,6 +3,7 @@
 mod context;
 mod origin;
 
+use crate::errors::tool_error;
 use crate::out;
 use crate::shim_files::find_other_program;
 use anyhow::{Context as _, bail, ensure};
@@ -14,6 +15,7 @@ use steersman_compose::image_name;
 use steersman_compose::model::{Build, Project};
 use steersman_domain::ImageReference;
 use steersman_domain::ports::Image;
+use steersman_projects::Error;
 use steersman_projects::ports::{ImageBuilder, LocalBuild, NodeImages};
 
 /// The variable that chooses among several builders. It is no setting of a cluster, so it has another prefix.
@@ -124,20 +126,9 @@ impl Builder {
         add_secrets(&mut command, project, build)?;
         Ok(command)
     }
-}
-
-#[async_trait::async_trait]
-impl ImageBuilder for Builder {
-    fn name(&self) -> &str {
-        self.name
-    }
-
-    fn missing_dockerfile(&self, build: &Build) -> Option<PathBuf> {
-        dockerfile(build).filter(|file| file.is_absolute() && !file.exists())
-    }
 
     /// Builds the image of a service with the builder's output on standard error, and returns the builder's ID of it.
-    async fn build(&self, project: &Project, service: &str, build: &Build) -> anyhow::Result<String> {
+    async fn run_build(&self, project: &Project, service: &str, build: &Build) -> anyhow::Result<String> {
         let scratch = tempfile::tempdir().context("cannot create a temporary directory")?;
         let id_file = scratch.path().join("id");
         let mut build = build.clone();
@@ -167,6 +158,21 @@ impl ImageBuilder for Builder {
         let id = std::fs::read_to_string(&id_file)
             .with_context(|| format!("{name} did not report the ID of the built image"))?;
         Ok(id.trim().to_owned())
+    }
+}
+
+#[async_trait::async_trait]
+impl ImageBuilder for Builder {
+    fn name(&self) -> &str {
+        self.name
+    }
+
+    fn missing_dockerfile(&self, build: &Build) -> Option<PathBuf> {
+        dockerfile(build).filter(|file| file.is_absolute() && !file.exists())
+    }
+
+    async fn build(&self, project: &Project, service: &str, build: &Build) -> Result<String, Error> {
+        self.run_build(project, service, build).await.map_err(tool_error)
     }
 
     /// Returns the ID of an image in the builder's own store. A builder whose engine does not run has none.
@@ -200,14 +206,14 @@ impl ImageBuilder for Builder {
         id: &str,
         name: &ImageReference,
         images: &dyn NodeImages,
-    ) -> anyhow::Result<Image> {
+    ) -> Result<Image, Error> {
         let spawned = self.save_command(written_name, id).spawn();
-        let mut child = spawned.with_context(|| format!("cannot run {}", self.name))?;
+        let mut child = spawned.map_err(|error| Error::tool(error).context(format!("cannot run {}", self.name)))?;
         let archive = child.stdout.take().expect("the command has a pipe");
         let loaded = images.load(Box::new(archive), name).await;
         // The load verifies every digest, so its success is enough. It may close the pipe before the last padding.
-        let status = tokio::task::spawn_blocking(move || child.wait()).await??;
-        loaded.with_context(|| format!("cannot load the archive of {} ({status})", self.name))
+        let status = tokio::task::spawn_blocking(move || child.wait()).await.map_err(Error::tool)??;
+        loaded.map_err(|error| error.context(format!("cannot load the archive of {} ({status})", self.name)))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::builder::Builder;
 use super::{commit, credentials, fingerprint};
+use crate::errors::tool_error;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::io::{self, Read as _};
@@ -11,6 +12,7 @@ use std::path::{Path, PathBuf};
 use steersman_compose::{Entry, EntryKind, Files};
 use steersman_domain::ImageReference;
 use steersman_domain::ports::RegistryCredential;
+use steersman_projects::Result;
 use steersman_projects::ports::{FileKind, ImageBuilder, Workspace};
 
 /// The kernel's ID of this boot, which nodes report. Unlike the machine ID, it differs between clones of one disk.
@@ -107,12 +109,12 @@ impl Workspace for LocalWorkspace {
     fn registry_credentials(
         &self,
         images: &BTreeSet<ImageReference>,
-    ) -> anyhow::Result<BTreeMap<ImageReference, RegistryCredential>> {
-        credentials::for_images(images)
+    ) -> Result<BTreeMap<ImageReference, RegistryCredential>> {
+        credentials::for_images(images).map_err(tool_error)
     }
 
-    fn builder(&self) -> anyhow::Result<Option<Box<dyn ImageBuilder>>> {
-        let Some(builder) = Builder::find()? else { return Ok(None) };
+    fn builder(&self) -> Result<Option<Box<dyn ImageBuilder>>> {
+        let Some(builder) = Builder::find().map_err(tool_error)? else { return Ok(None) };
         Ok(Some(Box::new(builder)))
     }
 

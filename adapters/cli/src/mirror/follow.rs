@@ -2,7 +2,8 @@
 
 use super::record::Batch;
 use super::source::Source;
-use crate::client::{Api, ApiRequest, ResumingWatch, StatusError};
+use crate::client::{Api, ApiRequest, ResumingWatch};
+use crate::errors::ServerResponse as _;
 use anyhow::Context as _;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,7 +56,7 @@ impl Follower {
             let started = Instant::now();
             let mut is_listed = false;
             let Err(error) = self.follow(has_failed, &mut is_listed).await;
-            let code = error.downcast_ref::<StatusError>().map(|status| status.code);
+            let code = error.response().map(|status| status.code);
             let is_empty = Batch::new(&*self.store).keys(&self.collection).await.is_ok_and(|keys| keys.is_empty());
             was_listed |= is_listed;
             let (health, is_refusal) = match code {
@@ -128,7 +129,7 @@ impl Follower {
                     }
                     Ok(Some((_, object))) => self.put(&mut batch, object, unreadable).await?,
                     Ok(None) => return batch.commit().await,
-                    Err(error) => return batch.commit().await.and(Err(error)),
+                    Err(error) => return batch.commit().await.and(Err(error.into())),
                 }
                 next = timeout_at(due, watch.next_of_connection()).await;
             }

@@ -1,7 +1,8 @@
 //! WebSockets with Kubernetes' channels: the first byte of a message is the number of its channel.
 
 use super::{ApiClient, ApiRequest};
-use crate::ports::{ByteSink, ByteStream, TransportError};
+use crate::errors::Result;
+use crate::ports::{ByteSink, ByteStream};
 use bytes::Bytes;
 use futures_util::{SinkExt as _, TryStreamExt as _};
 
@@ -23,8 +24,8 @@ impl ApiClient {
         &self,
         call: &ApiRequest,
         protocol: &'static str,
-    ) -> anyhow::Result<(ChannelSender, ChannelReceiver)> {
-        let socket = self.transport.upgrade(call, protocol).await.map_err(TransportError::into_cause)?;
+    ) -> Result<(ChannelSender, ChannelReceiver)> {
+        let socket = self.transport.upgrade(call, protocol).await?;
         Ok((ChannelSender(socket.outgoing), ChannelReceiver(socket.incoming)))
     }
 }
@@ -46,8 +47,8 @@ impl ChannelReceiver {
     ///
     /// # Errors
     /// When the connection breaks.
-    pub async fn next(&mut self) -> anyhow::Result<Option<(u8, Bytes)>> {
-        while let Some(bytes) = self.0.try_next().await.map_err(TransportError::into_cause)? {
+    pub async fn next(&mut self) -> Result<Option<(u8, Bytes)>> {
+        while let Some(bytes) = self.0.try_next().await? {
             if let Some(channel) = bytes.first() {
                 return Ok(Some((*channel, bytes.slice(1..))));
             }

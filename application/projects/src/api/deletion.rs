@@ -1,6 +1,7 @@
 //! Waits for the deletion of an object to finish.
 
-use super::{ApiClient, ApiRequest, Resource, has_status};
+use super::{ApiClient, ApiRequest, Resource};
+use crate::errors::Result;
 
 /// The type, namespace and name of an object.
 pub struct ObjectAddress {
@@ -16,7 +17,7 @@ impl ObjectAddress {
 }
 
 /// Waits until the object is gone, or another object has its name.
-pub async fn wait_gone(api: &ApiClient, address: &ObjectAddress, uid: Option<&str>) -> anyhow::Result<()> {
+pub async fn wait_gone(api: &ApiClient, address: &ObjectAddress, uid: Option<&str>) -> Result<()> {
     loop {
         let Some(object) = api.find(ApiRequest::get(address.path())).await? else { return Ok(()) };
         if uid.is_some_and(|uid| object["metadata"]["uid"] != uid) {
@@ -30,7 +31,7 @@ pub async fn wait_gone(api: &ApiClient, address: &ObjectAddress, uid: Option<&st
                 Ok((event, _)) if event == "DELETED" => return Ok(()),
                 Ok(_) => {}
                 // The revision was compacted: list again and watch from there.
-                Err(error) if has_status(&error, 410) => break,
+                Err(error) if error.has_status(410) => break,
                 Err(error) => return Err(error),
             }
         }

@@ -2,7 +2,7 @@
 //! documents.
 
 use super::{ApiClient, ApiRequest};
-use anyhow::{Context as _, bail};
+use crate::errors::{Error, Result};
 use serde_json::Value;
 
 /// A resource type that the server serves.
@@ -78,7 +78,7 @@ impl Discovery {
     ///
     /// # Errors
     /// When the server cannot be reached, or its response is not a discovery document.
-    pub async fn load(api: &ApiClient) -> anyhow::Result<Self> {
+    pub async fn load(api: &ApiClient) -> Result<Self> {
         let mut paths = Vec::new();
         let core = api.json(ApiRequest::get("/api")).await?;
         for version in core["versions"].as_array().into_iter().flatten().filter_map(Value::as_str) {
@@ -86,7 +86,9 @@ impl Discovery {
         }
         let groups = api.json(ApiRequest::get("/apis")).await?;
         for group in groups["groups"].as_array().into_iter().flatten() {
-            let name = group["name"].as_str().context("a group of /apis has no name")?;
+            let name = group["name"]
+                .as_str()
+                .ok_or_else(|| Error::InvalidResponse("a group of /apis has no name".to_owned()))?;
             let preferred = group["preferredVersion"]["version"].as_str().unwrap_or_default();
             let versions = group["versions"].as_array().into_iter().flatten();
             let mut versions: Vec<_> = versions.filter_map(|version| version["version"].as_str()).collect();
@@ -100,7 +102,7 @@ impl Discovery {
                 Ok(Some(list)) => discovery.add(&group, &version, &list),
                 // The group was removed meanwhile, or its aggregated server is down.
                 Ok(None) => {}
-                Err(error) if !group.is_empty() && super::has_status(&error, 503) => {}
+                Err(error) if !group.is_empty() && error.has_status(503) => {}
                 Err(error) => return Err(error),
             }
         }
@@ -111,7 +113,7 @@ impl Discovery {
     ///
     /// # Errors
     /// As [`Discovery::load`].
-    pub async fn load_for_projects(api: &ApiClient) -> anyhow::Result<Self> {
+    pub async fn load_for_projects(api: &ApiClient) -> Result<Self> {
         let mut discovery = Self::default();
         for group in ["", "apps", "batch", "networking.k8s.io"] {
             let path = if group.is_empty() { "/api/v1".to_owned() } else { format!("/apis/{group}/v1") };
@@ -153,7 +155,7 @@ impl Discovery {
     ///
     /// # Errors
     /// When the server has no such type; the message suggests one with a similar name.
-    pub fn find(&self, word: &str) -> anyhow::Result<&Resource> {
+    pub fn find(&self, word: &str) -> Result<&Resource> {
         let lower = word.to_lowercase();
         let names = |resource: &Resource, name: &str| {
             resource.plural == name
@@ -177,10 +179,11 @@ impl Discovery {
             word.len() > 2 && (plural.starts_with(word) || word.starts_with(plural.trim_end_matches('s')))
         });
         match similar {
-            Some(similar) => {
-                bail!("the server doesn't have a resource type {word:?}; available types: {}", similar.qualified())
-            }
-            None => bail!("the server doesn't have a resource type {word:?}"),
+            Some(similar) => Err(Error::NotFound(format!(
+                "the server doesn't have a resource type {word:?}; available types: {}",
+                similar.qualified()
+            ))),
+            None => Err(Error::NotFound(format!("the server doesn't have a resource type {word:?}"))),
         }
     }
 
@@ -206,7 +209,7 @@ impl Discovery {
     /// # Errors
     /// When the server does not serve the kind in this version; the message names the versions that
     /// it serves.
-    pub fn of_kind(&self, api_version: &str, kind: &str) -> anyhow::Result<&Resource> {
+    pub fn of_kind(&self, api_version: &str, kind: &str) -> Result<&Resource> {
         let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
         let exact = |r: &&Resource| r.kind == kind && r.group == group && r.version == version && r.supports("get");
         if let Some(found) = self.resources.iter().find(exact) {
@@ -220,12 +223,20 @@ impl Discovery {
         if others.is_empty()
             && let Some(suggestion) = self.resources.iter().find(similar)
         {
-            bail!("no matches for kind {kind:?} in version {api_version:?}: did you mean {}?", suggestion.kind);
+            return Err(Error::NotFound(format!(
+                "no matches for kind {kind:?} in version {api_version:?}: did you mean {}?",
+                suggestion.kind
+            )));
         }
         if others.is_empty() {
-            bail!("no matches for kind {kind:?} in version {api_version:?}: the server does not serve it");
+            return Err(Error::NotFound(format!(
+                "no matches for kind {kind:?} in version {api_version:?}: the server does not serve it"
+            )));
         }
-        bail!("no matches for kind {kind:?} in version {api_version:?}: it is available in {}", others.join(", "));
+        Err(Error::NotFound(format!(
+            "no matches for kind {kind:?} in version {api_version:?}: it is available in {}",
+            others.join(", ")
+        )))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Streamed responses, such as watches and logs.
 
-use crate::ports::{ByteStream, TransportError};
+use crate::errors::{Error, Result};
+use crate::ports::ByteStream;
 use futures_util::StreamExt as _;
 
 /// Maximum length of a watch line in bytes: an object of the largest size with its table row.
@@ -22,7 +23,7 @@ impl Lines {
     ///
     /// # Errors
     /// When the connection breaks.
-    pub async fn next(&mut self) -> anyhow::Result<Option<Vec<u8>>> {
+    pub async fn next(&mut self) -> Result<Option<Vec<u8>>> {
         let mut searched = 0;
         loop {
             if let Some(at) = self.buffer[searched..].iter().position(|byte| *byte == b'\n') {
@@ -35,10 +36,14 @@ impl Lines {
             if self.ended {
                 return Ok((!self.buffer.is_empty()).then(|| std::mem::take(&mut self.buffer)));
             }
-            anyhow::ensure!(searched <= MAX_LINE_BYTES, "a line of the response is longer than {MAX_LINE_BYTES} bytes");
+            if searched > MAX_LINE_BYTES {
+                return Err(Error::InvalidResponse(format!(
+                    "a line of the response is longer than {MAX_LINE_BYTES} bytes"
+                )));
+            }
             match self.body.next().await {
                 None => self.ended = true,
-                Some(data) => self.buffer.extend_from_slice(&data.map_err(TransportError::into_cause)?),
+                Some(data) => self.buffer.extend_from_slice(&data?),
             }
         }
     }

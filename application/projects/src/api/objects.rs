@@ -2,8 +2,8 @@
 
 use super::disconnects::Disconnects;
 use super::{ApiClient, ApiRequest, StatusError};
+use crate::errors::{Error, Result, WithContext as _};
 use crate::lists::items;
-use anyhow::{Context as _, bail};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ impl ApiClient {
     ///
     /// # Errors
     /// As [`ApiClient::json`].
-    pub async fn chunks(&self, call: &ApiRequest) -> anyhow::Result<Vec<Value>> {
+    pub async fn chunks(&self, call: &ApiRequest) -> Result<Vec<Value>> {
         let mut chunks = Vec::new();
         let mut pager = self.in_chunks(call.clone());
         while let Some(chunk) = pager.next().await? {
@@ -35,7 +35,7 @@ impl ApiClient {
     ///
     /// # Errors
     /// As [`ApiClient::json`].
-    pub async fn list(&self, call: &ApiRequest) -> anyhow::Result<Vec<Value>> {
+    pub async fn list(&self, call: &ApiRequest) -> Result<Vec<Value>> {
         Ok(self.chunks(call).await?.iter().flat_map(items).collect())
     }
 
@@ -68,11 +68,13 @@ impl Chunks<'_> {
     ///
     /// # Errors
     /// As [`ApiClient::json`].
-    pub async fn next(&mut self) -> anyhow::Result<Option<Value>> {
+    pub async fn next(&mut self) -> Result<Option<Value>> {
         let Some(next) = &self.next else { return Ok(None) };
         let chunk = self.api.json(self.call.clone().query("limit", CHUNK_SIZE).continue_from(next)).await?;
         let token = chunk["metadata"]["continue"].as_str().filter(|token| !token.is_empty()).map(str::to_owned);
-        anyhow::ensure!(token.is_none() || token != self.next, "the server keeps returning the same page of the list");
+        if token.is_some() && token == self.next {
+            return Err(Error::InvalidResponse("the server keeps returning the same page of the list".to_owned()));
+        }
         self.next = token;
         Ok(Some(chunk))
     }
@@ -104,7 +106,7 @@ impl ResumingWatch<'_> {
     /// # Errors
     /// [`StatusError`] with 410 when the revision was compacted; else why the server does not serve the
     /// watch.
-    pub async fn next(&mut self) -> anyhow::Result<(String, Value)> {
+    pub async fn next(&mut self) -> Result<(String, Value)> {
         loop {
             if let Some(event) = self.next_of_connection().await? {
                 return Ok(event);
@@ -118,7 +120,7 @@ impl ResumingWatch<'_> {
     }
 
     /// Like [`ResumingWatch::next`], but returns `None` when a connection has ended. The next call opens another.
-    pub async fn next_of_connection(&mut self) -> anyhow::Result<Option<(String, Value)>> {
+    pub async fn next_of_connection(&mut self) -> Result<Option<(String, Value)>> {
         loop {
             let Some(lines) = &mut self.lines else {
                 if let Some(pause) = self.pause.take() {
@@ -143,7 +145,10 @@ impl ResumingWatch<'_> {
                     self.lines = None;
                     let Some(delay) = self.disconnects.record(host.elapsed(self.opened)) else {
                         disconnect?;
-                        bail!("the server closed the watch {} times without an event", Disconnects::MAX);
+                        return Err(Error::InvalidResponse(format!(
+                            "the server closed the watch {} times without an event",
+                            Disconnects::MAX
+                        )));
                     };
                     // The pause comes later, so that a caller with a timeout does not miss the end of the connection.
                     self.pause = Some(delay);
@@ -153,7 +158,7 @@ impl ResumingWatch<'_> {
             if line.iter().all(u8::is_ascii_whitespace) {
                 continue;
             }
-            let mut event: Value = serde_json::from_slice(&line).context("a line of the watch is not JSON")?;
+            let mut event: Value = serde_json::from_slice(&line).with_context(|| "a line of the watch is not JSON")?;
             let object = event["object"].take();
             let kind = event["type"].as_str().unwrap_or_default().to_owned();
             if kind == "ERROR" {

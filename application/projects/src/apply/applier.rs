@@ -1,10 +1,10 @@
 //! The apply of one object: its creation, or a patch from its last applied manifest.
 
 use super::{ApplyOptions, placement, three_way};
-use crate::api::{ApiClient, ApiRequest, Discovery, LAST_APPLIED, MERGE_PATCH, STRATEGIC_PATCH, has_status};
+use crate::api::{ApiClient, ApiRequest, Discovery, LAST_APPLIED, MERGE_PATCH, STRATEGIC_PATCH};
+use crate::errors::{Error, Result};
 use crate::manifest::last_applied;
 use crate::typed;
-use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
 use steersman_domain::compose::LINES;
 use steersman_kubernetes::Gvk;
@@ -52,7 +52,7 @@ pub(super) struct Applier<'a> {
 
 impl Applier<'_> {
     /// Applies one object and returns the line to print.
-    pub(super) async fn apply_object(&self, object: &Value) -> anyhow::Result<String> {
+    pub(super) async fn apply_object(&self, object: &Value) -> Result<String> {
         if let Some(kind) = kind_of(object) {
             return self.apply_worker(kind, object).await;
         }
@@ -60,12 +60,14 @@ impl Applier<'_> {
     }
 
     /// Creates or patches an object of a kind that the cluster serves.
-    pub(super) async fn write(&self, object: &Value) -> anyhow::Result<AppliedObject> {
+    pub(super) async fn write(&self, object: &Value) -> Result<AppliedObject> {
         let kind = typed::text(&object["kind"]);
         let resource = self.discovery.of_kind(typed::text(&object["apiVersion"]), kind)?;
         let name = typed::text(&object["metadata"]["name"]);
         if name.is_empty() {
-            bail!("the {kind} has no metadata.name: `apply` needs one to find the object again");
+            return Err(Error::Invalid(format!(
+                "the {kind} has no metadata.name: `apply` needs one to find the object again"
+            )));
         }
         let mut object = object.clone();
         let namespace = if resource.namespaced {
@@ -83,7 +85,7 @@ impl Applier<'_> {
                 let call = call.query("placement", if shows_placement { "true" } else { "" });
                 match self.api.json(call).await {
                     Ok(created) => return Ok(self.outcome(&object_ref, Effect::Created, created)),
-                    Err(error) if has_status(&error, 409) && !last => continue,
+                    Err(error) if error.has_status(409) && !last => continue,
                     Err(error) => return Err(error),
                 }
             };
@@ -107,14 +109,14 @@ impl Applier<'_> {
                     return Ok(AppliedObject { earlier: current, ..self.outcome(&object_ref, effect, after) });
                 }
                 // A role in a namespace may not change that Namespace, which is already as the manifest has it.
-                Err(error) if only_records && has_status(&error, 403) => {
+                Err(error) if only_records && error.has_status(403) => {
                     return Ok(self.outcome(&object_ref, Effect::Unchanged, current));
                 }
-                Err(error) if (has_status(&error, 404) || has_status(&error, 409)) && !last => {}
+                Err(error) if (error.has_status(404) || error.has_status(409)) && !last => {}
                 Err(error) => return Err(error),
             }
         }
-        bail!("another client changed {object_ref} during every attempt to apply it: try again")
+        Err(Error::Conflict(format!("another client changed {object_ref} during every attempt to apply it: try again")))
     }
 
     /// Describes the effect on an object. `name` includes the type, as in `pod/web`.
@@ -127,7 +129,7 @@ impl Applier<'_> {
 
     /// Applies a document without an `apiVersion`, which the server expands into objects. Returns
     /// the line to print.
-    async fn apply_worker(&self, kind: DocumentKind, object: &Value) -> anyhow::Result<String> {
+    async fn apply_worker(&self, kind: DocumentKind, object: &Value) -> Result<String> {
         let mut object = object.clone();
         let namespace = choose_namespace(&mut object, self.namespace, &self.api.namespace)?;
         let call = self.with_options(ApiRequest::post("/k4s/apply", &object)).query("namespace", namespace);
@@ -159,14 +161,15 @@ pub(super) fn is_unchanged(manifest: &Value, listed: &Value) -> bool {
 }
 
 /// Sets the namespace of the object and returns it.
-fn choose_namespace(object: &mut Value, requested: Option<&str>, default: &str) -> anyhow::Result<String> {
+fn choose_namespace(object: &mut Value, requested: Option<&str>, default: &str) -> Result<String> {
     let declared = object["metadata"]["namespace"].as_str().filter(|declared| !declared.is_empty());
     if let (Some(declared), Some(requested)) = (declared, requested)
         && declared != requested
     {
-        bail!(
-            "the object has the namespace {declared:?}, not {requested:?}: omit --namespace, or pass --namespace={declared}"
-        );
+        return Err(Error::Invalid(format!(
+            "the object has the namespace {declared:?}, not {requested:?}: omit --namespace, or pass \
+             --namespace={declared}"
+        )));
     }
     let namespace = declared.or(requested).unwrap_or(default).to_owned();
     object["metadata"]["namespace"] = json!(namespace);
@@ -175,14 +178,20 @@ fn choose_namespace(object: &mut Value, requested: Option<&str>, default: &str) 
 
 /// Returns the object with its own manifest in the annotation, unless that is too large. A later
 /// apply then removes no fields.
-pub(super) fn with_last_applied(object: &Value) -> anyhow::Result<Value> {
+pub(super) fn with_last_applied(object: &Value) -> Result<Value> {
     let mut object = object.clone();
-    let metadata = object.get_mut("metadata").and_then(Value::as_object_mut).context("metadata is not an object")?;
+    let metadata = object
+        .get_mut("metadata")
+        .and_then(Value::as_object_mut)
+        .ok_or_else(|| Error::Invalid("metadata is not an object".to_owned()))?;
     let annotations = metadata.entry("annotations").or_insert_with(|| json!({}));
     if annotations.is_null() {
         *annotations = json!({});
     }
-    annotations.as_object_mut().context("metadata.annotations is not an object")?.remove(LAST_APPLIED);
+    annotations
+        .as_object_mut()
+        .ok_or_else(|| Error::Invalid("metadata.annotations is not an object".to_owned()))?
+        .remove(LAST_APPLIED);
     let text = format!("{object}\n");
     if text.len() <= MAX_LAST_APPLIED_BYTES {
         object["metadata"]["annotations"][LAST_APPLIED] = text.into();

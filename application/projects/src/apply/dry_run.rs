@@ -3,6 +3,7 @@
 use super::ApplyOptions;
 use super::applier::{AppliedObject, Applier, Effect, with_last_applied};
 use crate::api::{ApiClient, ApiRequest, Discovery, path_of};
+use crate::errors::Result;
 use crate::manifest::last_applied;
 use crate::typed;
 use serde_json::Value;
@@ -18,13 +19,13 @@ impl<'a> DryRun<'a> {
     }
 
     /// Returns an object as an apply would leave it.
-    pub(crate) async fn of_object(&self, manifest: &Value) -> anyhow::Result<AppliedObject> {
+    pub(crate) async fn of_object(&self, manifest: &Value) -> Result<AppliedObject> {
         self.0.write(manifest).await
     }
 
     /// Returns a Job as it would be created. The server checks it under another name, since a Job is replaced and
     /// cannot be patched.
-    pub(crate) async fn of_job(&self, manifest: &Value) -> anyhow::Result<AppliedObject> {
+    pub(crate) async fn of_job(&self, manifest: &Value) -> Result<AppliedObject> {
         let name = typed::metadata(manifest).name;
         let path = format!("{}/{name}", path_of(Kind::Job, self.0.namespace));
         let Some(live) = self.0.api.find(ApiRequest::get(path)).await? else {

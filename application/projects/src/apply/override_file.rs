@@ -1,11 +1,11 @@
 //! Keeps an apply that leaves out a directory's override file from silently removing that file's settings.
 
 use crate::api::ApiClient;
+use crate::errors::{Error, Result};
 use crate::project::Project;
 use crate::project::services::Service;
 use crate::shell::shell_quote;
 use crate::sources::{Compose, compose_files};
-use anyhow::bail;
 use std::path::{Path, PathBuf};
 use steersman_domain::compose::FILES;
 
@@ -13,7 +13,7 @@ use steersman_domain::compose::FILES;
 ///
 /// # Errors
 /// When a service was last applied with that file.
-pub async fn check_override_file(api: &ApiClient, compose: &Compose, paths: &[PathBuf]) -> anyhow::Result<()> {
+pub async fn check_override_file(api: &ApiClient, compose: &Compose, paths: &[PathBuf]) -> Result<()> {
     let host = &api.host;
     for directory in paths.iter().filter(|path| host.is_dir(path)) {
         let found = compose_files(host, directory);
@@ -25,13 +25,13 @@ pub async fn check_override_file(api: &ApiClient, compose: &Compose, paths: &[Pa
         let mut updated = services.iter().filter(|service| compose.project.services.contains_key(&service.key));
         let shown = host.relative(file);
         if updated.any(|service| has_name(&applied_files(service), file)) {
-            bail!(
+            return Err(Error::Refused(format!(
                 "the running services were applied with {shown}, which a remote cluster gets only if you name it, so \
                  its settings would be lost. To keep them, add `-f {}`. To remove them, apply once with `-f {}` \
                  instead of the directory",
                 shell_quote(&shown),
                 shell_quote(&host.relative(main))
-            );
+            )));
         }
         host.note(format!("note: leaving out {shown}, which a remote cluster gets only if -f names it"));
     }

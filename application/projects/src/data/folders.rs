@@ -8,12 +8,12 @@ use super::layout::{Storage, WORKLOAD_KINDS, Workload};
 use super::record::LastMounted;
 use super::refusal::Explanation;
 use super::{Command, Guard, is_bound};
-use crate::api::{ApiClient, ApiRequest, MERGE_PATCH, has_status, path_of};
+use crate::api::{ApiClient, ApiRequest, MERGE_PATCH, path_of};
+use crate::errors::{Result, WithContext as _};
 use crate::project::list;
 use crate::project::services::{Service, Workloads};
 use crate::sources::Compose;
 use crate::typed;
-use anyhow::Context as _;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -30,11 +30,7 @@ pub(crate) struct Handover {
 
 /// Returns the volumes that the project takes over, or fails if it would start without data that it had. `own` are the
 /// claims in its namespace.
-pub(crate) async fn check(
-    guard: Guard<'_>,
-    compose: &Compose,
-    own: &[PersistentVolumeClaim],
-) -> anyhow::Result<Vec<Handover>> {
+pub(crate) async fn check(guard: Guard<'_>, compose: &Compose, own: &[PersistentVolumeClaim]) -> Result<Vec<Handover>> {
     let wanted = compose.translation.objects.iter().filter(|object| object.kind() == "PersistentVolumeClaim");
     let existing = |object: &Object| own.iter().find(|claim| claim.metadata.name == object.name());
     let is_in_use = |claim: &PersistentVolumeClaim| claim.status.phase == "Bound";
@@ -43,7 +39,7 @@ pub(crate) async fn check(
         return Ok(Vec::new());
     }
     let mut others: Vec<PersistentVolumeClaim> = match list(guard.api, None, PROJECT_LABEL).await {
-        Err(error) if has_status(&error, 403) => return Ok(Vec::new()),
+        Err(error) if error.has_status(403) => return Ok(Vec::new()),
         listed => listed?,
     };
     others.retain(|claim| {
@@ -107,7 +103,7 @@ async fn obstacle(
     api: &ApiClient,
     wanted: &Object,
     matching: &[&PersistentVolumeClaim],
-) -> anyhow::Result<Option<Explanation>> {
+) -> Result<Option<Explanation>> {
     let old = matching[0];
     let project = project_of(old);
     let problem =
@@ -132,7 +128,7 @@ async fn obstacle(
 }
 
 /// Returns the names of the workloads and pods that mount a claim, whether or not they are running.
-async fn users_of(api: &ApiClient, claim: &PersistentVolumeClaim) -> anyhow::Result<Vec<String>> {
+async fn users_of(api: &ApiClient, claim: &PersistentVolumeClaim) -> Result<Vec<String>> {
     let namespace = Some(claim.metadata.namespace.as_str());
     let storage = Storage::Claim(claim.metadata.name.to_string());
     let mut users = Vec::new();
@@ -155,7 +151,7 @@ async fn earlier_project(
     guard: Guard<'_>,
     compose: &Compose,
     others: &[PersistentVolumeClaim],
-) -> anyhow::Result<Option<Explanation>> {
+) -> Result<Option<Explanation>> {
     let mut by_project: BTreeMap<&str, Vec<&PersistentVolumeClaim>> = BTreeMap::new();
     others.iter().for_each(|claim| by_project.entry(project_of(claim)).or_default().push(claim));
     let new = LastMounted::of_project(compose);
@@ -184,7 +180,7 @@ async fn earlier_project(
 }
 
 /// Returns what a project's workloads record, for claims that have no record of their own.
-async fn of_services(api: &ApiClient, project: &str) -> anyhow::Result<LastMounted> {
+async fn of_services(api: &ApiClient, project: &str) -> Result<LastMounted> {
     let selector = format!("{PROJECT_LABEL}={project}");
     let services = Workloads::list(api, Some(&namespace_of(project)), &selector).await?.into_services(Vec::new());
     let files =
@@ -217,7 +213,7 @@ fn is_renamed(guard: Guard<'_>, compose: &Compose, old: &LastMounted, new: &Last
 impl Handover {
     /// Binds the volume to a claim in the project's namespace. The volume belongs to an existing claim after each step,
     /// so an interruption never releases it.
-    pub(crate) async fn run(&self, api: &ApiClient) -> anyhow::Result<()> {
+    pub(crate) async fn run(&self, api: &ApiClient) -> Result<()> {
         let old = &self.old.metadata;
         let moved = self.rebind(api).await;
         moved.with_context(|| {
@@ -227,7 +223,7 @@ impl Handover {
         Ok(())
     }
 
-    async fn rebind(&self, api: &ApiClient) -> anyhow::Result<()> {
+    async fn rebind(&self, api: &ApiClient) -> Result<()> {
         let new = typed::metadata(&self.new);
         let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": new.namespace}});
         create(api, path_of(Kind::Namespace, None), &namespace).await?;
@@ -256,9 +252,9 @@ impl Handover {
 }
 
 /// Creates an object unless it exists.
-async fn create(api: &ApiClient, collection: String, manifest: &Value) -> anyhow::Result<()> {
+async fn create(api: &ApiClient, collection: String, manifest: &Value) -> Result<()> {
     match api.json(ApiRequest::post(collection, manifest).idempotent()).await {
-        Err(error) if !has_status(&error, 409) => Err(error),
+        Err(error) if !error.has_status(409) => Err(error),
         Ok(_) | Err(_) => Ok(()),
     }
 }

@@ -4,6 +4,7 @@
 use super::is_bound;
 use super::layout::{Location, Mount, Storage, Workload};
 use crate::api::{ApiRequest, MERGE_PATCH, path_of};
+use crate::errors::Result;
 use crate::project::Project;
 use crate::sources::Compose;
 use serde::{Deserialize, Serialize};
@@ -101,7 +102,7 @@ impl Records {
     }
 
     /// Patches the claims. The records stay out of the manifests, so that other ways to apply them keep the records.
-    pub(crate) async fn write(&self, project: &Project) -> anyhow::Result<()> {
+    pub(crate) async fn write(&self, project: &Project) -> Result<()> {
         let claims = path_of(Kind::PersistentVolumeClaim, Some(&project.namespace));
         for (name, record) in &self.0 {
             let text = record.as_ref().map(serde_json::to_string).transpose()?;

@@ -1,5 +1,6 @@
 //! The images of a release that are known by their IDs.
 
+use crate::errors::Result;
 use crate::files::Document;
 use crate::host::Host;
 use crate::images::{PinnedImage, note_unused_build, pin_built_image};
@@ -47,7 +48,7 @@ pub(super) async fn pin_builds(
     manifests: &mut [Document],
     namespace: &str,
     store: &dyn NodeImages,
-) -> anyhow::Result<Vec<Image>> {
+) -> Result<Vec<Image>> {
     let mut pins: BTreeMap<String, Option<PinnedImage>> = BTreeMap::new();
     let mut always_pulled = BTreeSet::new();
     for container in manifests.iter_mut().filter_map(|document| pod_spec(&mut document.object)).flat_map(containers) {

@@ -5,14 +5,14 @@
 
 use super::DeployOptions;
 use super::plan::rank;
-use crate::api::{ApiRequest, Discovery, has_status};
+use crate::api::{ApiRequest, Discovery};
+use crate::errors::{Error, Result};
 use crate::files::{Document, object_kind};
 use crate::manifest::reference;
 use crate::releases::history::History;
 use crate::shell::shell_quote;
 use crate::sources::Sources;
 use crate::typed;
-use anyhow::bail;
 use serde::{Deserialize, Serialize};
 use steersman_application::releases::{OTHER_OBJECTS, Reference, Release, current};
 
@@ -63,7 +63,7 @@ pub(super) fn other_objects(sources: &Sources) -> Vec<OtherObject> {
 }
 
 /// Returns the other objects of the last deploy. They were applied even if its release failed.
-async fn last_applied(history: History<'_>, earlier: &[Release]) -> anyhow::Result<Vec<OtherObject>> {
+async fn last_applied(history: History<'_>, earlier: &[Release]) -> Result<Vec<OtherObject>> {
     if let Some(list) = earlier.iter().rev().find_map(|release| release.metadata.annotations.get(OTHER_OBJECTS)) {
         return Ok(serde_json::from_str(list).unwrap_or_default());
     }
@@ -81,7 +81,7 @@ pub(super) async fn check(
     options: &DeployOptions,
     sources: &Sources,
     earlier: &[Release],
-) -> anyhow::Result<()> {
+) -> Result<()> {
     let wanted: Vec<OtherObject> = sources.documents().iter().map(OtherObject::of).collect();
     let mut exposing = Vec::new();
     let mut keep_flags = Vec::new();
@@ -94,7 +94,7 @@ pub(super) async fn check(
         }
         let exists = match history.api.find(ApiRequest::get(resource.path(Some(history.namespace), Some(name)))).await {
             // The `edit` role cannot see a RoleBinding that an administrator has deployed.
-            Err(error) if has_status(&error, 403) => true,
+            Err(error) if error.has_status(403) => true,
             found => found?.is_some_and(|live| !typed::metadata(&live).is_deleting()),
         };
         let shown = object.reference.to_string();
@@ -107,7 +107,7 @@ pub(super) async fn check(
     }
     if !exposing.is_empty() {
         let environment = options.compose.environment.as_ref().map(|it| format!(" -e {}", shell_quote(&it.name)));
-        bail!(
+        return Err(Error::Refused(format!(
             "these objects are no longer in the files, but would keep granting access or serving traffic, because a \
              release cannot delete them: {}. Run `steer delete {} -n {}{}`, and deploy again. To leave them in the \
              cluster, add `--keep-object {}`",
@@ -116,7 +116,7 @@ pub(super) async fn check(
             history.namespace,
             environment.unwrap_or_default(),
             shell_quote(&keep_flags.join(","))
-        );
+        )));
     }
     if !staying.is_empty() {
         let staying = staying.join(", ");

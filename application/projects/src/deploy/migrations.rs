@@ -4,6 +4,7 @@
 //! Later releases copy it from the live Job, or removing it would cause yet another run.
 
 use crate::api::{ApiRequest, path_of};
+use crate::errors::Result;
 use crate::files::Document;
 use crate::manifest::{TEMPLATE, claims, reference, template};
 use crate::releases::history::History;
@@ -16,7 +17,7 @@ use steersman_domain::object::from_value;
 use steersman_domain::{Kind, PersistentVolumeClaim, Str};
 
 /// Marks the Jobs that have to run again, and keeps the marks of the others.
-pub(super) async fn mark_reruns(history: History<'_>, documents: &mut [Document]) -> anyhow::Result<()> {
+pub(super) async fn mark_reruns(history: History<'_>, documents: &mut [Document]) -> Result<()> {
     let workloads = documents.iter().map(|it| &it.object).filter(|manifest| manifest.pointer(TEMPLATE).is_some());
     let workloads: BTreeMap<Str, Value> = workloads.map(|it| (typed::metadata(it).name, it.clone())).collect();
     for job in documents.iter_mut().map(|it| &mut it.object).filter(|manifest| reference(manifest).kind == "Job") {
@@ -44,7 +45,7 @@ pub(super) async fn mark_reruns(history: History<'_>, documents: &mut [Document]
 
 /// Returns a claim of the Job or of its dependencies that the Job has not seen: one that the workload does not mount
 /// yet, or one that has no volume yet.
-async fn new_volume(history: History<'_>, job: &Str, workloads: &BTreeMap<Str, Value>) -> anyhow::Result<Option<Str>> {
+async fn new_volume(history: History<'_>, job: &Str, workloads: &BTreeMap<Str, Value>) -> Result<Option<Str>> {
     let mut seen = BTreeSet::from([job.clone()]);
     let mut open = vec![job.clone()];
     while let Some(name) = open.pop() {
@@ -65,7 +66,7 @@ async fn new_volume(history: History<'_>, job: &Str, workloads: &BTreeMap<Str, V
     Ok(None)
 }
 
-async fn is_unused(history: History<'_>, claim: &str) -> anyhow::Result<bool> {
+async fn is_unused(history: History<'_>, claim: &str) -> Result<bool> {
     let path = format!("{}/{claim}", path_of(Kind::PersistentVolumeClaim, Some(history.namespace)));
     let live = history.api.find(ApiRequest::get(path)).await?;
     Ok(live.is_none_or(|live| typed::resource::<PersistentVolumeClaim>(&live).spec.volume_name.is_empty()))

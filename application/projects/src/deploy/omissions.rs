@@ -6,13 +6,13 @@
 mod lost_variables;
 
 use super::DeployOptions;
+use crate::errors::{Error, Result};
 use crate::host::Host;
 use crate::manifest::reference;
 use crate::releases::history::History;
 use crate::shell::shell_quote;
 use crate::sources::{Sources, compose_files};
 use crate::typed;
-use anyhow::bail;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use steersman_application::releases::{Record, Release, SOURCE_FILES, current};
@@ -57,7 +57,7 @@ pub(super) async fn check(
     options: &DeployOptions,
     sources: &Sources,
     earlier: &[Release],
-) -> anyhow::Result<()> {
+) -> Result<()> {
     let (Some(running), None) = (current(earlier), &options.preview) else { return Ok(()) };
     let Some(record) = history.record(running).await? else { return Ok(()) };
     let comparison = Comparison {
@@ -107,7 +107,7 @@ impl Comparison<'_> {
     }
 
     /// Asks for a choice if the current release has an additional Compose file, such as an override, that is not read now.
-    fn check_compose_files(&self) -> anyhow::Result<()> {
+    fn check_compose_files(&self) -> Result<()> {
         let Some(compose) = &self.sources.compose else { return Ok(()) };
         if !has_directory(self.host, self.options) {
             return Ok(());
@@ -125,20 +125,20 @@ impl Comparison<'_> {
             let name = Path::new(file.file_name().unwrap_or_default());
             let named = self.options.files.iter().cloned().chain([self.in_folder(name)]);
             let flags: Vec<String> = named.map(|path| format!("-f {}", quoted(&path))).collect();
-            bail!(
+            return Err(Error::Refused(format!(
                 "the current release {} includes {}, but this one would not, so its settings would be lost. To keep \
                  them, deploy with `{}`. To remove them, add `--drop-file {}`",
                 self.release,
                 name.display(),
                 flags.join(" "),
                 quoted(name)
-            );
+            )));
         }
         Ok(())
     }
 
     /// Stops a release that would delete objects while the file that may define them is still there, but left out.
-    fn check_manifests(&self) -> anyhow::Result<()> {
+    fn check_manifests(&self) -> Result<()> {
         let kept: BTreeSet<_> = self.sources.documents().iter().map(|document| reference(&document.object)).collect();
         let lost = self.record.objects.iter().filter(|entry| {
             !kept.contains(&entry.reference) && !typed::metadata(&entry.manifest).labels.contains_key(PROJECT_LABEL)
@@ -154,13 +154,13 @@ impl Comparison<'_> {
         let unread = unread.map(|file| self.in_folder(file)).filter(|file| self.host.is_file(file));
         let skipped = self.sources.adjacent.skipped().iter().filter(|file| self.files.is_none() || self.was_read(file));
         if let Some(file) = unread.chain(skipped.cloned()).find(|file| !self.is_dropped(file)) {
-            bail!(
+            return Err(Error::Refused(format!(
                 "this release would delete {}, but {} was left out or could not be read as a manifest. Fix the file or \
                  name it with -f. If the deletion is intended, remove the file, or add `--drop-file {}`",
                 lost.join(", "),
                 file.display(),
                 quoted(&file)
-            );
+            )));
         }
         Ok(())
     }

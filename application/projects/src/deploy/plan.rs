@@ -8,6 +8,7 @@ use super::stages::{Stages, take_job_dependencies};
 use crate::api::{ApiClient, ApiRequest, Discovery, path_of};
 use crate::apply::{AppliedObject, ApplyOptions, DryRun, Effect, apply_documents, project};
 use crate::data::{Command, Guard};
+use crate::errors::{Error, Result, WithContext as _};
 use crate::files::{Document, object_kind};
 use crate::host::Host;
 use crate::manifest::reference;
@@ -17,7 +18,6 @@ use crate::releases::diff;
 use crate::releases::history::History;
 use crate::sources::Sources;
 use crate::typed;
-use anyhow::{Context as _, ensure};
 use futures_util::StreamExt as _;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -51,11 +51,6 @@ pub struct Plan {
     pub documents: Vec<Document>,
 }
 
-/// The errors of the dry runs. They are printed only if no other release explains them.
-#[derive(Debug, thiserror::Error)]
-#[error("the cluster rejected {} objects", .0.len())]
-struct Refusals(Vec<anyhow::Error>);
-
 /// Returns the place of an object's kind among those of a release.
 pub(super) fn rank(manifest: &Value) -> Option<usize> {
     KINDS.iter().position(|released| (released.api_version, released.kind) == object_kind(manifest))
@@ -83,7 +78,7 @@ impl Planner<'_> {
     ///
     /// Returns `None` if that fails and another release has begun meanwhile. Its writes may have come between any two
     /// reads, so the failure says nothing about the files.
-    pub(super) async fn plan(&self, sources: &mut Sources, earlier: &[Release]) -> anyhow::Result<Option<Plan>> {
+    pub(super) async fn plan(&self, sources: &mut Sources, earlier: &[Release]) -> Result<Option<Plan>> {
         let error = match self.try_plan(sources, current(earlier)).await {
             Ok(plan) => return Ok(Some(plan)),
             Err(error) => error,
@@ -91,11 +86,12 @@ impl Planner<'_> {
         if self.history.has_grown_since(earlier).await {
             return Ok(None);
         }
-        let Refusals(failures) = error.downcast::<Refusals>()?;
+        // The dry run's errors are printed only here, once it is clear that no other release caused them.
+        let Error::DryRun(failures) = error else { return Err(error) };
         self.api.host.combine_errors(failures).map(|()| None)
     }
 
-    async fn try_plan(&self, sources: &mut Sources, running: Option<&Release>) -> anyhow::Result<Plan> {
+    async fn try_plan(&self, sources: &mut Sources, running: Option<&Release>) -> Result<Plan> {
         Box::pin(self.check_manifest_data(sources, running)).await?;
         let mut removed = Vec::new();
         let mut claim_records = None;
@@ -117,11 +113,9 @@ impl Planner<'_> {
         let mut references = BTreeSet::new();
         for document in &documents {
             let reference = reference(&document.object);
-            ensure!(
-                references.insert(reference.clone()),
-                "{}: {reference} is defined twice: remove one",
-                document.origin
-            );
+            if !references.insert(reference.clone()) {
+                return Err(Error::Invalid(format!("{}: {reference} is defined twice: remove one", document.origin)));
+            }
         }
         removed.extend(self.dropped_manifests(running, &references).await?);
         removed.retain(|reference| !references.contains(reference));
@@ -171,7 +165,7 @@ impl Planner<'_> {
     }
 
     /// Fails if the manifests would take data away from a workload. A Compose project checks its own services.
-    async fn check_manifest_data(&self, sources: &Sources, running: Option<&Release>) -> anyhow::Result<()> {
+    async fn check_manifest_data(&self, sources: &Sources, running: Option<&Release>) -> Result<()> {
         if self.preview.is_some() {
             return Ok(());
         }
@@ -190,7 +184,7 @@ impl Planner<'_> {
 
     /// Returns the `removed` workloads that have to stop before a new StatefulSet starts. That happens when a service is
     /// renamed, or no longer asks for `start-first`.
-    async fn replaced_with_downtime(&self, removed: &[Reference], changes: &Changes) -> anyhow::Result<Vec<Reference>> {
+    async fn replaced_with_downtime(&self, removed: &[Reference], changes: &Changes) -> Result<Vec<Reference>> {
         let new_sets: Vec<&str> = changes.created("statefulset").collect();
         let mut replaced = Vec::new();
         for workload in removed {
@@ -210,7 +204,7 @@ impl Planner<'_> {
         Ok(replaced)
     }
 
-    async fn dry_run(&self, documents: &[Document]) -> anyhow::Result<Vec<AppliedObject>> {
+    async fn dry_run(&self, documents: &[Document]) -> Result<Vec<AppliedObject>> {
         let dry_run = &DryRun::new(self.api, self.discovery, self.history.namespace);
         let results = futures_util::stream::iter(documents).map(|document| async move {
             let written = match object_kind(&document.object) {
@@ -227,11 +221,11 @@ impl Planner<'_> {
                 Err(error) => failures.push(error),
             }
         }
-        if failures.is_empty() { Ok(all) } else { Err(Refusals(failures).into()) }
+        if failures.is_empty() { Ok(all) } else { Err(Error::DryRun(failures)) }
     }
 
     /// Applies the objects of other kinds with the user's rights. They come before the release, which may need them.
-    async fn apply_others(&self, documents: &[Document]) -> anyhow::Result<()> {
+    async fn apply_others(&self, documents: &[Document]) -> Result<()> {
         let others = documents.iter().map(|document| reference(&document.object));
         let notable: Vec<String> =
             others.filter(|other| !PERMANENT.contains(&other.kind.as_str())).map(|other| other.to_string()).collect();
@@ -245,11 +239,7 @@ impl Planner<'_> {
 
     /// Returns the objects that the running release had from manifests, and that still exist. Those of a Compose file
     /// follow the rules of its apply instead.
-    async fn dropped_manifests(
-        &self,
-        running: Option<&Release>,
-        kept: &BTreeSet<Reference>,
-    ) -> anyhow::Result<Vec<Reference>> {
+    async fn dropped_manifests(&self, running: Option<&Release>, kept: &BTreeSet<Reference>) -> Result<Vec<Reference>> {
         let Some(running) = running else { return Ok(Vec::new()) };
         let earlier = self.history.record(running).await?.unwrap_or_default().objects;
         let keeps_a_workload = earlier.iter().any(|it| is_workload(&it.reference) && kept.contains(&it.reference));
@@ -267,13 +257,14 @@ impl Planner<'_> {
         }
         // The folders of two applications may have one name, such as `k8s`.
         let lost: Vec<String> = dropped.iter().filter(|it| is_workload(it)).map(Reference::to_string).collect();
-        ensure!(
-            keeps_a_workload || lost.is_empty(),
-            "these files contain none of the workloads in project {}, so deploying would delete {}: choose another \
-             project with --project, or delete those workloads first",
-            self.history.project,
-            lost.join(", ")
-        );
+        if !keeps_a_workload && !lost.is_empty() {
+            return Err(Error::Refused(format!(
+                "these files contain none of the workloads in project {}, so deploying would delete {}: choose another \
+                 project with --project, or delete those workloads first",
+                self.history.project,
+                lost.join(", ")
+            )));
+        }
         Ok(dropped)
     }
 }

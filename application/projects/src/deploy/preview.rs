@@ -3,12 +3,12 @@
 mod adapt;
 mod live_secrets;
 
-use crate::api::{ApiClient, ApiRequest, MERGE_PATCH, has_status};
+use crate::api::{ApiClient, ApiRequest, MERGE_PATCH};
+use crate::errors::{Error, Result, WithContext as _};
 use crate::files::Document;
 use crate::host::Host;
 use crate::releases::history::collection;
 use crate::sources::Sources;
-use anyhow::{Context as _, bail, ensure};
 use serde::Deserialize;
 use serde_json::json;
 use std::path::PathBuf;
@@ -35,19 +35,20 @@ struct WithStatus {
 }
 
 impl Preview {
-    pub(super) fn new(name: &str, production: &str) -> anyhow::Result<Self> {
+    pub(super) fn new(name: &str, production: &str) -> Result<Self> {
         let namespace = preview_namespace(production, name);
-        ensure!(
-            names::label(name).is_ok() && names::label(&namespace).is_ok(),
-            "the preview would get the namespace {namespace:?}: use lower-case letters, digits and hyphens, and keep \
-             the namespace within 63 characters"
-        );
+        if names::label(name).is_err() || names::label(&namespace).is_err() {
+            return Err(Error::Invalid(format!(
+                "the preview would get the namespace {namespace:?}: use lower-case letters, digits and hyphens, and \
+                 keep the namespace within 63 characters"
+            )));
+        }
         Ok(Preview { name: name.to_owned(), production: production.to_owned(), namespace })
     }
 
     /// Moves a Compose project to the preview's namespace and to networks of its own. Refuses sources that cannot be a
     /// preview, before anything is created.
-    pub(super) fn separate(&self, host: &Host, sources: &mut Sources) -> anyhow::Result<()> {
+    pub(super) fn separate(&self, host: &Host, sources: &mut Sources) -> Result<()> {
         if let Some(compose) = &mut sources.compose {
             // On a shared network, the preview's `db` would be an answer to the production's question for that name.
             for network in compose.project.networks.values_mut() {
@@ -67,17 +68,17 @@ impl Preview {
         api: &ApiClient,
         sources: &Sources,
         shared_files: &[PathBuf],
-    ) -> anyhow::Result<()> {
+    ) -> Result<()> {
         Box::pin(live_secrets::check(api, &self.production, sources, shared_files)).await
     }
 
     /// Gives the objects the preview's namespace and host names, and no port of a host.
-    pub(super) fn adapt(&self, host: &Host, documents: &mut Vec<Document>) -> anyhow::Result<()> {
+    pub(super) fn adapt(&self, host: &Host, documents: &mut Vec<Document>) -> Result<()> {
         adapt::all(host, self, documents).map(drop)
     }
 
     /// Creates or renews the Preview, and returns its namespace as soon as that is ready.
-    pub(super) async fn provide(&self, api: &ApiClient, lifetime: Option<Duration>) -> anyhow::Result<String> {
+    pub(super) async fn provide(&self, api: &ApiClient, lifetime: Option<Duration>) -> Result<String> {
         let expires_at = api.host.now().truncated().after(lifetime.unwrap_or(DEFAULT_LIFETIME));
         let spec = PreviewSpec { expires_at: Some(expires_at) };
         let all = collection(&PREVIEW, &self.production);
@@ -88,7 +89,7 @@ impl Preview {
                 json!({"apiVersion": API_VERSION, "kind": PREVIEW.kind.as_str(), "metadata": metadata, "spec": spec});
             match api.json(ApiRequest::post(all, &body).idempotent()).await {
                 // Another deploy of this preview has just created it.
-                Err(error) if has_status(&error, 409) => {}
+                Err(error) if error.has_status(409) => {}
                 created => {
                     created.with_context(|| format!("cannot add a preview to the namespace {}", self.production))?;
                 }
@@ -96,11 +97,14 @@ impl Preview {
         }
         let deadline = api.host.monotonic() + NAMESPACE_TIMEOUT;
         while api.host.monotonic() < deadline {
-            let preview = api.find(ApiRequest::get(path.clone())).await?.context("the preview expired immediately")?;
+            let preview = api
+                .find(ApiRequest::get(path.clone()))
+                .await?
+                .ok_or_else(|| Error::NotFound("the preview expired immediately".to_owned()))?;
             let PreviewStatus { namespace, refusal } = WithStatus::deserialize(&preview)?.status;
             if let Some(refusal) = refusal {
                 api.find(ApiRequest::delete(path, &json!({}))).await?;
-                bail!("{refusal}");
+                return Err(Error::Refused(refusal));
             }
             if let Some(namespace) = namespace {
                 api.host.show(&format!("preview {} uses the namespace {namespace} until {expires_at}", self.name));
@@ -108,6 +112,9 @@ impl Preview {
             }
             api.host.sleep(POLL_INTERVAL).await;
         }
-        bail!("the namespace {} is not ready: `steer events -n {}` may show why", self.namespace, self.production)
+        Err(Error::NotReady(format!(
+            "the namespace {} is not ready: `steer events -n {}` may show why",
+            self.namespace, self.production
+        )))
     }
 }

@@ -4,6 +4,7 @@
 //! release, and a rollback would leave it in the running containers.
 
 use crate::api::{ApiClient, ApiRequest, path_of};
+use crate::errors::Result;
 use crate::files::{Document, object_kind};
 use crate::{typed, variables};
 use serde_json::Value;
@@ -33,7 +34,7 @@ fn sources(spec: &PodSpec) -> BTreeSet<Source> {
 }
 
 /// Gives each Secret among the manifests the salt that it has in the cluster, or else a new one.
-pub(super) async fn add_salts(api: &ApiClient, namespace: &str, manifests: &mut [Document]) -> anyhow::Result<()> {
+pub(super) async fn add_salts(api: &ApiClient, namespace: &str, manifests: &mut [Document]) -> Result<()> {
     for secret in manifests.iter_mut().map(|it| &mut it.object).filter(|it| object_kind(it) == ("v1", "Secret")) {
         let name = typed::metadata(secret).name;
         // The server reports malformed metadata.

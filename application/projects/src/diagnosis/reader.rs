@@ -1,6 +1,7 @@
 //! Reads a cluster for a diagnosis through the API of Steersman or Kubernetes.
 
-use crate::api::{ApiClient, ApiRequest, Discovery, Resource, StatusError, has_status};
+use crate::api::{ApiClient, ApiRequest, Discovery, Resource};
+use crate::errors::{Error, Result};
 use async_trait::async_trait;
 use serde::Deserialize;
 use serde_json::Value;
@@ -48,7 +49,7 @@ impl<'a> ApiReader<'a> {
     }
 
     /// Returns an object as the subject of a diagnosis.
-    pub async fn subject(&self, resource: &Resource, object: &Value) -> anyhow::Result<Subject> {
+    pub async fn subject(&self, resource: &Resource, object: &Value) -> Result<Subject> {
         let [namespace, name] =
             ["namespace", "name"].map(|field| object["metadata"][field].as_str().unwrap_or_default());
         let Resource { group, kind, plural, namespaced, .. } = resource;
@@ -64,7 +65,7 @@ impl<'a> ApiReader<'a> {
     }
 
     /// Returns the path of an object, or without a name that of its collection.
-    pub async fn path(&self, key: &Key) -> anyhow::Result<String> {
+    pub async fn path(&self, key: &Key) -> Result<String> {
         let names = key.kind_names();
         let version = match builtin::of(key) {
             _ if !key.is_dynamic() => key.kind.info().version,
@@ -91,7 +92,7 @@ impl<'a> ApiReader<'a> {
         self.listed.lock().await.values().map(Vec::len).sum()
     }
 
-    async fn objects(&self, collection: &Collection) -> anyhow::Result<Vec<Object>> {
+    async fn objects(&self, collection: &Collection) -> Result<Vec<Object>> {
         if let Some(objects) = self.listed.lock().await.get(collection) {
             return Ok(objects.clone());
         }
@@ -101,14 +102,16 @@ impl<'a> ApiReader<'a> {
     }
 
     /// Returns the end of a log as it was at the reader's moment, if its node still has it.
-    async fn past_log(&self, log: &Log) -> anyhow::Result<Vec<u8>> {
+    async fn past_log(&self, log: &Log) -> Result<Vec<u8>> {
         let pods = self.objects(&Collection::of(&log.pod)).await?;
-        let Some(query) = log.page_at(&pods, self.now) else { anyhow::bail!("the container had not run") };
+        let Some(query) = log.page_at(&pods, self.now) else {
+            return Err(Error::NotFound("the container had not run".to_owned()));
+        };
         let page = self.api.json(ApiRequest::get(query.path(&log.pod.namespace) + "&hideSecrets=true")).await?;
         Ok(serde_json::from_value::<LogPage>(page)?.text)
     }
 
-    async fn fetch(&self, collection: &Collection) -> anyhow::Result<Vec<Object>> {
+    async fn fetch(&self, collection: &Collection) -> Result<Vec<Object>> {
         let request = ApiRequest::get(self.path(collection.key()).await?).at(&self.revision).hide_secrets(true);
         if collection.key().kind != Kind::Event {
             return self.items(collection, request).await;
@@ -122,7 +125,7 @@ impl<'a> ApiReader<'a> {
         Ok(events)
     }
 
-    async fn items(&self, collection: &Collection, request: ApiRequest) -> anyhow::Result<Vec<Object>> {
+    async fn items(&self, collection: &Collection, request: ApiRequest) -> Result<Vec<Object>> {
         let mut objects = Vec::new();
         let mut chunks = self.api.in_chunks(request);
         while let Some(mut chunk) = chunks.next().await? {
@@ -161,7 +164,7 @@ struct ChangedObject {
 #[async_trait]
 impl Reader for ApiReader<'_> {
     async fn list(&self, collection: &Collection) -> Result<Vec<Object>, String> {
-        self.objects(collection).await.or_else(|error| match error.downcast_ref::<StatusError>().map(|it| it.code) {
+        self.objects(collection).await.or_else(|error| match error.status().map(|it| it.code) {
             Some(404) => Ok(Vec::new()),
             Some(403) if collection.namespace().is_empty() => Err("you may not list them".to_owned()),
             Some(403) => Err(format!("you may not list them in {}", collection.namespace())),
@@ -178,7 +181,7 @@ impl Reader for ApiReader<'_> {
             items.retain(|item| {
                 number(Some(&self.revision)).is_none_or(|at| number(item["resourceVersion"].as_str()) <= Some(at))
             });
-            anyhow::Ok(serde_json::from_value(items.into())?)
+            Ok::<_, Error>(serde_json::from_value(items.into())?)
         };
         // Kubernetes has no history.
         read.await.unwrap_or_default()
@@ -194,7 +197,7 @@ impl Reader for ApiReader<'_> {
         };
         let mut response = self.api.json(request(&since.to_string())).await;
         // The history of a new or a busy cluster starts later.
-        if response.as_ref().is_err_and(|error| has_status(error, 410))
+        if response.as_ref().is_err_and(|error| error.has_status(410))
             && let Ok(range) = self.api.json(ApiRequest::get(crate::api::REVISIONS)).await
             && let Ok(Revisions { oldest }) = serde_json::from_value(range)
         {
@@ -211,7 +214,7 @@ impl Reader for ApiReader<'_> {
                 return self.past_log(log).await;
             }
             let request = ApiRequest::get(log.path()).accept("*/*");
-            anyhow::Ok(self.api.bytes(&request).await?.to_vec())
+            Ok::<_, Error>(self.api.bytes(&request).await?.to_vec())
         };
         let bytes = self.api.host.timeout(NODE_TIMEOUT, read).await?.ok()?;
         Some(String::from_utf8_lossy(&bytes).into_owned())
@@ -261,11 +264,11 @@ impl Reader for ApiReader<'_> {
                 Traffic::unknown("the server is an earlier release of steer")
             }
             Ok(traffic) => traffic,
-            Err(error) if has_status(&error, 404) => {
+            Err(error) if error.has_status(404) => {
                 Traffic::unknown("the server is Kubernetes, or an earlier release of steer")
             }
             // Kubernetes checks the permission for a path before it looks for the path.
-            Err(error) if has_status(&error, 403) => {
+            Err(error) if error.has_status(403) => {
                 Traffic::unknown("you may not read them, or the server is Kubernetes")
             }
             Err(error) => Traffic::unknown(format!("{error:#}")),

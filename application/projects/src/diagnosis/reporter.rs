@@ -5,6 +5,7 @@
 
 use super::reader::ApiReader;
 use crate::api::{ApiClient, ApiRequest};
+use crate::errors::Result;
 use crate::host::Host;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -33,7 +34,7 @@ pub struct Reporter {
     host: Host,
 }
 
-async fn subject(api: &ApiClient, reader: &ApiReader<'_>, key: &Key) -> anyhow::Result<Subject> {
+async fn subject(api: &ApiClient, reader: &ApiReader<'_>, key: &Key) -> Result<Subject> {
     let object = api.json(ApiRequest::get(reader.path(key).await?).hide_secrets(true)).await?;
     Ok(Subject::Awaited(Collection::of(key).decode(object)?))
 }

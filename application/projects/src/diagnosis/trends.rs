@@ -1,18 +1,19 @@
 //! Reads the past of workloads from a server.
 
-use crate::api::{ApiClient, ApiRequest, has_status};
-use anyhow::anyhow;
+use crate::api::{ApiClient, ApiRequest};
+use crate::errors::{Error, Result};
 use steersman_application::trends::{Query, Trends};
 
-pub async fn fetch(api: &ApiClient, query: &Query) -> anyhow::Result<Trends> {
+pub async fn fetch(api: &ApiClient, query: &Query) -> Result<Trends> {
     let mut request = ApiRequest::get(Query::PATH);
     for (name, value) in query.parameters() {
         request = request.query(name, value);
     }
     match api.json(request).await {
         Ok(response) => Ok(serde_json::from_value(response)?),
-        Err(error) if has_status(&error, 404) => Err(anyhow!(
+        Err(error) if error.has_status(404) => Err(Error::Unsupported(
             "the server does not keep workload history: Kubernetes and earlier releases of steer lack this feature"
+                .to_owned(),
         )),
         Err(error) => Err(error),
     }

@@ -1,30 +1,31 @@
 //! Sources of manifests that need another tool: URLs, kustomizations and Helm charts. Each is refused with
 //! the command that applies it.
 
+use crate::errors::{Error, Result};
 use crate::host::Host;
 use crate::shell::shell_quote;
-use anyhow::{bail, ensure};
 use std::path::Path;
 
 /// How kubectl and Helm get to know the cluster.
 const KUBECONFIG_HINT: &str = "`steer kubeconfig --merge` adds this machine's cluster to your kubeconfig";
 
 /// Refuses a URL in place of a file.
-pub(super) fn refuse_url(host: &Host, source: &Path) -> anyhow::Result<()> {
+pub(super) fn refuse_url(host: &Host, source: &Path) -> Result<()> {
     let text = source.to_string_lossy();
     let is_url = ["http://", "https://"].iter().any(|scheme| text.to_ascii_lowercase().starts_with(scheme));
     let url = shell_quote(&text);
-    ensure!(
-        !is_url || host.workspace.file_kind(source).is_ok(),
-        "steer does not download manifests: pipe `curl -fsSL {url}` into this command with `-f -`, or use \
-         `kubectl apply -f {url}`. {KUBECONFIG_HINT}"
-    );
+    if is_url && host.workspace.file_kind(source).is_err() {
+        return Err(Error::Unsupported(format!(
+            "steer does not download manifests: pipe `curl -fsSL {url}` into this command with `-f -`, or use `kubectl \
+             apply -f {url}`. {KUBECONFIG_HINT}"
+        )));
+    }
     Ok(())
 }
 
 /// Refuses the file that makes its directory a kustomization or a chart. Kubernetes objects in files of
 /// these names pass, such as the Kustomizations of Flux.
-pub(crate) fn refuse_project_file(path: &Path, text: &str) -> anyhow::Result<()> {
+pub(crate) fn refuse_project_file(path: &Path, text: &str) -> Result<()> {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let is_kustomization = matches!(name, "kustomization.yaml" | "kustomization.yml" | "Kustomization");
     if !is_kustomization && name != "Chart.yaml" {
@@ -42,15 +43,15 @@ pub(crate) fn refuse_project_file(path: &Path, text: &str) -> anyhow::Result<()>
     let directory = shell_quote(&directory.to_string_lossy());
     let path = path.display();
     if is_kustomization {
-        bail!(
+        return Err(Error::Unsupported(format!(
             "{path} is a kustomization, which steer does not build: pipe `kubectl kustomize {directory}` into this \
              command with `-f -`, or use `kubectl apply -k {directory}`. {KUBECONFIG_HINT}"
-        );
+        )));
     }
-    bail!(
+    Err(Error::Unsupported(format!(
         "{path} belongs to a Helm chart, which steer does not render: pipe `helm template {directory}` into this \
          command with `-f -`, or use `helm install NAME {directory}`. {KUBECONFIG_HINT}"
-    )
+    )))
 }
 
 #[cfg(test)]

@@ -6,12 +6,12 @@ pub mod progress;
 pub mod rollout;
 mod state;
 
-use crate::api::{ApiClient, ApiRequest, has_status, path_of};
+use crate::api::{ApiClient, ApiRequest, path_of};
 use crate::diagnosis::Reporter;
+use crate::errors::{Error, Result};
 use crate::host::Host;
 use crate::ports::LiveDisplay;
 use crate::{lists, typed};
-use anyhow::bail;
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use progress::{Progress, Workloads, unkept_volumes};
@@ -36,7 +36,7 @@ enum Change {
     /// The time for a diagnosis.
     Due,
     /// A reader has stopped with this error.
-    Failed(anyhow::Error),
+    Failed(Error),
 }
 
 /// Access to the cluster.
@@ -64,16 +64,16 @@ pub struct FollowOptions {
 /// # Errors
 /// When the server cannot be watched. With `until_ready`, also when a workload fails, with its
 /// reason.
-pub async fn follow(host: &Host, source: Source, options: FollowOptions) -> anyhow::Result<()> {
+pub async fn follow(host: &Host, source: Source, options: FollowOptions) -> Result<()> {
     show(source, options, View { host, live: host.output.live_display() }).await
 }
 
 /// Like [`follow`], but never redraws, for a command that prints other lines meanwhile.
-pub async fn follow_in_lines(host: &Host, source: Source, options: FollowOptions) -> anyhow::Result<()> {
+pub async fn follow_in_lines(host: &Host, source: Source, options: FollowOptions) -> Result<()> {
     show(source, options, View { host, live: None }).await
 }
 
-async fn show(source: Source, options: FollowOptions, view: View<'_>) -> anyhow::Result<()> {
+async fn show(source: Source, options: FollowOptions, view: View<'_>) -> Result<()> {
     let (sender, changes) = mpsc::channel(MAX_QUEUED_CHANGES);
     let mut readers = Vec::new();
     for kind in WORKLOAD_KINDS {
@@ -104,7 +104,7 @@ async fn show(source: Source, options: FollowOptions, view: View<'_>) -> anyhow:
 }
 
 /// Queues a reader's error behind the changes that it has already sent.
-async fn forward_error(reader: impl Future<Output = anyhow::Result<()>>, sender: mpsc::Sender<Change>) {
+async fn forward_error(reader: impl Future<Output = Result<()>>, sender: mpsc::Sender<Change>) {
     if let Err(error) = reader.await {
         let _display_has_ended = sender.send(Change::Failed(error)).await;
     }
@@ -116,7 +116,7 @@ async fn display(
     lists: usize,
     options: FollowOptions,
     mut view: View<'_>,
-) -> anyhow::Result<()> {
+) -> Result<()> {
     let mut progress = Progress::new(options.only);
     let mut listed = 0;
     let mut reporter = Reporter::new(view.host);
@@ -154,7 +154,7 @@ async fn display(
             if !failed.is_empty() {
                 reporter.rewind();
                 view.explain(api, &mut reporter, &mut progress).await?;
-                bail!("not all workloads became ready: {}", failed.join("; "));
+                return Err(Error::NotReady(format!("not all workloads became ready: {}", failed.join("; "))));
             }
             if progress.is_ready() {
                 return Ok(());
@@ -176,7 +176,7 @@ impl View<'_> {
         api: Option<&ApiClient>,
         reporter: &mut Reporter,
         progress: &mut Progress,
-    ) -> anyhow::Result<()> {
+    ) -> Result<()> {
         let Some(api) = api else { return Ok(()) };
         let findings = reporter.new_findings(api, &progress.stuck()).await;
         match &mut self.live {
@@ -212,7 +212,7 @@ fn paths(kind: Kind, only: Option<&Workloads>) -> Vec<String> {
 
 /// Sends every change of a collection, starting with a list. Lists again when the watch revision was
 /// compacted.
-async fn watch_remote(api: &ApiClient, kind: Kind, path: String, sender: mpsc::Sender<Change>) -> anyhow::Result<()> {
+async fn watch_remote(api: &ApiClient, kind: Kind, path: String, sender: mpsc::Sender<Change>) -> Result<()> {
     loop {
         let chunks = api.chunks(&ApiRequest::get(&path)).await?;
         let revision = typed::resource_version(&chunks[0]).to_owned();
@@ -231,7 +231,7 @@ async fn watch_remote(api: &ApiClient, kind: Kind, path: String, sender: mpsc::S
                         return Ok(());
                     }
                 }
-                Err(error) if has_status(&error, 410) => break,
+                Err(error) if error.has_status(410) => break,
                 Err(error) => return Err(error),
             }
         }
@@ -239,7 +239,7 @@ async fn watch_remote(api: &ApiClient, kind: Kind, path: String, sender: mpsc::S
 }
 
 /// Like [`watch_remote`], for a cluster in this process.
-async fn watch_in_process(client: Arc<dyn Client>, kind: Kind, sender: mpsc::Sender<Change>) -> anyhow::Result<()> {
+async fn watch_in_process(client: Arc<dyn Client>, kind: Kind, sender: mpsc::Sender<Change>) -> Result<()> {
     let selection = Selection { scope: Scope::kind(kind), ..Selection::default() };
     let mut failing = BTreeSet::new();
     loop {
@@ -310,7 +310,7 @@ mod tests {
     }
 
     /// Watches a cluster that lists `first` and then delivers `then`.
-    async fn followed(first: Value, then: Value) -> anyhow::Result<()> {
+    async fn followed(first: Value, then: Value) -> Result<()> {
         let api = stub_client(move |_, uri| match (uri.contains("deployments"), uri.contains("watch=true")) {
             (true, false) => test_response(
                 200,

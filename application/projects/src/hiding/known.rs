@@ -3,7 +3,8 @@
 use super::Filter;
 use super::exposed::ExposedVariables;
 use super::places::{Place, visit};
-use crate::api::{ApiClient, ApiRequest, encode, has_status};
+use crate::api::{ApiClient, ApiRequest, encode};
+use crate::errors::Result;
 use crate::{lists, typed};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -59,7 +60,7 @@ impl KnownSecrets {
     ///
     /// # Errors
     /// When a list fails for another reason than the rights of the user.
-    pub async fn read(&mut self, api: &ApiClient, namespace: Option<&str>, revision: &str) -> anyhow::Result<()> {
+    pub async fn read(&mut self, api: &ApiClient, namespace: Option<&str>, revision: &str) -> Result<()> {
         let mut scope = String::new();
         if let Some(namespace) = namespace {
             scope += "/namespaces/";
@@ -68,14 +69,14 @@ impl KnownSecrets {
         for Listed { version, plural } in LISTED {
             let request = ApiRequest::get(format!("{version}{scope}/{plural}")).at(revision);
             match self.read_list(api, request).await {
-                Err(error) if has_status(&error, 403) => self.are_secrets_unread |= plural == "secrets",
+                Err(error) if error.has_status(403) => self.are_secrets_unread |= plural == "secrets",
                 result => result?,
             }
         }
         Ok(())
     }
 
-    async fn read_list(&mut self, api: &ApiClient, request: ApiRequest) -> anyhow::Result<()> {
+    async fn read_list(&mut self, api: &ApiClient, request: ApiRequest) -> Result<()> {
         let mut chunks = api.in_chunks(request);
         while let Some(chunk) = chunks.next().await? {
             lists::items(&chunk).into_iter().for_each(|object| self.add_live_object(object));

@@ -1,9 +1,9 @@
 //! The images of the services with `build`. `steer apply` builds them all: the builder's cache knows best what has changed.
 
+use crate::errors::{Error, Result, WithContext as _};
 use crate::host::Host;
 use crate::ports::NodeImages;
 use crate::sources::{Compose, Sources};
-use anyhow::{Context as _, bail, ensure};
 use std::collections::BTreeSet;
 use std::path::Path;
 use steersman_compose::image_name;
@@ -26,7 +26,7 @@ pub enum Builds {
 ///
 /// # Errors
 /// When a build or a load fails, or a service needs a builder and none is installed.
-pub async fn build(sources: &mut Sources, images: &dyn NodeImages) -> anyhow::Result<()> {
+pub async fn build(sources: &mut Sources, images: &dyn NodeImages) -> Result<()> {
     let Some(compose) = &mut sources.compose else { return Ok(()) };
     let services = compose.project.services.keys().cloned().collect();
     Box::pin(build_images(compose, images, Builds::All, &services)).await
@@ -34,11 +34,7 @@ pub async fn build(sources: &mut Sources, images: &dyn NodeImages) -> anyhow::Re
 
 /// Provides the images for a release. Unlike [`build()`], it never falls back on an existing image, which may have been
 /// built from older sources. [`Builds::None`] asks for those images.
-pub(crate) async fn build_for_release(
-    sources: &mut Sources,
-    images: &dyn NodeImages,
-    builds: Builds,
-) -> anyhow::Result<()> {
+pub(crate) async fn build_for_release(sources: &mut Sources, images: &dyn NodeImages, builds: Builds) -> Result<()> {
     let Some(compose) = &mut sources.compose else { return Ok(()) };
     if builds != Builds::None {
         check_buildable(compose.host(), &compose.project)?;
@@ -47,18 +43,20 @@ pub(crate) async fn build_for_release(
     Box::pin(build_images(compose, images, builds, &services)).await?;
     for service in build_order(&compose.project) {
         let name = image_name(&compose.project, &service);
-        ensure!(
-            compose.project.services[&service].image.is_some()
-                || compose.built.contains_key(&reference(&compose.project, &service)?),
-            "{service} has no `image` to pull, and the cluster does not have {name}: build it, or run `steer image \
-             load --name {name} FILE`"
-        );
+        if compose.project.services[&service].image.is_none()
+            && !compose.built.contains_key(&reference(&compose.project, &service)?)
+        {
+            return Err(Error::NotFound(format!(
+                "{service} has no `image` to pull, and the cluster does not have {name}: build it, or run `steer image \
+                 load --name {name} FILE`"
+            )));
+        }
     }
     Ok(())
 }
 
 /// Fails if a service has a `build` section that cannot be built on this machine.
-fn check_buildable(host: &Host, project: &Project) -> anyhow::Result<()> {
+fn check_buildable(host: &Host, project: &Project) -> Result<()> {
     for service in build_order(project) {
         let Some(build) = build_of(project, &service) else { continue };
         let cause = match host.workspace.builder()?.map(|builder| builder.missing_dockerfile(build)) {
@@ -66,12 +64,12 @@ fn check_buildable(host: &Host, project: &Project) -> anyhow::Result<()> {
             Some(Some(file)) => format!("{} does not exist: correct `context` or `dockerfile`", file.display()),
             Some(None) => continue,
         };
-        bail!(
+        return Err(Error::Refused(format!(
             "{}: cannot build the image of {service}: {cause}. To release the existing image {}, which may be older \
              than your files, add --no-build",
             project.services[&service].keys.of("build"),
             image_name(project, &service)
-        );
+        )));
     }
     Ok(())
 }
@@ -85,7 +83,7 @@ pub async fn build_images(
     images: &dyn NodeImages,
     builds: Builds,
     services: &BTreeSet<String>,
-) -> anyhow::Result<()> {
+) -> Result<()> {
     let remote_store = images.remote_store(&compose.translation.namespace);
     let images = remote_store.as_deref().unwrap_or(images);
     let mut needed = BTreeSet::new();
@@ -116,13 +114,15 @@ pub async fn build_services(
     project: &Project,
     services: &BTreeSet<String>,
     images: &dyn NodeImages,
-) -> anyhow::Result<()> {
+) -> Result<()> {
     let order = with_bases(project, |key| services.contains(key));
     if order.is_empty() {
         host.note("Warning: no service to build");
         return Ok(());
     }
-    ensure!(host.workspace.builder()?.is_some(), NO_BUILDER);
+    if host.workspace.builder()?.is_none() {
+        return Err(Error::Unsupported(NO_BUILDER.to_owned()));
+    }
     for service in order {
         build_image(host, project, &service, images).await?;
     }
@@ -176,7 +176,7 @@ pub fn services_with(project: &Project, image: &Image) -> Vec<String> {
 }
 
 /// Returns the name of a service's image.
-pub fn reference(project: &Project, service: &str) -> anyhow::Result<ImageReference> {
+pub fn reference(project: &Project, service: &str) -> Result<ImageReference> {
     let place = project.services[service].keys.of("image");
     image_name(project, service).parse::<ImageReference>().with_context(|| place.to_string())
 }
@@ -217,7 +217,7 @@ pub async fn build_image(
     project: &Project,
     service: &str,
     images: &dyn NodeImages,
-) -> anyhow::Result<Option<Image>> {
+) -> Result<Option<Image>> {
     let Some(build) = build_of(project, service) else { return Ok(None) };
     let place = project.services[service].keys.of("build");
     let failed = || format!("{place}: cannot build the image of {service}");
@@ -252,18 +252,13 @@ pub async fn build_image(
 }
 
 /// Falls back on an image that the node has, or that a registry may have.
-fn without_builder(
-    host: &Host,
-    project: &Project,
-    service: &str,
-    earlier: Option<Image>,
-) -> anyhow::Result<Option<Image>> {
+fn without_builder(host: &Host, project: &Project, service: &str, earlier: Option<Image>) -> Result<Option<Image>> {
     if earlier.is_none() && project.services[service].image.is_none() {
         let name = image_name(project, service);
-        bail!(
-            "{NO_BUILDER} (`sudo apt install buildah`, `sudo dnf install buildah`). Or build it on another machine, and \
-             run `steer image load --name {name} FILE`"
-        );
+        return Err(Error::Unsupported(format!(
+            "{NO_BUILDER} (`sudo apt install buildah`, `sudo dnf install buildah`). Or build it on another machine, \
+             and run `steer image load --name {name} FILE`"
+        )));
     }
     warn_of_fallback(host, project, service, earlier.as_ref(), "install docker, podman or buildah");
     Ok(earlier)
@@ -277,11 +272,13 @@ fn without_sources(
     service: &str,
     dockerfile: &Path,
     earlier: Option<Image>,
-) -> anyhow::Result<Option<Image>> {
+) -> Result<Option<Image>> {
     let cause = format!("{} does not exist", dockerfile.display());
     let written = &project.services[service];
     let may_pull = written.image.is_some() && written.pull_policy.as_deref() != Some("build");
-    ensure!(may_pull, "{cause}: correct `context` or `dockerfile`");
+    if !may_pull {
+        return Err(Error::NotFound(format!("{cause}: correct `context` or `dockerfile`")));
+    }
     warn_of_fallback(host, project, service, earlier.as_ref(), &cause);
     Ok(earlier)
 }

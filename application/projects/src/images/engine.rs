@@ -1,8 +1,8 @@
 //! The images that only the engine of a builder has, such as the result of `docker build -t myapp:dev .`.
 
+use crate::errors::{Error, Result, WithContext as _};
 use crate::host::Host;
 use crate::ports::{LocalBuild, NodeImages};
-use anyhow::Context as _;
 use steersman_domain::ImageReference;
 use steersman_domain::compose::pinned_name;
 use steersman_domain::ports::Image;
@@ -28,7 +28,7 @@ pub(crate) async fn pin_built_image(
     written_name: &str,
     namespace: &str,
     images: &dyn NodeImages,
-) -> anyhow::Result<Option<PinnedImage>> {
+) -> Result<Option<PinnedImage>> {
     // The node reports a name that is not valid, and a digest is a pin already.
     let name = written_name.parse::<ImageReference>().ok().filter(|name| name.digest().is_none());
     let (Some(name), Some(builder)) = (name, host.workspace.builder()?) else { return Ok(None) };
@@ -56,7 +56,7 @@ pub(crate) async fn pin_built_image(
             image
         }
     };
-    let pinned = pinned_name(&name, namespace, &image.id).with_context(failed)?;
+    let pinned = pinned_name(&name, namespace, &image.id).ok_or_else(|| Error::Invalid(failed()))?;
     images.add_name(&name, &image.id, &pinned).await.with_context(failed)?;
     Ok(Some(PinnedImage { id: image.id.to_string(), pinned }))
 }
@@ -82,7 +82,7 @@ pub(crate) async fn from_builder(
     name: &ImageReference,
     present: Option<Image>,
     images: &dyn NodeImages,
-) -> anyhow::Result<Option<Image>> {
+) -> Result<Option<Image>> {
     let mark = present.as_ref().and_then(|image| pinned_name(name, MARK, &image.id));
     if let Some(mark) = &mark
         && images.find(mark).await?.is_none()

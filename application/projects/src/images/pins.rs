@@ -2,6 +2,7 @@
 //! the plain name to its own build, and may remove the pinned name of another as unused.
 
 use super::build::{Builds, build_for_release};
+use crate::errors::Result;
 use crate::host::Host;
 use crate::ports::NodeImages;
 use crate::sources::Sources;
@@ -17,7 +18,7 @@ pub(crate) async fn pin(
     id: &str,
     pinned: &ImageReference,
     images: &dyn NodeImages,
-) -> anyhow::Result<()> {
+) -> Result<()> {
     let Err(error) = images.add_name(name, id, pinned).await else { return Ok(()) };
     if images.find(pinned).await?.is_some_and(|image| image.id == id) { Ok(()) } else { Err(error) }
 }
@@ -31,7 +32,7 @@ pub(crate) async fn keep_builds(
     sources: &mut Sources,
     images: &dyn NodeImages,
     builds: Builds,
-) -> anyhow::Result<()> {
+) -> Result<()> {
     for _ in 0..MAX_REBUILDS {
         let Err(error) = pin_all(sources, images).await else { return Ok(()) };
         host.note(format!("note: building again, since another command may have replaced an image: {error:#}"));
@@ -40,7 +41,7 @@ pub(crate) async fn keep_builds(
     pin_all(sources, images).await
 }
 
-async fn pin_all(sources: &Sources, images: &dyn NodeImages) -> anyhow::Result<()> {
+async fn pin_all(sources: &Sources, images: &dyn NodeImages) -> Result<()> {
     let Some(compose) = &sources.compose else { return Ok(()) };
     let namespace = &compose.translation.namespace;
     // An image that is sent through the API arrives under its pinned name, which only the server removes.

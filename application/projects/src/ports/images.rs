@@ -1,5 +1,6 @@
 //! The ports for building and storing images.
 
+use crate::errors::{Error, Result};
 use std::io::Read;
 use std::path::PathBuf;
 use steersman_compose::model::{Build, Project};
@@ -18,33 +19,33 @@ pub trait NodeImages: Send + Sync {
     }
 
     /// Returns the platform of the nodes, if it is not that of this machine.
-    async fn platform(&self) -> anyhow::Result<Option<String>> {
+    async fn platform(&self) -> Result<Option<String>> {
         Ok(None)
     }
 
     /// Returns an image if the node has it.
-    async fn find(&self, name: &ImageReference) -> anyhow::Result<Option<Image>>;
+    async fn find(&self, name: &ImageReference) -> Result<Option<Image>>;
 
     /// Returns the settings of an image that the node has.
-    async fn details(&self, image: &Image) -> anyhow::Result<ImageDetails>;
+    async fn details(&self, image: &Image) -> Result<ImageDetails>;
 
     /// Returns the names of all images.
-    async fn names(&self) -> anyhow::Result<Vec<ImageReference>>;
+    async fn names(&self) -> Result<Vec<ImageReference>>;
 
     /// Fetches the image that a name stands for in its registry.
-    async fn pull(&self, name: &ImageReference) -> anyhow::Result<Image>;
+    async fn pull(&self, name: &ImageReference) -> Result<Image>;
 
     /// Gives an image a further name, if `name` still stands for this ID.
-    async fn add_name(&self, name: &ImageReference, id: &str, further: &ImageReference) -> anyhow::Result<()>;
+    async fn add_name(&self, name: &ImageReference, id: &str, further: &ImageReference) -> Result<()>;
 
     /// Removes a name, and returns whether it existed.
-    async fn remove(&self, name: &ImageReference) -> anyhow::Result<bool>;
+    async fn remove(&self, name: &ImageReference) -> Result<bool>;
 
     /// Adds the only image of an archive under a name.
-    async fn load(&self, archive: Box<dyn Read + Send>, name: &ImageReference) -> anyhow::Result<Image>;
+    async fn load(&self, archive: Box<dyn Read + Send>, name: &ImageReference) -> Result<Image>;
 
     /// Adds an image that is `base` with a further layer. A missing `base` is pulled.
-    async fn add_layer(&self, base: &ImageReference, layer: Vec<u8>, name: &ImageReference) -> anyhow::Result<Image>;
+    async fn add_layer(&self, base: &ImageReference, layer: Vec<u8>, name: &ImageReference) -> Result<Image>;
 }
 
 /// Where a builder's image came from.
@@ -68,7 +69,7 @@ pub trait ImageBuilder: Send + Sync {
     fn missing_dockerfile(&self, build: &Build) -> Option<PathBuf>;
 
     /// Builds a service's image and returns the builder's ID for it.
-    async fn build(&self, project: &Project, service: &str, build: &Build) -> anyhow::Result<String>;
+    async fn build(&self, project: &Project, service: &str, build: &Build) -> Result<String>;
 
     /// Returns the ID of an image in the builder's own store.
     async fn image_id(&self, name: &str) -> Option<String>;
@@ -83,15 +84,15 @@ pub trait ImageBuilder: Send + Sync {
         id: &str,
         name: &ImageReference,
         images: &dyn NodeImages,
-    ) -> anyhow::Result<Image>;
+    ) -> Result<Image>;
 }
 
 /// The image store of a host that has none. The nodes pull all images from registries.
 #[derive(Clone, Copy, Debug)]
 pub struct NoImageStore;
 
-fn no_store<T>() -> anyhow::Result<T> {
-    anyhow::bail!("this host has no image store")
+fn no_store<T>() -> Result<T> {
+    Err(Error::Unsupported("this host has no image store".to_owned()))
 }
 
 #[async_trait::async_trait]
@@ -100,35 +101,35 @@ impl NodeImages for NoImageStore {
         false
     }
 
-    async fn find(&self, _: &ImageReference) -> anyhow::Result<Option<Image>> {
+    async fn find(&self, _: &ImageReference) -> Result<Option<Image>> {
         Ok(None)
     }
 
-    async fn details(&self, _: &Image) -> anyhow::Result<ImageDetails> {
+    async fn details(&self, _: &Image) -> Result<ImageDetails> {
         no_store()
     }
 
-    async fn names(&self) -> anyhow::Result<Vec<ImageReference>> {
+    async fn names(&self) -> Result<Vec<ImageReference>> {
         Ok(Vec::new())
     }
 
-    async fn pull(&self, _: &ImageReference) -> anyhow::Result<Image> {
+    async fn pull(&self, _: &ImageReference) -> Result<Image> {
         no_store()
     }
 
-    async fn add_name(&self, _: &ImageReference, _: &str, _: &ImageReference) -> anyhow::Result<()> {
+    async fn add_name(&self, _: &ImageReference, _: &str, _: &ImageReference) -> Result<()> {
         no_store()
     }
 
-    async fn remove(&self, _: &ImageReference) -> anyhow::Result<bool> {
+    async fn remove(&self, _: &ImageReference) -> Result<bool> {
         Ok(false)
     }
 
-    async fn load(&self, _: Box<dyn Read + Send>, _: &ImageReference) -> anyhow::Result<Image> {
+    async fn load(&self, _: Box<dyn Read + Send>, _: &ImageReference) -> Result<Image> {
         no_store()
     }
 
-    async fn add_layer(&self, _: &ImageReference, _: Vec<u8>, _: &ImageReference) -> anyhow::Result<Image> {
+    async fn add_layer(&self, _: &ImageReference, _: Vec<u8>, _: &ImageReference) -> Result<Image> {
         no_store()
     }
 }

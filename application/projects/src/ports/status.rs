@@ -47,8 +47,3 @@ impl StatusError {
         Self::parse(code, status.to_string().as_bytes())
     }
 }
-
-/// Returns whether the error is a server response with this HTTP status.
-pub fn has_status(error: &anyhow::Error, code: u16) -> bool {
-    error.downcast_ref::<StatusError>().is_some_and(|status| status.code == code)
-}

@@ -1,16 +1,17 @@
 //! The port for requests to the cluster's API.
 
-use super::{ApiRequest, StatusError};
+use super::ApiRequest;
+use crate::errors::{Error, Result};
 use bytes::Bytes;
 use futures_util::Sink;
 use futures_util::stream::BoxStream;
 use std::pin::Pin;
 
 /// The chunks of a response body, or the incoming messages of a WebSocket.
-pub type ByteStream = BoxStream<'static, Result<Bytes, TransportError>>;
+pub type ByteStream = BoxStream<'static, Result<Bytes>>;
 
 /// The outgoing messages of a WebSocket.
-pub type ByteSink = Pin<Box<dyn Sink<Bytes, Error = TransportError> + Send>>;
+pub type ByteSink = Pin<Box<dyn Sink<Bytes, Error = Error> + Send>>;
 
 /// The binary messages of an open WebSocket.
 pub struct WebSocket {
@@ -18,33 +19,9 @@ pub struct WebSocket {
     pub incoming: ByteStream,
 }
 
-/// The reason why a request failed.
-#[derive(Debug, thiserror::Error)]
-pub enum TransportError {
-    /// The server responded with a 4xx or 5xx status.
-    #[error(transparent)]
-    Status(#[from] StatusError),
-    /// Any other failure, such as a refused connection. If the chain contains a [`StatusError`], callers treat it like
-    /// [`Self::Status`].
-    #[error(transparent)]
-    Failed(#[from] anyhow::Error),
-    /// The transport cannot open WebSockets.
-    #[error("this connection does not support WebSockets")]
-    UpgradeUnsupported,
-}
-
-impl TransportError {
-    /// Unwraps the cause, so that callers can downcast to [`StatusError`].
-    pub(crate) fn into_cause(self) -> anyhow::Error {
-        match self {
-            TransportError::Status(status) => status.into(),
-            TransportError::Failed(error) => error,
-            TransportError::UpgradeUnsupported => self.into(),
-        }
-    }
-}
-
 /// Delivers requests to a cluster. Authentication, retries and failover are up to the implementation.
+///
+/// Return [`Error::Status`] for a 4xx or 5xx response, and [`Error::connection`] if there was no complete response.
 #[async_trait::async_trait]
 pub trait Transport: Send + Sync {
     /// Returns the server's address, for messages.
@@ -55,13 +32,13 @@ pub trait Transport: Send + Sync {
     fn announce(&self, _namespace: &str, _files: &[String]) {}
 
     /// Sends a request and returns the whole response body.
-    async fn send(&self, request: &ApiRequest) -> Result<Bytes, TransportError>;
+    async fn send(&self, request: &ApiRequest) -> Result<Bytes>;
 
     /// Sends a request and returns the response body as it arrives, for watches and logs.
-    async fn stream(&self, request: &ApiRequest) -> Result<ByteStream, TransportError>;
+    async fn stream(&self, request: &ApiRequest) -> Result<ByteStream>;
 
     /// Opens a WebSocket. Without one, the diagnosis cannot test whether a pod listens on a port.
-    async fn upgrade(&self, _request: &ApiRequest, _protocol: &'static str) -> Result<WebSocket, TransportError> {
-        Err(TransportError::UpgradeUnsupported)
+    async fn upgrade(&self, _request: &ApiRequest, _protocol: &'static str) -> Result<WebSocket> {
+        Err(Error::Unsupported("this connection does not support WebSockets".to_owned()))
     }
 }

@@ -1,6 +1,7 @@
 //! The port for the machine on which the project's files live.
 
 use super::ImageBuilder;
+use crate::errors::Result;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::io;
@@ -77,12 +78,12 @@ pub trait Workspace: Files + Send + Sync {
     fn registry_credentials(
         &self,
         _images: &BTreeSet<ImageReference>,
-    ) -> anyhow::Result<BTreeMap<ImageReference, RegistryCredential>> {
+    ) -> Result<BTreeMap<ImageReference, RegistryCredential>> {
         Ok(BTreeMap::new())
     }
 
     /// Returns the image builder, if one is installed.
-    fn builder(&self) -> anyhow::Result<Option<Box<dyn ImageBuilder>>> {
+    fn builder(&self) -> Result<Option<Box<dyn ImageBuilder>>> {
         Ok(None)
     }
 

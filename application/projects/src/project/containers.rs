@@ -2,9 +2,9 @@
 
 use super::services::{Service, Workloads};
 use super::{Project, list};
-use crate::api::{ApiClient, has_status};
+use crate::api::ApiClient;
+use crate::errors::{Error, Result};
 use crate::variables::StoredValues;
-use anyhow::bail;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use steersman_application::hiding::HIDDEN;
@@ -26,19 +26,19 @@ pub struct Container {
 }
 
 /// Lists objects in all namespaces, or else in the only one that the user may read.
-pub async fn list_visible<T: Resource + DeserializeOwned>(api: &ApiClient, selector: &str) -> anyhow::Result<Vec<T>> {
+pub async fn list_visible<T: Resource + DeserializeOwned>(api: &ApiClient, selector: &str) -> Result<Vec<T>> {
     match list(api, None, selector).await {
-        Err(error) if has_status(&error, 403) => list(api, Some(&api.namespace), selector).await,
+        Err(error) if error.has_status(403) => list(api, Some(&api.namespace), selector).await,
         listed => listed,
     }
 }
 
 /// Returns every project that the user may read, with its services. `notes_limit` says whether to tell a user who
 /// may read only one namespace.
-pub async fn all_projects(api: &ApiClient, notes_limit: bool) -> anyhow::Result<Vec<(Project, Vec<Service>)>> {
+pub async fn all_projects(api: &ApiClient, notes_limit: bool) -> Result<Vec<(Project, Vec<Service>)>> {
     let mut namespace = None;
     let workloads = match Workloads::list(api, namespace, PROJECT_LABEL).await {
-        Err(error) if has_status(&error, 403) => {
+        Err(error) if error.has_status(403) => {
             let own = api.namespace.as_str();
             if notes_limit {
                 api.host.note(format!("note: you may not list all projects, so only the namespace {own} is shown"));
@@ -80,7 +80,7 @@ impl Container {
     }
 
     /// Returns the containers of all projects.
-    pub async fn all(api: &ApiClient) -> anyhow::Result<Vec<Self>> {
+    pub async fn all(api: &ApiClient) -> Result<Vec<Self>> {
         let mut containers = Vec::new();
         for (project, services) in all_projects(api, false).await? {
             containers.extend(services.iter().flat_map(|service| Self::all_of(&project, service)));
@@ -92,7 +92,7 @@ impl Container {
     ///
     /// # Errors
     /// If several containers match.
-    pub fn find<'a>(all: &'a [Self], name: &str) -> anyhow::Result<Option<&'a Self>> {
+    pub fn find<'a>(all: &'a [Self], name: &str) -> Result<Option<&'a Self>> {
         let name = name.trim_start_matches('/');
         let mut found: Vec<&Self> = all.iter().filter(|container| container.name() == name).collect();
         if found.is_empty() && !name.is_empty() {
@@ -100,7 +100,10 @@ impl Container {
         }
         if found.len() > 1 {
             let ids = found.iter().map(|it| format!("{} in namespace {}", it.id(), it.project.namespace));
-            bail!("{name} matches several containers, so use one of their IDs: {}", Vec::from_iter(ids).join(", "));
+            return Err(Error::Invalid(format!(
+                "{name} matches several containers, so use one of their IDs: {}",
+                Vec::from_iter(ids).join(", ")
+            )));
         }
         Ok(found.pop())
     }
@@ -110,7 +113,7 @@ impl Container {
     ///
     /// # Errors
     /// If the server cannot be reached.
-    pub async fn reveal_variables(&mut self) -> anyhow::Result<()> {
+    pub async fn reveal_variables(&mut self) -> Result<()> {
         let values = StoredValues::of_pod(&self.project.api, &self.project.namespace, &self.pod.spec).await?;
         let Some(container) = self.pod.spec.containers.first_mut() else { return Ok(()) };
         let written = Shared::clone(container);

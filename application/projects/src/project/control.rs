@@ -3,8 +3,8 @@
 use super::services::{Service, status_of};
 use super::stage::Stage;
 use super::{Project, ports};
-use crate::api::{ApiRequest, LAST_APPLIED, MERGE_PATCH, has_status, path_of};
-use anyhow::{Context as _, bail};
+use crate::api::{ApiRequest, LAST_APPLIED, MERGE_PATCH, path_of};
+use crate::errors::{Error, Result};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,25 +28,25 @@ pub struct NotStopped(Vec<String>);
 
 impl Project {
     /// Asks the node of a pod for something. A pod that has been replaced meanwhile is left alone.
-    pub(super) async fn request(&self, pod: &Pod, request: RunRequest) -> anyhow::Result<()> {
+    pub(super) async fn request(&self, pod: &Pod, request: RunRequest) -> Result<()> {
         self.annotate(pod, RUN, Some(&request.to_string())).await
     }
 
     /// Cancels a stop that a pod's node has not carried out, so that it does not take effect when the node comes back or
     /// is upgraded.
-    pub async fn withdraw_stop(&self, pod: &Pod) -> anyhow::Result<()> {
+    pub async fn withdraw_stop(&self, pod: &Pod) -> Result<()> {
         let is_pending = matches!(RunRequest::of(pod), Some(RunRequest::Stop { .. })) && !has_stopped(pod);
         if is_pending { self.annotate(pod, RUN, None).await } else { Ok(()) }
     }
 
     /// Records whether a pod's running container is paused. The record does not apply to the pod's next container.
-    pub async fn record_pause(&self, pod: &Pod, is_paused: bool) -> anyhow::Result<()> {
+    pub async fn record_pause(&self, pod: &Pod, is_paused: bool) -> Result<()> {
         let id = if is_paused { status_of(pod).map(|status| status.container_id.as_str()) } else { None };
         self.annotate(pod, PAUSED, id).await
     }
 
     /// Sets or removes an annotation, unless the pod has been replaced meanwhile.
-    pub(super) async fn annotate(&self, pod: &Pod, key: &str, value: Option<&str>) -> anyhow::Result<()> {
+    pub(super) async fn annotate(&self, pod: &Pod, key: &str, value: Option<&str>) -> Result<()> {
         let patch = json!({"metadata": {"uid": pod.metadata.uid, "annotations": {key: value}}});
         let patched = self.api.json(ApiRequest::patch(self.pod_path(pod), MERGE_PATCH, &patch).idempotent()).await;
         let Err(error) = patched else { return Ok(()) };
@@ -59,7 +59,7 @@ impl Project {
     }
 
     /// Starts the container of a pod at once, also if it waits for a dependency.
-    pub async fn start(&self, pod: &Pod) -> anyhow::Result<()> {
+    pub async fn start(&self, pod: &Pod) -> Result<()> {
         let attempt = status_of(pod).map_or(0, |status| {
             let has_run = status.state.terminated.is_some() || status.last_state.terminated.is_some();
             u32::try_from(status.restart_count.0).unwrap_or(0) + u32::from(has_run)
@@ -67,15 +67,18 @@ impl Project {
         let Err(error) = self.request(pod, RunRequest::Start { attempt }).await else { return Ok(()) };
         let service = pod.metadata.labels.get(SERVICE_LABEL).unwrap_or(&pod.metadata.name);
         match ports::conflict(self, pod).await {
-            Some(conflict) if has_status(&error, 403) => bail!("service {service} cannot start: {conflict}"),
+            Some(conflict) if error.has_status(403) => {
+                Err(Error::NotReady(format!("service {service} cannot start: {conflict}")))
+            }
             Some(_) | None => Err(error),
         }
     }
 
     /// Replaces a Job that has ended by one from the same manifest.
-    pub async fn run_again(&self, job: &Service) -> anyhow::Result<()> {
+    pub async fn run_again(&self, job: &Service) -> Result<()> {
         let applied = job.annotation(LAST_APPLIED).and_then(|manifest| serde_json::from_str::<Value>(manifest).ok());
-        let mut manifest = applied.with_context(|| format!("only `steer compose up` can run {} again", job.key))?;
+        let mut manifest =
+            applied.ok_or_else(|| Error::Refused(format!("only `steer compose up` can run {} again", job.key)))?;
         manifest["metadata"]["annotations"][LAST_APPLIED] = json!(job.annotation(LAST_APPLIED));
         let jobs = path_of(Kind::Job, Some(&self.namespace));
         let path = format!("{jobs}/{}", job.name());
@@ -94,7 +97,7 @@ impl Project {
         services: &[&Service],
         grace_seconds: Option<u32>,
         stopped: impl Fn(&Service),
-    ) -> anyhow::Result<()> {
+    ) -> Result<()> {
         self.suspend_schedules(services).await?;
         self.stop_in_turns(services, grace_seconds, stopped).await
     }
@@ -104,7 +107,7 @@ impl Project {
         services: &[&Service],
         grace_seconds: Option<u32>,
         stopped: impl Fn(&Service),
-    ) -> anyhow::Result<()> {
+    ) -> Result<()> {
         let mut late = Vec::new();
         for turn in turns(services) {
             let pods: Vec<&Pod> = turn.iter().flat_map(|service| service.staying_pods()).collect();
@@ -118,19 +121,19 @@ impl Project {
     }
 
     /// Stops services that are about to be deleted, if they depend on each other. A deletion would end them all at once.
-    pub async fn stop_before_deletion(&self, services: &[&Service]) -> anyhow::Result<()> {
+    pub async fn stop_before_deletion(&self, services: &[&Service]) -> Result<()> {
         if turns(services).len() < 2 {
             return Ok(());
         }
         match self.stop_in_turns(services, None, |_| {}).await {
             // The deletion ends the containers of such a node too.
-            Err(error) if error.is::<NotStopped>() => Ok(()),
+            Err(error) if matches!(error.root(), Error::NotStopped(_)) => Ok(()),
             stopped => stopped,
         }
     }
 
     /// Returns the names of the pods whose stop has not been reported in time.
-    async fn stop_together(&self, pods: &[&Pod], grace_seconds: Option<u32>) -> anyhow::Result<Vec<String>> {
+    async fn stop_together(&self, pods: &[&Pod], grace_seconds: Option<u32>) -> Result<Vec<String>> {
         let mut waiting: BTreeSet<&Uid> = BTreeSet::new();
         let mut longest_grace = Duration::ZERO;
         for pod in pods.iter().filter(|pod| !pod.is_terminal() && !Stage::of(pod).is_at_rest()) {

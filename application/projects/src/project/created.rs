@@ -6,7 +6,7 @@ use super::Project;
 use super::control::turns;
 use super::services::Service;
 use crate::api::{ApiRequest, LAST_APPLIED, MERGE_PATCH};
-use anyhow::Context as _;
+use crate::errors::{Error, Result};
 use serde_json::{Value, json};
 use steersman_domain::Kind;
 
@@ -44,11 +44,12 @@ impl Service {
 
 impl Project {
     /// Lets the services that were only created start their pods.
-    pub async fn start_created(&self, services: &[&Service]) -> anyhow::Result<()> {
+    pub async fn start_created(&self, services: &[&Service]) -> Result<()> {
         // Nothing waits for a workload without replicas, so dependencies get theirs first.
         for service in turns(services).into_iter().rev().flatten().filter(|service| service.is_only_created()) {
             let manifest = released_manifest(service);
-            let manifest = manifest.with_context(|| format!("only `steer compose up` can start {}", service.key))?;
+            let manifest =
+                manifest.ok_or_else(|| Error::Refused(format!("only `steer compose up` can start {}", service.key)))?;
             let spec = match service.kind {
                 Kind::Job => json!({"suspend": false}),
                 _ => json!({"replicas": manifest["spec"]["replicas"].as_i64().unwrap_or(1)}),

@@ -2,6 +2,7 @@
 
 use super::Project;
 use super::services::{Service, is_running};
+use crate::errors::Result;
 use std::time::Duration;
 use steersman_domain::Pod;
 use steersman_domain::compose::{Awaited, DEPENDENCIES_MET, DEPENDS_ON, Dependency, items};
@@ -13,7 +14,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Project {
     /// Waits until the cluster has blocked the pods whose migrations are about to run again.
-    pub async fn wait_for_blocked_pods(&self) -> anyhow::Result<()> {
+    pub async fn wait_for_blocked_pods(&self) -> Result<()> {
         let host = &self.api.host;
         let start = host.monotonic();
         loop {

@@ -17,9 +17,9 @@ pub mod services;
 pub mod volumes;
 pub mod waiting;
 
-use crate::api::{ApiClient, ApiRequest, has_status, path_of};
+use crate::api::{ApiClient, ApiRequest, path_of};
+use crate::errors::{Error, Result, WithContext as _};
 use crate::host::Host;
-use anyhow::Context as _;
 use futures_util::future::{BoxFuture, join};
 use serde::de::DeserializeOwned;
 use services::{Service, Workloads};
@@ -48,7 +48,7 @@ pub async fn list<T: Resource + DeserializeOwned>(
     api: &ApiClient,
     namespace: Option<&str>,
     selector: &str,
-) -> anyhow::Result<Vec<T>> {
+) -> Result<Vec<T>> {
     let call = ApiRequest::get(path_of(T::KIND, namespace)).query("labelSelector", selector);
     let mut objects = Vec::new();
     for object in api.list(&call).await? {
@@ -70,22 +70,22 @@ impl Project {
         format!("{PROJECT_LABEL}={}", project_label(&self.name))
     }
 
-    pub async fn list<T: Resource + DeserializeOwned>(&self) -> anyhow::Result<Vec<T>> {
+    pub async fn list<T: Resource + DeserializeOwned>(&self) -> Result<Vec<T>> {
         list(&self.api, Some(&self.namespace), &self.selector()).await
     }
 
     /// Returns the services with their pods, in the order of their names.
-    pub async fn services(&self) -> anyhow::Result<Vec<Service>> {
+    pub async fn services(&self) -> Result<Vec<Service>> {
         // The pods come last, so that none is older than its workload.
         let workloads = Workloads::list(&self.api, Some(&self.namespace), &self.selector()).await;
         Ok(workloads.map_err(|error| self.failed_list(error))?.into_services(self.list().await?))
     }
 
     /// Explains the error of a list. A grant may be for another namespace than the one that the project's name gives.
-    pub(crate) fn failed_list(&self, error: anyhow::Error) -> anyhow::Error {
+    pub(crate) fn failed_list(&self, error: Error) -> Error {
         let own = &self.api.namespace;
         let mut context = format!("listing the project in the namespace {}", self.namespace);
-        if has_status(&error, 403) && *own != self.namespace {
+        if error.has_status(403) && *own != self.namespace {
             context.push_str(&format!("; to use your kubeconfig's namespace, add --namespace {own}"));
         }
         error.context(context)

@@ -7,7 +7,8 @@
 
 use super::Project;
 use super::services::{Service, is_running};
-use crate::api::{ApiRequest, MERGE_PATCH, has_status};
+use crate::api::{ApiRequest, MERGE_PATCH};
+use crate::errors::Result;
 use serde_json::json;
 use steersman_domain::Pod;
 use steersman_domain::compose::{RESTART, STOPS_WITH_NODE, keeps_containers, stops_with_node};
@@ -25,12 +26,12 @@ impl Service {
 
 impl Project {
     /// Marks the running pods that should stay stopped after their node restarts.
-    pub(super) async fn mark_node_stops(&self, services: &[&Service]) -> anyhow::Result<()> {
+    pub(super) async fn mark_node_stops(&self, services: &[&Service]) -> Result<()> {
         let pods = services.iter().filter(|service| service.stops_with_node()).flat_map(|service| &service.pods);
         for pod in pods.filter(|pod| lacks_mark(pod)) {
             match self.annotate(pod, STOPS_WITH_NODE, Some("true")).await {
                 // A user who may not change pods could not start a stopped one either.
-                Err(error) if has_status(&error, 403) => {}
+                Err(error) if error.has_status(403) => {}
                 result => result?,
             }
         }
@@ -38,7 +39,7 @@ impl Project {
     }
 
     /// Makes these services start again whenever their node does.
-    pub(crate) async fn clear_node_stops(&self, services: &[Service]) -> anyhow::Result<()> {
+    pub(crate) async fn clear_node_stops(&self, services: &[Service]) -> Result<()> {
         for service in services {
             if service.stops_with_node() {
                 let patch = json!({"metadata": {"annotations": {STOPS_WITH_NODE: null}}});

@@ -2,10 +2,10 @@
 //! its port, so a command that waits for workloads runs this check before it reports success.
 
 use super::{Project, list, ports};
-use crate::api::{ApiClient, has_status};
+use crate::api::ApiClient;
+use crate::errors::{Error, Result};
 use crate::files::{Document, object_kind};
 use crate::typed;
-use anyhow::bail;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -126,7 +126,7 @@ struct Reports<'a> {
 }
 
 impl<'a> Reports<'a> {
-    async fn read(api: &ApiClient, publishers: &'a [Publisher]) -> anyhow::Result<Self> {
+    async fn read(api: &ApiClient, publishers: &'a [Publisher]) -> Result<Self> {
         let mut reports = Reports::default();
         for pod in list_for::<Pod>(api, publishers).await?.iter().filter(|pod| !pod.is_terminal()) {
             let Some(publisher) = publishers.iter().find(|it| it.selects(Kind::Pod, &pod.metadata)) else { continue };
@@ -165,13 +165,13 @@ impl<'a> Reports<'a> {
 }
 
 /// Lists the objects of one kind in the namespaces where publishers select that kind.
-async fn list_for<T: Resource + DeserializeOwned>(api: &ApiClient, publishers: &[Publisher]) -> anyhow::Result<Vec<T>> {
+async fn list_for<T: Resource + DeserializeOwned>(api: &ApiClient, publishers: &[Publisher]) -> Result<Vec<T>> {
     let of_kind = publishers.iter().filter(|publisher| publisher.kind == T::KIND);
     let namespaces: BTreeSet<&str> = of_kind.map(|publisher| publisher.namespace.as_str()).collect();
     let mut objects = Vec::new();
     for namespace in namespaces {
         match list::<T>(api, Some(namespace), "").await {
-            Err(error) if has_status(&error, 403) => {
+            Err(error) if error.has_status(403) => {
                 api.host.note(format!("note: the published ports were not checked: {error:#}"));
             }
             listed => objects.extend(listed?),
@@ -184,7 +184,7 @@ async fn list_for<T: Resource + DeserializeOwned>(api: &ApiClient, publishers: &
 ///
 /// # Errors
 /// When a host cannot open one of the ports.
-pub(crate) async fn confirm(api: &ApiClient, publishers: &[Publisher], began: Time) -> anyhow::Result<()> {
+pub(crate) async fn confirm(api: &ApiClient, publishers: &[Publisher], began: Time) -> Result<()> {
     let host = &api.host;
     let start = host.monotonic();
     loop {
@@ -200,12 +200,12 @@ pub(crate) async fn confirm(api: &ApiClient, publishers: &[Publisher], began: Ti
 }
 
 /// Like [`confirm`], for ports that were applied a while ago. It does not wait for missing reports.
-pub(crate) async fn verify(api: &ApiClient, publishers: &[Publisher], began: Time) -> anyhow::Result<()> {
+pub(crate) async fn verify(api: &ApiClient, publishers: &[Publisher], began: Time) -> Result<()> {
     check(api, publishers, began).await.map(drop)
 }
 
 /// Returns the reports as soon as no port is blocked, and fails if one stays blocked.
-async fn check<'a>(api: &ApiClient, publishers: &'a [Publisher], began: Time) -> anyhow::Result<Reports<'a>> {
+async fn check<'a>(api: &ApiClient, publishers: &'a [Publisher], began: Time) -> Result<Reports<'a>> {
     let host = &api.host;
     let start = host.monotonic();
     let mut has_noted = false;
@@ -215,7 +215,7 @@ async fn check<'a>(api: &ApiClient, publishers: &'a [Publisher], began: Time) ->
         // The user may have freed the port since an earlier apply.
         let is_old = since.is_some_and(|since| since.after(HANDOVER_TIME) < began);
         if host.elapsed(start) > if is_old { RETRY_TIME } else { HANDOVER_TIME } {
-            bail!("{description}: free that port, or publish another one in `ports`");
+            return Err(Error::NotReady(format!("{description}: free that port, or publish another one in `ports`")));
         }
         if is_old && !std::mem::replace(&mut has_noted, true) {
             host.note(format!("note: {description}: waiting for its host to retry"));

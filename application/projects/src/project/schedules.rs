@@ -2,8 +2,8 @@
 
 use super::Project;
 use super::services::{Service, is_running};
-use crate::api::{ApiRequest, MERGE_PATCH, has_status, path_of};
-use anyhow::Context as _;
+use crate::api::{ApiRequest, MERGE_PATCH, path_of};
+use crate::errors::{Result, WithContext as _};
 use serde_json::json;
 use std::collections::BTreeSet;
 use steersman_compose::SERVICE_LABEL;
@@ -16,7 +16,7 @@ pub const SUSPENDED_WITH_SERVICE: &str = "steersman.io/suspended-with-service";
 impl Project {
     /// Keeps these services' schedules from starting Jobs. A schedule that is already suspended is left alone, so that
     /// it does not resume with its service.
-    pub async fn suspend_schedules(&self, services: &[&Service]) -> anyhow::Result<()> {
+    pub async fn suspend_schedules(&self, services: &[&Service]) -> Result<()> {
         // One-off containers have no schedules.
         let names = services.iter().filter(|service| service.one_off_of().is_none()).map(|it| it.name().to_owned());
         for schedule in self.schedules_of(&names.collect()).await? {
@@ -28,7 +28,7 @@ impl Project {
     }
 
     /// Resumes the schedules that were suspended when these workloads stopped.
-    pub(crate) async fn resume_schedules(&self, workloads: &BTreeSet<String>) -> anyhow::Result<()> {
+    pub(crate) async fn resume_schedules(&self, workloads: &BTreeSet<String>) -> Result<()> {
         for schedule in self.schedules_of(workloads).await? {
             if schedule.metadata.annotations.contains_key(SUSPENDED_WITH_SERVICE) {
                 self.set_suspended(&schedule, false).await?;
@@ -38,19 +38,19 @@ impl Project {
     }
 
     /// Like [`Project::resume_schedules`], after a start that failed for some of the workloads.
-    pub(super) async fn resume_schedules_of_running(&self, workloads: &BTreeSet<String>) -> anyhow::Result<()> {
+    pub(super) async fn resume_schedules_of_running(&self, workloads: &BTreeSet<String>) -> Result<()> {
         let mut running = self.services().await?;
         running.retain(|service| workloads.contains(service.name()) && service.staying_pods().any(is_running));
         self.resume_schedules(&running.iter().map(|service| service.name().to_owned()).collect()).await
     }
 
-    async fn schedules_of(&self, workloads: &BTreeSet<String>) -> anyhow::Result<Vec<CronJob>> {
+    async fn schedules_of(&self, workloads: &BTreeSet<String>) -> Result<Vec<CronJob>> {
         if workloads.is_empty() {
             return Ok(Vec::new());
         }
         let mut schedules = match self.list::<CronJob>().await {
             // A user whose role covers only the containers must still be able to stop and start them.
-            Err(error) if has_status(&error, 403) => {
+            Err(error) if error.has_status(403) => {
                 self.api.host.note(format!("note: the services' schedules were not changed: {error:#}"));
                 Vec::new()
             }
@@ -61,7 +61,7 @@ impl Project {
         Ok(schedules)
     }
 
-    async fn set_suspended(&self, schedule: &CronJob, is_suspended: bool) -> anyhow::Result<()> {
+    async fn set_suspended(&self, schedule: &CronJob, is_suspended: bool) -> Result<()> {
         let name = &schedule.metadata.name;
         let path = format!("{}/{name}", path_of(Kind::CronJob, Some(&self.namespace)));
         let annotations = json!({SUSPENDED_WITH_SERVICE: is_suspended.then_some("true")});

@@ -2,6 +2,7 @@
 
 use super::list;
 use crate::api::ApiClient;
+use crate::errors::Result;
 use std::collections::BTreeMap;
 pub use steersman_application::rollout::stage::status_of;
 use steersman_application::rollout::{RolloutState, RolloutStatus};
@@ -56,7 +57,7 @@ impl Present {
 }
 
 impl Workloads {
-    pub async fn list(api: &ApiClient, namespace: Option<&str>, selector: &str) -> anyhow::Result<Self> {
+    pub async fn list(api: &ApiClient, namespace: Option<&str>, selector: &str) -> Result<Self> {
         Ok(Workloads {
             deployments: list(api, namespace, selector).await?,
             replica_sets: list(api, namespace, selector).await?,

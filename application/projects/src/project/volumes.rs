@@ -2,8 +2,8 @@
 
 use super::Project;
 use super::containers::{Container, list_visible};
-use crate::api::{ApiClient, ApiRequest, Discovery, ObjectAddress, has_status, path_of, wait_gone};
-use anyhow::bail;
+use crate::api::{ApiClient, ApiRequest, Discovery, ObjectAddress, path_of, wait_gone};
+use crate::errors::{Error, Result};
 use serde_json::json;
 use std::collections::BTreeMap;
 use steersman_compose::{PROJECT_LABEL, SERVICE_LABEL, VOLUME_NAME, claim_manifest};
@@ -28,7 +28,7 @@ impl Volume {
     }
 
     /// Returns the volumes that the user may read, in the order of their names.
-    pub async fn all(api: &ApiClient) -> anyhow::Result<Vec<Self>> {
+    pub async fn all(api: &ApiClient) -> Result<Vec<Self>> {
         let claims = list_visible::<PersistentVolumeClaim>(api, "").await?;
         let mut volumes: Vec<Self> = claims.into_iter().filter_map(|claim| Self::of(claim.metadata)).collect();
         volumes.sort_by(|one, other| one.name.cmp(&other.name));
@@ -39,22 +39,24 @@ impl Volume {
     ///
     /// # Errors
     /// If several projects have such a volume.
-    pub fn find<'a>(all: &'a [Self], name: &str) -> anyhow::Result<Option<&'a Self>> {
+    pub fn find<'a>(all: &'a [Self], name: &str) -> Result<Option<&'a Self>> {
         let mut found: Vec<&Self> = all.iter().filter(|volume| volume.name == name).collect();
         if found.len() > 1 {
             let namespaces = Vec::from_iter(found.iter().map(|volume| volume.metadata.namespace.as_str())).join(", ");
-            bail!("these namespaces each have a volume called {name}, so use `steer compose` instead: {namespaces}");
+            return Err(Error::Invalid(format!(
+                "these namespaces each have a volume called {name}, so use `steer compose` instead: {namespaces}"
+            )));
         }
         Ok(found.pop())
     }
 
     /// Creates a volume in a project's namespace. It does not belong to the project, so `down -v` keeps it.
-    pub async fn create(project: &Project, name: &str) -> anyhow::Result<Self> {
+    pub async fn create(project: &Project, name: &str) -> Result<Self> {
         let api = &project.api;
         let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": project.namespace}});
         match api.json(ApiRequest::post(path_of(Kind::Namespace, None), &namespace)).await {
             // It exists, or the claim's own error will be clearer.
-            Err(error) if !has_status(&error, 409) && !has_status(&error, 403) => return Err(error),
+            Err(error) if !error.has_status(409) && !error.has_status(403) => return Err(error),
             Ok(_) | Err(_) => {}
         }
         let claims = path_of(Kind::PersistentVolumeClaim, Some(&project.namespace));
@@ -66,13 +68,13 @@ impl Volume {
     ///
     /// # Errors
     /// If one of `containers` uses the volume, even a stopped one.
-    pub async fn remove(&self, api: &ApiClient, containers: &[Container]) -> anyhow::Result<()> {
+    pub async fn remove(&self, api: &ApiClient, containers: &[Container]) -> Result<()> {
         if let Some(user) = containers.iter().find(|container| self.is_used_by(container)) {
-            bail!(
+            return Err(Error::Refused(format!(
                 "volume {} is in use by {}: remove that container first, with `docker compose down`",
                 self.name,
                 user.name()
-            );
+            )));
         }
         let resource = Discovery::load_for_projects(api).await?.of_kind("v1", "PersistentVolumeClaim")?.clone();
         let namespace = Some(self.metadata.namespace.to_string());

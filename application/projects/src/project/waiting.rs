@@ -5,10 +5,10 @@ use super::services::{Service, is_running, status_of};
 use super::stage::{Stage, start_error};
 use super::{Project, ports};
 use crate::diagnosis::Reporter;
+use crate::errors::{Error, Result};
 use crate::hiding::KnownSecrets;
 use crate::host::Host;
 use crate::watchdog::{self, OnStall};
-use anyhow::bail;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use steersman_application::rollout::{Obstacle, ObstacleKind};
@@ -74,7 +74,7 @@ impl Wait {
     ///
     /// # Errors
     /// When a service cannot get that far.
-    pub async fn run(self, project: &Project) -> anyhow::Result<Vec<Service>> {
+    pub async fn run(self, project: &Project) -> Result<Vec<Service>> {
         let workloads: Vec<Key> = self.services.iter().flat_map(|name| workload_keys(project, name)).collect();
         let awaits_start = self.awaits_start();
         let names = self.services.clone();
@@ -100,7 +100,7 @@ impl Wait {
     }
 
     /// Like [`Wait::run`], for a caller that has its own watchdog.
-    pub(crate) async fn follow(mut self, project: &Project) -> anyhow::Result<Vec<Service>> {
+    pub(crate) async fn follow(mut self, project: &Project) -> Result<Vec<Service>> {
         let mut changes = None;
         let host = &project.api.host;
         let mut durations = Durations { host: host.clone(), since: BTreeMap::new() };
@@ -137,7 +137,7 @@ impl Wait {
                         }
                         // The runtime's error can quote the command.
                         let filter = KnownSecrets::default().into_filter(&project.api, &project.namespace, "").await;
-                        bail!("service {} {}", service.key, filter.text(cause));
+                        return Err(Error::NotReady(format!("service {} {}", service.key, filter.text(cause))));
                     }
                 }
             }
@@ -153,12 +153,7 @@ impl Wait {
     }
 
     /// Starts the containers whose turn has come, and returns whether there were any.
-    async fn start_due(
-        &mut self,
-        project: &Project,
-        own: &[&Service],
-        all: &BTreeMap<&str, &Service>,
-    ) -> anyhow::Result<bool> {
+    async fn start_due(&mut self, project: &Project, own: &[&Service], all: &BTreeMap<&str, &Service>) -> Result<bool> {
         let mut due = Vec::new();
         for service in own {
             if !self.unmet_dependencies(service, all).is_empty() {
@@ -342,13 +337,13 @@ fn workload_keys(project: &Project, name: &str) -> [Key; 3] {
 }
 
 /// Fails if another project is using a service's published port.
-async fn check_conflicts(project: &Project, services: &[&Service]) -> anyhow::Result<()> {
+async fn check_conflicts(project: &Project, services: &[&Service]) -> Result<()> {
     for service in services {
         for pod in service.pods.iter().filter(|pod| ports::is_port_taken(pod)) {
             if let Some(conflict) = ports::conflict(project, pod).await {
                 // The container would otherwise start by itself, whenever the other project stops.
                 project.request(pod, RunRequest::Stop { grace_seconds: None }).await?;
-                bail!("service {} cannot start: {conflict}", service.key);
+                return Err(Error::NotReady(format!("service {} cannot start: {conflict}", service.key)));
             }
         }
     }

@@ -1,17 +1,16 @@
 //! Keeps development commands from changing a released project by accident.
 
 use super::history::History;
-use crate::api::has_status;
+use crate::errors::{Error, Result};
 use crate::project::Project;
-use anyhow::{bail, ensure};
 use steersman_application::releases::{Release, current};
 use steersman_compose::namespace_of;
 
 /// Returns a Compose project's releases, oldest first. A user who may not list releases sees none.
-pub(super) async fn releases_of(project: &Project) -> anyhow::Result<Vec<Release>> {
+pub(super) async fn releases_of(project: &Project) -> Result<Vec<Release>> {
     let name = namespace_of(&project.name);
     match (History { api: &project.api, namespace: &project.namespace, project: &name }).list().await {
-        Err(error) if has_status(&error, 403) => Ok(Vec::new()),
+        Err(error) if error.has_status(403) => Ok(Vec::new()),
         listed => listed,
     }
 }
@@ -21,7 +20,7 @@ pub(super) async fn releases_of(project: &Project) -> anyhow::Result<Vec<Release
 ///
 /// # Errors
 /// If the user does not confirm, or nobody can answer.
-pub async fn confirm_change(project: &Project, effect: &str) -> anyhow::Result<()> {
+pub async fn confirm_change(project: &Project, effect: &str) -> Result<()> {
     let releases = releases_of(project).await?;
     let in_progress = releases.iter().find(|release| !release.phase().is_final());
     let Some(release) = current(&releases).or(in_progress) else { return Ok(()) };
@@ -34,8 +33,12 @@ pub async fn confirm_change(project: &Project, effect: &str) -> anyhow::Result<(
     );
     let Some(answer) = project.api.host.output.ask(&format!("Warning: {warning}.\nType {namespace} to continue: "))
     else {
-        bail!("{warning}. Nothing was changed: if this is the cluster you meant, add --allow-released");
+        return Err(Error::Refused(format!(
+            "{warning}. Nothing was changed: if this is the cluster you meant, add --allow-released"
+        )));
     };
-    ensure!(answer == *namespace, "nothing was changed, because the answer was not {namespace}");
+    if answer != *namespace {
+        return Err(Error::Refused(format!("nothing was changed, because the answer was not {namespace}")));
+    }
     Ok(())
 }

@@ -1,9 +1,9 @@
 //! The Releases of one project in the API, and their records.
 
-use crate::api::{ApiClient, ApiRequest, encode, has_status, path_of};
+use crate::api::{ApiClient, ApiRequest, encode, path_of};
+use crate::errors::{Error, Result, WithContext as _};
 use crate::typed;
 use crate::variables::secrets_of_record;
-use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 pub use steersman_application::releases::ACCESS_NAMESPACE;
@@ -53,24 +53,27 @@ pub fn collection(kind: &DynamicKind, namespace: &str) -> String {
 }
 
 /// Has the server define the kinds Release and Preview, unless it has them.
-pub(crate) async fn define_kinds(api: &ApiClient, namespace: &str) -> anyhow::Result<()> {
+pub(crate) async fn define_kinds(api: &ApiClient, namespace: &str) -> Result<()> {
     let call = ApiRequest::post(format!("/apis/{API_VERSION}/releasekinds"), &json!({})).query("namespace", namespace);
     if api.find(call).await?.is_none() {
-        bail!("the server is Kubernetes or an earlier release of steer, and has no releases: use `steer apply --wait`");
+        return Err(Error::Unsupported(
+            "the server is Kubernetes or an earlier release of steer, and has no releases: use `steer apply --wait`"
+                .to_owned(),
+        ));
     }
     Ok(())
 }
 
 /// Returns the Releases of a namespace as the server has them. A cluster that has never had one lacks the kind.
-pub async fn list_json(api: &ApiClient, namespace: &str) -> anyhow::Result<Vec<Value>> {
+pub async fn list_json(api: &ApiClient, namespace: &str) -> Result<Vec<Value>> {
     match api.list(&ApiRequest::get(collection(&RELEASE, namespace))).await {
-        Err(error) if has_status(&error, 404) => Ok(Vec::new()),
+        Err(error) if error.has_status(404) => Ok(Vec::new()),
         listed => listed,
     }
 }
 
-pub fn decode(release: &Value) -> anyhow::Result<Release> {
-    from_value(release).context("cannot read a release")
+pub fn decode(release: &Value) -> Result<Release> {
+    from_value(release).with_context(|| "cannot read a release")
 }
 
 /// Returns the author of a release. A grant has the name that it was given, without that of its service account.
@@ -93,8 +96,8 @@ impl History<'_> {
     }
 
     /// Returns the releases, the oldest first.
-    pub async fn list(&self) -> anyhow::Result<Vec<Release>> {
-        let all: anyhow::Result<Vec<Release>> = list_json(self.api, self.namespace).await?.iter().map(decode).collect();
+    pub async fn list(&self) -> Result<Vec<Release>> {
+        let all: Result<Vec<Release>> = list_json(self.api, self.namespace).await?.iter().map(decode).collect();
         let mut own: Vec<Release> = all?.into_iter().filter(|release| release.spec.project == self.project).collect();
         own.sort_by_key(|release| release.spec.number);
         Ok(own)
@@ -106,7 +109,7 @@ impl History<'_> {
     }
 
     /// Creates a release. Returns `None` if another client has taken its number.
-    pub async fn create(&self, spec: &Spec, waivers: &Waivers) -> anyhow::Result<Option<Release>> {
+    pub async fn create(&self, spec: &Spec, waivers: &Waivers) -> Result<Option<Release>> {
         self.create_with_flags(spec, waivers, &[]).await
     }
 
@@ -116,7 +119,7 @@ impl History<'_> {
         spec: &Spec,
         waivers: &Waivers,
         flags: &[&'static str],
-    ) -> anyhow::Result<Option<Release>> {
+    ) -> Result<Option<Release>> {
         self.create_annotated(spec, waivers, flags.iter().map(|flag| (*flag, "true".to_owned())).collect()).await
     }
 
@@ -126,7 +129,7 @@ impl History<'_> {
         spec: &Spec,
         waivers: &Waivers,
         mut annotations: BTreeMap<&'static str, String>,
-    ) -> anyhow::Result<Option<Release>> {
+    ) -> Result<Option<Release>> {
         annotations.extend(waivers.annotations());
         let metadata = json!({"name": name_of(self.project, spec.number), "annotations": annotations});
         let body =
@@ -134,20 +137,20 @@ impl History<'_> {
         let call = ApiRequest::post(collection(&RELEASE, self.namespace), &body);
         match self.api.json(call.idempotent().query("fieldManager", "steer")).await {
             Ok(created) => decode(&created).map(Some),
-            Err(error) if has_status(&error, 409) => Ok(None),
+            Err(error) if error.has_status(409) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
     /// Sends the objects of a new release, which starts it. If that fails, the release is deleted again.
-    pub async fn send(&self, release: &Release, record: &Record) -> anyhow::Result<()> {
+    pub async fn send(&self, release: &Release, record: &Record) -> Result<()> {
         let sending = async {
             self.remove_stale_record(release).await?;
             for secret in record.to_secrets(release, RecordName::Manifests)? {
                 let call = ApiRequest::post(path_of(Kind::Secret, Some(self.namespace)), &json!(secret));
                 self.api.json(call.idempotent().query("fieldManager", "steer")).await?;
             }
-            anyhow::Ok(())
+            Ok::<_, Error>(())
         };
         let Err(error) = sending.await else { return Ok(()) };
         if self.withdraw(release).await {
@@ -157,7 +160,7 @@ impl History<'_> {
     }
 
     /// Deletes the record that an earlier release with the same name left behind, as after an incomplete restore.
-    async fn remove_stale_record(&self, release: &Release) -> anyhow::Result<()> {
+    async fn remove_stale_record(&self, release: &Release) -> Result<()> {
         let mut stale = Vec::new();
         for name in RecordName::Manifests.secret_names(&release.metadata.name) {
             let path = format!("{}/{name}", path_of(Kind::Secret, Some(self.namespace)));
@@ -175,7 +178,7 @@ impl History<'_> {
     }
 
     /// Returns the content of an object in the namespace, unless it does not exist.
-    pub(crate) async fn live(&self, reference: &Reference) -> anyhow::Result<Option<Value>> {
+    pub(crate) async fn live(&self, reference: &Reference) -> Result<Option<Value>> {
         let Some(kind) = reference.released_kind() else { return Ok(None) };
         let root = if kind.group.is_empty() { "api" } else { "apis" };
         let mut path = format!("/{root}/{}/namespaces/", kind.api_version);
@@ -187,7 +190,7 @@ impl History<'_> {
 
     /// Returns the live version of each object in a record, leaving out those that no longer exist. It also includes the
     /// Secrets from which the live workloads read their variables.
-    pub(super) async fn live_objects(&self, record: &Record) -> anyhow::Result<Record> {
+    pub(super) async fn live_objects(&self, record: &Record) -> Result<Record> {
         let mut live = Record::default();
         self.add_live(record.objects.iter().map(|entry| entry.reference.clone()).collect(), &mut live).await?;
         let mut secrets = secrets_of_record(&live);
@@ -196,7 +199,7 @@ impl History<'_> {
         Ok(live)
     }
 
-    async fn add_live(&self, references: Vec<Reference>, live: &mut Record) -> anyhow::Result<()> {
+    async fn add_live(&self, references: Vec<Reference>, live: &mut Record) -> Result<()> {
         for reference in references {
             let manifest = self.live(&reference).await?;
             live.objects.extend(manifest.map(|manifest| Entry { reference, stage: 0, manifest }));
@@ -218,12 +221,12 @@ impl History<'_> {
     }
 
     /// Returns the objects of a release, unless they have never arrived or have been deleted.
-    pub async fn record(&self, release: &Release) -> anyhow::Result<Option<Record>> {
+    pub async fn record(&self, release: &Release) -> Result<Option<Record>> {
         let mut secrets: Vec<Secret> = Vec::new();
         for name in RecordName::Manifests.secret_names(&release.metadata.name) {
             let path = format!("{}/{name}", path_of(Kind::Secret, Some(self.namespace)));
             let secret = match self.api.find(ApiRequest::get(path)).await {
-                Err(error) if has_status(&error, 403) => {
+                Err(error) if error.has_status(403) => {
                     return Err(
                         error.context("a release's objects are stored in Secrets, which require the `edit` role")
                     );

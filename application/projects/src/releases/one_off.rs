@@ -5,9 +5,9 @@ use super::history::History;
 use super::kept_values::{Keep, RevertedValues};
 use super::numbered;
 use crate::api::{ApiRequest, encode, path_of};
+use crate::errors::{Error, Result};
 use crate::project::Project;
 use crate::typed;
-use anyhow::{Context as _, bail};
 use serde_json::json;
 use steersman_application::releases::{Entry, KEEPS_VALUES, Record, Release, current};
 use steersman_compose::{
@@ -30,7 +30,7 @@ impl ReleasedProject {
     ///
     /// # Errors
     /// If the server cannot be reached.
-    pub async fn find(project: Project) -> anyhow::Result<Option<Self>> {
+    pub async fn find(project: Project) -> Result<Option<Self>> {
         let releases = releases_of(&project).await?;
         Ok(current(&releases).cloned().map(|release| ReleasedProject { project, release, releases }))
     }
@@ -40,16 +40,12 @@ impl ReleasedProject {
     ///
     /// # Errors
     /// If the release has no such service, or the server rejects the Job.
-    pub async fn start(
-        &self,
-        service: &str,
-        name: &str,
-        command: &OneOffCommand,
-        is_attached: bool,
-    ) -> anyhow::Result<()> {
+    pub async fn start(&self, service: &str, name: &str, command: &OneOffCommand, is_attached: bool) -> Result<()> {
         let workload = self.workload(service).await?.manifest;
         // The domain's types keep unknown fields as text, which they can take only from text.
-        let template = workload.pointer("/spec/template").context("the released service has no pod template")?;
+        let template = workload
+            .pointer("/spec/template")
+            .ok_or_else(|| Error::NotFound("the released service has no pod template".to_owned()))?;
         let template: PodTemplateSpec = serde_json::from_str(&template.to_string())?;
         let job_name = object_name(name);
         let mut template = one_off_template(&template, &job_name, command);
@@ -77,7 +73,7 @@ impl ReleasedProject {
 
     /// Gives the Job a copy of its service's NetworkPolicy, which does not select the Job's pod. The copy has the labels
     /// of the Job, so it is removed with it.
-    async fn copy_policy(&self, service: &str, name: &str) -> anyhow::Result<()> {
+    async fn copy_policy(&self, service: &str, name: &str) -> Result<()> {
         let api = &self.project.api;
         let mut policies = "/apis/networking.k8s.io/v1/namespaces/".to_owned();
         encode(&self.project.namespace, &mut policies);
@@ -95,9 +91,13 @@ impl ReleasedProject {
         template: &mut PodTemplateSpec,
         job_name: &str,
         command: &OneOffCommand,
-    ) -> anyhow::Result<()> {
+    ) -> Result<()> {
         let Project { api, name, namespace } = &self.project;
-        let container = template.spec.containers.first_mut().context("the released service has no container")?;
+        let container = template
+            .spec
+            .containers
+            .first_mut()
+            .ok_or_else(|| Error::NotFound("the released service has no container".to_owned()))?;
         let salt = api.host.workspace.random_text()?;
         let secret = add_secret_variables(Shared::make_mut(container), job_name, &command.variables, &salt);
         let Some(mut secret) = secret else { return Ok(()) };
@@ -110,7 +110,7 @@ impl ReleasedProject {
     }
 
     /// Returns a service's workload. A rollback contains no Jobs, so those come from the release that it returned to.
-    async fn workload(&self, service: &str) -> anyhow::Result<Entry> {
+    async fn workload(&self, service: &str) -> Result<Entry> {
         let Project { api, namespace, .. } = &self.project;
         let history = History { api, namespace, project: &self.release.spec.project };
         let name = object_name(service);
@@ -129,7 +129,10 @@ impl ReleasedProject {
             let source = spec.rollback_to.filter(|number| *number < spec.number);
             release = source.and_then(|number| numbered(&self.releases, number).ok());
         }
-        bail!("release {} has no service {service}: deploy the service first", self.release.metadata.name)
+        Err(Error::NotFound(format!(
+            "release {} has no service {service}: deploy the service first",
+            self.release.metadata.name
+        )))
     }
 }
 
@@ -139,8 +142,12 @@ fn is_workload(entry: &Entry, name: &str) -> bool {
 }
 
 /// Returns a workload of an earlier release, with the secrets that a rollback has kept.
-async fn keep_secrets(history: History<'_>, mut record: Record, name: &str) -> anyhow::Result<Entry> {
+async fn keep_secrets(history: History<'_>, mut record: Record, name: &str) -> Result<Entry> {
     let live = history.live_objects(&record).await?;
     RevertedValues::find(&live, &record).keep(&mut record, Keep { secrets: true, ..Keep::default() });
-    record.objects.into_iter().find(|entry| is_workload(entry, name)).context("the release has no such service")
+    record
+        .objects
+        .into_iter()
+        .find(|entry| is_workload(entry, name))
+        .ok_or_else(|| Error::NotFound("the release has no such service".to_owned()))
 }

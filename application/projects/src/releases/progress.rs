@@ -1,11 +1,10 @@
 //! Shows the progress of a release until it has ended. The cluster carries the release on without this client.
 
 use super::history::{History, author, decode};
-use crate::api::{ApiRequest, has_status};
-use crate::errors::{AlreadyPrinted, format_causes};
+use crate::api::ApiRequest;
+use crate::errors::{AlreadyPrinted, Error, Result, format_causes};
 use crate::hiding::{Filter, KnownSecrets};
 use crate::pod_logs::last_lines;
-use anyhow::bail;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use steersman_application::releases::{ContainerName, Phase, Release, Status};
@@ -24,7 +23,7 @@ const SHOWN_AFTER: Duration = Duration::from_millis(300);
 const LOG_LINES: usize = 30;
 
 /// Waits until no release of the project is in progress, and returns all of them.
-pub(crate) async fn wait_for_earlier_releases(history: History<'_>) -> anyhow::Result<Vec<Release>> {
+pub(crate) async fn wait_for_earlier_releases(history: History<'_>) -> Result<Vec<Release>> {
     loop {
         let all = history.list().await?;
         let Some(other) = all.iter().find(|release| !release.phase().is_final()) else { return Ok(all) };
@@ -39,14 +38,10 @@ pub(crate) async fn wait_for_earlier_releases(history: History<'_>) -> anyhow::R
 ///
 /// # Errors
 /// When it has not succeeded. Its cause is printed, with the log.
-pub(crate) async fn follow(
-    history: History<'_>,
-    release: &Release,
-    interrupt: impl Future<Output = ()>,
-) -> anyhow::Result<()> {
+pub(crate) async fn follow(history: History<'_>, release: &Release, interrupt: impl Future<Output = ()>) -> Result<()> {
     tokio::select! {
         biased;
-        () = interrupt => bail!(detached_message(release)),
+        () = interrupt => Err(Error::Interrupted(detached_message(release))),
         result = show_progress(history, release) => result,
     }
 }
@@ -65,7 +60,7 @@ async fn filter_of(history: History<'_>, release: &Release) -> Filter {
     known.into_filter(history.api, history.namespace, "").await
 }
 
-async fn show_progress(history: History<'_>, release: &Release) -> anyhow::Result<()> {
+async fn show_progress(history: History<'_>, release: &Release) -> Result<()> {
     let name = &release.metadata.name;
     let mut poll = Poll::new(history, release);
     let filter = filter_of(history, release).await;
@@ -74,7 +69,9 @@ async fn show_progress(history: History<'_>, release: &Release) -> anyhow::Resul
     let mut has_shown_cause = false;
     loop {
         let Some(mut status) = poll.next().await? else {
-            bail!("release {name} was deleted before it finished, so it may be only partly applied");
+            return Err(Error::Conflict(format!(
+                "release {name} was deleted before it finished, so it may be only partly applied"
+            )));
         };
         status.message = filter.text(&status.message);
         match status.phase {
@@ -85,7 +82,10 @@ async fn show_progress(history: History<'_>, release: &Release) -> anyhow::Resul
                 }
             }
             Phase::Succeeded if status.is_site_down => {
-                bail!("release {name} is running, but its site is still down: {}", status.message);
+                return Err(Error::NotReady(format!(
+                    "release {name} is running, but its site is still down: {}",
+                    status.message
+                )));
             }
             Phase::Succeeded => {
                 history.api.host.show(&format!("release {name} succeeded: {}", status.message));
@@ -152,7 +152,7 @@ impl<'a> Poll<'a> {
     }
 
     /// Returns the status after a pause, or `None` if the release has been deleted.
-    async fn next(&mut self) -> anyhow::Result<Option<Status>> {
+    async fn next(&mut self) -> Result<Option<Status>> {
         let host = &self.history.api.host;
         let name = &self.release.metadata.name;
         let began = host.monotonic();
@@ -163,7 +163,7 @@ impl<'a> Poll<'a> {
                 Ok(None) => return Ok(None),
                 Ok(Some(json)) => break decode(&json)?,
                 Err(error)
-                    if has_status(&error, 401) || has_status(&error, 403) || host.elapsed(began) > OUTAGE_TIMEOUT =>
+                    if error.has_status(401) || error.has_status(403) || host.elapsed(began) > OUTAGE_TIMEOUT =>
                 {
                     return Err(error.context(detached_message(self.release)));
                 }
@@ -178,7 +178,9 @@ impl<'a> Poll<'a> {
             && host.elapsed(self.changed) > UNSEEN_TIMEOUT
             && self.history.withdraw(&latest).await
         {
-            bail!("the leader has not started release {name}: update all servers (see `steer cluster status`)");
+            return Err(Error::Unsupported(format!(
+                "the leader has not started release {name}: update all servers (see `steer cluster status`)"
+            )));
         }
         Ok(Some(latest.status.unwrap_or_default()))
     }

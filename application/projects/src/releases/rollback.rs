@@ -6,11 +6,11 @@ use super::verdict::verify_release;
 use super::{DATA_NOTE, diff, numbered, progress};
 use crate::api::{ApiRequest, path_of};
 use crate::data::Guard;
+use crate::errors::{Error, Result};
 use crate::files::Document;
 use crate::host::Host;
 use crate::maintenance;
 use crate::manifest::claims;
-use anyhow::{Context as _, bail, ensure};
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;
@@ -101,34 +101,32 @@ struct RollbackPlan {
 }
 
 impl RollbackPlan {
-    async fn new(
-        history: History<'_>,
-        all: &[Release],
-        target: &Release,
-        options: &RollbackOptions,
-    ) -> anyhow::Result<Self> {
+    async fn new(history: History<'_>, all: &[Release], target: &Release, options: &RollbackOptions) -> Result<Self> {
         let number = target.spec.number;
         // The server explains why it rejects such a rollback.
         if target.phase() != Phase::Succeeded && !options.dry_run {
             return Ok(Self::default());
         }
         let source = history.record(target).await?.filter(|_| target.phase() == Phase::Succeeded);
-        let source = source.with_context(|| format!("release {number} did not succeed, or is no longer kept"))?;
+        let source =
+            source.ok_or_else(|| Error::NotFound(format!("release {number} did not succeed, or is no longer kept")))?;
         let running = history.record(current(all).unwrap_or(target)).await?.unwrap_or_default();
         let mut record = source.for_rollback(&running);
         let named = [("--keep-variable", &options.kept_variables), ("--restore-variable", &options.restored_variables)];
         for (flag, names) in named {
             if let Some(name) = names.iter().find(|name| !sets_variable(&record, name)) {
-                bail!("{flag}: no container in release {number} sets the variable {name}");
+                return Err(Error::Invalid(format!(
+                    "{flag}: no container in release {number} sets the variable {name}"
+                )));
             }
         }
         let live = history.live_objects(&record).await?;
         if let Some(claim) = missing_claim(history, &record).await? {
-            bail!(
+            return Err(Error::NotFound(format!(
                 "release {number} needs the volume {claim}, which has been deleted. To get its data back, run `steer \
                  backup restore -n {}`. To start with an empty volume, run `steer deploy`",
                 history.namespace
-            );
+            )));
         }
         Guard::check_rollback(history.api, history.namespace, &record, options.allow_volume_change).await?;
 
@@ -147,11 +145,12 @@ impl RollbackPlan {
             let kept = listed(&secrets.kept);
             let remedy = "To get the old values back, repeat this command with --restore-secrets, or with \
                  --restore-variable NAME for one variable";
-            ensure!(
-                is_aborting || options.dry_run || diff::has_effect(&live, &record),
-                "nothing was rolled back: release {number} differs only in secrets, which keep their current values \
-                 because the old ones may have been revoked: {kept}. {remedy}"
-            );
+            if !is_aborting && !options.dry_run && !diff::has_effect(&live, &record) {
+                return Err(Error::Refused(format!(
+                    "nothing was rolled back: release {number} differs only in secrets, which keep their current \
+                     values because the old ones may have been revoked: {kept}. {remedy}"
+                )));
+            }
             plan.note = Some(format!("note: these secrets keep their current values: {kept}. {remedy}"));
         }
         if !secrets.restored.is_empty() {
@@ -168,7 +167,7 @@ impl RollbackPlan {
         target: u64,
         number: u64,
         options: &RollbackOptions,
-    ) -> anyhow::Result<Option<Release>> {
+    ) -> Result<Option<Release>> {
         let observe = options.observe.or(self.warning.is_some().then_some(OBSERVE_OLD_SECRETS));
         let spec = Spec {
             observe_seconds: observe.unwrap_or_default().as_secs(),
@@ -194,7 +193,7 @@ impl RollbackPlan {
 
 /// Returns a claim that a workload mounts and that no longer exists. A release does not contain its claims, so its pods
 /// would wait until the timeout.
-async fn missing_claim(history: History<'_>, record: &Record) -> anyhow::Result<Option<Str>> {
+async fn missing_claim(history: History<'_>, record: &Record) -> Result<Option<Str>> {
     let path = path_of(Kind::PersistentVolumeClaim, Some(history.namespace));
     for claim in record.objects.iter().flat_map(|entry| claims(&entry.manifest)) {
         if history.api.find(ApiRequest::get(format!("{path}/{claim}"))).await?.is_none() {
@@ -208,12 +207,7 @@ fn listed(names: &BTreeSet<String>) -> String {
     Vec::from_iter(names.iter().map(String::as_str)).join(", ")
 }
 
-fn wants_to_keep(
-    host: &Host,
-    secrets: &BTreeSet<String>,
-    number: u64,
-    options: &RollbackOptions,
-) -> anyhow::Result<bool> {
+fn wants_to_keep(host: &Host, secrets: &BTreeSet<String>, number: u64, options: &RollbackOptions) -> Result<bool> {
     if options.secrets != SecretChoice::Ask || options.dry_run || secrets.is_empty() {
         return Ok(options.secrets != SecretChoice::Restore);
     }
@@ -223,7 +217,9 @@ fn wants_to_keep(
     match host.output.ask(&question).map(|answer| answer.to_ascii_lowercase()).as_deref() {
         Some("y" | "yes") | None => Ok(true),
         Some("n" | "no") => Ok(false),
-        Some(_) => bail!("nothing was changed: answer y or n, or add --keep-secrets or --restore-secrets"),
+        Some(_) => Err(Error::Refused(
+            "nothing was changed: answer y or n, or add --keep-secrets or --restore-secrets".to_owned(),
+        )),
     }
 }
 
@@ -238,7 +234,7 @@ pub async fn rollback(
     history: History<'_>,
     options: &RollbackOptions,
     interrupt: impl Future<Output = ()>,
-) -> anyhow::Result<()> {
+) -> Result<()> {
     let host = &history.api.host;
     history.api.announce(history.namespace, &[]);
     loop {
@@ -258,7 +254,9 @@ pub async fn rollback(
         }
         let target = match options.number {
             Some(number) => numbered(&all, number)?,
-            None if !unfinished.is_empty() => current(&all).context(NOTHING_SUCCEEDED)?,
+            None if !unfinished.is_empty() => {
+                current(&all).ok_or_else(|| Error::NotFound(NOTHING_SUCCEEDED.to_owned()))?
+            }
             None => match last_good(history, &all).await {
                 // Another release may have changed the workloads, or have removed the oldest record.
                 Err(_) if history.has_grown_since(&all).await => continue,
@@ -267,10 +265,11 @@ pub async fn rollback(
         };
         // The controller would refuse this too, but only after it has aborted the release in progress.
         let number = target.spec.number;
-        ensure!(
-            unfinished.is_empty() || target.phase() == Phase::Succeeded,
-            "release {number} has not succeeded, so you cannot roll back to it: see `steer releases` for the others"
-        );
+        if !unfinished.is_empty() && target.phase() != Phase::Succeeded {
+            return Err(Error::Invalid(format!(
+                "release {number} has not succeeded, so you cannot roll back to it: see `steer releases` for the others"
+            )));
+        }
         let plan = RollbackPlan::new(history, &all, target, options).await?;
         if options.dry_run {
             host.show(&format!("a rollback to release {number} would make these changes:"));
@@ -301,14 +300,16 @@ pub async fn start_rollback(
     target: u64,
     number: u64,
     is_dry_run: bool,
-) -> anyhow::Result<Option<String>> {
+) -> Result<Option<String>> {
     let busy = || format!("Another release of {} has started. Check its result first.", history.project);
     let all = history.list().await?;
-    ensure!(next_number(&all) == number && all.iter().all(|release| release.phase().is_final()), busy());
+    if next_number(&all) != number || all.iter().any(|release| !release.phase().is_final()) {
+        return Err(Error::Conflict(busy()));
+    }
     let options = RollbackOptions { secrets: SecretChoice::Keep, ..RollbackOptions::default() };
     let plan = RollbackPlan::new(history, &all, numbered(&all, target)?, &options).await?;
     if !is_dry_run {
-        plan.start(history, target, number, &options).await?.with_context(busy)?;
+        plan.start(history, target, number, &options).await?.ok_or_else(|| Error::Conflict(busy()))?;
     }
     Ok(plan.note)
 }
@@ -319,7 +320,7 @@ async fn conclude(
     release: &Release,
     waivers: &Waivers,
     interrupt: impl Future<Output = ()>,
-) -> anyhow::Result<()> {
+) -> Result<()> {
     let mut interrupt = pin!(interrupt);
     progress::follow(history, release, &mut interrupt).await?;
     let record = history.record(release).await?.unwrap_or_default();
@@ -332,8 +333,8 @@ async fn conclude(
 
 /// Returns the last release that differs from the current one and was never rolled back. If the workloads were changed
 /// outside a release, returns the current one.
-async fn last_good<'a>(history: History<'_>, all: &'a [Release]) -> anyhow::Result<&'a Release> {
-    let running = current(all).context(NOTHING_SUCCEEDED)?;
+async fn last_good<'a>(history: History<'_>, all: &'a [Release]) -> Result<&'a Release> {
+    let running = current(all).ok_or_else(|| Error::NotFound(NOTHING_SUCCEEDED.to_owned()))?;
     if has_drifted(history, running).await? {
         return Ok(running);
     }
@@ -357,13 +358,14 @@ async fn last_good<'a>(history: History<'_>, all: &'a [Release]) -> anyhow::Resu
         last_rolled_back.get_or_insert(origin(earlier, all));
     }
     match last_rolled_back {
-        Some(bad) => bail!(
+        Some(bad) => Err(Error::NotFound(format!(
             "release {bad} was already rolled back, and no earlier good release is retained: to restore it anyway, run \
              `steer rollback {bad}`"
-        ),
-        None => bail!(
-            "release {number} is running, and there is nothing to roll back to: no retained good release differs from it"
-        ),
+        ))),
+        None => Err(Error::NotFound(format!(
+            "release {number} is running, and there is nothing to roll back to: no retained good release differs from \
+             it"
+        ))),
     }
 }
 
@@ -385,13 +387,13 @@ fn origin(release: &Release, all: &[Release]) -> u64 {
 }
 
 /// Returns the objects of a release to which a rollback would return.
-async fn state_of(history: History<'_>, release: &Release) -> anyhow::Result<Record> {
+async fn state_of(history: History<'_>, release: &Release) -> Result<Record> {
     let record = history.record(release).await?.unwrap_or_default();
     Ok(Record { objects: record.state().cloned().collect(), ..Record::default() })
 }
 
 /// Returns whether a workload has another pod template than a release gave it, as after `steer apply`.
-async fn has_drifted(history: History<'_>, release: &Release) -> anyhow::Result<bool> {
+async fn has_drifted(history: History<'_>, release: &Release) -> Result<bool> {
     const TEMPLATE: &str = "/spec/template";
     for entry in history.record(release).await?.unwrap_or_default().objects {
         if entry.reference.released_kind().is_none_or(|kind| kind.group != "apps") {

@@ -2,9 +2,9 @@
 
 use super::history::{decode, list_json};
 use crate::api::ApiClient;
+use crate::errors::{Error, Result};
 use crate::host::Host;
 use crate::sources::{ProjectFiles, compose_files, input_in};
-use anyhow::bail;
 use std::collections::BTreeSet;
 use std::path::Path;
 use steersman_compose::namespace_of;
@@ -45,18 +45,20 @@ pub fn namespace(api: &ApiClient, requested: Option<&str>) -> String {
 ///
 /// # Errors
 /// When the project has no release in the namespace, or the choice is ambiguous.
-pub async fn project(api: &ApiClient, namespace: &str, requested: Option<&str>) -> anyhow::Result<String> {
+pub async fn project(api: &ApiClient, namespace: &str, requested: Option<&str>) -> Result<String> {
     let projects = released_projects(api, namespace).await?;
     let named = requested.map(namespace_of).or_else(|| compose_project(&api.host));
     let of_folder = project_of_folder(&api.host, Path::new(".")).filter(|name| projects.contains(name));
     let only = if projects.len() == 1 { projects.first().cloned() } else { None };
     let known = Vec::from_iter(projects.iter().map(String::as_str)).join(", ");
     match named.or(of_folder).or(only) {
-        _ if projects.is_empty() => {
-            bail!("the namespace {namespace} has no releases: select another with --namespace, or run `steer deploy`")
-        }
+        _ if projects.is_empty() => Err(Error::NotFound(format!(
+            "the namespace {namespace} has no releases: select another with --namespace, or run `steer deploy`"
+        ))),
         Some(project) if projects.contains(&project) => Ok(project),
-        Some(_) | None => bail!("the namespace {namespace} has releases of {known}: select one with --project"),
+        Some(_) | None => {
+            Err(Error::Invalid(format!("the namespace {namespace} has releases of {known}: select one with --project")))
+        }
     }
 }
 
@@ -64,11 +66,11 @@ pub async fn project(api: &ApiClient, namespace: &str, requested: Option<&str>) 
 ///
 /// # Errors
 /// When the releases cannot be listed.
-pub async fn only_project(api: &ApiClient, namespace: &str) -> anyhow::Result<Option<String>> {
+pub async fn only_project(api: &ApiClient, namespace: &str) -> Result<Option<String>> {
     let mut projects = released_projects(api, namespace).await?;
     Ok(if projects.len() == 1 { projects.pop_first() } else { None })
 }
 
-async fn released_projects(api: &ApiClient, namespace: &str) -> anyhow::Result<BTreeSet<String>> {
+async fn released_projects(api: &ApiClient, namespace: &str) -> Result<BTreeSet<String>> {
     list_json(api, namespace).await?.iter().map(|release| Ok(decode(release)?.spec.project)).collect()
 }

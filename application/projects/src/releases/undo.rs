@@ -5,9 +5,9 @@
 
 use super::kept_values::{Keep, RevertedValues};
 use crate::api::{ApiClient, ApiRequest, path_of};
+use crate::errors::{Error, Result, WithContext as _};
 use crate::manifest::{self, TEMPLATE};
 use crate::variables::secrets_of_record;
-use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use steersman_application::releases::{Entry, Record, Reference, content};
 use steersman_domain::Kind;
@@ -28,7 +28,7 @@ impl Undo<'_> {
     ///
     /// # Errors
     /// When the Secrets cannot be read, or the templates differ only in secrets.
-    pub async fn keep_secrets(self, current: &Value, earlier: &mut Value) -> anyhow::Result<Option<String>> {
+    pub async fn keep_secrets(self, current: &Value, earlier: &mut Value) -> Result<Option<String>> {
         let mut live = self.record(current);
         if secrets_of_record(&live).is_empty() {
             return Ok(None);
@@ -53,11 +53,12 @@ impl Undo<'_> {
         if kept.is_empty() {
             return Ok(None);
         }
-        ensure!(
-            manifest::template(&edited) != manifest::template(&live.objects[0].manifest),
-            "nothing was rolled back: that revision differs only in secrets, which keep their current values because \
-             the old ones may have been revoked: {kept}. {remedy}"
-        );
+        if manifest::template(&edited) == manifest::template(&live.objects[0].manifest) {
+            return Err(Error::Refused(format!(
+                "nothing was rolled back: that revision differs only in secrets, which keep their current values \
+                 because the old ones may have been revoked: {kept}. {remedy}"
+            )));
+        }
         Ok(Some(format!("note: these secrets keep their current values: {kept}. {remedy}")))
     }
 
@@ -71,7 +72,7 @@ impl Undo<'_> {
     }
 
     /// Adds the variables Secrets that a record's workload reads.
-    async fn add_secrets(self, record: &mut Record) -> anyhow::Result<()> {
+    async fn add_secrets(self, record: &mut Record) -> Result<()> {
         for reference in secrets_of_record(record) {
             let path = format!("{}/{}", path_of(Kind::Secret, Some(self.namespace)), reference.name);
             let secret = self.api.find(ApiRequest::get(path)).await?;

@@ -2,9 +2,9 @@
 
 use crate::addresses::{Promise, verify_addresses};
 use crate::api::ApiClient;
+use crate::errors::{Error, Result};
 use crate::files::Document;
 use crate::project::published::{self, Publisher};
-use anyhow::anyhow;
 use steersman_application::releases::Release;
 
 /// Fails if a host does not serve one of the release's published ports. With `checks_sites`, it also fails if visitors
@@ -15,7 +15,7 @@ pub(crate) async fn verify_release(
     documents: &[Document],
     checks_sites: bool,
     interrupt: impl Future<Output = ()>,
-) -> anyhow::Result<()> {
+) -> Result<()> {
     let namespace = release.metadata.namespace.as_str();
     let began = release.metadata.creation_timestamp.unwrap_or_default();
     let promise = if checks_sites { Promise::Reachable } else { Promise::None };
@@ -27,7 +27,8 @@ pub(crate) async fn verify_release(
         biased;
         () = interrupt => Ok(()),
         verified = verifying => {
-            verified.map_err(|error| anyhow!("release {} is running, but {error}", release.metadata.name))
+            let name = &release.metadata.name;
+            verified.map_err(|error| Error::NotReady(format!("release {name} is running, but {error}")))
         }
     }
 }

@@ -5,11 +5,10 @@
 //! fails the command, because the application would otherwise run without it.
 
 use crate::api::Discovery;
-use crate::errors::format_causes;
+use crate::errors::{Error, Result, format_causes};
 use crate::files::{self, Document};
 use crate::host::Host;
 use crate::manifest::reference;
-use anyhow::anyhow;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -91,12 +90,7 @@ impl AdjacentManifests {
     ///
     /// # Errors
     /// When a manifest cannot be read, is malformed, has an unknown kind, or belongs to a kustomization or a chart.
-    pub fn take_served(
-        &mut self,
-        host: &Host,
-        discovery: &Discovery,
-        others: &[Document],
-    ) -> anyhow::Result<Vec<Document>> {
+    pub fn take_served(&mut self, host: &Host, discovery: &Discovery, others: &[Document]) -> Result<Vec<Document>> {
         let mut problems = Vec::new();
         let documents = self.take_documents(host, &mut problems);
         let mut served = documents.clone();
@@ -109,7 +103,7 @@ impl AdjacentManifests {
                 served.retain(|other| other != document);
             }
         }
-        host.combine_errors(problems.iter().map(|problem| anyhow!("{problem}. {REMEDY}")).collect())?;
+        host.combine_errors(problems.iter().map(|problem| Error::Invalid(format!("{problem}. {REMEDY}"))).collect())?;
         Ok(served)
     }
 
@@ -156,7 +150,7 @@ pub(super) fn unknown_kinds<'a>(
     discovery: &'a Discovery,
     documents: &'a [Document],
     others: &'a [Document],
-) -> impl Iterator<Item = (&'a Document, anyhow::Error)> {
+) -> impl Iterator<Item = (&'a Document, Error)> {
     let definitions: Vec<&Document> = documents.iter().chain(others).filter(|it| files::is_definition(it)).collect();
     documents.iter().filter_map(move |document| {
         let (api_version, kind) = files::object_kind(&document.object);
@@ -224,7 +218,7 @@ pub(super) fn without_repeats(
     mut documents: Vec<Document>,
     others: &[Document],
     namespace: &str,
-) -> anyhow::Result<Vec<Document>> {
+) -> Result<Vec<Document>> {
     // A manifest may add labels to the namespace of the project.
     let others = others.iter().filter(|other| other.object["kind"] != "Namespace");
     let others: BTreeMap<_, _> = others.map(|other| (identity(other, namespace), other)).collect();
@@ -232,13 +226,13 @@ pub(super) fn without_repeats(
     documents.retain(|document| {
         let Some(other) = others.get(&identity(document, namespace)) else { return true };
         if other.object != document.object {
-            clashes.push(anyhow!(
+            clashes.push(Error::Invalid(format!(
                 "{}: {} is also defined by {}, so the settings of one would be lost. Change its `metadata.name`, or \
                  remove one of the two definitions",
                 document.origin,
                 reference(&document.object),
                 other.origin
-            ));
+            )));
         }
         false
     });
@@ -270,7 +264,7 @@ mod tests {
         try_taken(files, recursive, named).expect("usable")
     }
 
-    fn try_taken(files: &[(&str, &str)], recursive: bool, named: &[&str]) -> anyhow::Result<Vec<String>> {
+    fn try_taken(files: &[(&str, &str)], recursive: bool, named: &[&str]) -> Result<Vec<String>> {
         let host = host_with(files);
         let dir = Path::new(DIRECTORY);
         let named: Vec<PathBuf> = ["."].iter().chain(named).map(|name| dir.join(name)).collect();

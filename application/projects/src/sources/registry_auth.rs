@@ -2,7 +2,7 @@
 
 use super::Compose;
 use crate::api::{ApiClient, ApiRequest, encode};
-use anyhow::Context as _;
+use crate::errors::{Result, WithContext as _};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use serde::Serialize;
@@ -25,11 +25,12 @@ struct Account {
 
 impl Compose {
     /// Gives the project the accounts that this machine has for the registries of its images.
-    pub fn add_registry_auth(&mut self) -> anyhow::Result<()> {
+    pub fn add_registry_auth(&mut self) -> Result<()> {
         let written = self.project.services.values().filter_map(|service| service.image.as_ref());
         let images: BTreeSet<ImageReference> = written.filter_map(|image| image.parse().ok()).collect();
         let mut accounts = Accounts::default();
-        let credentials = self.host().workspace.registry_credentials(&images).context("--with-registry-auth")?;
+        let credentials =
+            self.host().workspace.registry_credentials(&images).with_context(|| "--with-registry-auth")?;
         for (image, RegistryCredential { username, password }) in credentials {
             let account = Account { username, password };
             // podman can have an account for each repository of a registry.
@@ -48,7 +49,7 @@ impl Compose {
     }
 
     /// Keeps the accounts of an earlier apply, unless this one has its own. The next pod would otherwise lack its image.
-    pub async fn keep_registry_auth(&mut self, api: &ApiClient) -> anyhow::Result<()> {
+    pub async fn keep_registry_auth(&mut self, api: &ApiClient) -> Result<()> {
         if self.options.registry_auth.is_some() {
             return Ok(());
         }

@@ -15,9 +15,8 @@ use std::time::Duration;
 use steersman_domain::{PersistentVolumeClaim, Pod};
 use steersman_http::{ApiService, ServiceConfig};
 use steersman_projects::api::{ApiRequest, StatusError};
-use steersman_projects::data::DataAtRisk;
 use steersman_projects::memory::{MemoryOutput, MemoryWorkspace};
-use steersman_projects::ports::{ByteStream, NoImageStore, Transport, TransportError};
+use steersman_projects::ports::{ByteStream, NoImageStore, Transport};
 use steersman_projects::releases::RollbackOptions;
 use steersman_projects::{ApiClient, DeployOptions, Error, History, Host, deploy, rollback, typed};
 
@@ -36,7 +35,7 @@ impl Transport for WithImages {
         self.0.server()
     }
 
-    async fn send(&self, request: &ApiRequest) -> Result<Bytes, TransportError> {
+    async fn send(&self, request: &ApiRequest) -> Result<Bytes, Error> {
         if request.path.contains("/inspections/") {
             return Err(StatusError::parse(http::StatusCode::NOT_FOUND, b"").into());
         }
@@ -49,7 +48,7 @@ impl Transport for WithImages {
         Ok(json!({"Ok": {"image": image, "details": {"volumes": volumes}}}).to_string().into())
     }
 
-    async fn stream(&self, request: &ApiRequest) -> Result<ByteStream, TransportError> {
+    async fn stream(&self, request: &ApiRequest) -> Result<ByteStream, Error> {
         self.0.stream(request).await
     }
 }
@@ -259,7 +258,7 @@ fn after_any_edit_every_marker_is_in_place_or_nothing_has_changed() {
                 if let Err(error) = quick_deploy(&api, false).await {
                     assert!(!is_safe, "{context}\n{error:#}");
                     assert_eq!(objects(&api).await, before, "{context}\n{error:#}");
-                    refusals += usize::from(error.is::<DataAtRisk>());
+                    refusals += usize::from(matches!(error.root(), Error::DataAtRisk(_)));
                     continue;
                 }
                 for service in &files.services {
@@ -283,7 +282,9 @@ fn database(volume: &str, options: &str) -> String {
 }
 
 async fn refusal(result: impl Future<Output = Result<(), Error>>) -> String {
-    result.await.expect_err("data is at risk").downcast::<DataAtRisk>().expect("a refusal").to_string()
+    let error = result.await.expect_err("data is at risk");
+    let Error::DataAtRisk(refusal) = error.root() else { panic!("not a refusal: {error:#}") };
+    refusal.to_string()
 }
 
 /// Removes the database and keeps its volume, as `steer compose down` does.

@@ -9,13 +9,13 @@ use clap::{Args, ValueEnum};
 use std::collections::BTreeSet;
 use steersman_compose::object_name;
 use steersman_domain::Str;
+use steersman_projects::Error;
 use steersman_projects::api::wait_gone;
 use steersman_projects::apply::ApplyOptions;
 use steersman_projects::apply::project::{CLAIM, LiveObject, images};
 use steersman_projects::images::reference;
 use steersman_projects::ports::NodeImages;
 use steersman_projects::project::Project;
-use steersman_projects::project::control::NotStopped;
 use steersman_projects::project::services::Service;
 use steersman_projects::project::stage::Stage;
 
@@ -139,7 +139,7 @@ async fn remove(
 ) -> anyhow::Result<Vec<Str>> {
     match project.stop(services, grace_seconds, |_| {}).await {
         // The deletion ends the containers of such a node too.
-        Err(error) if !error.is::<NotStopped>() => return Err(error),
+        Err(error) if !matches!(error.root(), Error::NotStopped(_)) => return Err(error.into()),
         Ok(()) | Err(_) => {}
     }
     let names: BTreeSet<&str> = services.iter().map(|service| service.name()).collect();

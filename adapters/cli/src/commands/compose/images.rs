@@ -112,7 +112,12 @@ impl Build {
         flags.connect(IfStopped::Create, &[]).await?;
         let remote_store = store.remote_store(&flags.namespace_of(&project.name));
         let store = remote_store.as_deref().unwrap_or(store);
-        build_services(crate::host::local(), &project, &select(&project, &self.services, self.with_dependencies), store)
-            .await
+        Ok(build_services(
+            crate::host::local(),
+            &project,
+            &select(&project, &self.services, self.with_dependencies),
+            store,
+        )
+        .await?)
     }
 }

@@ -35,7 +35,7 @@ impl Stop {
         let project = &found.project;
         let services = found.select(&self.services);
         warn_of_lost_files(&services);
-        project.stop(&services, self.timeout, |service| report(project, service, "Stopped")).await
+        Ok(project.stop(&services, self.timeout, |service| report(project, service, "Stopped")).await?)
     }
 }
 
@@ -182,7 +182,7 @@ impl Kill {
         let services = found.select(&self.services);
         let signal = self.signal.to_ascii_uppercase();
         match signal.trim_start_matches("SIG") {
-            "KILL" | "9" => project.stop(&services, Some(0), |service| report(project, service, "Killed")).await,
+            "KILL" | "9" => Ok(project.stop(&services, Some(0), |service| report(project, service, "Killed")).await?),
             signal => {
                 for service in services {
                     for pod in service.staying_pods().filter(|pod| is_running(pod)) {

@@ -102,10 +102,11 @@ async fn stop(
         return Ok(None);
     }
     let services = [&service];
+    let stopping = async { anyhow::Ok(project.stop(&services, None, |_| {}).await?) };
     tokio::select! {
         biased;
         signalled = interrupted() => signalled.map(|()| None),
-        ended = try_join(project.stop(&services, None, |_| {}), attending) => ended.map(|((), code)| Some(code)),
+        ended = try_join(stopping, attending) => ended.map(|((), code)| Some(code)),
     }
 }
 

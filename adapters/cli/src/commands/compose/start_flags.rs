@@ -106,7 +106,7 @@ impl StartFlags {
     }
 
     pub(super) fn add_registry_auth(&self, compose: &mut Compose) -> anyhow::Result<()> {
-        if self.with_registry_auth { compose.add_registry_auth() } else { Ok(()) }
+        if self.with_registry_auth { Ok(compose.add_registry_auth()?) } else { Ok(()) }
     }
 
     pub(super) async fn build(
@@ -122,6 +122,6 @@ impl StartFlags {
             (_, true) => Builds::None,
             (false, false) => Builds::Missing,
         };
-        build_images(compose, images, builds, services).await
+        Ok(build_images(compose, images, builds, services).await?)
     }
 }

@@ -222,7 +222,7 @@ impl ProjectFlags {
             Some(name) => name,
             None => scope::only_project(&api, &self.namespace_of("")).await?.unwrap_or_default(),
         };
-        ReleasedProject::find(Project { api, namespace: self.namespace_of(&name), name }).await
+        Ok(ReleasedProject::find(Project { api, namespace: self.namespace_of(&name), name }).await?)
     }
 
     /// Like [`find`](Self::find), for a verb that needs the container of a service.

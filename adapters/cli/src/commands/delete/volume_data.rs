@@ -47,7 +47,7 @@ async fn claims_at_risk(api: &Api, namespace: &str) -> anyhow::Result<Vec<String
             Ok(Some(volume)) => at_risk.extend(describe(name, &typed::resource(&volume), out::now())),
             // A user with a role in one namespace cannot read volumes.
             Err(error) if has_status(&error, 403) => at_risk.push(format!("claim {name}")),
-            Err(error) => return Err(error),
+            Err(error) => return Err(error.into()),
         }
     }
     Ok(at_risk)

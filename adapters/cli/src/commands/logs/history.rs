@@ -136,7 +136,7 @@ async fn unlisted_lines(logs: &Logs, api: &Api, pod: &Pod, object: &Value) -> an
             Err(error) if has_status(&error, 400) || has_status(&error, 404) => {
                 out::eprintln(format!("Warning: skipping pod/{name}: {error}"));
             }
-            Err(error) => return Err(error),
+            Err(error) => return Err(error.into()),
         }
     }
     Ok(lines)

@@ -89,7 +89,7 @@ async fn follow(api: &Api, workload: &Workload, status: &Status) -> anyhow::Resu
                 }
                 // The revision was compacted: list again and watch from there.
                 Err(error) if has_status(&error, 410) => break,
-                Err(error) => return Err(error),
+                Err(error) => return Err(error.into()),
             }
         }
         json = api.json(ApiRequest::get(workload.path.clone())).await?;

@@ -96,7 +96,7 @@ async fn search<'a>(
                 refusal = refusal.or(Some(error));
                 continue;
             }
-            Err(error) => return Err(error),
+            Err(error) => return Err(error.into()),
         }
         search.searched.push(namespace);
         search.trends.workloads.retain(|trend| kind.is_none_or(|kind| trend.kind.as_str() == kind));
@@ -105,7 +105,7 @@ async fn search<'a>(
         }
     }
     match refusal {
-        Some(refusal) if search.searched.is_empty() => Err(refusal),
+        Some(refusal) if search.searched.is_empty() => Err(refusal.into()),
         Some(_) | None => Ok(search),
     }
 }

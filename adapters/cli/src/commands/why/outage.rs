@@ -1,6 +1,6 @@
 //! The last state of a cluster that is away, from its mirror.
 
-use crate::client::{Api, ApiRequest, StatusError};
+use crate::client::{Api, ApiRequest};
 use crate::out;
 use serde::Deserialize;
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub(super) async fn is_away(cluster: &Api) -> bool {
     // Unlike `/version`, this needs the store.
     match tokio::time::timeout(TIMEOUT, cluster.json(ApiRequest::get("/api/v1/namespaces/default"))).await {
         Ok(Ok(_)) => false,
-        Ok(Err(error)) => error.downcast_ref::<StatusError>().is_none_or(|status| status.code >= 500),
+        Ok(Err(error)) => error.status().is_none_or(|status| status.code >= 500),
         Err(_) => true,
     }
 }

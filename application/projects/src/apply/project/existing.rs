@@ -2,9 +2,9 @@
 
 use super::super::ApplyOptions;
 use crate::api::{ApiClient, ApiRequest, Discovery, ObjectAddress};
+use crate::errors::{Result, WithContext as _};
 use crate::project::Project;
 use crate::sources::Compose;
-use anyhow::Context as _;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 use std::path::PathBuf;
@@ -37,7 +37,7 @@ pub struct LiveObject {
 
 impl LiveObject {
     /// Returns the objects of a project, and then those that other projects have in its namespace.
-    pub async fn list(project: &Project, discovery: &Discovery) -> anyhow::Result<(Vec<Self>, Vec<Self>)> {
+    pub async fn list(project: &Project, discovery: &Discovery) -> Result<(Vec<Self>, Vec<Self>)> {
         let namespace = &project.namespace;
         let mut found = Vec::new();
         for (api_version, kind) in KINDS {
@@ -80,7 +80,7 @@ impl LiveObject {
         self.metadata.labels.get(SERVICE_LABEL).map(Str::as_str)
     }
 
-    pub async fn remove(&self, api: &ApiClient, propagation: &str, options: ApplyOptions) -> anyhow::Result<()> {
+    pub async fn remove(&self, api: &ApiClient, propagation: &str, options: ApplyOptions) -> Result<()> {
         let mut body = json!({
             "kind": "DeleteOptions",
             "apiVersion": "v1",

@@ -4,6 +4,7 @@
 use super::ReconcileOptions;
 use super::actions::PlannedAction;
 use super::existing::LiveObject;
+use crate::errors::Result;
 use crate::project::Project;
 use crate::project::services::Service;
 use crate::sources::Compose;
@@ -36,7 +37,7 @@ pub(super) async fn keep_for_revisions(
     compose: &Compose,
     existing: &[LiveObject],
     actions: &mut [PlannedAction],
-) -> anyhow::Result<()> {
+) -> Result<()> {
     let services: BTreeSet<&str> = compose.translation.objects.iter().filter_map(Object::service).collect();
     let mut outdated = Vec::new();
     for (object, action) in existing.iter().zip(actions) {
@@ -59,7 +60,7 @@ pub(super) async fn keep_for_revisions(
 }
 
 /// Returns the Secrets that revisions use, and those of unfinished pods such as a schedule's or a one-off command's.
-async fn used_secrets(project: &Project) -> anyhow::Result<BTreeSet<String>> {
+async fn used_secrets(project: &Project) -> Result<BTreeSet<String>> {
     let mut names = BTreeSet::new();
     for pod in project.list::<Pod>().await?.iter().filter(|pod| !pod.is_terminal()) {
         names.extend(secret_names(&pod.spec));

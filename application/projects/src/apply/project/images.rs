@@ -8,12 +8,12 @@ mod remote;
 
 use super::ReconcileOptions;
 use crate::api::ApiClient;
+use crate::errors::{Error, Result, WithContext as _};
 use crate::images::{ImageEndpoint, from_builder, pin, reference};
 use crate::ports::NodeImages;
 use crate::project::Project;
 use crate::project::services::{Service, status_of};
 use crate::sources::Compose;
-use anyhow::Context as _;
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use steersman_compose::{Edition, ImageCheck, ServiceImage, image_claim, image_name, object_name};
@@ -105,7 +105,7 @@ pub(super) async fn resolve(
     store: &dyn NodeImages,
     intent: &ReconcileOptions,
     is_dry_run: bool,
-) -> anyhow::Result<()> {
+) -> Result<()> {
     let services: BTreeMap<&str, &Service> = services.iter().map(|service| (service.name(), service)).collect();
     let has_store = compose.options.node.is_some() && store.is_available();
     let remote_store = store.remote_store(&compose.translation.namespace);
@@ -180,7 +180,7 @@ async fn find(
     store: &dyn NodeImages,
     intent: &ReconcileOptions,
     is_dry_run: bool,
-) -> anyhow::Result<Option<Image>> {
+) -> Result<Option<Image>> {
     if let Some(built) = compose.built.get(name) {
         return Ok(Some(built.clone()));
     }
@@ -262,7 +262,7 @@ pub async fn prune(project: &Project, store: &dyn NodeImages, in_use: &BTreeSet<
                 store.remove(&name).await?;
             }
         }
-        anyhow::Ok(())
+        Ok::<_, Error>(())
     };
     if let Err(error) = pruning.await {
         project

@@ -14,8 +14,9 @@ pub(crate) mod ports;
 mod volumes;
 
 use super::{ApplyOptions, applier, apply_known};
-use crate::api::{ApiRequest, Discovery, has_status, wait_gone};
+use crate::api::{ApiRequest, Discovery, wait_gone};
 use crate::data::record::Records;
+use crate::errors::Result;
 use crate::files::Document;
 use crate::local_node::local_node;
 use crate::manifest::last_applied;
@@ -117,7 +118,7 @@ pub(super) async fn apply_and_resume(
     compose: &mut Compose,
     images: &dyn NodeImages,
     options: ApplyOptions,
-) -> anyhow::Result<()> {
+) -> Result<()> {
     let applied = apply(project, compose, images, options, &ReconcileOptions::default()).await?;
     if !applied.resting.is_empty() {
         applied.wait(Until::Resumed).run(project).await?;
@@ -133,7 +134,7 @@ pub async fn apply(
     images: &dyn NodeImages,
     options: ApplyOptions,
     intent: &ReconcileOptions,
-) -> anyhow::Result<Applied> {
+) -> Result<Applied> {
     let api = &project.api;
     let discovery = Discovery::load_for_projects(api).await?;
     let Prepared { existing, before, with_new_files, volumes } =
@@ -237,7 +238,7 @@ async fn prepare(
     images: &dyn NodeImages,
     options: ApplyOptions,
     intent: &ReconcileOptions,
-) -> anyhow::Result<Prepared> {
+) -> Result<Prepared> {
     find_node(project, compose).await?;
     let (existing, foreign) = LiveObject::list(project, discovery).await?;
     let before = project.services().await?;
@@ -274,7 +275,7 @@ pub(crate) async fn plan(
     discovery: &Discovery,
     images: &dyn NodeImages,
     allows_volume_change: bool,
-) -> anyhow::Result<(Vec<Reference>, Records)> {
+) -> Result<(Vec<Reference>, Records)> {
     let intent = &ReconcileOptions { always_carries_files: true, ..ReconcileOptions::default() };
     let options = ApplyOptions { allows_volume_change, ..ApplyOptions::PLAIN };
     let Prepared { existing, before, with_new_files, volumes } =
@@ -315,11 +316,11 @@ async fn resume(project: &Project, compose: &Compose, before: &[Service], with_n
 }
 
 /// Finds the node on this machine, unless the caller has named it.
-async fn find_node(project: &Project, compose: &mut Compose) -> anyhow::Result<()> {
+async fn find_node(project: &Project, compose: &mut Compose) -> Result<()> {
     if compose.options.node.is_none() {
         compose.options.node = match local_node(&project.api).await {
             // A user with a role in one namespace may not list nodes.
-            Err(error) if has_status(&error, 403) => None,
+            Err(error) if error.has_status(403) => None,
             found => found?,
         };
     }
@@ -367,7 +368,7 @@ async fn remove_first(
     objects: &[&LiveObject],
     services: &[Service],
     options: ApplyOptions,
-) -> anyhow::Result<()> {
+) -> Result<()> {
     if !options.dry_run {
         let removed: BTreeSet<&Uid> = objects.iter().map(|object| &object.metadata.uid).collect();
         let services: Vec<&Service> =

@@ -2,6 +2,7 @@
 
 use super::ReconcileOptions;
 use super::existing::{CLAIM, LiveObject};
+use crate::errors::{Error, Result};
 use crate::follow::progress::unkept_volumes;
 use crate::manifest::template;
 use crate::ports::NodeImages;
@@ -9,7 +10,6 @@ use crate::project::services::Service;
 use crate::project::{Project, list};
 use crate::shell::shell_quote;
 use crate::sources::Compose;
-use anyhow::{bail, ensure};
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::Path;
@@ -19,7 +19,7 @@ use steersman_compose::{PROJECT_LABEL, object_name};
 use steersman_domain::PersistentVolumeClaim;
 
 /// Refuses the missing paths that Docker would not create, or warns that the paths are those of another machine.
-pub(super) fn check_host_paths(compose: &Compose, intent: &ReconcileOptions) -> anyhow::Result<()> {
+pub(super) fn check_host_paths(compose: &Compose, intent: &ReconcileOptions) -> Result<()> {
     if compose.options.node.is_none() {
         if let Some(place) = &compose.translation.host_path {
             compose.host().note(format!(
@@ -38,22 +38,24 @@ pub(super) fn check_host_paths(compose: &Compose, intent: &ReconcileOptions) -> 
             && mount.kind == MountKind::Bind
             && !mount.bind.create_host_path
         {
-            ensure!(
-                !is_missing(path),
-                "{}: {path} does not exist: create it, or add `bind: {{create_host_path: true}}`",
-                mount.keys.place
-            );
+            if is_missing(path) {
+                return Err(Error::NotFound(format!(
+                    "{}: {path} does not exist: create it, or add `bind: {{create_host_path: true}}`",
+                    mount.keys.place
+                )));
+            }
         }
     }
     // The other required paths are the directories of named volumes.
     for workload in compose.translation.objects.iter().filter(|it| it.is_workload() && intent.selects(it.service())) {
         for source in template(&workload.manifest).spec.volumes.iter().filter_map(|volume| volume.host_path.as_ref()) {
-            ensure!(
-                source.kind.is_empty() || !is_missing(&source.path),
-                "{}: the volume directory {} does not exist: mount its disk, or create it to start without its files",
-                workload.place,
-                source.path
-            );
+            if !source.kind.is_empty() && is_missing(&source.path) {
+                return Err(Error::NotFound(format!(
+                    "{}: the volume directory {} does not exist: mount its disk, or create it to start without its \
+                     files",
+                    workload.place, source.path
+                )));
+            }
         }
     }
     Ok(())
@@ -61,7 +63,7 @@ pub(super) fn check_host_paths(compose: &Compose, intent: &ReconcileOptions) -> 
 
 /// Refuses a new project that would take objects of another one in its namespace, as `my_app` would those of `my-app`.
 /// A project that runs already gets a warning.
-pub(super) fn check_other_projects(compose: &Compose, own: &[Service], foreign: &[LiveObject]) -> anyhow::Result<()> {
+pub(super) fn check_other_projects(compose: &Compose, own: &[Service], foreign: &[LiveObject]) -> Result<()> {
     let translation = &compose.translation;
     let wanted: BTreeSet<(&str, &str)> = translation.objects.iter().map(|it| (it.kind(), it.name())).collect();
     let taken = foreign
@@ -86,7 +88,9 @@ pub(super) fn check_other_projects(compose: &Compose, own: &[Service], foreign: 
     let remedy = "give one of them another `name` in its file, or another namespace with --namespace";
     if own.is_empty() {
         let other = taken.or(foreign.first()).map_or("", LiveObject::project);
-        bail!("{cause}: {remedy}. If you renamed the project's folder, write `name: {other}` to keep its data");
+        return Err(Error::Refused(format!(
+            "{cause}: {remedy}. If you renamed the project's folder, write `name: {other}` to keep its data"
+        )));
     }
     compose.host().note(format!("Warning: {cause}: {remedy}"));
     Ok(())

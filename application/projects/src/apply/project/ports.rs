@@ -2,6 +2,7 @@
 
 use super::super::ApplyOptions;
 use super::ReconcileOptions;
+use crate::errors::Result;
 use crate::host::Host;
 use crate::project::published::{self, Publisher};
 use crate::project::{Project, ports};
@@ -17,7 +18,7 @@ use steersman_domain::{Kind, Time};
 const MAX_PORT_LINES: usize = 100;
 
 /// Names the published ports of ready services once their hosts have opened them. `began` is the start of the wait.
-pub(crate) async fn confirm(project: &Project, compose: &Compose, began: Time) -> anyhow::Result<()> {
+pub(crate) async fn confirm(project: &Project, compose: &Compose, began: Time) -> Result<()> {
     let publishing: BTreeSet<&str> = compose.translation.ports.iter().map(|port| port.service.as_str()).collect();
     let mut publishers = Vec::new();
     for (key, service) in &compose.project.services {

@@ -8,6 +8,7 @@ use crate::data::folders::{self, Handover};
 use crate::data::layout::Workload;
 use crate::data::record::{self, Records};
 use crate::data::{Change, Command, Guard};
+use crate::errors::Result;
 use crate::project::services::Service;
 use crate::project::{Project, list};
 use crate::sources::Compose;
@@ -32,7 +33,7 @@ impl VolumePlan {
         with_new_files: &BTreeSet<String>,
         options: ApplyOptions,
         intent: &ReconcileOptions,
-    ) -> anyhow::Result<Self> {
+    ) -> Result<Self> {
         // `docker run` adds a container, and knows nothing of the project's files.
         if intent.skips_shared {
             return Ok(Self::default());
@@ -53,7 +54,7 @@ impl VolumePlan {
     }
 
     /// Takes over the named volumes that other projects no longer use.
-    pub(super) async fn take_over(&self, project: &Project) -> anyhow::Result<()> {
+    pub(super) async fn take_over(&self, project: &Project) -> Result<()> {
         for handover in &self.handovers {
             handover.run(&project.api).await?;
         }

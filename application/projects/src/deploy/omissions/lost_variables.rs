@@ -3,9 +3,9 @@
 //! For example, `environment: [API_TOKEN]` passes the variable on if the shell has it, and is silent if not.
 
 use super::Comparison;
+use crate::errors::{Error, Result};
 use crate::manifest::template;
 use crate::typed;
-use anyhow::bail;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use steersman_application::hiding::secret_values;
@@ -18,7 +18,7 @@ use steersman_domain::compose::variables::HELPER_PREFIX;
 
 type Variables = BTreeMap<String, String>;
 
-pub(super) fn check(comparison: &Comparison<'_>) -> anyhow::Result<()> {
+pub(super) fn check(comparison: &Comparison<'_>) -> Result<()> {
     let Some(compose) = &comparison.sources.compose else { return Ok(()) };
     let sources = &compose.project.variable_sources;
     let absent = absent_files(comparison, sources);
@@ -54,14 +54,14 @@ pub(super) fn check(comparison: &Comparison<'_>) -> anyhow::Result<()> {
         files => format!("{} is missing or belongs to another environment", show(files)),
     };
     let lost = Vec::from_iter(lost);
-    bail!(
+    Err(Error::Refused(format!(
         "variables would lose the values that they have in release {}, because {cause}: {}. Set them in {} or in the \
          shell. To deploy without them, add `--drop-variable {}`",
         comparison.release,
         lost.join(", "),
         show(&compose.project.variable_files.own()),
         lost.join(",")
-    )
+    )))
 }
 
 /// Returns the variables files that the current release read, but this one does not.

@@ -1,10 +1,10 @@
 //! Changes manifests for a preview, and refuses those that would reach the project's release.
 
 use super::Preview;
+use crate::errors::{Error, Result};
 use crate::files::{Document, object_kind};
 use crate::host::Host;
 use crate::manifest::{containers, items, pod_spec, remove};
-use anyhow::anyhow;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use steersman_application::hiding::secret_values;
@@ -49,7 +49,7 @@ enum Refusal {
 }
 
 /// Adapts all documents, and returns notes on the ports that are left out.
-pub(super) fn all(host: &Host, preview: &Preview, documents: &mut Vec<Document>) -> anyhow::Result<BTreeSet<String>> {
+pub(super) fn all(host: &Host, preview: &Preview, documents: &mut Vec<Document>) -> Result<BTreeSet<String>> {
     documents.retain(|document| object_kind(&document.object).1 != "Namespace");
     let mut notes = BTreeSet::new();
     let mut failures = Vec::new();
@@ -63,7 +63,7 @@ pub(super) fn all(host: &Host, preview: &Preview, documents: &mut Vec<Document>)
                     .insert(format!("{origin}: a preview does not publish ports: use a host name, or port-forward"))
             }
             Ok(false) => {}
-            Err(refusal) => failures.push(anyhow!("{origin}: {refusal}")),
+            Err(refusal) => failures.push(Error::Refused(format!("{origin}: {refusal}"))),
         }
     }
     host.combine_errors(failures).map(|()| notes)

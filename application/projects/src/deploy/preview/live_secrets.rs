@@ -4,13 +4,13 @@
 //! shell has no name at all. So their values are compared with those that the live project uses.
 
 use crate::api::{ApiClient, ApiRequest, path_of};
+use crate::errors::{Error, Result};
 use crate::files::object_kind;
 use crate::host::Host;
 use crate::project::services::Workloads;
 use crate::shell::shell_quote;
 use crate::sources::{Compose, Sources};
 use crate::typed;
-use anyhow::anyhow;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
@@ -42,7 +42,7 @@ pub(super) async fn check(
     production: &str,
     sources: &Sources,
     shared_files: &[PathBuf],
-) -> anyhow::Result<()> {
+) -> Result<()> {
     let host = &api.host;
     let sent: Values = sources.documents().iter().flat_map(|document| values_of(&document.object)).collect();
     if sent.is_empty() {
@@ -80,7 +80,7 @@ fn decoded(secret: &Secret) -> Values {
 
 /// Returns the values in a namespace's Secrets, and those that its services have in their pod templates. A preview needs
 /// the same certificates and registry credentials, so only Secrets of the default type count.
-async fn live_values(api: &ApiClient, namespace: &str) -> anyhow::Result<Values> {
+async fn live_values(api: &ApiClient, namespace: &str) -> Result<Values> {
     let call = ApiRequest::get(path_of(Kind::Secret, Some(namespace))).query("fieldSelector", "type=Opaque");
     let mut values: Values =
         api.list(&call).await?.iter().flat_map(|it| decoded(&typed::resource::<Secret>(it))).collect();
@@ -135,24 +135,24 @@ impl SharedValues {
         }
     }
 
-    fn refusals(self, host: &Host) -> Vec<anyhow::Error> {
+    fn refusals(self, host: &Host) -> Vec<Error> {
         let listed = |names: BTreeSet<String>| Vec::from_iter(names).join(", ");
         let mut refusals = Vec::new();
         for (file, names) in self.files {
             let file = host.relative(&file);
-            refusals.push(anyhow!(
+            refusals.push(Error::Refused(format!(
                 "{file} would give the preview the live project's {}. Use another file for previews, or allow this one \
                  with `--share-file {}`",
                 listed(names),
                 shell_quote(&file)
-            ));
+            )));
         }
         if !self.shell.is_empty() {
-            refusals.push(anyhow!(
+            refusals.push(Error::Refused(format!(
                 "your shell would give the preview the live project's {}. Set the preview's values in .env.preview. To \
                  share a value, write `NAME=${{NAME}}` there",
                 listed(self.shell)
-            ));
+            )));
         }
         refusals
     }

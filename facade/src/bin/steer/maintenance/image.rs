@@ -160,7 +160,7 @@ pub(crate) async fn run(command: ImageCommand) -> anyhow::Result<()> {
                 let store = place.store.open_in(&data_dir)?;
                 remove(&names, async |name| Ok(store.remove(name).await?)).await
             }
-            Place::Namespace(images) => remove(&names, async |name| images.remove(name).await).await,
+            Place::Namespace(images) => remove(&names, async |name| Ok(images.remove(name).await?)).await,
         },
     }
 }

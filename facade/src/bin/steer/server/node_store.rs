@@ -11,7 +11,9 @@ use steersman::domain::ports::{Image, ImageDetails, ImageStore as _, PullRequest
 use steersman::{ImageSettings, LocalImages};
 use steersman_cli::client::ClientFlags;
 use steersman_cli::develop::{RemoteImages, node_dir_of};
+use steersman_cli::errors::tool_error;
 use steersman_projects::ports::NodeImages;
+use steersman_projects::{Error, Result};
 use steersman_runtime::spool_archive;
 use tokio::task::spawn_blocking;
 
@@ -80,50 +82,50 @@ impl NodeImages for NodeStore {
         }
     }
 
-    async fn details(&self, image: &Image) -> anyhow::Result<ImageDetails> {
-        let store = self.open()?;
+    async fn details(&self, image: &Image) -> Result<ImageDetails> {
+        let store = self.open().map_err(tool_error)?;
         Ok(store.details(image).await?)
     }
 
-    async fn names(&self) -> anyhow::Result<Vec<ImageReference>> {
-        let store = self.open()?;
+    async fn names(&self) -> Result<Vec<ImageReference>> {
+        let store = self.open().map_err(tool_error)?;
         Ok(store.list().await?.iter().filter_map(|image| image.name.parse().ok()).collect())
     }
 
-    async fn pull(&self, name: &ImageReference) -> anyhow::Result<Image> {
-        let store = self.open()?;
+    async fn pull(&self, name: &ImageReference) -> Result<Image> {
+        let store = self.open().map_err(tool_error)?;
         Ok(store.pull(&PullRequest::new(name.clone()), &|_| {}).await?)
     }
 
-    async fn add_name(&self, name: &ImageReference, id: &str, further: &ImageReference) -> anyhow::Result<()> {
-        let store = self.open()?;
+    async fn add_name(&self, name: &ImageReference, id: &str, further: &ImageReference) -> Result<()> {
+        let store = self.open().map_err(tool_error)?;
         Ok(store.add_name(name, id, further).await?)
     }
 
-    async fn remove(&self, name: &ImageReference) -> anyhow::Result<bool> {
-        let store = self.open()?;
+    async fn remove(&self, name: &ImageReference) -> Result<bool> {
+        let store = self.open().map_err(tool_error)?;
         Ok(store.remove(name).await?)
     }
 
-    async fn find(&self, name: &ImageReference) -> anyhow::Result<Option<Image>> {
-        let store = self.open()?;
+    async fn find(&self, name: &ImageReference) -> Result<Option<Image>> {
+        let store = self.open().map_err(tool_error)?;
         Ok(store.find(name).await?)
     }
 
-    async fn load(&self, archive: Box<dyn Read + Send>, name: &ImageReference) -> anyhow::Result<Image> {
-        let store = self.open()?;
+    async fn load(&self, archive: Box<dyn Read + Send>, name: &ImageReference) -> Result<Image> {
+        let store = self.open().map_err(tool_error)?;
         let name = name.clone();
-        let mut loaded = spawn_blocking(move || store.load(archive, Some(&name))).await??;
-        loaded.pop().context("the archive has no image")
+        let mut loaded = spawn_blocking(move || store.load(archive, Some(&name))).await.map_err(Error::tool)??;
+        loaded.pop().ok_or_else(|| Error::Invalid("the archive has no image".to_owned()))
     }
 
-    async fn add_layer(&self, base: &ImageReference, layer: Vec<u8>, name: &ImageReference) -> anyhow::Result<Image> {
-        let store = self.open()?;
+    async fn add_layer(&self, base: &ImageReference, layer: Vec<u8>, name: &ImageReference) -> Result<Image> {
+        let store = self.open().map_err(tool_error)?;
         if store.find(base).await?.is_none() {
             store.pull(&PullRequest::new(base.clone()), &|_| {}).await?;
         }
         let base = base.clone();
         let name = name.clone();
-        Ok(spawn_blocking(move || store.add_layer(&base, &layer, &name)).await??)
+        Ok(spawn_blocking(move || store.add_layer(&base, &layer, &name)).await.map_err(Error::tool)??)
     }
 }

@@ -330,8 +330,10 @@ async fn has_leftover_pods(data_dir: &std::path::Path) -> bool {
 }
 
 /// Ignores a closed standard output, since the cluster keeps running without it.
-fn ignore_closed_output(result: anyhow::Result<()>) -> anyhow::Result<()> {
-    result.or_else(|error| if steersman_cli::errors::is_broken_pipe(&error) { Ok(()) } else { Err(error) })
+fn ignore_closed_output(result: Result<(), impl Into<anyhow::Error>>) -> anyhow::Result<()> {
+    result
+        .map_err(Into::into)
+        .or_else(|error| if steersman_cli::errors::is_broken_pipe(&error) { Ok(()) } else { Err(error) })
 }
 
 /// Applies the manifests and shows the progress of workloads; returns only on errors.

@@ -13,7 +13,7 @@ pub(super) async fn connect() -> anyhow::Result<Option<ApiClient>> {
 
 pub(super) async fn all_containers() -> anyhow::Result<Vec<Container>> {
     match connect().await? {
-        Some(api) => Container::all(&api).await,
+        Some(api) => Ok(Container::all(&api).await?),
         None => Ok(Vec::new()),
     }
 }

@@ -169,8 +169,8 @@ async fn stop(project: &Project, names: &BTreeSet<String>, grace_seconds: Option
     let stopped = |service: &Service| report(project, service, "Stopped");
     tokio::select! {
         biased;
-        stopped = project.stop(&own, grace_seconds, stopped) => stopped,
-        _ = interrupted() => project.stop(&own, Some(0), stopped).await,
+        stopped = project.stop(&own, grace_seconds, stopped) => Ok(stopped?),
+        _ = interrupted() => Ok(project.stop(&own, Some(0), stopped).await?),
     }
 }
 

@@ -1,12 +1,12 @@
 //! Asks the cluster for the ID and the volumes of an image, if this machine has no node that could read the image.
 
 use super::{Pull, Resolution, Wanted, image_volumes, source_of};
-use crate::api::{ApiClient, has_status};
+use crate::api::ApiClient;
 use crate::apply::project::CLAIM;
+use crate::errors::{Error, Result};
 use crate::images::ImageEndpoint;
 use crate::manifest::template;
 use crate::sources::Compose;
-use anyhow::{anyhow, bail};
 use futures_util::future::join_all;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -28,7 +28,7 @@ pub(super) async fn resolve(
     compose: &Compose,
     mut images: BTreeMap<ImageReference, Vec<Wanted<'_>>>,
     resolution: &mut Resolution,
-) -> anyhow::Result<()> {
+) -> Result<()> {
     // The first edition gives claims only to well-known databases, and pins an image only to update it.
     images.retain(|_, users| compose.options.edition == Edition::Second || pull_of(users) == LookupPull::Always);
     let replies = look_up(api, compose, &images).await;
@@ -42,14 +42,18 @@ pub(super) async fn resolve(
             Err(error) => Some(error),
         };
         // Kubernetes and earlier servers have no such endpoint.
-        if !error.as_ref().is_some_and(|error| has_status(error, 404)) {
+        if !error.as_ref().is_some_and(|error| error.has_status(404)) {
             if let Some(error) = &error {
                 api.host.note(format!("note: cannot find out which volumes the image {name} declares: {error:#}"));
             }
             // The pod's own node may still get the image, so that node has to check its volumes.
             resolution.unread.extend(users.iter().filter(|it| it.unchanged().is_none()).map(|it| it.key.to_owned()));
         }
-        report_unchecked(users, &error.unwrap_or_else(|| anyhow!("no server has a node that could pull it")), compose)?;
+        report_unchecked(
+            users,
+            &error.unwrap_or_else(|| Error::Unsupported("no server has a node that could pull it".to_owned())),
+            compose,
+        )?;
     }
     Ok(())
 }
@@ -67,7 +71,7 @@ async fn look_up(
     api: &ApiClient,
     compose: &Compose,
     images: &BTreeMap<ImageReference, Vec<Wanted<'_>>>,
-) -> Vec<anyhow::Result<Option<FoundImage>>> {
+) -> Vec<Result<Option<FoundImage>>> {
     let secret_name = pull_secret_name(&compose.project.name);
     let secret = compose.translation.objects.iter().find(|it| it.kind() == "Secret" && it.name() == secret_name);
     let secret = secret.map_or(&Value::Null, |object| &object.manifest);
@@ -83,13 +87,15 @@ async fn look_up(
 }
 
 /// Reports the running services that should get the registry's newest image, which could not be looked up.
-fn report_unchecked(users: &[Wanted<'_>], cause: &anyhow::Error, compose: &Compose) -> anyhow::Result<()> {
+fn report_unchecked(users: &[Wanted<'_>], cause: &Error, compose: &Compose) -> Result<()> {
     for wanted in users.iter().filter(|wanted| wanted.pull == Pull::Always && wanted.unchanged().is_some()) {
         let key = wanted.key;
         let place = compose.project.services[key].keys.of("pull_policy");
         let problem = format!("{place}: cannot check for a newer {}: {cause:#}", wanted.name);
         if wanted.as_before().is_some_and(|before| before.id.is_some()) {
-            bail!("{problem}. Try again, or set `pull_policy: missing` so that {key} keeps its current image");
+            return Err(Error::Refused(format!(
+                "{problem}. Try again, or set `pull_policy: missing` so that {key} keeps its current image"
+            )));
         }
         compose
             .host()

@@ -284,7 +284,7 @@ async fn ask(client: &ClientFlags, request: &RepositoryRequest) -> anyhow::Resul
     let api = Api::new(client)?;
     let mut lines = api.lines(call).await.map_err(|error| match has_status(&error, 404) {
         true => anyhow!("the server is too old to support a backup repository: update steer on the server"),
-        false => error,
+        false => error.into(),
     })?;
     let mut backups = Vec::new();
     while let Some(line) = lines.next().await? {

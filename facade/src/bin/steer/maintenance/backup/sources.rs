@@ -36,8 +36,8 @@ impl Report for Terminal {
     }
 }
 
-fn unavailable(error: &anyhow::Error) -> ApiError {
-    ApiError::Unavailable(format!("{error:#}"))
+fn unavailable(error: impl Into<anyhow::Error>) -> ApiError {
+    ApiError::Unavailable(format!("{:#}", error.into()))
 }
 
 /// The nodes of a running cluster, through its API.
@@ -58,7 +58,8 @@ impl RunningCluster {
             Some(_) => ApiRequest::patch(path, "application/merge-patch+json", &json!(map)),
             None => ApiRequest::post(collection, &json!(map)),
         };
-        self.0.json(call).await.map(drop)
+        self.0.json(call).await?;
+        Ok(())
     }
 
     /// Opens a stream of the endpoint for states. Returns `None` if the server or the node does not know it.
@@ -70,12 +71,12 @@ impl RunningCluster {
         let (sender, receiver) = match self.0.channels(&call, "v5.channel.k8s.io").await {
             // A server of an earlier release ignores the parameters, and sends the objects.
             Err(error) if has_status(&error, 200) => return Ok(None),
-            opened => opened.map_err(|error| unavailable(&error))?,
+            opened => opened.map_err(unavailable)?,
         };
         let mut output = Channels { receiver, first: None };
         output.first = match output.read().await {
             Err(error) if error.to_string().contains(UNKNOWN) => return Ok(None),
-            first => Some(first.map_err(|error| unavailable(&error))?),
+            first => Some(first.map_err(unavailable)?),
         };
         Ok(Some(PodStream { input: Box::new(KeptOpen { _sender: sender }), output: Box::new(output) }))
     }
@@ -85,8 +86,8 @@ impl RunningCluster {
 impl Source for RunningCluster {
     async fn node_of(&self, volume: &PersistentVolume) -> Result<Str, ApiError> {
         let found = self.0.find(ApiRequest::get(format!("/api/v1/persistentvolumes/{}", volume.metadata.name))).await;
-        let json = found.map_err(|error| unavailable(&error))?.ok_or_else(|| ApiError::NotFound(volume.key()))?;
-        let present = serde_json::from_value::<PersistentVolume>(json).map_err(|error| unavailable(&error.into()))?;
+        let json = found.map_err(unavailable)?.ok_or_else(|| ApiError::NotFound(volume.key()))?;
+        let present = serde_json::from_value::<PersistentVolume>(json).map_err(unavailable)?;
         Ok(present.made_by().cloned().unwrap_or_default())
     }
 
@@ -105,7 +106,7 @@ impl Source for RunningCluster {
         let patch = json!({"metadata": {"annotations": {LAST_BACKUP: backup.to_annotation()}}});
         let call =
             ApiRequest::patch(format!("/api/v1/persistentvolumes/{volume}"), "application/merge-patch+json", &patch);
-        self.0.json(call).await.map(drop).map_err(|error| unavailable(&error))
+        self.0.json(call).await.map(drop).map_err(unavailable)
     }
 }
 

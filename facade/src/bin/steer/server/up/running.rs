@@ -37,7 +37,7 @@ pub(super) fn apply(options: UpOptions, folder: Folder) -> anyhow::Result<()> {
         steersman_projects::build(&mut sources, &images).await?;
         steersman_projects::apply(&api, &mut sources, None, &images, ApplyOptions::PLAIN).await?;
         if !options.wait {
-            return print_addresses(&api, &sources.documents(), &api.namespace).await;
+            return Ok(print_addresses(&api, &sources.documents(), &api.namespace).await?);
         }
         let source = Source::Remote(ApiClient::clone(&api));
         steersman_projects::wait(source, &api, &sources, &api.namespace, OnStall::GiveUp).await?;
