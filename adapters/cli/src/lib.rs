@@ -38,6 +38,7 @@ mod patterns;
 mod pods;
 mod point_in_time;
 mod project_logs;
+mod prompt;
 pub mod rollout_offer;
 mod servers;
 pub mod settings;

@@ -20,10 +20,8 @@ impl Output for Terminal {
             return None;
         }
         io::stderr().write_all(out::escaped_except_colours(question).as_bytes()).ok()?;
-        let mut answer = String::new();
         // Ctrl-D gives an empty answer, which never counts as consent.
-        let _counts_as_empty = io::stdin().read_line(&mut answer);
-        Some(answer.trim().to_owned())
+        Some(crate::prompt::read_answer().ok().flatten().unwrap_or_default())
     }
 
     fn live_display(&self) -> Option<Box<dyn LiveDisplay>> {

@@ -4,7 +4,7 @@ use super::report;
 use super::target::{Found, IfStopped, ProjectFlags};
 use crate::client::Discovery;
 use crate::out;
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, bail};
 use clap::{Args, ValueEnum};
 use std::collections::BTreeSet;
 use steersman_compose::object_name;
@@ -264,11 +264,6 @@ fn is_at_rest(service: &Service) -> bool {
 
 fn confirm(services: &[&Service]) -> anyhow::Result<bool> {
     let names: Vec<&str> = services.iter().map(|service| service.key.as_str()).collect();
-    out::eprintln(format!("Remove the containers of {}? [y/N]", names.join(", ")));
-    let mut answer = String::new();
-    ensure!(
-        std::io::stdin().read_line(&mut answer)? > 0,
-        "nothing was removed because the prompt was not answered: use --force to skip it"
-    );
-    Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
+    let answer = crate::prompt::confirm(&format!("Remove the containers of {}?", names.join(", ")))?;
+    answer.context("nothing was removed because the prompt was not answered: use --force to skip it")
 }

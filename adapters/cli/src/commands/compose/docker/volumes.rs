@@ -187,10 +187,7 @@ impl VolumeCommand {
 
 fn confirm(volumes: &[&Volume]) -> anyhow::Result<()> {
     let names = Vec::from_iter(volumes.iter().map(|volume| volume.name.as_str())).join(", ");
-    out::eprintln(format!("Delete these volumes and their data: {names}? [y/N]"));
-    let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer)?;
-    let is_confirmed = matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes");
+    let is_confirmed = crate::prompt::confirm(&format!("Delete these volumes and their data: {names}?"))? == Some(true);
     ensure!(is_confirmed, "nothing was deleted: use --force to skip the prompt");
     Ok(())
 }
