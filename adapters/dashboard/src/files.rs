@@ -83,7 +83,7 @@ impl Files {
                 std::fs::read(dir.join(name)).ok().filter(|_| is_plain)?.into()
             }
         };
-        let etag = Sha256::digest(&bytes)[..8].iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+        let etag = hex::encode(&Sha256::digest(&bytes)[..8]);
         Some(File { bytes, media_type: media_type(name), etag: format!("\"{etag}\"") })
     }
 }

@@ -64,7 +64,7 @@ fn now() -> u64 {
 }
 
 fn hash(secret: &str) -> String {
-    Sha256::digest(secret.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(secret))
 }
 
 fn add(entries: &mut Entries, secret: &str, user: &User, expires: u64, persistent: bool) {

@@ -4,6 +4,8 @@
 //! Tag `P`: the line continues in the next entry of the same stream. Tag `F`: the line is complete.
 //! Files have increasing numbers (`0.log`, `1.log` …).
 
+use jiff::Timestamp;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 /// Maximum text length of an entry, in bytes. Longer lines are split into partial entries.
@@ -13,6 +15,8 @@ pub(crate) const HEADER: usize = 40;
 /// Length of the timestamp in bytes.
 pub(crate) const TIME: usize = 30;
 const TAG: usize = 38;
+/// The start of the year 0, relative to the Unix epoch.
+const YEAR_ZERO_NANOS: i128 = -62_167_219_200 * 1_000_000_000;
 
 /// The output stream of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,43 +43,14 @@ pub(crate) fn parse_entry(line: &[u8]) -> Option<(&[u8], bool, &[u8])> {
     (head[TIME] == b' ' && head[HEADER - 1] == b' ').then_some((&head[..TIME], head[TAG] == b'F', text))
 }
 
-/// Formats a timestamp: RFC 3339, UTC, nine fractional digits. `nanos` is the time since the Unix
-/// epoch.
+/// Formats the nanoseconds since the Unix epoch as RFC 3339, in UTC and with nine fractional digits. The field has a fixed
+/// width, so times outside the years 0 to 9999 are clamped.
 pub(crate) fn format_time(nanos: i128) -> [u8; TIME] {
-    let secs = nanos.div_euclid(1_000_000_000);
-    let days = secs.div_euclid(86_400);
-    let of_day = secs.rem_euclid(86_400);
-    let (year, month, day) = civil_from_days(i64::try_from(days).unwrap_or(0));
-    let mut out = *b"0000-00-00T00:00:00.000000000Z";
-    let mut put = |at: usize, width: usize, mut value: i128| {
-        for slot in out[at..at + width].iter_mut().rev() {
-            *slot = b'0' + u8::try_from(value.rem_euclid(10)).unwrap_or(0);
-            value /= 10;
-        }
-    };
-    put(0, 4, i128::from(year.clamp(0, 9999)));
-    put(5, 2, i128::from(month));
-    put(8, 2, i128::from(day));
-    put(11, 2, of_day / 3600);
-    put(14, 2, of_day / 60 % 60);
-    put(17, 2, of_day % 60);
-    put(20, 9, nanos.rem_euclid(1_000_000_000));
-    out
-}
-
-/// Converts days since 1970-01-01 to year, month and day of the Gregorian calendar (Howard Hinnant,
-/// "chrono-compatible low-level date algorithms": years begin in March, so the leap day is the
-/// last).
-fn civil_from_days(days: i64) -> (i64, i64, i64) {
-    let shifted = days + 719_468;
-    let era = shifted.div_euclid(146_097);
-    let of_era = shifted.rem_euclid(146_097);
-    let year_of_era = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
-    (year_of_era + era * 400 + i64::from(month <= 2), month, day)
+    let nanos = nanos.clamp(YEAR_ZERO_NANOS, Timestamp::MAX.as_nanosecond());
+    let time = Timestamp::from_nanosecond(nanos).expect("the time is within the supported range");
+    let mut text = [0_u8; TIME];
+    write!(&mut text[..], "{time:.9}").expect("a time with a four-digit year fits");
+    text
 }
 
 /// Returns the path of a log file.
@@ -108,6 +83,14 @@ mod tests {
         let (time, ends_line, text) = parse_entry(&bytes[..bytes.len() - 1]).unwrap();
         assert_eq!((time, ends_line, text), (&bytes[..TIME], true, &b"a text"[..]));
         assert_eq!(parse_entry(b"short"), None);
+    }
+
+    #[test]
+    fn every_time_has_the_same_width() {
+        assert_eq!(&format_time(0), b"1970-01-01T00:00:00.000000000Z");
+        assert_eq!(&format_time(-1), b"1969-12-31T23:59:59.999999999Z");
+        assert_eq!(&format_time(i128::MIN), b"0000-01-01T00:00:00.000000000Z");
+        assert!(format_time(i128::MAX).starts_with(b"9999-12-") && format_time(i128::MAX).ends_with(b"Z"));
     }
 
     #[test]

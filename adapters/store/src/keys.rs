@@ -90,7 +90,7 @@ impl SealingKey {
     fn read(text: &str) -> Option<Self> {
         let bytes = STANDARD.decode(text).ok().filter(|bytes| bytes.len() == KEY_BYTES)?;
         let digest = Sha256::digest([b"steersman key id ", &bytes[..]].concat());
-        let id = digest[..6].iter().map(|byte| format!("{byte:02x}")).collect();
+        let id = hex::encode(&digest[..6]);
         Some(SealingKey { id, text: text.to_owned(), cipher: Cipher::new(&bytes)? })
     }
 }

@@ -85,10 +85,6 @@ struct Line {
     object: Box<RawValue>,
 }
 
-fn hexadecimal(checksum: Sha256) -> String {
-    checksum.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// Writer that returns the text in chunks.
 pub struct StateText {
     header: Option<String>,
@@ -150,7 +146,8 @@ impl Iterator for StateText {
         while chunk.len() < CHUNK_BYTES {
             let Some(stored) = self.items.next() else {
                 checksum.update(&chunk);
-                chunk.extend_from_slice(format!("{{\"sha256\":\"{}\"}}\n", hexadecimal(checksum)).as_bytes());
+                chunk
+                    .extend_from_slice(format!("{{\"sha256\":\"{}\"}}\n", hex::encode(checksum.finalize())).as_bytes());
                 return Some(chunk.freeze());
             };
             self.line(&stored, &mut chunk);
@@ -234,7 +231,7 @@ impl StateFile {
         let Footer { sha256: expected } = serde_json::from_str(footer).map_err(|_| StateFileError::Cut)?;
         let mut checksum = Sha256::new();
         checksum.update(&text.as_bytes()[..=body.len()]);
-        let found = hexadecimal(checksum);
+        let found = hex::encode(checksum.finalize());
         if found != expected {
             return Err(StateFileError::Altered { found, expected });
         }

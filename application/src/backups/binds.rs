@@ -73,8 +73,7 @@ pub fn holds(pod: &Pod, path: &Path) -> bool {
 /// Returns the name under which backups have a bind mount. It is also a valid name of a volume.
 pub fn name_of(node: &str, path: &str) -> Str {
     let digest = Sha256::digest(format!("{node}:{path}"));
-    let hex: String = digest.iter().take(12).map(|byte| format!("{byte:02x}")).collect();
-    format!("bind-{hex}").into()
+    format!("bind-{}", hex::encode(&digest[..12])).into()
 }
 
 /// Returns the words for a bind mount in messages.

@@ -28,7 +28,7 @@ pub fn unique_name(job_type: &str, now: Time, random: u64) -> Str {
 /// Returns the name of the job with an idempotency key. Callers may take keys from their users, so the hash has to
 /// resist collisions. The suffix is one character longer than that of [`unique_name`], so the two never clash.
 pub fn keyed_name(job_type: &str, key: &str) -> Str {
-    let hash: String = Sha256::digest(key).iter().take(12).map(|byte| format!("{byte:02x}")).collect();
+    let hash = hex::encode(&Sha256::digest(key)[..12]);
     format!("{job_type}-{hash}").into()
 }
 

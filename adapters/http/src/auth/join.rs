@@ -102,7 +102,7 @@ impl fmt::Debug for JoinToken {
 }
 
 fn hash(secret: &str) -> String {
-    Sha256::digest(secret.as_bytes()).iter().map(|b| format!("{b:02x}")).collect()
+    hex::encode(Sha256::digest(secret))
 }
 
 fn key(id: &str) -> Key {

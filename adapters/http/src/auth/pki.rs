@@ -466,7 +466,7 @@ pub fn fingerprint(certificate: &str) -> String {
 
 /// Returns the SHA-256 of a certificate in hexadecimal.
 pub fn fingerprint_of(certificate: &[u8]) -> String {
-    Sha256::digest(certificate).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(certificate))
 }
 
 /// Returns a root store that trusts the certificates in a PEM text.

@@ -1,7 +1,6 @@
 //! SHA-256 digests of blobs and streams.
 
 use ring::digest::{Context, SHA256};
-use std::fmt::Write as _;
 use std::io::{self, Read, Write};
 
 /// Returns the digest of a blob.
@@ -30,10 +29,7 @@ impl<T> Hashed<T> {
 
     /// Returns the digest of the bytes so far.
     pub(super) fn digest(&self) -> String {
-        self.context.clone().finish().as_ref().iter().fold("sha256:".to_owned(), |mut text, byte| {
-            let _infallible = write!(text, "{byte:02x}");
-            text
-        })
+        format!("sha256:{}", hex::encode(self.context.clone().finish()))
     }
 
     fn add(&mut self, bytes: &[u8]) {

@@ -111,7 +111,7 @@ impl PublishedLog {
         published.rotate(file)?;
         // Collectors expect an ID of 64 hexadecimal digits.
         let id = ring::digest::digest(&ring::digest::SHA256, path.as_os_str().as_encoded_bytes());
-        let id: String = id.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        let id = hex::encode(id);
         let name = file_name("", &spec.name, &format!("_{}_{container}-{id}.log", spec.namespace));
         let link = logs.root.join(CONTAINERS).join(name.replace('/', "-"));
         match std::os::unix::fs::symlink(Path::new(VAR_LOG).join(path), link) {

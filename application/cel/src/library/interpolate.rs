@@ -44,7 +44,6 @@ pub(super) fn call<'a>(_: &str, arguments: &[Val<'a>], budget: &mut Budget) -> O
 }
 
 fn number(verb: char, precision: usize, value: &Val<'_>) -> Result<String, Fault> {
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let integer = match value {
         Val::Int(number) => Some(i128::from(*number)),
         Val::Uint(number) => Some(i128::from(*number)),
@@ -57,8 +56,8 @@ fn number(verb: char, precision: usize, value: &Val<'_>) -> Result<String, Fault
         ('b', _, Some(digits)) => format!("{sign}{digits:b}"),
         ('o', _, Some(digits)) => format!("{sign}{digits:o}"),
         ('x', _, Some(digits)) => format!("{sign}{digits:x}"),
-        ('x', Val::Str(text), _) => hex(text.as_bytes()),
-        ('x', Val::Bytes(bytes), _) => hex(bytes),
+        ('x', Val::Str(text), _) => hex::encode(text.as_bytes()),
+        ('x', Val::Bytes(bytes), _) => hex::encode(bytes),
         ('X', ..) => number('x', precision, value)?.to_uppercase(),
         ('f', Val::Double(number), _) => format!("{number:.precision$}"),
         ('e', Val::Double(number), _) => format!("{number:.precision$e}"),

@@ -145,7 +145,7 @@ fn own_label(label: &str, namespace: &str) -> String {
     let Some(network) = label.strip_prefix(NETWORK_LABEL_PREFIX) else { return label.to_owned() };
     let mut name = format!("{network}-in-{namespace}");
     if name.len() > MAX_NETWORK_NAME_BYTES {
-        name = Sha256::digest(&name).iter().take(12).map(|byte| format!("{byte:02x}")).collect();
+        name = hex::encode(&Sha256::digest(&name)[..12]);
     }
     format!("{NETWORK_LABEL_PREFIX}{name}")
 }

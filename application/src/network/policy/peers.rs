@@ -56,7 +56,7 @@ impl Query {
         let pods = from_value::<Option<LabelSelector>>(&peer["podSelector"]).ok()?.unwrap_or_default();
         // Servers and agents of all releases must compute the same hash.
         let text = serde_json::to_vec(&(namespace, &namespaces, &pods, &port)).ok()?;
-        let id: String = Sha256::digest(text)[..20].iter().map(|byte| format!("{byte:02x}")).collect();
+        let id = hex::encode(&Sha256::digest(text)[..20]);
         Some(Query {
             id: id.into(),
             namespace: namespace.clone(),
