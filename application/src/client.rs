@@ -346,8 +346,3 @@ pub trait Client: Send + Sync + 'static {
 pub fn only(mut results: Vec<Result<Arc<Stored>, ApiError>>) -> Result<Arc<Stored>, ApiError> {
     results.pop().unwrap_or_else(|| Err(ApiError::Unavailable("no response from the server".into())))
 }
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `IdempotencyKey`")]
-pub type Request = IdempotencyKey;

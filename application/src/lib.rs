@@ -37,7 +37,6 @@ pub mod cluster_settings;
 pub mod controllers;
 #[doc(hidden)]
 pub mod csi;
-mod deprecated;
 #[doc(hidden)]
 pub mod disk_health;
 #[doc(hidden)]

@@ -385,11 +385,6 @@ fn unlink<K: Ord + Clone, V: Ord + Clone>(index: &mut OrdMap<K, OrdSet<V>>, at: 
     }
 }
 
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `Snapshot`")]
-pub type World = Snapshot;
-
 #[cfg(test)]
 mod tests {
     use super::*;

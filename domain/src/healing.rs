@@ -239,21 +239,6 @@ impl HealingEvent {
     }
 }
 
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `COMPAT`")]
-pub const FOUNDING: &str = COMPAT;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MAX_DEPARTURES`")]
-pub const MOST_DEPARTURES: usize = MAX_DEPARTURES;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MAX_HEALING_EVENTS`")]
-pub const MOST_HEALING_EVENTS: usize = MAX_HEALING_EVENTS;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -31,7 +31,6 @@ mod container_stdio;
 pub mod cron;
 #[doc(hidden)]
 pub mod csi;
-mod deprecated;
 mod docker_config;
 pub mod dynamic;
 mod entity;
@@ -104,9 +103,6 @@ pub use meta::{Condition, LabelSelector, LabelSelectorRequirement, ObjectMeta, O
 pub use object::{Object, Resource, Stored};
 pub use quantity::Quantity;
 pub use reported::{MAX_SERIES, MetricReport, REPORT_LIFETIME, ReportError, ReportedMetrics, ReportedValue, Series};
-#[allow(deprecated)]
-#[doc(hidden)]
-pub use reported::{MOST_SERIES, REPORT_LIFE, Reported};
 pub use stored_formats::StoredKey;
 pub use time::{MicroTime, Time};
 

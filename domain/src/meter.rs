@@ -1,10 +1,6 @@
 //! Metrics: atomic counters that add only a few nanoseconds to a hot path, and snapshots that can be merged and sent.
 
 use crate::Str;
-#[doc(hidden)]
-pub use crate::meter::MetricsSnapshot as Record;
-#[doc(hidden)]
-pub use crate::meter::NamedMetrics as ByName;
 use crate::ports::{Family, FamilyKind, Labels, Meter, Page, Series, Value};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -358,11 +354,6 @@ impl Meter for MetricsSnapshot {
         }
     }
 }
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `HistogramSnapshot`")]
-pub type Spread = HistogramSnapshot;
 
 #[cfg(test)]
 mod tests {

@@ -151,11 +151,6 @@ pub fn safe_encode(hash: u32) -> String {
     hash.to_string().bytes().map(|b| char::from(ALPHABET[usize::from(b) % 27])).collect()
 }
 
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `CheckResult`")]
-pub type Checked = CheckResult;
-
 #[cfg(test)]
 mod tests {
     use super::*;

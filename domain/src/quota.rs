@@ -306,13 +306,3 @@ impl QuotaLedger {
         ResourceQuotaStatus { hard, used, ..ResourceQuotaStatus::default() }
     }
 }
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ExceededQuota`")]
-pub type Exceeded = ExceededQuota;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ExceededResource`")]
-pub type Lack = ExceededResource;

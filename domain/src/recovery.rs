@@ -4,8 +4,6 @@
 //! state, and [`INSTANCE`] the observed state. Each annotation has a single writer.
 
 use crate::meta::set_condition;
-#[doc(hidden)]
-pub use crate::recovery::NodeEvent as NodeSign;
 use crate::{Condition, MicroTime, Node, Str, Time};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -205,16 +203,6 @@ impl Node {
         self.instance().removed && self.recovery().is_some_and(|it| it.state == NodeLife::PermanentlyFailed)
     }
 }
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `PERMANENTLY_FAILED`")]
-pub const FOR_GOOD: &str = PERMANENTLY_FAILED;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `IllegalNodeEvent`")]
-pub type IllegalSign = IllegalNodeEvent;
 
 #[cfg(test)]
 mod tests {

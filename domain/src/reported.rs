@@ -189,21 +189,6 @@ impl ReportedMetrics {
     }
 }
 
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MAX_SERIES`")]
-pub const MOST_SERIES: usize = MAX_SERIES;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `REPORT_LIFETIME`")]
-pub const REPORT_LIFE: std::time::Duration = REPORT_LIFETIME;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ReportedValue`")]
-pub type Reported = ReportedValue;
-
 #[cfg(test)]
 mod tests {
     use super::*;

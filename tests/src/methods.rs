@@ -19,8 +19,8 @@ const EXCEPTIONS: [(&str, &str); 4] = [
     ("application/driver", "WriteBatch"),
 ];
 
-/// The modules that may add methods to any type: earlier names, and helpers of tests.
-const EXEMPT_MODULES: [&str; 3] = ["deprecated", "testing", "tests"];
+/// The modules that may add methods to any type, because they hold test helpers.
+const EXEMPT_MODULES: [&str; 2] = ["testing", "tests"];
 
 /// A name of a type in a crate.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]

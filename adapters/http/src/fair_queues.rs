@@ -55,8 +55,7 @@ pub(crate) struct Ticket<'a> {
 
 impl Default for FairQueues {
     fn default() -> Self {
-        let (flows, waiting) = Default::default();
-        FairQueues(Mutex::new(State { capacity: DEFAULT_SEATS, fixed_share: None, used: 0, flows, waiting, next: 0 }))
+        Self::new(DEFAULT_SEATS)
     }
 }
 
@@ -66,6 +65,12 @@ fn too_many_requests() -> Failure {
 }
 
 impl FairQueues {
+    /// Creates queues that share `seats` among all users.
+    pub(crate) fn new(seats: usize) -> Self {
+        let (flows, waiting) = Default::default();
+        FairQueues(Mutex::new(State { capacity: seats.max(1), fixed_share: None, used: 0, flows, waiting, next: 0 }))
+    }
+
     /// Creates queues in which each user gets one seat at a time.
     pub(crate) fn with_single_seats(capacity: usize) -> Self {
         let (flows, waiting) = Default::default();
@@ -74,12 +79,6 @@ impl FairQueues {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock()
-    }
-
-    pub(crate) fn set_capacity(&self, seats: usize) {
-        let mut state = self.state();
-        state.capacity = seats.max(1);
-        state.seat_waiting();
     }
 
     /// Waits for seats. Returns 429 if the user's queue is full or the wait takes too long.

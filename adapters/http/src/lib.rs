@@ -20,7 +20,6 @@ pub mod auth;
 mod authorizer;
 mod call;
 pub mod client;
-mod deprecated;
 mod dispatch;
 mod fair_queues;
 mod findings;

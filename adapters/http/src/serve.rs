@@ -6,9 +6,6 @@
 use crate::auth::pki::rotation::Issue;
 use crate::auth::pki::{self, Peer};
 use crate::auth::registration::NodeConnection;
-#[allow(deprecated)]
-#[doc(hidden)]
-pub use crate::deprecated::{Doors, Guest};
 use crate::permits::{Permit, Unclaimed};
 use crate::serve_waiting;
 use http::{Request, Response};

@@ -2,7 +2,6 @@
 
 pub(crate) mod aggregator;
 pub(crate) mod builder;
-mod deprecated;
 pub(crate) mod function_names;
 pub(crate) mod outdated;
 
@@ -36,14 +35,10 @@ use steersman_domain::{Str, Time};
 use steersman_driver::api::Api;
 use steersman_driver::spawner::Task;
 use steersman_driver::supervision::Supervisor;
-use steersman_notifications::{FindingsSettings, Monitor};
+use steersman_notifications::Monitor;
 use steersman_trends::Recorder;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
-
-/// The number of requested diagnoses that can run concurrently, at most one per tenant. The diagnosis for metrics and
-/// alerts does not count, so that no user can delay it.
-const DIAGNOSIS_WORKERS: usize = 4;
 
 /// Issues sign-in links to a dashboard.
 pub trait LinkIssuer: Send + Sync {
@@ -122,7 +117,7 @@ pub(crate) struct Shared {
     outdated_clients: OutdatedClients,
     queues: FairQueues,
     shares: Shares,
-    audit_log: OnceLock<Arc<AuditLog>>,
+    audit_log: Option<Arc<AuditLog>>,
     requests: Arc<Requests>,
     webhooks: Webhooks,
     aggregator: Aggregator,
@@ -130,51 +125,13 @@ pub(crate) struct Shared {
     trends: Arc<Recorder>,
     findings: Monitor,
     diagnosis_workers: FairQueues,
-    remote_workers: OnceLock<Arc<dyn RemoteWorkers>>,
-    function_names: OnceLock<FunctionNames>,
+    remote_workers: Option<Arc<dyn RemoteWorkers>>,
+    function_names: Option<FunctionNames>,
     local_nodes: OnceLock<Vec<Str>>,
     /// Set once the dashboard of this server listens.
     dashboard: OnceLock<Arc<dyn LinkIssuer>>,
-    mirrored: OnceLock<Mirrored>,
+    mirrored: Option<Mirrored>,
     backups: Mutex<Option<Arc<dyn BackupRequests>>>,
-}
-
-impl Shared {
-    fn new(server: ApiServer, config: ServiceConfig) -> Self {
-        let api = server.api();
-        let tokens = Arc::new(Tokens::new(config.authority.clone(), api.entropy().clone()));
-        api.set_token_signer(tokens.clone());
-        if let Some(peers) = &config.peers {
-            api.set_other_servers(peers.clone());
-        }
-        let (stop, _) = watch::channel(false);
-        Shared {
-            server,
-            config,
-            ready: AtomicBool::new(true),
-            supervisor: None,
-            stop,
-            tokens,
-            common_version: CommonVersion::default(),
-            outdated_clients: OutdatedClients::default(),
-            queues: FairQueues::default(),
-            shares: Shares::default(),
-            audit_log: OnceLock::new(),
-            requests: Arc::default(),
-            webhooks: Webhooks::default(),
-            aggregator: Aggregator::default(),
-            node_metrics: NodeMetrics::default(),
-            trends: Arc::default(),
-            findings: Monitor::new(FindingsSettings::default()),
-            diagnosis_workers: FairQueues::with_single_seats(DIAGNOSIS_WORKERS),
-            remote_workers: OnceLock::new(),
-            function_names: OnceLock::new(),
-            local_nodes: OnceLock::new(),
-            dashboard: OnceLock::new(),
-            mirrored: OnceLock::new(),
-            backups: Mutex::new(None),
-        }
-    }
 }
 
 impl std::fmt::Debug for ApiService {
@@ -186,13 +143,7 @@ impl std::fmt::Debug for ApiService {
 impl ApiService {
     /// Creates a service that is ready immediately; see [`ApiService::set_ready`].
     pub fn new(api: Arc<Api>, config: ServiceConfig) -> Self {
-        Self::with_server(api_server(api, config.authority.clone(), true), config)
-    }
-
-    /// Creates a service for a server that has further clients.
-    #[doc(hidden)]
-    pub fn with_server(server: ApiServer, config: ServiceConfig) -> Self {
-        ApiService(Arc::new(Shared::new(server, config)))
+        Self::builder(api, config).build()
     }
 
     /// Sets the result of `/readyz`.
@@ -273,7 +224,7 @@ impl ApiService {
     }
 
     pub(crate) fn audit_log(&self) -> Option<&Arc<AuditLog>> {
-        self.0.audit_log.get()
+        self.0.audit_log.as_ref()
     }
 
     pub(crate) fn requests(&self) -> &Arc<Requests> {
@@ -308,8 +259,8 @@ impl ApiService {
     /// Sets the nodes that run in this process. No machine can join under their names. Later calls
     /// have no effect.
     ///
-    /// This is no method of the builder, since servers that share a database settle the names of
-    /// their nodes only after the API has started.
+    /// The builder cannot do this, because servers that share a database agree on their node names only after the API
+    /// has started.
     pub fn set_local_nodes(&self, names: Vec<Str>) {
         self.0.local_nodes.get_or_init(|| names);
     }
@@ -323,11 +274,11 @@ impl ApiService {
     }
 
     pub(crate) fn function_names(&self) -> Option<&FunctionNames> {
-        self.0.function_names.get()
+        self.0.function_names.as_ref()
     }
 
     pub(crate) fn remote_workers(&self) -> Option<Arc<dyn RemoteWorkers>> {
-        self.0.remote_workers.get().cloned()
+        self.0.remote_workers.clone()
     }
 
     pub(crate) fn dashboard(&self) -> &OnceLock<Arc<dyn LinkIssuer>> {
@@ -335,7 +286,7 @@ impl ApiService {
     }
 
     pub(crate) fn mirrored(&self) -> Option<&Mirrored> {
-        self.0.mirrored.get()
+        self.0.mirrored.as_ref()
     }
 
     /// Returns the time of the last contact, if this is a mirror that has lost its source.

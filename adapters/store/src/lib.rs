@@ -10,7 +10,6 @@
 
 #![warn(missing_docs)]
 
-mod deprecated;
 mod heartbeats;
 mod keys;
 mod lines;
@@ -26,8 +25,6 @@ mod sql;
 mod state_file;
 mod whole_file;
 
-#[doc(hidden)]
-pub use deprecated::*;
 pub use heartbeats::{HeartbeatStore, LeaseObserver};
 pub use keys::{KeyError, KeyRing};
 pub use lines::JournalError;

@@ -19,7 +19,6 @@ pub mod backups;
 #[doc(hidden)]
 pub mod cluster_settings;
 pub mod controllers;
-mod deprecated;
 mod events;
 #[doc(hidden)]
 pub mod host_network;

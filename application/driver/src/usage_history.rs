@@ -21,9 +21,3 @@ pub async fn run(history: Arc<UsageHistory>, client: Arc<dyn Client>, clock: Arc
         history.record(clock.now(), usages.iter().map(|(node, usage)| (node, usage)));
     }
 }
-
-/// Former name of [`run`].
-#[deprecated(note = "renamed to `run`")]
-pub async fn keep(history: Arc<UsageHistory>, client: Arc<dyn Client>, clock: Arc<dyn Clock>) {
-    run(history, client, clock).await
-}

@@ -120,8 +120,3 @@ fn reason_to_stay(pod: &Pod) -> Option<&'static str> {
 fn move_interval(moves: usize) -> Duration {
     MOVES.delay(moves.saturating_sub(1))
 }
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `NodeFinder`")]
-pub type Places = NodeFinder;

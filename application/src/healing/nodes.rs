@@ -2,10 +2,6 @@
 //! give up. The recovery controller executes the decisions, and `driver::provisioning` performs the
 //! steps.
 
-#[doc(hidden)]
-pub use crate::healing::nodes::RecoveryDecision as Turn;
-#[doc(hidden)]
-pub use crate::healing::nodes::RecoveryStep as Deed;
 use std::time::Duration;
 use steersman_domain::ports::ProvisionedNode;
 use steersman_domain::recovery::{Instance, NodeEvent, NodeLife, Recovery};
@@ -259,25 +255,3 @@ pub fn surplus<'a>(nodes: impl Iterator<Item = &'a Node>, found: &[ProvisionedNo
 
 #[cfg(test)]
 mod tests;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `NodeObservation`")]
-pub type Signs<'a> = NodeObservation<'a>;
-
-/// Former name of [`next_step`].
-#[deprecated(note = "renamed to `next_step`")]
-pub fn deed(
-    name: &str,
-    node: Option<&Node>,
-    found: Option<&ProvisionedNode>,
-    (wanted, now): (bool, Time),
-) -> RecoveryStep {
-    next_step(name, node, found, (wanted, now))
-}
-
-/// Former name of [`decide_recovery`].
-#[deprecated(note = "renamed to `decide_recovery`")]
-pub fn turn(last: &Recovery, observed: &NodeObservation<'_>, rules: &RecoveryRules) -> RecoveryDecision {
-    decide_recovery(last, observed, rules)
-}

@@ -50,10 +50,6 @@ pub use index::nodes::Nodes;
 pub use index::ranking::Preference;
 pub use index::topology::Eligible;
 pub use index::volumes::VolumeWrites;
-#[doc(hidden)]
-pub use plugin::PreparedFilter as Check;
-#[doc(hidden)]
-pub use plugin::PreparedScore as Measure;
 pub use plugin::{Basis, CycleInput, Filter, PreparedFilter, PreparedScore, Reason, Score};
 pub use port::{DefaultScheduler, place_with};
 pub use profile::{Profile, ProfileError, default_profiles};
@@ -63,13 +59,3 @@ pub use schedule::schedule;
 pub use steersman_domain::ports::Scheduler;
 pub use terms::{PodSelector, Query, Spread, Term, Terms};
 pub use weight::Weight;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `CycleInput`")]
-pub type Situation<'a> = CycleInput<'a>;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `AllocatedResources`")]
-pub type Taken = AllocatedResources;

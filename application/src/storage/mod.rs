@@ -7,17 +7,9 @@ mod bind;
 mod choice;
 mod topology;
 
-#[doc(hidden)]
-pub use bind::ProvisioningMethod as Means;
-#[doc(hidden)]
-pub use bind::release_volume as let_go;
 pub use bind::{ProvisioningMethod, bound, is_possible, is_settled, release_volume, taken};
 pub(crate) use bind::{SELECTED_NODE, cloned_volume, relocated};
 pub use choice::MatchingVolumes;
-#[doc(hidden)]
-pub use choice::MatchingVolumes as Suitable;
-#[doc(hidden)]
-pub use topology::VolumeTopology as Reach;
 pub use topology::VolumeTopology;
 
 #[cfg(test)]

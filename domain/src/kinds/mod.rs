@@ -57,13 +57,3 @@ pub use sets::*;
 pub use storage::*;
 pub use volume::*;
 pub use workload::*;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MAX_GANG_SIZE`")]
-pub const LARGEST_GANG: usize = MAX_GANG_SIZE;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MAX_HOST_NAME_BYTES`")]
-pub const MOST_HOST_NAME: usize = MAX_HOST_NAME_BYTES;

@@ -43,17 +43,6 @@ mod statistics;
 mod store;
 mod streams;
 
-#[doc(hidden)]
-pub use crate::ports::ClusterAdmin as Keeper;
-#[doc(hidden)]
-pub use crate::ports::ClusterAdminError as KeeperError;
-#[doc(hidden)]
-pub use crate::ports::HostDnsSettings as HostLookup;
-#[cfg(feature = "testing")]
-#[doc(hidden)]
-pub use crate::ports::MockClusterAdmin as MockKeeper;
-#[doc(hidden)]
-pub use crate::ports::NodeVerdicts as Verdicts;
 pub use autoscaler::*;
 pub use clock::*;
 pub use cluster_admin::*;
@@ -80,63 +69,3 @@ pub use spawner::*;
 pub use statistics::*;
 pub use store::*;
 pub use streams::*;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MAX_COMPACT_SCORES`")]
-pub const FEW_SCORES: usize = MAX_COMPACT_SCORES;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `HealInput`")]
-pub type HealQuestion<'a> = HealInput<'a>;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `JoinBundle`")]
-pub type Inheritance = JoinBundle;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `JoinCredentials`")]
-pub type Invitation = JoinCredentials;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `NameTable`")]
-pub type Legend = NameTable;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MAX_SCORES`")]
-pub const MOST_SCORES: usize = MAX_SCORES;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `DnsSettings`")]
-pub type NameLookup = DnsSettings;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `NodeRequest`")]
-pub type NodeOrder = NodeRequest;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `EvictionRate`")]
-pub type Pace = EvictionRate;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MAX_EXPLAINED_NODES`")]
-pub const SHOWN: usize = MAX_EXPLAINED_NODES;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ScaleInput`")]
-pub type ScaleQuestion<'a> = ScaleInput<'a>;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ScoredNode`")]
-pub type Scored = ScoredNode;

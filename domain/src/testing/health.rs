@@ -63,9 +63,3 @@ pub async fn conformance(monitor: &dyn HealthMonitor, clock: &dyn Clock, targets
 fn healthy_check(targets: &ProbeTargets) -> HealthCheck {
     targets.well[0].clone()
 }
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ProbeTargets`")]
-#[cfg(feature = "testing")]
-pub type Patients = ProbeTargets;

@@ -45,9 +45,3 @@ pub async fn conformance(messenger: &dyn Messenger, clock: &dyn Clock, recipient
         assert_eq!(result, Err(MessageError::NotFound(recipients.nobody.clone())), "the recipient does not exist");
     }
 }
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `TestRecipients`")]
-#[cfg(feature = "testing")]
-pub type Correspondents = TestRecipients;

@@ -30,8 +30,6 @@ pub use differential::differential;
 #[doc(hidden)]
 pub use fuzz::fuzz;
 pub use objects::{node, pod};
-#[doc(hidden)]
-pub use randomness as chance;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::task::Poll;

@@ -25,13 +25,11 @@ pub mod reconcile {
 #[doc(hidden)]
 pub mod usecase {
     pub use steersman_driver::api::{
-        AdmissionHook, Api, ApiBuilder, ApiConfig, ApiPorts, Census, EVICTION_REFUSED, EvictionTimeouts, FieldTracker,
-        History, InvalidCidr, MAX_PREDICTED_PODS, NAMESPACE_TERMINATING, ObjectDiff, Page, PageQuery, Point,
-        SEVERAL_BUDGETS, SYSTEM_NAMESPACES, ServiceCidr, StateMetrics, TrackedUpdate, explain, is_selected, logs,
-        merge_string_data, select_change, streams, supported_fields, usage_history,
+        Api, ApiBuilder, ApiConfig, ApiPorts, EVICTION_REFUSED, EvictionTimeouts, FieldTracker, History, InvalidCidr,
+        MAX_PREDICTED_PODS, NAMESPACE_TERMINATING, ObjectDiff, Page, PageQuery, Point, SEVERAL_BUDGETS,
+        SYSTEM_NAMESPACES, ServiceCidr, StateMetrics, TrackedUpdate, explain, is_selected, logs, merge_string_data,
+        select_change, streams, supported_fields, usage_history,
     };
-    #[allow(deprecated)]
-    pub use steersman_driver::api::{Changed, Patience};
 }
 
 /// Event loops: scheduler, controllers and node agents.

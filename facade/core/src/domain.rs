@@ -20,9 +20,6 @@ pub use steersman_domain::{
     amounts, canonical_registry, container_network, cron, dynamic, fencing, indexes, is_digest, ledger, limits, map,
     meta, names, network_policy, object, quantity, quota, recovery, reported, sharing, spans, time, validate,
 };
-#[allow(deprecated)]
-#[doc(hidden)]
-pub use steersman_domain::{MOST_SERIES, REPORT_LIFE, Reported};
 
 // Programs written for 0.1.0 and 0.1.1 enable the feature `testing` of `steersman-domain` directly, and use its module
 // as `domain::testing`. This crate cannot see that feature, and only a glob imports a name that may be absent.

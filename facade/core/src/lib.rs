@@ -57,7 +57,6 @@ pub mod compat;
 mod core;
 #[cfg(feature = "server")]
 mod data_dir;
-mod deprecated;
 pub mod domain;
 mod error;
 pub mod functions;

@@ -12,8 +12,8 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
 use steersman_apiserver::access::user::{AUTHENTICATED, Identity, SERVICE_ACCOUNTS, User};
 use steersman_application::authority::Stage;
 use steersman_application::client::{ApiError, Client as _};
@@ -50,7 +50,7 @@ pub(crate) struct Tokens {
     /// Without a CA, the seed is random and tokens end with the process.
     authority: Option<Arc<Authority>>,
     entropy: Arc<dyn Entropy>,
-    settings: OnceLock<Authentication>,
+    settings: Authentication,
     keys: Mutex<Option<Arc<Keys>>>,
     pub(crate) has_older_servers: AtomicBool,
 }
@@ -95,18 +95,12 @@ impl TokenSigner for Tokens {
 }
 
 impl Tokens {
-    pub(crate) fn new(authority: Option<Arc<Authority>>, entropy: Arc<dyn Entropy>) -> Self {
-        let (settings, keys, has_older_servers) = Default::default();
-        Tokens { authority, entropy, settings, keys, has_older_servers }
-    }
-
-    /// Has no effect after the first use of the settings.
-    pub(crate) fn configure(&self, settings: Authentication) {
-        self.settings.get_or_init(|| settings);
+    pub(crate) fn new(authority: Option<Arc<Authority>>, entropy: Arc<dyn Entropy>, settings: Authentication) -> Self {
+        Tokens { authority, entropy, settings, keys: Mutex::default(), has_older_servers: AtomicBool::default() }
     }
 
     pub(crate) fn settings(&self) -> &Authentication {
-        self.settings.get_or_init(Authentication::default)
+        &self.settings
     }
 
     pub(crate) fn issuer(&self) -> &str {

@@ -2,10 +2,9 @@
 
 use super::{Api, ApiConfig, ApiPorts, Explainer};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use steersman_application::pod_security::PodSecurity;
-use steersman_domain::KubernetesVersion;
+use steersman_domain::{KubernetesVersion, Str};
 
 /// An [`Api`] before its first request.
 #[derive(Debug)]
@@ -14,8 +13,8 @@ pub struct ApiBuilder(Api);
 
 impl ApiBuilder {
     /// Sets the component that explains objects.
-    pub fn explainer(self, explainer: Arc<dyn Explainer>) -> Self {
-        *self.0.explainer.write() = Some(explainer);
+    pub fn explainer(mut self, explainer: Arc<dyn Explainer>) -> Self {
+        self.0.explainer = Some(explainer);
         self
     }
 
@@ -23,15 +22,14 @@ impl ApiBuilder {
     /// Default: as long as an unreachable one.
     pub fn not_ready_toleration(mut self, toleration: Duration) -> Self {
         let [not_ready, _] = super::write::create::default_tolerations(toleration);
-        self.0.not_ready_toleration = not_ready.into();
+        self.0.not_ready_toleration = Some(not_ready);
         self
     }
 
     /// Sets the runtime of pods that specify neither a runtime nor an image. `None` is the default one. If the default
     /// runtime is `container`, only workloads that are already stored can have such pods.
     pub fn imageless_runtime(mut self, handler: Option<&str>) -> Self {
-        self.0.imageless_runtime =
-            handler.map(|handler| steersman_domain::Str::from(handler).into()).unwrap_or_default();
+        self.0.imageless_runtime = handler.map(Str::from);
         self
     }
 
@@ -44,34 +42,34 @@ impl ApiBuilder {
 
     /// With `false`, accepts pods whose service account does not exist, and gives them no default
     /// account, as `--disable-admission-plugins=ServiceAccount` of kube-apiserver does.
-    pub fn service_account_admission(self, is_on: bool) -> Self {
-        self.0.switches.no_service_accounts.store(!is_on, Relaxed);
+    pub fn service_account_admission(mut self, is_on: bool) -> Self {
+        self.0.switches.no_service_accounts = !is_on;
         self
     }
 
     /// With `false`, accepts pods on any node, whether or not it exists and has room, and creates no
     /// runtime classes. For an API without node agents.
-    pub fn node_admission(self, is_on: bool) -> Self {
-        self.0.switches.no_nodes.store(!is_on, Relaxed);
+    pub fn node_admission(mut self, is_on: bool) -> Self {
+        self.0.switches.no_nodes = !is_on;
         self
     }
 
     /// Adds the volume with the token of its service account to the spec of each new pod, and not only to those
     /// with containers. Node agents of release 790b5b7 reject such pods.
-    pub fn token_volumes(self, is_on: bool) -> Self {
-        self.0.switches.token_volumes.store(is_on, Relaxed);
+    pub fn token_volumes(mut self, is_on: bool) -> Self {
+        self.0.switches.token_volumes = is_on;
         self
     }
 
-    /// Has the Kubernetes API follow kube-apiserver where earlier releases were lenient.
-    pub fn strict(self, is_on: bool) -> Self {
-        self.0.switches.strict.store(is_on, Relaxed);
+    /// Makes the API as strict as kube-apiserver, including where it is lenient by default.
+    pub fn strict(mut self, is_on: bool) -> Self {
+        self.0.switches.strict = is_on;
         self
     }
 
     /// With `false`, no new container reaches the listeners on the loopback of its host.
-    pub fn host_loopback(self, is_open: bool) -> Self {
-        self.0.switches.no_host_loopback.store(!is_open, Relaxed);
+    pub fn host_loopback(mut self, is_open: bool) -> Self {
+        self.0.switches.no_host_loopback = !is_open;
         self
     }
 

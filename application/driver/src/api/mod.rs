@@ -31,7 +31,6 @@ pub(crate) mod write;
 pub use crate::api::read::page::{Page, PageQuery};
 pub use crate::api::read::select::{matches as is_selected, select_change};
 pub use crate::api::write::address::{InvalidCidr, ServiceCidr};
-pub use crate::api::write::admission_hook::AdmissionHook;
 pub use crate::api::write::bootstrap::SYSTEM_NAMESPACES;
 pub use crate::api::write::create::{NAMESPACE_TERMINATING, merge_string_data};
 pub use crate::api::write::evict::{EVICTION_REFUSED, SEVERAL_BUDGETS};
@@ -41,10 +40,7 @@ use explain::{Explainer, Explanation};
 pub use fields::supported_fields;
 pub use history::{History, ObjectDiff, Point};
 use logs::LogSource;
-use parking_lot::RwLock;
 pub use prediction::MAX_PREDICTED_PODS;
-#[doc(hidden)]
-pub use state_metrics::StateMetrics as Census;
 pub use state_metrics::StateMetrics;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -99,12 +95,11 @@ pub struct Api {
     entropy: Arc<dyn Entropy>,
     config: ApiConfig,
     logs: Arc<dyn LogSource>,
-    pub(crate) explainer: RwLock<Option<Arc<dyn Explainer>>>,
+    explainer: Option<Arc<dyn Explainer>>,
     field_tracker: OnceLock<Box<dyn FieldTracker>>,
     token_signer: OnceLock<Arc<dyn TokenSigner>>,
     other_servers: OnceLock<Arc<dyn streams::OtherServers>>,
     image_relay: images::ImageRelay,
-    pub(crate) admission_hook: OnceLock<Arc<dyn AdmissionHook>>,
     /// Serializes retries of writes that conflicted on a ledger, so that none starves.
     retry_lock: tokio::sync::Mutex<()>,
     /// Metrics reported by hosts, functions and tools.
@@ -112,13 +107,13 @@ pub struct Api {
     /// Recent usage of nodes and pods.
     used: Arc<UsageHistory>,
     /// Runtime of pods with neither runtime nor image, if it is not the default one.
-    pub(crate) imageless_runtime: OnceLock<Str>,
+    imageless_runtime: Option<Str>,
     /// Recognises the images that name functions, if their pods get the runtime `task` in place of the default one.
     pub(crate) is_function: Option<admission::runtime::IsFunction>,
     /// Default tolerations, normal and in compatibility mode; shared by all pods.
     tolerations: [[Shared<Toleration>; 2]; 2],
     /// Default toleration of nodes that are not ready, if it differs from that of unreachable ones.
-    pub(crate) not_ready_toleration: OnceLock<Shared<Toleration>>,
+    not_ready_toleration: Option<Shared<Toleration>>,
     pub(crate) switches: admission::switches::AdmissionSwitches,
     pub(crate) pod_security: PodSecurity,
     continue_token_lifetime: Duration,
@@ -161,18 +156,17 @@ impl Api {
                 .map(crate::api::write::create::default_tolerations),
             config,
             logs: ports.logs,
-            explainer: RwLock::new(None),
+            explainer: None,
             field_tracker: OnceLock::new(),
             token_signer: OnceLock::new(),
             other_servers: OnceLock::new(),
             image_relay: images::ImageRelay::new(),
-            admission_hook: OnceLock::new(),
             retry_lock: tokio::sync::Mutex::new(()),
             reported: Arc::default(),
             used: Arc::default(),
-            imageless_runtime: OnceLock::new(),
+            imageless_runtime: None,
             is_function: None,
-            not_ready_toleration: OnceLock::new(),
+            not_ready_toleration: None,
             switches: admission::switches::AdmissionSwitches::default(),
             pod_security: PodSecurity::default(),
             continue_token_lifetime: read::page::CONTINUE_TOKEN_LIFETIME,
@@ -192,7 +186,7 @@ impl Api {
     }
 
     fn explainer(&self) -> Option<Arc<dyn Explainer>> {
-        self.explainer.read().clone()
+        self.explainer.clone()
     }
 
     /// Returns the reported metrics.
@@ -327,10 +321,7 @@ impl Client for Api {
                 }
             }
         }
-        match self.admission_hook.get().filter(|hook| hook.applies_to(options)) {
-            Some(hook) => Box::pin(self.write_reviewed(hook.admit(writes, options).await, options)).await,
-            None => self.perform_writes(writes, options).await,
-        }
+        self.perform_writes(writes, options).await
     }
 
     async fn request_token(&self, request: &TokenRequest) -> Result<Token, ApiError> {
@@ -349,13 +340,3 @@ impl Client for Api {
         })
     }
 }
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ObjectDiff`")]
-pub type Changed = ObjectDiff;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `EvictionTimeouts`")]
-pub type Patience = EvictionTimeouts;

@@ -14,8 +14,6 @@ mod reason_log;
 mod slow_passes;
 
 use crate::background_write::BackgroundWrite;
-#[doc(hidden)]
-pub use crate::controllers::ReasonLog as Whys;
 use crate::pacing::Pacer;
 pub use host::{ControllerHost, Pass};
 pub use meter::ControllerMeter;
@@ -149,8 +147,3 @@ async fn sleep(duration: Option<Duration>, clock: &dyn Clock) {
 
 #[cfg(test)]
 mod tests;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `Reasons`")]
-pub type Why = Reasons;

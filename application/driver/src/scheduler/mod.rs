@@ -209,8 +209,3 @@ async fn wait(duration: Option<Duration>, clock: &dyn Clock) {
         Some(duration) => clock.sleep(duration).await,
     }
 }
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `QueueLengths`")]
-pub type Census = QueueLengths;

@@ -7,8 +7,6 @@ mod executor;
 mod rng;
 mod tasks;
 
-#[doc(hidden)]
-pub use crate::virtual_time::SeededRng as Dice;
 pub use clock::VirtualClock;
 pub(crate) use executor::is_running;
 pub use executor::{Executor, Order, Stalled};

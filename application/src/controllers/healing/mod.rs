@@ -263,8 +263,3 @@ pub(super) fn healing_event(kind: HealingKind, pod: &Pod, problem: &str, action:
         metadata: [("uid".into(), meta.uid.0.clone())].into_iter().collect(),
     }
 }
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `HealingController`")]
-pub type Healings = HealingController;

@@ -410,9 +410,3 @@ fn with_compat_defaults(node_id: &str, mut cluster: ClusterBuilder) -> ClusterBu
     cluster.has_default_nodes = true;
     default_nodes().into_iter().fold(cluster, ClusterBuilder::declared_node)
 }
-
-/// Former name of [`default_nodes`].
-#[deprecated(note = "renamed to `default_nodes`")]
-pub fn founding_nodes() -> [SimulatedNode; 3] {
-    default_nodes()
-}

@@ -39,6 +39,3 @@ pub use steersman_domain::kinds::{
     VOLUMES_DIRECTORY, Volume, VolumeMount, VolumeNodeAffinity, VolumeProjection, VolumeResourceRequirements,
     WeightedPodAffinityTerm, default_class, untolerated,
 };
-#[allow(deprecated)]
-#[doc(hidden)]
-pub use steersman_domain::kinds::{LARGEST_GANG, MOST_HOST_NAME};

@@ -73,8 +73,6 @@ use steersman_application::snapshot::Snapshot;
 pub use steersman_domain::ledger::Resources;
 pub use steersman_driver::node_agent::SimulatedLife;
 use steersman_driver::virtual_time::Executor;
-#[doc(hidden)]
-pub use steersman_driver::virtual_time::SeededRng as Dice;
 pub use steersman_driver::virtual_time::{Order, SeededRng, Stalled};
 pub use trace::{Entry, Names, Trace, TraceHash};
 

@@ -118,10 +118,9 @@ async fn no_policy_logs_secrets_or_tokens() {
 
 #[tokio::test]
 async fn full_files_are_rotated_and_the_oldest_deleted() {
-    let env = TestEnv::new().await;
     let dir = tempfile::tempdir().expect("a directory");
-    #[allow(deprecated, reason = "the released setter has to keep its effect")]
-    env.service.set_audit_log(Arc::new(options(dir.path(), "").rotation(1000, 2).open().expect("it opens")));
+    let log = Arc::new(options(dir.path(), "").rotation(1000, 2).open().expect("it opens"));
+    let env = TestEnv::with_service(|service| service.audit_log(log)).await;
     for number in 0..20 {
         env.get(&format!("{CONFIG_MAPS}/c{number}")).await.expect(404);
     }

@@ -6,7 +6,6 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use steersman_application::client::ApiError;
 use steersman_application::pod_security::{ENFORCE, POD_TEMPLATES, Standard, Subject};
 use steersman_domain::container_network::NO_HOST_LOOPBACK;
@@ -142,7 +141,7 @@ impl WriteBatch<'_> {
         let is_enforced =
             namespace.is_some_and(|it| !settings.policy(it.object.meta(), &self.user).enforce.is_privileged());
         let is_enforced = is_enforced && !settings.exempts_runtime_class(class) && !self.api.is_strict();
-        if is_enforced || self.api.switches.no_host_loopback.load(Ordering::Relaxed) {
+        if is_enforced || self.api.switches.no_host_loopback {
             Arc::make_mut(pod).metadata.annotations.insert(NO_HOST_LOOPBACK, "true".into());
         }
         Ok(())

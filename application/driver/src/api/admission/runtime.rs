@@ -27,7 +27,7 @@ impl Api {
         {
             return Str::new_static(TASK);
         }
-        match self.imageless_runtime.get() {
+        match &self.imageless_runtime {
             Some(handler) if !containers(spec).any(|container| container.has_image()) => handler.clone(),
             _ => self.config.default_runtime.clone(),
         }

@@ -5,7 +5,6 @@ use super::{NamespaceImages, unavailable};
 use crate::api::node_request::SentCommand;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use std::sync::atomic::Ordering;
 use steersman_application::client::{ApiError, Client as _};
 use steersman_application::image_sharing::sent::{FoundImage, LookupPull};
 use steersman_application::pod::config::pull_credentials;
@@ -81,7 +80,7 @@ impl NamespaceImages {
         let stored = self.find(&Key::cluster(Kind::Namespace, &self.namespace)).await?;
         let planned = ObjectMeta { name: self.namespace.clone(), ..ObjectMeta::default() };
         let policy = self.api.pod_security.policy(stored.as_ref().map_or(&planned, Object::meta), "");
-        Ok(!policy.enforce.is_privileged() || self.api.switches.no_host_loopback.load(Ordering::Relaxed))
+        Ok(!policy.enforce.is_privileged() || self.api.switches.no_host_loopback)
     }
 
     /// Returns the image's credentials in `given`, or else in the pull secrets of the default service account.

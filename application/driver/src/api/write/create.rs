@@ -328,7 +328,7 @@ pub(crate) fn set_pod_defaults(api: &Api, pod: &mut Pod) {
     }
     let [standard, compat] = &api.tolerations;
     let tolerations = match pod.healing_rule() {
-        HealingRule::Kubernetes => [api.not_ready_toleration.get().unwrap_or(&standard[0]), &standard[1]],
+        HealingRule::Kubernetes => [api.not_ready_toleration.as_ref().unwrap_or(&standard[0]), &standard[1]],
         HealingRule::Founding => compat.each_ref(),
     };
     add_missing_tolerations(pod, tolerations);

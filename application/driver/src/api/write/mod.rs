@@ -1,7 +1,6 @@
 //! Writes: validated, admitted and committed as transactions.
 
 pub(crate) mod address;
-pub(crate) mod admission_hook;
 pub(crate) mod atomic_write;
 pub(crate) mod batch;
 pub(crate) mod bind;
@@ -23,5 +22,6 @@ pub(crate) mod parts;
 pub(crate) mod perform;
 pub(crate) mod quota;
 mod resize;
+mod reviewed;
 pub(crate) mod service;
 pub(crate) mod update;

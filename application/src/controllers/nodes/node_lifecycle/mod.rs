@@ -18,8 +18,6 @@ mod tests;
 mod zones;
 
 use crate::client::{Part, Write};
-#[doc(hidden)]
-pub use crate::controllers::nodes::node_lifecycle::HeartbeatTracker as SignsOfLife;
 use crate::controllers::{Moment, Note, Outcome, Reconciler};
 use crate::healing::DefaultHealer;
 pub use crate::node_lease::LEASE_NAMESPACE;
@@ -361,8 +359,3 @@ fn mark_not_ready(pod: &Arc<Pod>, now: Time) -> Write {
     set_condition(&mut updated.status.conditions, condition);
     Write::Update(Object::Pod(Arc::new(updated)), Part::Status)
 }
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ListenGuard`")]
-pub type Listening<'a> = ListenGuard<'a>;

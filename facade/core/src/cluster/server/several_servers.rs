@@ -140,12 +140,6 @@ impl Servers {
         reached > voters.len() / 2
     }
 
-    /// Former name of [`Self::wait_for_leader`].
-    #[deprecated(note = "renamed to `wait_for_leader`")]
-    pub async fn led(&self) -> usize {
-        self.wait_for_leader().await
-    }
-
     /// Waits until the cluster has the most useful number of voters: all servers, or one fewer if
     /// their number is even.
     async fn wait_for_voters(&self) {

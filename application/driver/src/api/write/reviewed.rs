@@ -4,16 +4,6 @@ use crate::api::Api;
 use crate::api::write::batch::WriteResult;
 use steersman_application::client::{ApiError, Write, WriteOptions};
 
-/// Changes or rejects writes before they are planned. No lock is held while it runs.
-#[async_trait::async_trait]
-pub trait AdmissionHook: Send + Sync {
-    /// Returns whether writes with these options pass the hook.
-    fn applies_to(&self, options: &WriteOptions) -> bool;
-
-    /// Returns each write as it is to be performed, or its rejection, in the same order.
-    async fn admit(&self, writes: Vec<Write>, options: &WriteOptions) -> Vec<Result<Write, ApiError>>;
-}
-
 impl Api {
     /// Performs the admitted writes, and returns the rejections of the others in their places. One rejection
     /// stops all writes of a transaction.
