@@ -109,7 +109,7 @@ class Bench:
         self.measure(step, "restic", lambda: self.restic("backup", self.directory("db")))
 
     def restore(self) -> None:
-        words = ["backup", "repository", "restore", "--namespace=default", "--claim=db", "--as=copy"]
+        words = ["backup", "restore", "--namespace=default", "--claim=db", "--as=copy"]
         self.measure("restore", "steer", lambda: self.steer(*words))
         self.measure("restore", "restic", lambda: self.restic("restore", "latest", f"--target={self.home / 'copy'}"))
         if not filecmp.cmp(self.directory("db") / "db.sqlite", self.directory("copy") / "db.sqlite", shallow=False):

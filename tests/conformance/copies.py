@@ -150,7 +150,7 @@ class Run:
             words, ready = ["up", "--nodes=0", "--dashboard=off", "--listen=127.0.0.1:6443"], "ready: "
         else:
             words, ready = (
-                ["agent", "--server=https://127.0.0.1:6443", f"--token={self.token}", "--name=worker"],
+                ["agent", "--server=https://127.0.0.1:6443", f"--token={self.token}", "--node-name=worker"],
                 "joined",
             )
         log = self.output / f"{part}.log"

@@ -67,7 +67,7 @@ class Run:
         self.start(stack, "server", "ready: ", "up", "--nodes=0", "--dashboard=off", "--listen=127.0.0.1:6443")
         for node in NODES:
             token = self.client("token", "create").strip()
-            words = ["agent", "--server=https://127.0.0.1:6443", f"--token={token}", f"--name={node}"]
+            words = ["agent", "--server=https://127.0.0.1:6443", f"--token={token}", f"--node-name={node}"]
             self.start(stack, node, "joined", *words)
         stack.callback(self.remove_database)
         self.client("apply", "--filename=-", text=json.dumps(self.manifest(options.megabytes * 1000)))

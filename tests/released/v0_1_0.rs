@@ -34,7 +34,7 @@ fn unpacked(name: &str) -> Arc<TempDir> {
 
 /// Opens a data directory with the node that it was left by.
 fn opened(data: Arc<TempDir>, more: &[&str]) -> SteerUp {
-    let words = [&["--name", "node-1", "--default-runtime", "process"], more].concat();
+    let words = [&["--node-name", "node-1", "--default-runtime", "process"], more].concat();
     SteerUp::start_with(Options { data: Some(data), ..Options::with(&words) })
 }
 
@@ -127,7 +127,7 @@ fn a_saved_state_loads() {
     let data = Arc::new(tempfile::tempdir().expect("a temporary folder"));
     std::fs::copy(saved.path().join("encryption.keys"), data.path().join("encryption.keys")).expect("copied");
     let mut load = Command::new(binary());
-    load.args(["state", "load"]).arg(saved.path().join("shop.state")).arg("--data-dir").arg(data.path());
+    load.args(["backup", "restore"]).arg(saved.path().join("shop.state")).arg("--data-dir").arg(data.path());
     let output = load.output().expect("steer starts");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let up = opened(data, &[]);
@@ -152,7 +152,7 @@ fn a_dump_of_postgresql_opens() {
 fn three_servers_find_each_other_again() {
     let start = |command: &'static str, number: u16| {
         let listen = Some(format!("127.0.0.1:{}", 21442 + number));
-        let nodes: &[&str] = if command == "up" { &["--name", "node-1"] } else { &[] };
+        let nodes: &[&str] = if command == "up" { &["--node-name", "node-1"] } else { &[] };
         let words = [&["--default-runtime", "process"], nodes].concat();
         let data = Some(unpacked(&format!("server-{number}")));
         // None of them is ready before a second one answers.

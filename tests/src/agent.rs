@@ -66,7 +66,7 @@ impl Agent {
     #[must_use]
     pub fn start_with_address(up: &SteerUp, token: &str, name: &str, address: IpAddr) -> Self {
         let data = Arc::new(tempfile::tempdir().expect("a temporary folder"));
-        Self::launch(up.url(), token, name, &["--address", &address.to_string()], data)
+        Self::launch(up.url(), token, name, &["--node-ip", &address.to_string()], data)
     }
 
     /// Like [`Agent::join`], with further arguments.
@@ -114,7 +114,7 @@ impl Agent {
         data: Arc<tempfile::TempDir>,
     ) -> Self {
         let mut command = Command::new(binary);
-        command.args(["agent", "--server", url, "--token", token, "--name", name, "--data-dir"]).arg(data.path());
+        command.args(["agent", "--server", url, "--token", token, "--node-name", name, "--data-dir"]).arg(data.path());
         command.args(args);
         command.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default()).env("HOME", data.path());
         command.env("HTTPS_PROXY", crate::steer::NO_INTERNET);

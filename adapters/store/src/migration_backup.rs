@@ -32,7 +32,7 @@ pub fn save_before_migration(
     write_whole(&path, |file| chunks.try_for_each(|chunk| file.write_all(&chunk))).map_err(failed)?;
     tracing::warn!(
         "migrating {} from format {format}, which older versions of steer cannot read afterwards; to go back, install the \
-            old version, move the store away and run `steer state load {}`",
+            old version and run `steer backup restore {}`",
         store.display(),
         path.display()
     );

@@ -191,7 +191,7 @@ fn check_tokens(clients: &[Kubectl]) {
 
 fn server(release: Release, number: usize, options: Options) -> SteerUp {
     let name = format!("server-{number}");
-    let base_args = ["--nodes", "0", "--member", &name, "--default-runtime", "process"].map(str::to_owned);
+    let base_args = ["--nodes", "0", "--server-name", &name, "--default-runtime", "process"].map(str::to_owned);
     let listen = Some(options.listen.unwrap_or_else(|| format!("127.0.0.1:{}", free_port())));
     let args = base_args.into_iter().chain(options.args).collect();
     SteerUp::start_binary(&release.binary(), Options { args, listen, ..options })

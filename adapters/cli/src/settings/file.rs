@@ -1,7 +1,6 @@
 //! `steersman.toml` as a list of settings with their positions. The command line defines what they
 //! mean.
 
-use super::renamed;
 use anyhow::{Context as _, anyhow};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -15,8 +14,6 @@ pub const AGENT: &str = "agent";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     pub key: String,
-    /// The key as written in the file, which may be an old name.
-    pub written: String,
     /// True if it is in the `[agent]` table.
     pub for_agent: bool,
     pub line: usize,
@@ -67,11 +64,7 @@ impl File {
             let at = key.span().start;
             let texts =
                 texts(value).ok_or_else(|| error_at(at, &format!("{name} must be a string, a number or a list")))?;
-            let written = name.to_string();
-            let keys = renamed::new_names(&written, for_agent).unwrap_or_default().iter().map(|key| (*key).to_owned());
-            let keys: Vec<String> = if keys.len() == 0 { vec![written.clone()] } else { keys.collect() };
-            let entry = |key| Entry { key, written: written.clone(), for_agent, line: line(at), values: texts.clone() };
-            entries.extend(keys.into_iter().map(entry));
+            entries.push(Entry { key: name.to_string(), for_agent, line: line(at), values: texts });
             Ok::<(), anyhow::Error>(())
         };
         for (key, value) in table.get_ref().iter() {
@@ -133,7 +126,6 @@ mod tests {
         let text = "# mine\nnodes = 0x10\nfilename = ['a', \"b\"]\n\nwait = true\n[agent]\nserver = 'far'\n";
         let entry = |key: &str, for_agent, line, texts: &[&str]| Entry {
             key: key.to_owned(),
-            written: key.to_owned(),
             for_agent,
             line,
             values: texts.iter().map(|text| (*text).to_owned()).collect(),
@@ -146,21 +138,6 @@ mod tests {
         ];
         assert_eq!(parse(text), Ok(expected));
         assert_eq!(parse(""), Ok(Vec::new()));
-    }
-
-    #[test]
-    fn old_names_map_to_new_ones() {
-        let entries =
-            parse("evacuate-after = 3\nnode-monitor-grace-period = '1m'\n[agent]\naddress = '::1'\n").expect("valid");
-        let read: Vec<_> =
-            entries.iter().map(|entry| (entry.key.as_str(), entry.written.as_str(), entry.line)).collect();
-        let expected = [
-            ("default-not-ready-toleration-seconds", "evacuate-after", 1),
-            ("default-unreachable-toleration-seconds", "evacuate-after", 1),
-            ("node-monitor-grace-period", "node-monitor-grace-period", 2),
-            ("node-ip", "address", 4),
-        ];
-        assert_eq!(read, expected);
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! Settings in `steersman.toml` and the environment, which tell client commands where the cluster is.
 
 pub mod file;
-pub mod renamed;
 
 /// The flag and variable that select the settings file.
 pub const CONFIG_FLAG: &str = "config";

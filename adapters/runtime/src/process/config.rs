@@ -108,7 +108,7 @@ pub struct LocalNodesConfig {
     pub data_dir: PathBuf,
     /// Command that starts an agent: `["/usr/bin/steer", "agent"]`.
     ///
-    /// It gets the arguments `--name`, `--data-dir` and, to join, `--server`, and the token in
+    /// It gets the arguments `--node-name`, `--data-dir` and, to join, `--server`, and the token in
     /// `STEERSMAN_TOKEN`. No other variable with that prefix is passed on.
     pub agent: Vec<OsString>,
     /// Command of the shim, as in [`ProcessConfig::shim`], to end the pods of a lost node.

@@ -279,7 +279,7 @@ impl Inner {
         let (program, args) =
             self.config.agent.split_first().ok_or_else(|| ProvisionError::Refused("no agent command".into()))?;
         let mut command = Command::new(program);
-        command.args(args).arg("--name").arg(request.name.as_str()).arg("--data-dir").arg(dir);
+        command.args(args).arg("--node-name").arg(request.name.as_str()).arg("--data-dir").arg(dir);
         // The settings of the server process are not meant for its nodes.
         let inherited =
             std::env::vars_os().map(|(name, _)| name).filter(|n| n.to_string_lossy().starts_with("STEERSMAN_"));

@@ -65,7 +65,7 @@ impl LocalNodeSettings<'_> {
         let flags = [
             // The configuration file of this machine belongs to another agent.
             ("--config", "/dev/null".to_owned()),
-            ("--address", self.address.to_string()),
+            ("--node-ip", self.address.to_string()),
             ("--machine-parts", self.parts.to_string()),
             ("--usage-window", self.usage_window.as_secs().max(1).to_string()),
         ];

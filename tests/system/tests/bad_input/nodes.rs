@@ -45,7 +45,7 @@ fn token(up: &SteerUp) -> [String; 3] {
 fn cannot_join(up: &SteerUp, token: &str, words: &[&str]) {
     let data = tempfile::tempdir().expect("a temporary folder");
     let data_dir = data.path().to_str().expect("UTF-8");
-    let args = ["agent", "--server", up.url(), "--token", token, "--data-dir", data_dir, "--name", "third"];
+    let args = ["agent", "--server", up.url(), "--token", token, "--data-dir", data_dir, "--node-name", "third"];
     let output = steer_fails(up.kubeconfig(), &args, words);
     let secret = token.rsplit('.').next().unwrap_or_default();
     assert!(!output.stderr.contains(secret), "the secret is leaked: {output}");
@@ -101,7 +101,7 @@ fn a_token_is_good_for_one_node() {
 
 #[test]
 fn a_lost_node_is_reported_and_its_pods_are_replaced_once_it_is_deleted() {
-    let up = SteerUp::start_with(Options::with(&["--node-grace", "12"]));
+    let up = SteerUp::start_with(Options::with(&["--node-monitor-grace-period", "12"]));
     let k = up.kubectl();
     let second = Agent::join(&up, "second");
     let ready = "{.status.conditions[?(@.type==\"Ready\")].status}";

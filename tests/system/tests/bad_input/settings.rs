@@ -85,7 +85,11 @@ fn settings_that_contradict_each_other_are_named_both() {
         &["rebalance-after (~/.config/steersman/steersman.toml:1) has no effect", "without rebalance (default)"],
     );
     refused("wait = true", &[], &["wait (~/.config/steersman/steersman.toml:1) needs manifests to wait for"]);
-    refused("", &[("STEERSMAN_ADDRESS", "0.0.0.0")], &["advertise-address (STEERSMAN_ADDRESS) means all addresses"]);
+    refused(
+        "",
+        &[("STEERSMAN_ADVERTISE_ADDRESS", "0.0.0.0")],
+        &["advertise-address (STEERSMAN_ADVERTISE_ADDRESS) means all addresses"],
+    );
     let (output, text) = steer("tunnel-port = 7001", &[], &["up", "--listen", "127.0.0.1:7001"]);
     assert!(!output.status.success() && text.contains("--listen and tunnel-port (~/"), "{text}");
 }
@@ -117,44 +121,26 @@ fn flags_override_variables_which_override_the_file() {
     assert!(!output.status.success() && text.contains("/nowhere.toml"), "{text}");
 }
 
-/// A file may have old and new names side by side, but not both of one setting.
 #[test]
-fn old_names_of_settings_work_and_both_at_once_are_refused() {
-    let settings =
-        "node-grace = 7\nhistory-retention = \"1h30m\"\nevacuate-after = 9\n[agent]\naddress = \"127.0.0.1\"\n";
-    let variables = [("STEERSMAN_MEMBER", "first"), ("STEERSMAN_DEFAULT_NOT_READY_TOLERATION_SECONDS", "1m")];
-    let (_, text) = steer(settings, &variables, &["config", "show"]);
+fn durations_are_whole_seconds_in_a_range() {
+    let variables = [("STEERSMAN_DEFAULT_NOT_READY_TOLERATION_SECONDS", "1m")];
+    let (_, text) =
+        steer("node-monitor-grace-period = 7\nhistory-retention = \"1h30m\"\n", &variables, &["config", "show"]);
     for line in [
         "node-monitor-grace-period = 7  # ~/.config/steersman/steersman.toml:1\n",
         "history-retention = \"1h30m\"  # ~/.config/steersman/steersman.toml:2\n",
         "default-not-ready-toleration-seconds = \"1m\"  # STEERSMAN_DEFAULT_NOT_READY_TOLERATION_SECONDS\n",
-        "default-unreachable-toleration-seconds = 9  # ~/.config/steersman/steersman.toml:3\n",
-        "server-name = \"first\"  # STEERSMAN_MEMBER\n",
     ] {
         assert!(text.contains(line), "{line:?}: {text}");
     }
-    let (_, text) = steer(settings, &[("STEERSMAN_NAME", "n")], &["config", "show", "agent"]);
-    assert!(
-        text.contains("node-ip = \"127.0.0.1\"  # ~/") && text.contains("node-name = \"n\"  # STEERSMAN_NAME"),
-        "{text}"
+    refused(
+        "node-monitor-grace-period = 0",
+        &[],
+        &["steersman.toml:1: node-monitor-grace-period = 0: 0 is not in 1..=3600"],
     );
-    let (output, text) = steer(settings, &variables, &["config", "check"]);
-    assert!(output.status.success(), "{text}");
-
-    let both = "steersman.toml:1: member is the old name of server-name in line 2: keep one of them";
-    refused("member = \"a\"\nserver-name = \"a\"", &[], &[both]);
-    let variables = [("STEERSMAN_HISTORY_TIME", "60"), ("STEERSMAN_HISTORY_RETENTION", "60")];
-    refused("", &variables, &["STEERSMAN_HISTORY_TIME is the old name of STEERSMAN_HISTORY_RETENTION"]);
-    refused("node-grace = 0", &[], &["steersman.toml:1: node-grace = 0: 0 is not in 1..=3600"]);
     refused("history-retention = \"90.5s\"", &[], &["must be whole seconds"]);
-    let flags =
-        ["up", "--listen", "127.0.0.1:0", "--autoscaler-sync=1", "--horizontal-pod-autoscaler-sync-period", "1"];
-    let (output, text) = steer("", &[], &flags);
-    let both = "--autoscaler-sync is the old name of --horizontal-pod-autoscaler-sync-period: keep one of them";
-    assert!(!output.status.success() && text.contains(both), "{text}");
 }
 
-/// An old flag sets both settings that replace it. A new flag overrides an old variable.
 #[test]
 fn pods_tolerate_lost_nodes_as_long_as_the_settings_say() {
     let tolerated = |up: &SteerUp| {
@@ -162,10 +148,17 @@ fn pods_tolerate_lost_nodes_as_long_as_the_settings_say() {
         let path = "-ojsonpath={range .spec.tolerations[*]}{.key}={.tolerationSeconds} {end}";
         up.kubectl().ok(&["get", "pod", "p", path]).replace("node.kubernetes.io/", "").trim().to_owned()
     };
-    let mut options = Options::with(&["--nodes", "0", "--evacuate-after", "7"]);
+    let mut options = Options::with(&[
+        "--nodes",
+        "0",
+        "--default-not-ready-toleration-seconds",
+        "7",
+        "--default-unreachable-toleration-seconds",
+        "7",
+    ]);
     assert_eq!(tolerated(&SteerUp::start_with(options.clone())), "not-ready=7 unreachable=7");
     options = Options::with(&["--nodes", "0", "--default-not-ready-toleration-seconds", "1m30s"]);
-    options.environment.push(("STEERSMAN_EVACUATE_AFTER", "8".into()));
+    options.environment.push(("STEERSMAN_DEFAULT_UNREACHABLE_TOLERATION_SECONDS", "8".into()));
     assert_eq!(tolerated(&SteerUp::start_with(options)), "not-ready=90 unreachable=8");
 }
 

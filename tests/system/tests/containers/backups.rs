@@ -141,12 +141,12 @@ fn a_compose_project_returns_with_its_bind_mounts_and_its_copy_writes_to_none() 
         has(&output, "/cache of shop on node");
     }
 
-    has(&run("steer backup repository restore -n shop --as shop-copy"), "statefulsets.apps/web is scaled to 0");
+    has(&run("steer backup restore -n shop --as shop-copy"), "statefulsets.apps/web is scaled to 0");
     assert_eq!(run("kubectl get statefulset web -n shop-copy -o jsonpath={.spec.replicas}"), "0");
 
-    run("kubectl delete namespace shop; rm -r data; steer backup repository restore -n shop");
+    run("kubectl delete namespace shop; rm -r data; steer backup restore -n shop");
     k.wait_for_output(TIMEOUT, &["logs", "web-0"], &["upload\nrun\npage\n"]);
-    run("echo later > data/file; steer backup repository restore -n shop --path data --as earlier");
+    run("echo later > data/file; steer backup restore -n shop --path data --as earlier");
     assert_eq!(run("cat data/file earlier/file"), "later\nupload\n");
 }
 

@@ -159,7 +159,7 @@ struct Group {
 impl Group {
     fn options(lan: &Lan, env: &ServerEnv, server: usize, more: &[&str]) -> Options {
         let name = format!("server-{server}");
-        let args = [&["--nodes", "0", "--member", &name][..], more].concat();
+        let args = [&["--nodes", "0", "--server-name", &name][..], more].concat();
         let listen = SocketAddr::new(lan.address(server), 6443).to_string();
         let library = std::env::var_os("STEERSMAN_FAKETIME").expect("`cargo xtask test --all` provides libfaketime");
         let environment = vec![

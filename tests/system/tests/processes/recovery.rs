@@ -24,7 +24,7 @@ fn agents(data: &Path) -> BTreeMap<String, u32> {
     let is_agent = |pid: &u32| {
         process::is_running(*pid) && process::parent(*pid).is_some_and(|parent| !ours(&process::args(parent)))
     };
-    let name = |pid: u32| after(&process::args(pid), "--name").map(|name| (name, pid));
+    let name = |pid: u32| after(&process::args(pid), "--node-name").map(|name| (name, pid));
     process::find_by_args(ours).into_iter().filter(is_agent).filter_map(name).collect()
 }
 
@@ -103,7 +103,7 @@ fn killed_agents_are_restarted_without_affecting_their_pods() {
 #[test]
 fn an_agent_that_is_stopped_is_replaced() {
     let version = version("agent-stopped");
-    let (up, agents) = three_nodes(&version, &["--node-grace", "5"]);
+    let (up, agents) = three_nodes(&version, &["--node-monitor-grace-period", "5"]);
     let k = up.kubectl();
     let processes = serving(&version);
     let (node, pid) = agents.iter().next_back().expect("there are two");

@@ -336,7 +336,7 @@ fn steer_fails_over_when_the_server_of_its_kubeconfig_is_gone() {
 fn a_change_of_leader_gives_a_silent_node_no_more_time() {
     const GRACE: Duration = Duration::from_secs(12);
     let backend = Backend::Raft;
-    let grace = ["--node-grace", "12"];
+    let grace = ["--node-monitor-grace-period", "12"];
     let first = backend.first(&grace);
     let second = backend.another(&first, &grace);
     let third = backend.another(&first, &grace);
@@ -367,7 +367,7 @@ fn functions_and_reported_metrics_are_reached_through_any_server() {
     let first = backend.first(&[]);
     let a = first.kubectl();
     until(TIMEOUT, "the first leads", || is_leader(&a), || first.output());
-    let second = backend.another(&first, &["--nodes", "1", "--name", "second"]);
+    let second = backend.another(&first, &["--nodes", "1", "--node-name", "second"]);
     let b = second.kubectl();
     let pod = r#"{"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "echo"}, "spec": {"runtimeClassName": "task",
         "containers": [{"name": "main", "image": "workers/echo_worker"}]}}"#;

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use steersman::{Cluster, StateFile};
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::load::fetch;
 use steersman_tests::manifests::Web;
@@ -17,6 +18,22 @@ use steersman_tests::wait::{eventually, until};
 fn state(up: &SteerUp, words: &[&str]) -> Output {
     let mut command = Command::new(binary());
     command.arg("state").args(words).env("KUBECONFIG", up.kubeconfig()).output().expect("it starts")
+}
+
+fn restore(file: &str, data_dir: &Path) -> Output {
+    let mut command = Command::new(binary());
+    command.args(["backup", "restore", file, "--data-dir"]).arg(data_dir).output().expect("it starts")
+}
+
+/// Loads a saved state into an empty store, as a host program does. The error includes its causes.
+fn load(file: &str, data_dir: &Path, store: &str, keys: &str) -> Result<(), String> {
+    let state = StateFile::read(&std::fs::read_to_string(file).expect("written")).expect("a saved state");
+    let builder = Cluster::builder().data_dir(data_dir).storage(store.parse().expect("a store")).encryption_keys(keys);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    runtime.block_on(builder.load_state(&state)).map_err(|error| {
+        let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |error| error.source());
+        causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+    })
 }
 
 fn printed(output: &Output) -> String {
@@ -58,18 +75,7 @@ fn a_saved_cluster_is_restored_with_its_running_pods() {
     k.ok(&["delete", "secret", "bird"]);
 
     up.stop(Signal::KILL);
-    let load = ["load", &file, "--data-dir", &text(data.path())].map(str::to_owned);
-    let load: Vec<&str> = load.iter().map(String::as_str).collect();
-    let refused = state(&up, &load);
-    assert!(
-        !refused.status.success() && printed(&refused).contains("already contains objects"),
-        "{}",
-        printed(&refused)
-    );
-    for name in ["raft", "member.json"] {
-        std::fs::rename(data.path().join(name), dir.path().join(name)).expect("it is there");
-    }
-    ok(&state(&up, &load));
+    ok(&restore(&file, data.path()));
     let up = restart(data, &[]);
     let k = up.kubectl();
     k.wait_for(TIMEOUT, "deployment/web", "{.status.readyReplicas}", "2");
@@ -80,12 +86,10 @@ fn a_saved_cluster_is_restored_with_its_running_pods() {
 
     // On another machine, only the file and the keys are available.
     let elsewhere = Arc::new(tempfile::tempdir().expect("a folder"));
-    let load = ["load", &file, "--data-dir", &text(elsewhere.path())].map(str::to_owned);
-    let load: Vec<&str> = load.iter().map(String::as_str).collect();
-    let refused = state(&up, &load);
+    let refused = restore(&file, elsewhere.path());
     assert!(!refused.status.success() && printed(&refused).contains("restore the key file"), "{}", printed(&refused));
     std::fs::copy(up.data().path().join("encryption.keys"), elsewhere.path().join("encryption.keys")).expect("copied");
-    ok(&state(&up, &load));
+    ok(&restore(&file, elsewhere.path()));
     let other = restart(elsewhere, &[]);
     other.kubectl().wait_for(TIMEOUT, "deployment/web", "{.status.readyReplicas}", "2");
     until(TIMEOUT, "its pods are restarted", || serving(&version).len() == 4, || format!("{:?}", serving(&version)));
@@ -107,29 +111,18 @@ fn every_store_can_begin_with_a_saved_state() {
     let sqlite = format!("sqlite:{}", text(&dir.path().join("loaded.db")));
     for store in [sqlite, postgres.url("loaded"), "raft".to_owned()] {
         let data = Arc::new(tempfile::tempdir().expect("a folder"));
-        let dir = text(data.path());
         let store_args = ["--store", &store, "--encryption-keys", &keys];
-        let load = [&["load", &file, "--data-dir", &dir], &store_args[..]].concat();
-        ok(&state(&up, &load));
-        let refused = state(&up, &load);
-        assert!(
-            !refused.status.success() && printed(&refused).contains("already contains objects"),
-            "{}",
-            printed(&refused)
-        );
+        load(&file, data.path(), &store, &keys).expect("the store is empty");
+        let refused = load(&file, data.path(), &store, &keys).expect_err("the store is in use");
+        assert!(refused.contains("already contains objects"), "{refused}");
         let other = restart(data, &store_args);
         let there = other.kubectl();
         assert_eq!(uids(&there), uids(&k), "the same objects are in {store}");
         assert_eq!(there.ok(&["get", "secret", "egg", "--output", "jsonpath={.data.name}"]), "Y2FuYXJ5");
         there.ok(&["create", "configmap", "later"]);
     }
-    let dir = text(dir.path());
-    let nowhere = state(&up, &["load", &file, "--data-dir", &dir, "--store", "memory", "--encryption-keys", &keys]);
-    assert!(
-        !nowhere.status.success() && printed(&nowhere).contains("this store is not persistent"),
-        "{}",
-        printed(&nowhere)
-    );
+    let nowhere = load(&file, dir.path(), "memory", &keys).expect_err("nothing would be kept");
+    assert!(nowhere.contains("this store is not persistent"), "{nowhere}");
 }
 
 #[test]

@@ -20,7 +20,7 @@ pub(crate) use start::Start;
 use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
 use steersman_cli::settings::file::{self, Entry, File};
-use steersman_cli::settings::{CONFIG_FLAG, renamed, variable};
+use steersman_cli::settings::{CONFIG_FLAG, variable};
 use steersman_serving::{BACKGROUND_ENV, DashboardAddress};
 
 /// Default for `--rebalance-after`, in seconds.
@@ -39,13 +39,6 @@ fn settings(command: &Command) -> impl Iterator<Item = (&str, &Arg)> {
     long.filter(|(key, _)| *key != CONFIG_FLAG && !NON_SETTING_FLAGS.contains(key))
 }
 
-/// Returns the variable of a setting: that of the old name if only that is set.
-fn variable_in_use(command: &str, key: &str) -> String {
-    let old = renamed::old_name(key, command == file::AGENT).map(variable);
-    let is_set = |name: &String| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-    old.filter(|old| is_set(old) && !is_set(&variable(key))).unwrap_or_else(|| variable(key))
-}
-
 fn subcommand<'a>(command: &'a Command, name: &str) -> &'a Command {
     command.find_subcommand(name).expect("the command is in COMMANDS")
 }
@@ -53,16 +46,15 @@ fn subcommand<'a>(command: &'a Command, name: &str) -> &'a Command {
 /// Lets environment variables set the settings. Empty variables are ignored.
 fn with_variables(command: Command) -> Command {
     let is_empty = |name: &str| std::env::var_os(name).is_some_and(|value| value.is_empty());
-    let named = |command_name: &str, arg: Arg| {
+    let named = |arg: Arg| {
         let key = arg.get_long().filter(|key| !NON_SETTING_FLAGS.contains(key));
-        match key.map(|key| variable_in_use(command_name, key)) {
+        match key.map(variable) {
             Some(name) if !is_empty(&name) => arg.env(name).hide_env(true),
             _ => arg.env(None::<&str>),
         }
     };
-    let all =
-        |command_name: &str, command: Command| command.mut_args(|arg| named(command_name, arg)).after_help(AFTER_HELP);
-    COMMANDS.iter().fold(command, |command, name| command.mut_subcommand(name, |command| all(name, command)))
+    let all = |command: Command| command.mut_args(named).after_help(AFTER_HELP);
+    COMMANDS.iter().fold(command, |command, name| command.mut_subcommand(name, all))
 }
 
 /// Checks the value of a setting.
@@ -93,7 +85,7 @@ fn explain_unknown_key(command: &Command, entry: &Entry) -> String {
     let (section, other) = if entry.for_agent { ("agent", "up") } else { ("up", "agent") };
     if has(other) {
         let location = if entry.for_agent { "at the top level, before any table" } else { "in the table [agent]" };
-        return format!("{} belongs {location}", entry.written);
+        return format!("{} belongs {location}", entry.key);
     }
     match closest_setting(subcommand(command, section), &entry.key) {
         Some(suggestion) => format!("unknown setting {}: did you mean {suggestion}?", entry.key),
@@ -131,8 +123,7 @@ impl UnknownVariable {
 fn unknown_variables(command: &Command) -> Vec<UnknownVariable> {
     let known = |name: &str| {
         let mut all = COMMANDS.iter().flat_map(|command_name| settings(subcommand(command, command_name)));
-        let mut old = renamed::RENAMED.iter().map(|renamed| variable(renamed.old));
-        name == variable(CONFIG_FLAG) || all.any(|(key, _)| variable(key) == name) || old.any(|old| old == name)
+        name == variable(CONFIG_FLAG) || all.any(|(key, _)| variable(key) == name)
     };
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     let names = names.filter(|name| name.starts_with(&variable("")) && !known(name));
@@ -159,45 +150,24 @@ fn file_errors(command: &Command, file: &File) -> Vec<anyhow::Error> {
     let checked = file.entries.iter().map(|entry| match argument(command, entry) {
         None => Err(explain_unknown_key(command, entry)),
         Some(arg) => validate(arg, &entry.values)
-            .map_err(|reason| format!("{} = {}: {reason}", entry.written, entry.values.join(", "))),
+            .map_err(|reason| format!("{} = {}: {reason}", entry.key, entry.values.join(", "))),
     });
     let located = file.entries.iter().zip(checked);
     let located = located.filter_map(|(entry, checked)| Some(format!("{}: {}", file.location(entry), checked.err()?)));
-    let mut all: Vec<String> = located.chain(duplicate_name_errors(file)).collect();
-    // Reports an old name with several new ones once.
-    all.dedup();
-    all.into_iter().map(anyhow::Error::msg).collect()
-}
-
-/// Returns errors for settings that the file has under both names.
-fn duplicate_name_errors(file: &File) -> impl Iterator<Item = String> {
-    let old = file.entries.iter().filter(|entry| entry.written != entry.key);
-    old.filter_map(|old| {
-        let is_same =
-            |entry: &&Entry| entry.key == old.key && entry.for_agent == old.for_agent && entry.written == entry.key;
-        let new = file.entries.iter().find(is_same)?;
-        let both = renamed::both_names_error(&old.written, &format!("{} in line {}", new.key, new.line));
-        Some(format!("{}: {both}", file.location(old)))
-    })
+    located.map(anyhow::Error::msg).collect()
 }
 
 /// Returns all errors in the variables that apply to a command.
 fn variable_errors(command: &Command) -> Vec<anyhow::Error> {
     let value = |name: &str| std::env::var(name).ok().filter(|text| !text.is_empty());
     let checked = settings(command).filter_map(|(key, arg)| {
-        let name = variable_in_use(command.get_name(), key);
+        let name = variable(key);
         let text = value(&name)?;
-        let old = renamed::old_name(key, command.get_name() == file::AGENT).map(variable);
-        if let Some(old) = old.filter(|old| *old != name && value(old).is_some()) {
-            return Some(renamed::both_names_error(&old, &name));
-        }
         let reason = validate(arg, std::slice::from_ref(&text)).err()?;
         let shown = if arg.is_hide_env_values_set() { String::new() } else { format!("={text}") };
         Some(format!("{name}{shown}: {reason}"))
     });
-    let mut all: Vec<String> = checked.collect();
-    all.dedup();
-    all.into_iter().map(anyhow::Error::msg).collect()
+    checked.map(anyhow::Error::msg).collect()
 }
 
 /// Makes the values of the settings file the defaults of a command.
@@ -229,7 +199,7 @@ fn origin(command: &str, key: &str, source: Option<ValueSource>, file: Option<&F
     });
     match source {
         Some(ValueSource::CommandLine) => format!("--{key}"),
-        Some(ValueSource::EnvVariable) => variable_in_use(command, key),
+        Some(ValueSource::EnvVariable) => variable(key),
         _ => entry.unwrap_or_else(|| "default".to_owned()),
     }
 }
@@ -368,7 +338,6 @@ pub(crate) fn command_line<Cli: Parser>(
     let mut start = None;
     let mut args = std::borrow::Cow::Borrowed(args);
     if let Some(name) = name {
-        args = renamed::rewrite_flags(&args, name == file::AGENT).map_err(anyhow::Error::msg)?.into();
         file = settings_file(&command, name, args.to_mut())?;
         let mut errors = variable_errors(subcommand(&command, name));
         errors.extend(file.iter().flat_map(|file| file_errors(&command, file)));

@@ -1,6 +1,6 @@
 //! The page of the documentation that lists all settings.
 
-use super::{COMMANDS, renamed, settings, subcommand, variable};
+use super::{COMMANDS, settings, subcommand, variable};
 use crate::cli::Cli;
 use crate::manual::reference::cell;
 use clap::{Arg, CommandFactory as _};
@@ -16,15 +16,6 @@ const HEAD: &str = "\
 You can give each setting of `steer up`, `steer server` and `steer agent` as a `--KEY` flag, an environment variable, or a
 key in `steersman.toml`. Agent settings go in that file's `[agent]` table. A flag overrides a variable, and a variable
 overrides the file. See [Configuration](../guides/configuration.md) for examples.
-";
-
-const OLD_NAMES_HEAD: &str = "
-## Old names
-
-These names still work as flags, variables and keys.
-
-| Old | Today | Commands |
-|---|---|---|
 ";
 
 /// The heading of the settings that have none in the help.
@@ -122,11 +113,6 @@ fn page() -> String {
                 [names, cell(&setting.value), cell(&setting.default), code_list(commands), cell(&setting.meaning)];
             let _ = writeln!(text, "| {} |", cells.join(" | "));
         }
-    }
-    text.push_str(OLD_NAMES_HEAD);
-    for name in &renamed::RENAMED {
-        let commands = if name.for_agent { "`agent`" } else { "`up`, `server`" };
-        let _ = writeln!(text, "| `{}` | `{}` | {commands} |", name.old, name.new.join("` and `"));
     }
     text
 }

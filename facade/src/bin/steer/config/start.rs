@@ -320,6 +320,28 @@ mod tests {
         assert!(record(&line).applies_folder);
     }
 
+    /// Release 0.1.5 also accepted `--member`, `--address` and others, but recorded them under the names below.
+    #[test]
+    fn the_flags_that_0_1_5_recorded_repeat_its_start() {
+        let server = serde_json::json!({
+            "advertise-address": ["192.0.2.1"],
+            "default-not-ready-toleration-seconds": ["7"],
+            "default-unreachable-toleration-seconds": ["7"],
+            "history-retention": ["60"],
+            "horizontal-pod-autoscaler-sync-period": ["1"],
+            "node-monitor-grace-period": ["5"],
+            "node-name": ["a"],
+            "server-name": ["b"],
+        });
+        let agent = serde_json::json!({"node-ip": ["192.0.2.2"], "node-name": ["c"]});
+        for (command, flags) in [("up", server), ("agent", agent)] {
+            let saved = serde_json::json!({"command": command, "directory": "/", "flags": flags, "withheld": []});
+            let last: Start = serde_json::from_value(saved).expect("a record");
+            let repeated = record(&format!("{command} {}", last.flags().expect("whole").join(" ")));
+            assert_eq!(repeated.flags, last.flags);
+        }
+    }
+
     #[test]
     fn a_restart_offers_the_devices_of_a_compose_file() {
         let mut start = record("up --devices a.io/b=/dev/b");

@@ -1,7 +1,7 @@
 //! `steer backup`: saves, lists, prunes and restores backups.
 
 mod node_names;
-pub(super) mod plan;
+mod plan;
 mod repository;
 pub(crate) mod repository_restore;
 mod sources;

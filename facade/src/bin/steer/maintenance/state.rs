@@ -1,5 +1,5 @@
-//! `steer state`: exports all objects of a running or stopped cluster, loads them into a new one,
-//! compares exports, and moves them to another store.
+//! `steer state`: exports all objects of a running or stopped cluster, compares exports, and moves the objects to
+//! another store.
 
 mod diff;
 mod recover;
@@ -21,9 +21,6 @@ use steersman_cli::{local, out};
 pub(crate) enum State {
     /// Save all objects from the running cluster, or from a stopped one if you pass --data-dir or --store
     Save(Save),
-    /// Like `steer backup restore FILE`, but only into an empty store
-    #[command(hide = true)]
-    Load(Load),
     /// Compare two saved states, or a saved state and the running cluster. Exits with 1 if they differ
     Diff(diff::Diff),
     /// Copy all data to another store, from the running cluster or, if you pass --data-dir or --store, from a stopped
@@ -45,16 +42,6 @@ pub(crate) struct Save {
     plain_secrets: bool,
     #[command(flatten)]
     client: ClientFlags,
-    #[command(flatten)]
-    place: StoreOptions,
-}
-
-/// The arguments of `state load`.
-#[derive(Debug, Args)]
-pub(crate) struct Load {
-    /// File to read; `-` reads standard input
-    #[arg(value_name = "FILE")]
-    file: PathBuf,
     #[command(flatten)]
     place: StoreOptions,
 }
@@ -134,7 +121,6 @@ impl StoreOptions {
 pub(crate) async fn run(state: State) -> anyhow::Result<ExitCode> {
     match state {
         State::Save(arguments) => Box::pin(save(arguments)).await?,
-        State::Load(arguments) => Box::pin(load(arguments)).await?,
         State::Move(arguments) => Box::pin(move_to(arguments)).await?,
         State::Recover(arguments) => Box::pin(recover::run(arguments)).await?,
         State::Diff(arguments) => return Ok(diff::run(arguments).await),
@@ -192,13 +178,6 @@ fn read(path: &Path) -> anyhow::Result<StateFile> {
     };
     read.with_context(|| path.display().to_string())?;
     StateFile::read(&text).with_context(|| path.display().to_string())
-}
-
-async fn load(Load { file, place: store_options }: Load) -> anyhow::Result<()> {
-    let state = read(&file)?;
-    store_options.new_cluster()?.load_state(&state).await?;
-    super::backup::plan::grants(&state)?.iter().for_each(out::eprintln);
-    out::println(format!("{} objects loaded, from revision {} of {}", state.objects.len(), state.revision, state.time))
 }
 
 async fn move_to(Move { to, client, place: store_options }: Move) -> anyhow::Result<()> {

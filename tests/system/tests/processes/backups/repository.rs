@@ -48,7 +48,7 @@ impl Repository {
             None => text(&dir.path().join("repository")),
         };
         let repository = Self::create(dir, address, &server.map(S3Server::variables).unwrap_or_default());
-        assert!(ok(&repository.run(&["init"])).contains("keep a copy of"));
+        assert!(ok(&repository.run(&["repository", "init"])).contains("keep a copy of"));
         repository
     }
 
@@ -112,10 +112,10 @@ exec '{real}' "$@"
         ]
     }
 
-    /// Runs `steer backup repository` without a server.
+    /// Runs `steer backup` on this repository, without a server.
     fn run(&self, words: &[&str]) -> Output {
         let mut steer = Command::new(binary());
-        steer.args(["backup", "repository"]).args(words).args(self.flags());
+        steer.arg("backup").args(words).args(self.flags());
         steer.env_clear().env("PATH", self.path()).env("HOME", self.dir.path()).output().expect("it starts")
     }
 
@@ -242,7 +242,7 @@ fn claims_and_namespaces_are_restored_into_the_running_cluster_or_by_restic_alon
     repository.shell(&format!("{unpack} && diff -r --no-dereference alone '{}'", tables.display()));
 
     write_word(&tables, "late");
-    let restore = |words: &[&str]| ask(&up, &[&["restore", "--namespace=shop"], words].concat());
+    let restore = |words: &[&str]| backup(&up, &[&["restore", "--namespace=shop"], words].concat());
     refused(&restore(&["--claim=tables"]), "already exists and keeps its files");
     refused(&restore(&[]), "-n shop --replace`");
     let second = join(&up, "second");
@@ -283,7 +283,7 @@ fn the_claim_of_a_lost_node_keeps_its_last_copy_and_returns_on_another_node() {
 
     let _second = join(&up, "second");
     k.ok(&["delete", "node", "first"]);
-    let printed = ok(&ask(&up, &["restore", "--namespace=shop", "--claim=db", "--replace"]));
+    let printed = ok(&backup(&up, &["restore", "--namespace=shop", "--claim=db", "--replace"]));
     assert!(printed.contains(&format!("they are from {whole}")), "{printed}");
     wait_for_log(&k, &["early"]);
 }
@@ -291,9 +291,9 @@ fn the_claim_of_a_lost_node_keeps_its_last_copy_and_returns_on_another_node() {
 #[test]
 fn init_creates_a_repository_once_and_leaves_no_useless_key() {
     let repository = Repository::initialized(None);
-    assert!(ok(&repository.run(&["list"])).contains("has no backups"));
+    assert!(ok(&repository.run(&["repository", "list"])).contains("has no backups"));
     fs::remove_file(repository.file("key")).expect("init has written it");
-    refused(&repository.run(&["init"]), "restic init failed");
+    refused(&repository.run(&["repository", "init"]), "restic init failed");
     assert!(!repository.file("key").exists());
 }
 
@@ -329,7 +329,7 @@ fn a_new_machine_starts_from_the_scheduled_backups_and_one_key() {
     let data = Arc::new(tempfile::tempdir().expect("a folder"));
     let key = fs::read(repository.file("key")).expect("it exists");
     fs::write(repository.file("key"), "another").expect("written");
-    refused(&repository.run(&["restore-cluster", "--data-dir", &text(data.path())]), "wrong password");
+    refused(&repository.run(&["restore", "latest", "--data-dir", &text(data.path())]), "wrong password");
     assert_eq!(names(data.path()), Vec::<String>::new());
     fs::write(repository.file("key"), key).expect("written");
 
@@ -381,15 +381,15 @@ fn failed_backups_leave_no_snapshot_and_a_failed_restore_leaves_the_files() {
     wait_for_log(&up.kubectl(), &["started"]);
     let pod = || up.kubectl().ok(&["get", "pods", "--namespace=shop", "--output=jsonpath={.items[*].metadata.uid}"]);
     let before = pod();
-    refused(&ask(&up, &["restore", "--namespace=shop", "--claim=db", "--replace"]), "the bucket is gone");
+    refused(&backup(&up, &["restore", "--namespace=shop", "--claim=db", "--replace"]), "the bucket is gone");
     assert_eq!((word(&db).as_str(), pod()), ("late", before));
     let copy = ["restore", "--namespace=shop", "--claim=db", "--as=copy"];
-    refused(&ask(&up, &copy), "delete the claim to abandon the restore");
+    refused(&backup(&up, &copy), "delete the claim to abandon the restore");
     repository.set_fault("none");
     refused(&ask(&up, &["save"]), "its restore is not complete");
     let printed = ok(&ask(&up, &[&copy[..], &[first_name.as_str()]].concat()));
     assert!(!printed.contains("failed"), "{printed}");
-    ok(&ask(&up, &["restore", &first_name, "--namespace=shop", "--claim=db", "--replace"]));
+    ok(&backup(&up, &["restore", &first_name, "--namespace=shop", "--claim=db", "--replace"]));
     wait_for_log(&up.kubectl(), &["early"]);
 }
 

@@ -16,7 +16,14 @@ fn a_cluster_outlives_a_database_that_is_silent_for_long() {
     let postgres = Postgres::start();
     let url = postgres.url("silent");
     // If the outage counted as silence of the node, its pods would move a second later.
-    let healing = ["--node-grace", "8", "--evacuate-after", "1"];
+    let healing = [
+        "--node-monitor-grace-period",
+        "8",
+        "--default-not-ready-toleration-seconds",
+        "1",
+        "--default-unreachable-toleration-seconds",
+        "1",
+    ];
     let options = [["--default-runtime", "process", "--store", &url], healing].concat();
     let up = SteerUp::start_with(Options::with(&options));
     let k = up.kubectl();

@@ -14,8 +14,8 @@ use steersman_tests::wait::until;
 use tempfile::TempDir;
 
 fn three_voters() -> [SteerUp; 3] {
-    let first = Backend::Raft.first(&["--member", "a"]);
-    let [second, third] = ["b", "c"].map(|name| Backend::Raft.another(&first, &["--member", name]));
+    let first = Backend::Raft.first(&["--server-name", "a"]);
+    let [second, third] = ["b", "c"].map(|name| Backend::Raft.another(&first, &["--server-name", name]));
     Backend::Raft.wait_for_voters(&first.kubectl());
     [first, second, third]
 }
@@ -95,7 +95,7 @@ fn a_server_that_was_left_out_of_a_recovery_advises_against_a_second_one() {
 
 #[test]
 fn a_single_server_hands_over_to_a_new_machine_and_ends_its_pods() {
-    let mut old = Backend::Raft.first(&["--member", "old", "--nodes", "1", "--leave-pods"]);
+    let mut old = Backend::Raft.first(&["--server-name", "old", "--nodes", "1", "--leave-pods"]);
     let k = old.kubectl();
     let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"},
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}});
@@ -105,7 +105,7 @@ fn a_single_server_hands_over_to_a_new_machine_and_ends_its_pods() {
     let overrides = format!("--overrides={}", json!({"spec": spec}));
     k.ok(&["run", "sleeper", "--image=none", &overrides, "--command", "--", "sleep", "1000"]);
     k.wait_for(TIMEOUT, "pod/sleeper", "{.status.phase}", "Running");
-    let new = Backend::Raft.another(&old, &["--member", "new"]);
+    let new = Backend::Raft.another(&old, &["--server-name", "new"]);
     let _agent = Agent::join(&old, "other");
     k.wait_for(TIMEOUT, "node/other", r#"{.status.conditions[?(@.type=="Ready")].status}"#, "True");
     let refusal = cluster(&new, &["remove", "old"]).expect_err("the volume would stay behind");

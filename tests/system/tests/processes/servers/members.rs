@@ -37,8 +37,9 @@ fn writing(kubectl: Kubectl) -> (Sender<()>, JoinHandle<usize>) {
 fn servers_join_vote_and_lead_by_command_while_every_write_succeeds() {
     let dir = tempfile::tempdir().expect("a folder");
     let steer = without_a_node(dir.path());
-    let start =
-        |name: &str, more: &[&str]| SteerUp::start_binary(&steer, Options::with(&[&["--member", name], more].concat()));
+    let start = |name: &str, more: &[&str]| {
+        SteerUp::start_binary(&steer, Options::with(&[&["--server-name", name], more].concat()))
+    };
     let a = start("a", &[]);
     let join = |name: &str| start(name, &["--join", a.url(), "--token", &server_token(&a)]);
     let (stop, written) = writing(a.kubectl());

@@ -46,7 +46,7 @@ fn without_a_quorum_only_stale_reads_succeed() {
     let together = Backend::Raft;
     let first = together.first(&[]);
     let second = together.another(&first, &[]);
-    let third = together.another(&first, &["--member", "third"]);
+    let third = together.another(&first, &["--server-name", "third"]);
     let k = second.kubectl();
     together.wait_for_voters(&k);
     k.ok(&["create", "configmap", "before"]);

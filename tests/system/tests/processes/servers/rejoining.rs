@@ -18,7 +18,7 @@ fn server_id(server: &SteerUp, name: &str) -> u64 {
 fn a_removed_or_wiped_server_rejoins_with_a_new_id() {
     let first = Backend::Raft.first(&[]);
     let join = || {
-        let words = ["--join", first.url(), "--token", &server_token(&first), "--member", "second"];
+        let words = ["--join", first.url(), "--token", &server_token(&first), "--server-name", "second"];
         Backend::start(&words, &[], Arc::new(tempfile::tempdir().expect("a folder")))
     };
     let remove = || cluster(&first, &["remove", "second"]).unwrap_or_else(|output| panic!("{output}"));
@@ -28,10 +28,10 @@ fn a_removed_or_wiped_server_rejoins_with_a_new_id() {
     remove();
     assert!(!second.wait_for_exit(TIMEOUT).success());
     let token = server_token(&first);
-    let again = ["--join", first.url(), "--token", &token, "--member", "second"];
+    let again = ["--join", first.url(), "--token", &token, "--server-name", "second"];
     // At its old address it rejoins no group, but still learns of its removal.
     let address = second.url().trim_start_matches("https://");
-    for words in [&again[..], &["--member", "second", "--listen", address]] {
+    for words in [&again[..], &["--server-name", "second", "--listen", address]] {
         let output = start_error(words, second.data().path());
         assert!(
             output.contains("this server was removed from the cluster") && output.contains("with an empty directory"),

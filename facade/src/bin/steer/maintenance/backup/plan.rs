@@ -54,7 +54,7 @@ pub(super) fn show(
 }
 
 /// Describes the grants that a saved state makes valid again.
-pub(in crate::maintenance) fn grants(state: &StateFile) -> anyhow::Result<Vec<String>> {
+fn grants(state: &StateFile) -> anyhow::Result<Vec<String>> {
     let accounts = state.objects.iter().filter(|saved| saved.key.kind == Kind::ServiceAccount);
     let accounts = accounts.map(|saved| saved.value()).collect::<Result<Vec<_>, _>>()?;
     Ok(describe_grants(&accounts, Time::from_secs(out::now())))

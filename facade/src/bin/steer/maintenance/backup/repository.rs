@@ -1,9 +1,6 @@
 //! `steer backup repository`: the backups in a restic repository. Most commands ask the running server, which has the key.
 
-use super::plan::RestoreChoices;
-use super::repository_restore::restore_stopped;
 use super::sources::Terminal;
-use crate::maintenance::state::StoreOptions;
 use crate::server::repository_flags::RepositoryFlags;
 use anyhow::{Context as _, anyhow, bail};
 use clap::builder::NonEmptyStringValueParser;
@@ -35,12 +32,6 @@ pub(crate) enum Command {
     /// Tell the server to remove the data that a check found damaged, and save a new backup. Everything that can still
     /// be restored is kept
     Repair(ClientFlags),
-    /// The same as `steer backup restore --namespace`
-    #[command(hide = true)]
-    Restore(Restore),
-    /// The same as `steer backup restore`, with a repository
-    #[command(hide = true)]
-    RestoreCluster(RestoreCluster),
 }
 
 /// Arguments of `backup repository save`.
@@ -64,27 +55,6 @@ pub(crate) struct List {
     volumes: bool,
     #[command(flatten)]
     repository: RepositoryFlags,
-    #[command(flatten)]
-    client: ClientFlags,
-}
-
-/// Arguments of `backup repository restore`.
-#[derive(Debug, Args)]
-pub(crate) struct Restore {
-    /// Backup name. `latest` means the most recent backup that contains files from the claim or namespace
-    #[arg(value_name = "BACKUP", default_value = "latest")]
-    backup: String,
-    /// Namespace in the backup
-    #[arg(short, long, value_name = "NAME")]
-    namespace: String,
-    #[command(flatten)]
-    part: PartFlags,
-    /// Replace the files in existing claims, or at --path, and restart their pods. A copy of the old files is kept
-    #[arg(long)]
-    replace: bool,
-    /// Show the plan without changing anything
-    #[arg(long)]
-    dry_run: bool,
     #[command(flatten)]
     client: ClientFlags,
 }
@@ -125,20 +95,6 @@ impl PartFlags {
     }
 }
 
-/// Arguments of `backup repository restore-cluster`.
-#[derive(Debug, Args)]
-pub(crate) struct RestoreCluster {
-    /// Name of the backup
-    #[arg(value_name = "BACKUP", default_value = "latest")]
-    backup: String,
-    #[command(flatten)]
-    choices: RestoreChoices,
-    #[command(flatten)]
-    repository: RepositoryFlags,
-    #[command(flatten)]
-    place: StoreOptions,
-}
-
 /// Runs `backup repository`.
 ///
 /// # Errors
@@ -155,15 +111,6 @@ pub(super) async fn run(command: Command) -> anyhow::Result<()> {
         Command::Prune(client) => ask(&client, &RepositoryRequest::Prune).await.map(drop),
         Command::Check(client) => ask(&client, &RepositoryRequest::Check).await.map(drop),
         Command::Repair(client) => ask(&client, &RepositoryRequest::Repair).await.map(drop),
-        Command::Restore(Restore { backup, namespace, part, replace, dry_run, client }) => {
-            let mut request = part.request(&backup, namespace)?;
-            request.replace = replace;
-            request.dry_run = dry_run;
-            restore(&client, request).await
-        }
-        Command::RestoreCluster(RestoreCluster { backup, choices, repository, place }) => {
-            restore_stopped(repository, &backup, &choices, &place).await
-        }
     }
 }
 
