@@ -113,11 +113,3 @@ pub type Str = smol_str::SmolStr;
 /// A subtree that equal objects share (containers, tolerations, affinities). Cheap to clone, copied
 /// on write.
 pub type Shared<T> = std::sync::Arc<T>;
-
-/// Feature-gated modules. The facade imports them with a glob because it cannot see which of this crate's features are
-/// enabled.
-#[doc(hidden)]
-pub mod optional {
-    #[cfg(feature = "testing")]
-    pub use crate::testing;
-}

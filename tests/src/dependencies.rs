@@ -143,14 +143,22 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "steersman-system",
         ],
     ),
-    ("steersman-serving", &["steersman-cli", "steersman-core", "steersman-dashboard", "steersman-files"]),
+    (
+        "steersman-serving",
+        &["steersman-cli", "steersman-core", "steersman-dashboard", "steersman-files", "steersman-http"],
+    ),
     (
         "steersman-earlier",
         &[
+            "steersman-application",
             "steersman-cli",
             "steersman-core",
             "steersman-dashboard",
+            "steersman-domain",
+            "steersman-driver",
             "steersman-files",
+            "steersman-http",
+            "steersman-kubernetes",
             "steersman-network",
             "steersman-runtime",
             "steersman-serving",
@@ -158,7 +166,15 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "steersman-simulate",
-        &["steersman-application", "steersman-cli", "steersman-core", "steersman-kubernetes", "steersman-projects"],
+        &[
+            "steersman-application",
+            "steersman-cli",
+            "steersman-core",
+            "steersman-domain",
+            "steersman-driver",
+            "steersman-kubernetes",
+            "steersman-projects",
+        ],
     ),
     (
         "steersman",
@@ -167,6 +183,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "steersman-backup",
             "steersman-cli",
             "steersman-core",
+            "steersman-data-path",
             "steersman-diagnosis",
             "steersman-domain",
             "steersman-driver",

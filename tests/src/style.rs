@@ -120,8 +120,7 @@ impl Visit<'_> for TupleBindings {
 }
 
 /// The permitted globs, with their files. The comment beside each gives the reason.
-const PERMITTED_GLOBS: [(&str, &str); 2] =
-    [("facade/core/src/domain.rs", "steersman_domain::optional"), ("facade/src/lib.rs", "steersman_core")];
+const PERMITTED_GLOBS: [(&str, &str); 1] = [("facade/src/lib.rs", "steersman_core")];
 
 /// Returns a sentence for each `pub use …::*` in the facade, unless the glob names a module that the same file
 /// declares. Any other glob can lead to another crate, and would release each name that the crate gains.

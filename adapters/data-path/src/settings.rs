@@ -37,7 +37,7 @@ pub struct NetworkSettings {
     pub host_services: Option<Vec<String>>,
     /// The file in which the gateway records each request, as a line of JSON.
     pub access_log: Option<PathBuf>,
-    /// Runs the network in a process that outlives this one. The program must call `steersman::serve_network`.
+    /// Runs the network in a process that outlives this one. The program must call `serve_network`.
     #[doc(hidden)]
     pub has_process: bool,
 }

@@ -21,7 +21,7 @@
 //! | Run background [`jobs`] | [`JobType`](jobs::JobType), [`JobQueue`](jobs::JobQueue), [`JobHandle`](jobs::JobHandle), [`JobError`](jobs::JobError) |
 //! | Run long-lived workers | [`WorkerType`](jobs::WorkerType), [`Workers`](jobs::Workers) |
 //! | Run [`functions`] from manifests, and send them messages | [`Registry`](functions::Registry), [`Context`](functions::Context) |
-//! | Read, write and watch objects | [`Handle`] (a [`Cluster`] dereferences to it), [`Query`], [`Watch`], [`ApiError`], and the entities in [`domain::kinds`] |
+//! | Read, write and watch objects | [`Handle`] (a [`Cluster`] dereferences to it), [`Query`], [`Watch`], [`ApiError`], and the entities in [`domain`] |
 //! | Test in virtual time, with fault injection | [`Simulation`](simulation::Simulation), [`SimulatedCluster`](simulation::SimulatedCluster) |
 //! | Run programs written for `KubernetesOrchestrator` | [`compat`] |
 //!
@@ -66,7 +66,6 @@ mod host_repositories;
 #[cfg(feature = "server")]
 pub mod http;
 pub mod jobs;
-pub mod kubernetes;
 mod mocks;
 mod nodes;
 mod options;
@@ -89,7 +88,6 @@ pub use crate::options::scheduling::Scheduling;
 #[cfg(any(feature = "raft", feature = "replication"))]
 pub use cluster::ServersBuilder;
 pub use cluster::{Cluster, ClusterBuilder, InvalidStorage, Storage};
-pub use compat as orchestrator;
 pub use error::StartError;
 pub use handle::{ApplyError, Handle, Query, Timeout, WaitError, Watch, WatchEvent};
 #[cfg(feature = "server")]
@@ -107,5 +105,6 @@ pub use steersman_application::snapshot::Snapshot;
 pub use steersman_diagnosis::{Diagnosis, Finding, ObjectRef, Severity};
 pub use steersman_domain::container_network::{ClusterCidr, InvalidClusterCidr};
 pub use steersman_domain::{InvalidKubernetesVersion, KubernetesVersion};
+pub use steersman_kubernetes::YamlError;
 pub use steersman_store::{KeyError, KeyRing, SavedObject, StateFile, StateFileError};
 pub use steersman_system::{OsEntropy, SystemClock, TokioSpawner};

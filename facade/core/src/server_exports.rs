@@ -10,23 +10,13 @@ pub use crate::data_dir::DataDirError;
 pub use crate::error::GroupError;
 pub use crate::nodes::leftovers::{Leftovers, LeftoversError};
 pub use crate::nodes::remote::{JoinError, JoinedNode, NodeOptions, NodeSettings};
-#[doc(hidden)]
-pub use steersman_application::backups::protocol::{RepositoryReply, RepositoryRequest, RestoreRequest};
 pub use steersman_application::sandbox::{AllowedSysctl, InvalidSysctl};
 pub use steersman_backup::{Backup, BackupFolder, BackupRepository, BackupRepositoryError};
-#[doc(hidden)]
-pub use steersman_backup::{ClusterArchive, VolumeArchives};
-#[doc(hidden)]
-pub use steersman_data_path::{NETWORK_ARGUMENT, serve_network};
 pub use steersman_data_path::{NetworkSettings, PathError};
 pub use steersman_domain::backups::{BackupRetention, InvalidBackupRetention};
-#[doc(hidden)]
-pub use steersman_domain::backups::{RepositoryBackup, VolumeCopy};
 pub use steersman_domain::pod_logs::LogRetention;
 pub use steersman_gateway::acme::AcmeSettings;
 pub use steersman_runtime::{DeviceSetting, ImageSettings, InvalidDeviceSetting, LocalImages, RegistryMirror};
-#[doc(hidden)]
-pub use steersman_store::write_whole;
 
 /// Turns this process into a shim if it was started as one. If your clusters run processes or containers, call this at
 /// the very start of `main`.

@@ -6,8 +6,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use steersman_cli::out;
 use steersman_core::Cluster;
-use steersman_core::http::{LinkIssuer, User};
+use steersman_core::http::User;
 use steersman_dashboard::{Files, Machines, Remote, Sessions, Site, Tls, Transport};
+use steersman_http::LinkIssuer;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 

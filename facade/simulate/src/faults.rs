@@ -4,7 +4,7 @@ use super::nodes::Spec;
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
-use steersman_core::domain::spans;
+use steersman_domain::spans;
 
 /// A power failure of a node, temporary or permanent.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! GPUs in thousandths, so that whole devices and shares add up in reports.
 
-use steersman_core::application::scheduling::{GPU, GPU_MILLI};
-use steersman_core::domain::ledger::Resources;
+use steersman_application::scheduling::{GPU, GPU_MILLI};
+use steersman_core::domain::Resources;
 
 /// One device in thousandths.
 pub(crate) const MILLI_PER_GPU: i64 = 1000;

@@ -9,8 +9,8 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
-use steersman_core::application::driver::agent::RUN_FOR;
-use steersman_core::application::scheduling::{GPU, GPU_MILLI};
+use steersman_application::scheduling::{GPU, GPU_MILLI};
+use steersman_driver::node_agent::RUN_FOR;
 
 /// The label on Jobs that `steer simulate` creates from a trace.
 pub(crate) const TRACE: &str = "steersman.io/trace";

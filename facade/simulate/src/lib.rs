@@ -32,7 +32,7 @@ use steersman_cli::client::ClientFlags;
 use steersman_cli::{dump, out};
 use steersman_core::Scheduling;
 use steersman_core::application::scheduling::Profile;
-use steersman_core::domain::spans;
+use steersman_domain::spans;
 
 /// The arguments of `simulate`.
 #[derive(Debug, Args)]

@@ -8,12 +8,11 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
+use steersman_application::scheduling::GPU;
 use steersman_cli::dump;
-use steersman_core::application::scheduling::GPU;
-use steersman_core::domain::ledger::Resources;
-use steersman_core::domain::validate::validate_create;
-use steersman_core::domain::{Kind, Node, Object, Resource as _};
+use steersman_core::domain::{Kind, Node, Object, Resource as _, Resources};
 use steersman_core::simulation::SimulatedNode;
+use steersman_domain::validate::validate_create;
 use steersman_kubernetes::{Gvk, check_fields, flatten_lists, yaml_documents};
 
 /// Default pod capacity of a node, as in Kubernetes.

@@ -6,11 +6,10 @@ use super::stats::{self, Counts};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use steersman_core::domain::ledger::Resources;
-use steersman_core::domain::meta::condition;
 use steersman_core::domain::{
-    DaemonSet, Deployment, Job, Node, ObjectMeta, Pod, PodDisruptionBudget, ReplicaSet, StatefulSet,
+    DaemonSet, Deployment, Job, Node, ObjectMeta, Pod, PodDisruptionBudget, ReplicaSet, Resources, StatefulSet,
 };
+use steersman_domain::meta::condition;
 
 /// Maximum points of the timeline.
 const MAX_POINTS: usize = 1000;

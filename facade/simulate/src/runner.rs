@@ -10,12 +10,11 @@ use super::stats::Stats;
 use anyhow::Context as _;
 use std::time::Duration;
 use steersman_application::client::{DeleteOptions, Selection, Write, WriteOptions};
-use steersman_core::application::driver::world::Snapshot;
 use steersman_core::domain::ports::Scope;
 use steersman_core::domain::selector::{FieldRequirement, FieldSelector};
 use steersman_core::domain::{Kind, Node, Pod};
 use steersman_core::simulation::{SimulatedCluster, Simulation};
-use steersman_core::{Handle, Scheduling};
+use steersman_core::{Handle, Scheduling, Snapshot};
 use steersman_projects::files::Document;
 
 /// Handlers of all runtimes, since the simulation ignores the runtime in a manifest.

@@ -5,12 +5,11 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_core::application::driver::agent::RUN_FOR;
-use steersman_core::application::reconcile::fnv64;
-use steersman_core::application::scheduling::GPU;
-use steersman_core::domain::ledger::Resources;
+use steersman_application::controllers::fnv64;
+use steersman_application::scheduling::GPU;
 use steersman_core::domain::ports::Change;
-use steersman_core::domain::{Key, Kind, Node, Pod, PodPhase, Str};
+use steersman_core::domain::{Key, Kind, Node, Pod, PodPhase, Resources, Str};
+use steersman_driver::node_agent::RUN_FOR;
 
 /// A pod that has not completed.
 #[derive(Debug)]

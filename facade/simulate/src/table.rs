@@ -2,8 +2,8 @@
 
 use super::report::{Failure, NodeReport, Report};
 use std::collections::BTreeMap;
+use steersman_application::scheduling::GPU;
 use steersman_cli::out;
-use steersman_core::application::scheduling::GPU;
 
 /// Maximum nodes to show; the most loaded ones come first.
 const MAX_NODES: usize = 20;

@@ -92,7 +92,7 @@ impl Args<'_> {
         Ok(Key::new(found, if found.info().namespaced { &namespace } else { "" }, &name))
     }
 
-    fn size(&mut self) -> Result<steersman::simulation::Resources, String> {
+    fn size(&mut self) -> Result<steersman::domain::Resources, String> {
         Ok(size(self.number("cpu", 8)?, self.number("memory", 16)?))
     }
 

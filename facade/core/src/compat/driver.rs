@@ -5,7 +5,7 @@
 
 use super::{AsyncOrchestrator, StartError};
 use crate::simulation::{SimulatedCluster, Simulation, SimulationBuilder};
-use crate::{Cluster, ClusterBuilder};
+use crate::{Cluster, ClusterBuilder, Snapshot};
 use parking_lot::Mutex;
 use std::future::Future;
 use std::sync::Arc;
@@ -156,7 +156,7 @@ fn run_cluster(cluster: ClusterBuilder, started_tx: &Sender<StartResult>, stoppe
 async fn start(cluster: ClusterBuilder) -> Result<Cluster, StartError> {
     let cluster = cluster.start().await?;
     let names = cluster.node_names();
-    let ready = |snapshot: &crate::application::driver::world::Snapshot| {
+    let ready = |snapshot: &Snapshot| {
         names.iter().all(|name| snapshot.get::<Node>("", name).is_some_and(|node| node.is_ready()))
     };
     cluster.until("all nodes are ready", READY_TIMEOUT, ready).await?;

@@ -140,7 +140,7 @@ impl Handle {
     ///
     /// Missing objects are created, and existing ones are updated with a strategic merge patch. Removing a field from
     /// the manifest does not remove it from the object. Objects without a namespace go into `default`. Documents
-    /// without an `apiVersion` are treated as workers that are addressed by name; see [`crate::kubernetes::k4s`].
+    /// without an `apiVersion` are read as k4s manifests, which describe workers that are addressed by name.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

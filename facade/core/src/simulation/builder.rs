@@ -3,7 +3,7 @@
 mod start;
 
 use super::record::RecorderOptions;
-use super::{Life, Resources, RuntimeFactory, RuntimeSeat, Stalled};
+use super::{Life, RuntimeFactory, RuntimeSeat, Stalled};
 use crate::error::describe_bootstrap;
 use crate::functions::Registry;
 use crate::history::HistoryLimits;
@@ -17,6 +17,7 @@ use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_application::scheduling::Rebalancing;
 use steersman_domain::Str;
+use steersman_domain::ledger::Resources;
 use steersman_domain::ports::{Change, Consensus, ContainerSpec, Runtime};
 use steersman_driver::node_agent::{SimulatedConfig, SimulatedLife};
 use steersman_driver::virtual_time::Order;

@@ -1,7 +1,6 @@
 //! A test's view of the simulated cluster: a client and a clock for the code under test, snapshots, and fault
 //! injection.
 
-use super::Resources;
 use super::nodes::{FaultError, Nodes, SharedNodeConfig};
 use super::provisioner::SimulatedProvisioner;
 use super::record::Recorder;
@@ -17,6 +16,7 @@ use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_application::snapshot::Snapshot;
 use steersman_domain::Str;
+use steersman_domain::ledger::Resources;
 use steersman_domain::ports::{Clock, Consensus, Entropy, NodeProvisioner, SandboxRecord, Store};
 use steersman_driver::api::Api;
 use steersman_driver::node_agent::SimulatedDirectories;

@@ -70,7 +70,6 @@ pub use nodes::{FaultError, Life, RuntimeFactory, RuntimeSeat};
 pub use servers::{RaftSimulation, SimulatedServers, hooks};
 use std::time::Duration;
 use steersman_application::snapshot::Snapshot;
-pub use steersman_domain::ledger::Resources;
 pub use steersman_driver::node_agent::SimulatedLife;
 use steersman_driver::virtual_time::Executor;
 pub use steersman_driver::virtual_time::{Order, SeededRng, Stalled};

@@ -1,7 +1,6 @@
 //! The machines of a simulated cluster, each with an agent, runtimes and a network link to the API,
 //! and the faults that can be injected.
 
-use super::Resources;
 use super::link::NetworkLink;
 use super::linked_agent::LinkedAgent;
 use crate::functions::{DrainSender, Functions};
@@ -14,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::Client;
 use steersman_application::pod_certificates::SimulatedCryptography;
+use steersman_domain::ledger::Resources;
 use steersman_domain::ports::{
     Clock, ContainerSpec, Entropy, Fleet, MetricsSource, ProvisionError, ProvisionedNode, Runtime, RuntimeError,
     SandboxRecord,

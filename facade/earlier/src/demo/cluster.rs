@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_cli::out;
-use steersman_core::application::usecase::Api;
-use steersman_core::application::usecase::logs::LogRequest;
+use steersman_core::application::api::Api;
 use steersman_core::domain::{Key, Kind, Pod, Resource};
 use steersman_core::functions::{Registry, workers};
-use steersman_core::kubernetes::k4s::{Document, ORIGINAL};
 use steersman_core::{Cluster, Query, Watch};
+use steersman_driver::api::logs::LogRequest;
+use steersman_kubernetes::k4s::{Document, ORIGINAL};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 

@@ -19,10 +19,11 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use steersman_core::application::driver::world::Snapshot;
-use steersman_core::domain::meta::condition;
-use steersman_core::domain::{EndpointSlice, Node, ReplicaSet, Resource, object};
-use steersman_core::simulation::{Order, Resources, SimulatedCluster, SimulatedNode, Simulation, SimulationBuilder};
+use steersman_core::Snapshot;
+use steersman_core::domain::{EndpointSlice, Node, ReplicaSet, Resource, Resources};
+use steersman_core::simulation::{Order, SimulatedCluster, SimulatedNode, Simulation, SimulationBuilder};
+use steersman_domain::meta::condition;
+use steersman_domain::object;
 
 /// Time without writes, by the cluster's clock, after which the cluster has converged.
 const QUIET_PERIOD: Duration = Duration::from_secs(3);

@@ -13,9 +13,11 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use steersman_core::domain::meta::condition;
-use steersman_core::domain::{self, Resource, Str, names};
+use steersman_core::domain;
+use steersman_core::domain::{Resource, Str};
 use steersman_core::{Cluster, Leftovers, Query, Storage};
+use steersman_domain::meta::condition;
+use steersman_domain::{names, object};
 use steersman_serving::PROGRAM;
 use steersman_serving::stop::{PodShutdown, StopSignals, shut_down};
 
@@ -129,7 +131,7 @@ fn pod_object(pod: &Pod) -> anyhow::Result<domain::Pod> {
     let metadata = json!({"name": pod.id(), "labels": labels(&pod.template.labels), "annotations": {SOURCE: source}});
     let container = json!({"name": "main", "command": pod.template.command});
     let spec = json!({"runtimeClassName": "process", "restartPolicy": "Always", "containers": [container]});
-    Ok(domain::object::from_value(&json!({"metadata": metadata, "spec": spec}))?)
+    Ok(object::from_value(&json!({"metadata": metadata, "spec": spec}))?)
 }
 
 fn service_object(service: &Service) -> anyhow::Result<domain::Service> {
@@ -141,7 +143,7 @@ fn service_object(service: &Service) -> anyhow::Result<domain::Service> {
     let source = format!("{}: {port} to {target_port} of {}", service.name, service.selector);
     let metadata = json!({"name": name, "labels": {COMMON_LABEL: ""}, "annotations": {SOURCE: source}});
     let spec = json!({"selector": labels(&service.selector), "ports": [{"port": port, "targetPort": target_port}]});
-    Ok(domain::object::from_value(&json!({"metadata": metadata, "spec": spec}))?)
+    Ok(object::from_value(&json!({"metadata": metadata, "spec": spec}))?)
 }
 
 /// Returns the reason why a pod does not run; empty while it runs or starts.

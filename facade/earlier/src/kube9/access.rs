@@ -12,9 +12,10 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_core::http::pki::{Identity, write_private};
+use steersman_core::http::pki::Identity;
 use steersman_core::http::{RemoteClient, RemoteConfig};
 use steersman_core::{Handle, SystemClock};
+use steersman_http::pki::write_private;
 
 /// Timeout for responses of the service to a node.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);

@@ -151,7 +151,7 @@ fn check_value(value: &Value, kind: Kind, at: &str, ignored: &mut Vec<String>) -
             Some(text) => Ok(text.into()),
             None => invalid(&format!("a string of at most {MAX_TEXT} bytes without NUL characters")),
         },
-        Kind::Variable => match plain.filter(|name| steersman_core::domain::names::config_key(name).is_ok()) {
+        Kind::Variable => match plain.filter(|name| steersman_domain::names::config_key(name).is_ok()) {
             Some(name) => Ok(name.into()),
             None => invalid("the name of an environment variable: letters, digits, _, - and ."),
         },

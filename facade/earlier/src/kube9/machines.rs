@@ -4,15 +4,14 @@
 use super::record::{NodeRecord, nodes};
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_core::application::client::ApiError;
-use steersman_core::application::driver::provisioning::Invitations;
-use steersman_core::application::usecase::Api;
+use steersman_core::application::api::Api;
 use steersman_core::domain::ports::{Fleet, JoinCredentials, NodeProvisioner, NodeRequest, ProvisionError};
-use steersman_core::domain::recovery::NodeLife;
 use steersman_core::domain::{Node, Str};
 use steersman_core::http::pki::Authority;
-use steersman_core::http::{Joins, create_join_token};
-use steersman_core::{Handle, WaitError};
+use steersman_core::{ApiError, Handle, WaitError};
+use steersman_domain::recovery::NodeLife;
+use steersman_driver::provisioning::Invitations;
+use steersman_http::{Joins, create_join_token};
 use steersman_runtime::LocalNodes;
 
 /// Timeout for a node to join, from the start of its process.

@@ -6,9 +6,9 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use steersman_core::domain::healing::{COMPAT, HEALING};
-use steersman_core::domain::object::{self, DecodeError};
-use steersman_core::domain::{ConfigMap, Pod, Secret};
+use steersman_core::domain::{ConfigMap, DecodeError, Pod, Secret};
+use steersman_domain::healing::{COMPAT, HEALING};
+use steersman_domain::object;
 
 /// Memory in MB that a node provides per core.
 pub(super) const MB_PER_CORE: u64 = 512;

@@ -20,12 +20,11 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_core::domain::ledger::Resources;
-use steersman_core::domain::meta::condition;
-use steersman_core::domain::{Condition, Node};
+use steersman_core::domain::{Condition, Node, Resources};
 use steersman_core::http::JoinToken;
 use steersman_core::simulation::SimulatedNode;
 use steersman_core::{Handle, JoinedNode, Metrics, NodeOptions, NodeSettings};
+use steersman_domain::meta::condition;
 use steersman_serving::stop;
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
@@ -75,7 +74,7 @@ pub(super) struct NodeService {
 
 impl NodeService {
     /// Returns the node and its pods.
-    pub(super) async fn snapshot(&self) -> Result<ClusterSnapshot, steersman_core::application::client::ApiError> {
+    pub(super) async fn snapshot(&self) -> Result<ClusterSnapshot, steersman_core::ApiError> {
         let (nodes, pods) = tokio::try_join!(nodes(&self.cluster), pods(&self.cluster))?;
         Ok(ClusterSnapshot {
             nodes: nodes.into_iter().filter(|(node, _)| node.id == self.id).collect(),

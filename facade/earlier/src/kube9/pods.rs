@@ -7,10 +7,10 @@ use super::view::{pod_state, start_error};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_core::application::client::{ApiError, DeleteOptions};
-use steersman_core::domain::meta::condition;
+use steersman_core::application::client::DeleteOptions;
 use steersman_core::domain::{ConfigMap, Key, Kind, Pod, Secret};
-use steersman_core::{Handle, WaitError};
+use steersman_core::{ApiError, Handle, WaitError};
+use steersman_domain::meta::condition;
 
 /// Timeout for scheduling. It takes milliseconds, but longer on a busy machine.
 const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(30);

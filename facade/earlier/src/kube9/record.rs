@@ -3,10 +3,9 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
-use steersman_core::application::client::ApiError;
-use steersman_core::domain::recovery::NodeLife;
 use steersman_core::domain::{ConfigMap, MicroTime, Node, Pod};
-use steersman_core::{Handle, Query};
+use steersman_core::{ApiError, Handle, Query};
+use steersman_domain::recovery::NodeLife;
 
 /// On Kube-9 nodes and pods: the fields that have no Kubernetes equivalent, as JSON.
 pub(super) const ANNOTATION: &str = "steersman.io/kube9";

@@ -4,7 +4,7 @@ use super::fields::{Field, ValidatedBody};
 use hyper::{Method, StatusCode};
 use serde_json::{Map, Value, json};
 use std::pin::Pin;
-use steersman_core::application::client::ApiError;
+use steersman_core::ApiError;
 
 /// A successful response.
 #[derive(Debug, PartialEq)]

@@ -14,14 +14,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use steersman_core::application::client::ApiError;
-use steersman_core::application::driver::provisioning::Provisioning;
-use steersman_core::application::driver::spawner::SpawnHandle;
-use steersman_core::application::healing::nodes::begin;
-use steersman_core::domain::ports::NodeProvisioner as _;
-use steersman_core::domain::recovery::{NodeLife, Recovery};
+use steersman_application::healing::nodes::begin;
+use steersman_core::domain::ports::{NodeProvisioner as _, SpawnHandle};
 use steersman_core::domain::{MicroTime, Node, Pod, Str};
-use steersman_core::{Handle, Query, WaitError, WatchEvent};
+use steersman_core::{ApiError, Handle, Query, WaitError, WatchEvent};
+use steersman_domain::recovery::{NodeLife, Recovery};
+use steersman_driver::provisioning::Provisioning;
 
 /// Timeout for the first heartbeat of a new node process.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);

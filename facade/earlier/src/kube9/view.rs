@@ -4,9 +4,9 @@ use super::record::{ConfigRecord, ContainerRecord, NodeRecord, PodRecord, Receiv
 use serde_json::{Map, Value, json};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
-use steersman_core::domain::ledger::counts;
-use steersman_core::domain::recovery::NodeLife;
 use steersman_core::domain::{ContainerStatus, MicroTime, Node, Pod, PodPhase};
+use steersman_domain::ledger::counts;
+use steersman_domain::recovery::NodeLife;
 
 /// The components of every node, and the additional ones of a master.
 pub(super) const COMPONENTS: [&str; 4] = ["kubelet", "container_runtime", "kube_proxy", "node_agent"];
@@ -332,9 +332,9 @@ pub(super) fn pod_health(record: &PodRecord, pod: &Pod) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use steersman_core::application::healing::nodes::begin;
+    use steersman_application::healing::nodes::begin;
     use steersman_core::domain::Time;
-    use steersman_core::domain::recovery::{Instance, Recovery};
+    use steersman_domain::recovery::{Instance, Recovery};
 
     #[test]
     fn a_node_has_failed_until_its_process_is_started_again() {

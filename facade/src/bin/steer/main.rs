@@ -56,7 +56,7 @@ fn main() -> ExitCode {
 
 /// Runs a command line of `steer`.
 fn run_line(line: Vec<OsString>) -> anyhow::Result<ExitCode> {
-    if line.get(1).is_some_and(|first| first == steersman::NETWORK_ARGUMENT) {
+    if line.get(1).is_some_and(|first| first == steersman_data_path::NETWORK_ARGUMENT) {
         return server::network::run().map(|()| ExitCode::SUCCESS);
     }
     let mut line = compose::docker::expand_aliases(kclone::expand_alias(line));

@@ -12,14 +12,15 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use steersman::domain::Str;
 use steersman::domain::ports::Store;
-use steersman::domain::{Str, spans};
 use steersman::{Cluster, Retention};
 use steersman_cli::client::{ApiRequest, ClientFlags, StatusError};
 use steersman_cli::dump::Dump;
 use steersman_cli::mirror::{self, Recorder, Source};
 use steersman_cli::out;
 use steersman_diagnosis::Coverage;
+use steersman_domain::spans;
 use steersman_http::{Body, ForeignClient, Mirrored, Transport};
 use steersman_serving::DashboardAddress;
 use steersman_serving::dashboard;
@@ -58,7 +59,7 @@ pub(crate) struct Mirror {
 }
 
 fn namespace(text: &str) -> Result<Str, String> {
-    steersman::domain::names::label(text).map(|()| text.into()).map_err(|error| error.to_string())
+    steersman_domain::names::label(text).map(|()| text.into()).map_err(|error| error.to_string())
 }
 
 fn retention(text: &str) -> Result<Duration, String> {

@@ -10,11 +10,11 @@ use std::time::Duration;
 use steersman::application::autoscaling::HorizontalAutoScaler;
 use steersman::application::healing::DefaultHealer;
 use steersman::application::scheduling::DefaultScheduler;
-use steersman::domain::meta::condition;
 use steersman::domain::ports::*;
 use steersman::domain::{Deployment, Event, HorizontalPodAutoscaler, Node, Object, Pod};
 use steersman::simulation::{SimulatedCluster, Simulation};
 use steersman::{Autoscaling, Cluster, ClusterBuilder, Handle, Healing, Metrics, Provisioner, Scheduling, Snapshot};
+use steersman_domain::meta::condition;
 use tower_service::Service as _;
 
 const AUTOSCALER: &str = "

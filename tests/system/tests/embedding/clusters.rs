@@ -4,12 +4,11 @@ use crate::{TIMEOUT, WEB};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
-use steersman::application::driver::world::Snapshot;
 use steersman::domain::ports::{ConsensusRole, MetricsSource, PodReading};
-use steersman::domain::usage::NodeUsage;
 use steersman::domain::{Deployment, Lease, Node, Pod};
 use steersman::functions::Context;
-use steersman::{Autoscaling, Cluster, Metrics};
+use steersman::{Autoscaling, Cluster, Metrics, Snapshot};
+use steersman_domain::usage::NodeUsage;
 use tokio::runtime::Handle;
 
 /// Waits until the executor has at most `max` tasks.

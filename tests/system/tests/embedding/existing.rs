@@ -3,10 +3,9 @@
 
 use std::path::PathBuf;
 use std::time::Duration;
-use steersman::application::client::ApiError;
 use steersman::compat::{self, AutoScalingConfig, KubernetesOrchestrator, NotScheduled, ScalingDirection};
 use steersman::domain::{ConfigMap, Deployment, Pod, ReplicaSet};
-use steersman::{Handle, Query, Snapshot, WatchEvent};
+use steersman::{ApiError, Handle, Query, Snapshot, WatchEvent};
 use steersman_tests::steer::{Options, SteerUp};
 
 const TIMEOUT: Duration = Duration::from_secs(60);

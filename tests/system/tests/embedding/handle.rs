@@ -2,10 +2,9 @@
 
 use crate::{TIMEOUT, WEB};
 use std::time::Duration;
-use steersman::application::client::ApiError;
 use steersman::domain::{ConfigMap, Deployment, Namespace, Node, ObjectMeta, Pod};
 use steersman::simulation::StartError;
-use steersman::{ApplyError, Cluster, Handle, Query, WaitError, WatchEvent};
+use steersman::{ApiError, ApplyError, Cluster, Handle, Query, WaitError, WatchEvent};
 
 fn config(name: &str, label: &str) -> ConfigMap {
     let mut metadata = ObjectMeta { name: name.into(), ..ObjectMeta::default() };
@@ -102,7 +101,7 @@ fn the_handle_works_on_a_simulated_cluster() {
 async fn a_timed_out_wait_reports_the_cause() {
     let cluster = Cluster::builder().start().await.expect("starts");
     cluster.apply(&WEB.replace("{containers", "{runtimeClassName: process, containers")).await.expect("applied");
-    let has_status = |snapshot: &steersman::application::driver::world::Snapshot| {
+    let has_status = |snapshot: &steersman::Snapshot| {
         snapshot.all::<Pod>().filter(|pod| pod.status.conditions.iter().any(|c| c.reason == "Unschedulable")).count()
             == 3
     };

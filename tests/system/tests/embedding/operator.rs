@@ -76,7 +76,7 @@ async fn an_operator_runs_against_a_cluster_in_its_own_process() {
 
     // The ConfigMap owns the Deployment, so the cluster's garbage collection removes it.
     maps.delete("hello", &Default::default()).await.expect("deleted");
-    let nothing = |snapshot: &steersman::application::driver::world::Snapshot| {
+    let nothing = |snapshot: &steersman::Snapshot| {
         snapshot.all::<domain::Deployment>().count() + snapshot.all::<domain::Pod>().count() == 0
     };
     cluster.until("nothing is left", TIMEOUT, nothing).await.expect("in time");

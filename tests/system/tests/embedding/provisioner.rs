@@ -7,14 +7,13 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use steersman::application::driver::world::Snapshot;
 use steersman::compat::{AsyncOrchestrator, NodeState};
 use steersman::domain::healing::HealingEvent;
 use steersman::domain::ports::{Fleet, NodeProvisioner, NodeRequest, ProvisionError, ProvisionedNode};
-use steersman::domain::recovery::NodeLife;
 use steersman::domain::{Event, Node};
 use steersman::http::JoinToken;
-use steersman::{Cluster, Healing, JoinedNode, Metrics, NodeOptions, Provisioner, RecoveryRules};
+use steersman::{Cluster, Healing, JoinedNode, Metrics, NodeOptions, Provisioner, RecoveryRules, Snapshot};
+use steersman_domain::recovery::NodeLife;
 use tokio::sync::watch;
 
 /// Start number and agent of a node; `None` after the agent has ended.

@@ -5,13 +5,12 @@ use crate::adapter_faults::health;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use steersman::application::client::ApiError;
 use steersman::domain::ports::*;
 use steersman::domain::testing::pod;
 use steersman::domain::{Pod, Str};
 use steersman::repositories::{InMemoryNodeRepository, InMemoryPodRepository};
 use steersman::simulation::SimulatedCluster;
-use steersman::{Cluster, ClusterBuilder, Query};
+use steersman::{ApiError, Cluster, ClusterBuilder, Query};
 
 /// Above the longest backoff of a controller.
 const RECOVERY: Duration = Duration::from_secs(1200);

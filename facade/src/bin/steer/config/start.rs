@@ -206,7 +206,8 @@ impl Start {
 
     /// Stores the record. Call it once the start has succeeded, so that a mistake is not remembered.
     pub(crate) fn save(&self, data_dir: &Path) {
-        let saved = steersman::write_whole(&data_dir.join(FILE), |file| Ok(serde_json::to_writer_pretty(file, self)?));
+        let saved =
+            steersman_store::write_whole(&data_dir.join(FILE), |file| Ok(serde_json::to_writer_pretty(file, self)?));
         if let Err(error) = saved {
             tracing::warn!(%error, "cannot write {FILE}: the settings of this start will not be remembered");
         }

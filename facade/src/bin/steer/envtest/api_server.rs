@@ -12,9 +12,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use steersman::application::api::ServiceCidr;
 use steersman::http::AuditOptions;
-use steersman::http::pki::{Authority, Identity, ServingTls, write_private};
+use steersman::http::pki::{Authority, Identity, ServingTls};
 use steersman::{ClusterBuilder, Healing, KubernetesVersion};
 use steersman_cli::out;
+use steersman_http::pki::write_private;
 use steersman_serving::stop;
 
 /// The variable that turns on controllers, the scheduler and a simulated node.

@@ -16,20 +16,17 @@ use sources::{RunningCluster, StoppedCluster, Terminal};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use steersman::domain::ports::{Clock as _, SavedSecrets};
-use steersman::{
-    BackupFolder, Backups, Cluster, ClusterBuilder, RepositoryBackup, Restored, StateFile, Storage, SystemClock,
-    VolumeArchives,
-};
+use steersman::{BackupFolder, Backups, Cluster, ClusterBuilder, Restored, StateFile, Storage, SystemClock};
 use steersman_application::backups::contents::{Contents, Extent, KINDS};
 use steersman_application::backups::folder::Expired;
 use steersman_application::backups::restore::cluster::{ClusterPlan, Files};
 use steersman_application::backups::selection::LATEST;
-use steersman_backup::{DiskQueue, FolderStore, objects_of};
+use steersman_backup::{DiskQueue, FolderStore, VolumeArchives, objects_of};
 use steersman_cli::client::{Api, ClientFlags};
 use steersman_cli::local;
 use steersman_cli::out;
 use steersman_domain::Time;
-use steersman_domain::backups::{BackupRetention, BackupStore as _, split_name};
+use steersman_domain::backups::{BackupRetention, BackupStore as _, RepositoryBackup, split_name};
 use steersman_driver::backups::Source;
 
 /// Subcommands of `backup`.

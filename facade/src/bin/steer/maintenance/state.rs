@@ -12,9 +12,10 @@ use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use steersman::domain::ports::SavedSecrets;
-use steersman::{BackupFolder, Cluster, ClusterBuilder, KeyRing, StateFile, Storage, write_whole};
+use steersman::{BackupFolder, Cluster, ClusterBuilder, KeyRing, StateFile, Storage};
 use steersman_cli::client::{Api, ApiRequest, ClientFlags};
 use steersman_cli::{local, out};
+use steersman_store::write_whole;
 
 /// Subcommands of `state`.
 #[derive(Debug, Subcommand)]

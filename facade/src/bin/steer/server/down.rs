@@ -20,7 +20,7 @@ pub(crate) struct Down {
     #[arg(long, value_name = "DIR", env = "STEERSMAN_DATA_DIR")]
     data_dir: Option<PathBuf>,
     /// How long to wait for processes to stop, such as `30s`; `0s` kills them immediately
-    #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = steersman::domain::spans::read)]
+    #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = steersman_domain::spans::read)]
     grace: Duration,
     /// After stopping, delete the data directory, including its objects, volumes, images and backups. This cannot be
     /// undone

@@ -4,8 +4,7 @@ use crate::server::settings::seconds;
 use clap::Args;
 use std::ffi::OsString;
 use std::time::Duration;
-use steersman::domain::ledger::Resources;
-use steersman::domain::{Quantity, Str};
+use steersman::domain::{Quantity, Resources, Str};
 use steersman::{EvictionSettings, EvictionThreshold};
 
 /// The flags.

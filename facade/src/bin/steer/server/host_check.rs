@@ -6,12 +6,12 @@ use clap::Args;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use steersman::domain::meta::condition;
-use steersman::domain::network_policy::{POD_NETWORK, ROUTER_UNAVAILABLE};
 use steersman::domain::{Condition, Node, Time};
 use steersman::{Cluster, NetworkSettings, Storage, WaitError};
 use steersman_cli::errors::AlreadyPrinted;
 use steersman_cli::{local, out};
+use steersman_domain::meta::condition;
+use steersman_domain::network_policy::{POD_NETWORK, ROUTER_UNAVAILABLE};
 use steersman_serving::listen_address;
 use steersman_serving::stop;
 

@@ -10,7 +10,7 @@ use steersman::domain::Quantity;
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LogFlags {
     /// How long a node keeps logs from deleted pods and previous container runs; 0 keeps none
-    #[arg(long, value_name = "SPAN", default_value = "7d", value_parser = steersman::domain::spans::read)]
+    #[arg(long, value_name = "SPAN", default_value = "7d", value_parser = steersman_domain::spans::read)]
     pod_log_retention: Duration,
     /// Maximum disk space for those logs on each node
     #[arg(long, value_name = "SIZE", default_value = "1Gi", value_parser = size)]

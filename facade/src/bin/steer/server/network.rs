@@ -63,7 +63,8 @@ pub(crate) fn run() -> anyhow::Result<()> {
     stop::init_log();
     let null = File::options().write(true).open("/dev/null")?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let served = runtime.block_on(Box::pin(steersman::serve_network(|| _ = rustix::stdio::dup2_stderr(&null))));
+    let served =
+        runtime.block_on(Box::pin(steersman_data_path::serve_network(|| _ = rustix::stdio::dup2_stderr(&null))));
     runtime.shutdown_background();
     Ok(served?)
 }

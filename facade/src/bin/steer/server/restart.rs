@@ -23,7 +23,7 @@ pub(crate) struct Restart {
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// How long to wait for processes to stop, such as `30s`; `0s` kills them immediately
-    #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = steersman::domain::spans::read)]
+    #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = steersman_domain::spans::read)]
     grace: Duration,
     /// Restart without these comma-separated settings, such as `audit-log-path`
     #[arg(long, value_name = "SETTINGS", value_delimiter = ',')]

@@ -10,8 +10,7 @@ use clap::Args;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
-use steersman::domain::Quantity;
-use steersman::domain::cron::CronError;
+use steersman::domain::{CronError, Quantity};
 use steersman::functions::{Registry, workers};
 use steersman::http::{AuditOptions, FindingsSettings, InvalidToken, JoinToken};
 use steersman::{
@@ -184,7 +183,7 @@ const OFF: &str = "off";
 
 /// Parses a setting in seconds, such as `50`, `50s` or `1m30s`, from `MIN` to `MAX`.
 pub(crate) fn seconds<const MIN: u64, const MAX: u64>(text: &str) -> Result<u64, String> {
-    let span = steersman::domain::spans::read(text)?;
+    let span = steersman_domain::spans::read(text)?;
     match span.as_secs() {
         _ if span.subsec_nanos() > 0 => Err("must be whole seconds".to_owned()),
         seconds if (MIN..=MAX).contains(&seconds) => Ok(seconds),
@@ -207,7 +206,7 @@ pub(crate) fn size(text: &str) -> Result<u64, InvalidSize> {
 pub(crate) fn runtime<const HAS_TASKS: bool>(text: &str) -> Result<String, String> {
     let known = &["container", "process", "task", "simulated"];
     let offered = &known[..if HAS_TASKS { 3 } else { 2 }];
-    let is_alias = |name: &str| !known.contains(&name) && steersman::domain::names::label(name).is_ok();
+    let is_alias = |name: &str| !known.contains(&name) && steersman_domain::names::label(name).is_ok();
     match offered.contains(&text) || text.strip_suffix("=container").is_some_and(is_alias) {
         true => Ok(text.to_owned()),
         false => Err(format!("must be one of {}, or NAME=container", offered.join(", "))),

@@ -7,16 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use steersman::application::driver::world::Snapshot;
 use steersman::compat::{
     AsyncOrchestrator, AutoScalingConfig, NodeState, Pod, PodPhase, Program, SelfHealingEvent, default_nodes,
 };
 use steersman::domain::PodPhase::Running;
 use steersman::domain::{Node, Pod as Object};
 use steersman::functions::Context;
-use steersman::http::{Joins, create_join_token};
 use steersman::simulation::{SimulatedNode, Simulation, SimulationBuilder, size};
-use steersman::{Cluster, Healing, JoinedNode, Metrics, NodeOptions};
+use steersman::{Cluster, Healing, JoinedNode, Metrics, NodeOptions, Snapshot};
+use steersman_http::{Joins, create_join_token};
 
 fn kinds(events: &[SelfHealingEvent]) -> BTreeMap<&str, usize> {
     let mut kinds = BTreeMap::new();

@@ -5,7 +5,6 @@ use crate::TIMEOUT;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-use steersman::application::driver::world::Snapshot;
 use steersman::compat::{
     AsyncOrchestrator, AutoScalingConfig, KubernetesOrchestrator, Pod, ScalingDirection, default_nodes,
 };
@@ -13,7 +12,7 @@ use steersman::domain::ReplicaSet;
 use steersman::domain::ports::ContainerSpec;
 use steersman::functions::Context;
 use steersman::simulation::{SimulatedLife as Life, Simulation, SimulationBuilder};
-use steersman::{Autoscaling, Cluster};
+use steersman::{Autoscaling, Cluster, Snapshot};
 
 fn config(name: &str) -> AutoScalingConfig {
     AutoScalingConfig { config_id: "c".into(), deployment_name: name.into(), ..AutoScalingConfig::default() }

@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use steersman::StateFile;
 use steersman::domain::ports::is_directory_name;
-use steersman::domain::{Key, Kind, VOLUMES_DIRECTORY};
+use steersman::domain::{Key, Kind};
 use steersman_cli::out;
+use steersman_domain::VOLUMES_DIRECTORY;
 use steersman_driver::node_agent::LEASE_NAMESPACE;
 
 /// Copies the saved server's node names to a data directory that has none, or says what to set. Returns the name that the

@@ -1,13 +1,13 @@
 //! The choices and the plan that the restores of a whole cluster share.
 
 use clap::Args;
-use steersman::{RepositoryBackup, StateFile};
+use steersman::StateFile;
 use steersman_application::backups::contents::KINDS;
 use steersman_application::backups::restore::cluster::{ClusterPlan, Files};
 use steersman_backup::objects_of;
 use steersman_cli::commands::access::restored::describe_grants;
 use steersman_cli::out;
-use steersman_domain::backups::{Fill, FillStage};
+use steersman_domain::backups::{Fill, FillStage, RepositoryBackup};
 use steersman_domain::{Kind, Time};
 
 /// The flags of such a restore.

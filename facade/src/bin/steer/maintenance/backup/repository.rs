@@ -8,12 +8,14 @@ use clap::{Args, Subcommand};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use steersman::{RepositoryBackup, RepositoryReply, RepositoryRequest, RestoreRequest, write_whole};
 use steersman_application::backups::emptied;
+use steersman_application::backups::protocol::{RepositoryReply, RepositoryRequest, RestoreRequest};
 use steersman_application::backups::restore::request::target_namespace;
 use steersman_backup::ResticStore;
 use steersman_cli::client::{Api, ApiRequest, ClientFlags, has_status};
 use steersman_cli::out;
+use steersman_domain::backups::RepositoryBackup;
+use steersman_store::write_whole;
 
 /// Subcommands of `backup repository`.
 #[derive(Debug, Subcommand)]

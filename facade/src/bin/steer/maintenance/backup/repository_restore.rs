@@ -14,14 +14,14 @@ use std::path::Path;
 use std::sync::Arc;
 use steersman::domain::Kind;
 use steersman::domain::ports::{Clock as _, SavedSecrets};
-use steersman::{
-    BackupRepository, Cluster, ClusterArchive, ClusterBuilder, RepositoryBackup, StateFile, SystemClock, write_whole,
-};
+use steersman::{BackupRepository, Cluster, ClusterBuilder, StateFile, SystemClock};
 use steersman_application::backups::restore::cluster::Files;
 use steersman_application::backups::selection::{LATEST, of_other_cluster};
-use steersman_backup::{DiskQueue, ResticStore, objects_of};
+use steersman_backup::{ClusterArchive, DiskQueue, ResticStore, objects_of};
 use steersman_cli::{local, out};
+use steersman_domain::backups::RepositoryBackup;
 use steersman_serving::BACKGROUND_ENV;
+use steersman_store::write_whole;
 
 /// The file that exists while the directory has only some of the authority, the objects and the list of volumes.
 const MARKER: &str = "restore-cluster.unfinished";

@@ -8,10 +8,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use steersman::domain::ports::SavedSecrets;
 use steersman::domain::{Key, Kind};
-use steersman::kubernetes::differences;
 use steersman::{KeyRing, SavedObject, StateFile};
 use steersman_cli::client::ClientFlags;
 use steersman_cli::out::{self, Colour};
+use steersman_kubernetes::differences;
 
 /// The arguments of `state diff`.
 #[derive(Debug, Args)]

@@ -10,10 +10,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
-use steersman::domain::names;
 use steersman::{DataDirError, Leftovers, LeftoversError};
 use steersman_cli::local::default_state_dir;
 use steersman_cli::out;
+use steersman_domain::names;
 use steersman_serving::{notify, stop};
 
 pub(super) const DEFAULT_NAME: &str = "default";
