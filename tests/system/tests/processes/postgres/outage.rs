@@ -24,7 +24,7 @@ fn a_cluster_outlives_a_database_that_is_silent_for_long() {
         "--default-unreachable-toleration-seconds",
         "1",
     ];
-    let options = [["--default-runtime", "process", "--store", &url], healing].concat();
+    let options = [&["--default-runtime", "process", "--store", &url][..], &healing].concat();
     let up = SteerUp::start_with(Options::with(&options));
     let k = up.kubectl();
     let version = version("silent");
