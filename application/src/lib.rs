@@ -24,66 +24,42 @@
 
 #![warn(missing_docs)]
 
-#[doc(hidden)]
 pub mod authority;
 pub mod autoscaling;
-#[doc(hidden)]
 pub mod backups;
-#[doc(hidden)]
 pub mod claims;
 pub mod client;
-#[doc(hidden)]
 pub mod cluster_settings;
 pub mod controllers;
-#[doc(hidden)]
 pub mod csi;
-#[doc(hidden)]
 pub mod disk_health;
-#[doc(hidden)]
 pub mod eviction;
-#[doc(hidden)]
 pub mod fencing;
-#[doc(hidden)]
 pub mod gateway;
-#[doc(hidden)]
 pub mod grants;
 mod hash;
 pub mod healing;
-#[doc(hidden)]
 pub mod hiding;
-#[doc(hidden)]
+#[allow(missing_docs, reason = "the variants of its requests describe their fields")]
 pub mod image_sharing;
-#[doc(hidden)]
 pub mod jobs;
-#[doc(hidden)]
 pub mod limits;
 mod lookup;
-#[doc(hidden)]
 pub mod network;
 mod node_lease;
-#[doc(hidden)]
 pub mod node_registration;
-#[doc(hidden)]
 pub mod pod;
-#[doc(hidden)]
 pub mod pod_certificates;
 pub mod pod_security;
-#[doc(hidden)]
 pub mod releases;
-#[doc(hidden)]
 pub mod rollout;
-#[doc(hidden)]
 pub mod sandbox;
 pub mod scheduling;
 pub mod service_account;
 pub mod service_account_secrets;
 pub mod snapshot;
 pub mod storage;
-#[doc(hidden)]
 pub mod traffic;
-#[doc(hidden)]
 pub mod trends;
-#[doc(hidden)]
 pub mod volume_jobs;
-#[doc(hidden)]
 pub mod wall_clock;

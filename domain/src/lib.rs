@@ -17,19 +17,14 @@ mod address_range;
 pub mod amounts;
 mod auto_traits;
 mod backoff;
-#[doc(hidden)]
 pub mod backups;
-#[doc(hidden)]
 pub mod certificates;
 mod cidr;
-#[doc(hidden)]
 pub mod compose;
-#[doc(hidden)]
 pub mod container_action;
 pub mod container_network;
 mod container_stdio;
 pub mod cron;
-#[doc(hidden)]
 pub mod csi;
 mod docker_config;
 pub mod dynamic;
@@ -38,9 +33,7 @@ pub mod fencing;
 pub mod healing;
 mod image_reference;
 pub mod indexes;
-#[doc(hidden)]
 pub mod inspection;
-#[doc(hidden)]
 pub mod jobs;
 mod key;
 mod kind;
@@ -52,10 +45,8 @@ pub mod map;
 pub mod meta;
 pub mod meter;
 pub mod names;
-#[doc(hidden)]
 pub mod network_policy;
 pub mod object;
-#[doc(hidden)]
 pub mod pod_logs;
 pub mod ports;
 #[cfg(test)]
@@ -67,7 +58,6 @@ pub mod reported;
 pub mod repository;
 pub mod restrictions;
 pub mod selector;
-#[doc(hidden)]
 pub mod sent_images;
 pub mod sharing;
 pub mod spans;
@@ -77,17 +67,13 @@ pub mod testing;
 pub mod time;
 pub mod usage;
 pub mod validate;
-#[doc(hidden)]
 pub mod views;
-#[doc(hidden)]
 pub mod volume_copies;
 mod volume_files;
-#[doc(hidden)]
 pub mod volume_settings;
 
 pub use address_range::AddressRange;
 pub use backoff::Backoff;
-#[doc(hidden)]
 pub use cidr::Cidr;
 pub use docker_config::DockerConfig;
 pub use entity::Extra;

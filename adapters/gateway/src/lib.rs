@@ -48,5 +48,4 @@ mod visitor;
 
 pub use gateway::{Gateway, Limits, Published};
 pub use tls::inspect;
-#[doc(hidden)]
 pub use visit::visit;

@@ -51,7 +51,6 @@ impl ApiService {
     }
 
     /// Like [`serve`], but compiled in this crate, with its optimization level.
-    #[doc(hidden)]
     pub fn serve(listener: TcpListener, router: Arc<SniRouter<Self>>, stop: Task) -> Task {
         Box::pin(serve(listener, router, stop))
     }

@@ -46,13 +46,10 @@ pub mod tunnel;
 mod webhook;
 pub(crate) mod wire;
 
-#[doc(hidden)]
 pub use crate::audit::RotatingFile;
 pub use crate::audit::{AuditError, AuditLog, AuditOptions};
 pub use crate::auth::join::{InvalidToken, JoinToken, Joins, create_join_token};
-#[doc(hidden)]
 pub use crate::auth::pki::pods::{PodAuthority, PodKeys};
-#[doc(hidden)]
 pub use crate::auth::registration::claim_for_server;
 pub use crate::auth::settings::{Authentication, InvalidAuthentication};
 pub use crate::auth::user::TokenTable;
@@ -60,28 +57,20 @@ pub use crate::client::peers::Peers;
 pub use crate::handlers::connect::WithoutStreams;
 pub use crate::node::links::{MessageLink, PodNames, RemoteWorkers, Uplink};
 pub use crate::node::log_relay::LogRelay;
-#[doc(hidden)]
 pub use crate::release_inquiries::answer_inquiries;
-#[doc(hidden)]
 pub use crate::streams::volume::open_volume_restore;
-#[doc(hidden)]
 pub use crate::trends::{record_trends, save_trends};
 pub use crate::wire::REQUEST;
 pub use crate::wire::body::{Body, BoxError};
 pub use auth::pki;
 pub use client::{ClientError, RemoteClient, RemoteConfig, join_as_node, join_cluster, join_servers, keep_renewed};
-#[doc(hidden)]
 pub use client::{ForeignClient, Transport};
-#[doc(hidden)]
 pub use handlers::diagnosis::reader;
-#[doc(hidden)]
 pub use in_process::InProcess;
 pub use mount::HttpApi;
-#[doc(hidden)]
 pub use request_sampling::sample_requests;
 pub use service::builder::ApiServiceBuilder;
 pub use service::{ApiService, LinkIssuer, ServiceConfig};
-#[doc(hidden)]
 pub use service::{BackupRequests, Mirrored, api_server};
 pub use steersman_apiserver::access::user::User;
 pub use steersman_notifications::{AlertLabel, FindingsSettings, FindingsWebhook, InvalidFindingsSetting};

@@ -40,7 +40,6 @@ impl RequestCounts {
 }
 
 /// Returns the loop that gives the counts of all gateways to the controller of releases, while it asks for them.
-#[doc(hidden)]
 pub fn sample_requests(service: ApiService, board: Arc<ApiBoard>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         loop {

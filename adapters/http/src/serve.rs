@@ -109,7 +109,6 @@ impl<H: Handler> SniRouter<H> {
     }
 
     /// Lets clients get a reason with status 503 until the next call, or with `None` lets them wait for the API again.
-    #[doc(hidden)]
     pub fn set_waiting(&self, waiting: Option<(Arc<ServerConfig>, String)>) {
         self.waiting.send_replace(waiting);
     }

@@ -100,7 +100,6 @@ pub struct ServiceConfig {
 pub struct ApiService(Arc<Shared>);
 
 /// Returns an API server that signs with an authority. Unless it `has_network`, it calls no webhook.
-#[doc(hidden)]
 pub fn api_server(api: Arc<Api>, authority: Option<Arc<Authority>>, has_network: bool) -> ApiServer {
     let webhooks = has_network.then(|| Arc::new(Webhooks::default()) as _);
     ApiServer::new(api, webhooks, Arc::new(Signer(authority)))
@@ -179,7 +178,6 @@ impl ApiService {
     }
 
     /// Returns the server, which also has clients in this process.
-    #[doc(hidden)]
     pub fn server(&self) -> &ApiServer {
         &self.0.server
     }
@@ -194,7 +192,6 @@ impl ApiService {
     }
 
     /// Asks the other servers which signatures they accept and which fields they know, and keeps to that from now on.
-    #[doc(hidden)]
     pub async fn agree_on_signatures(&self) {
         let Some(peers) = &self.0.config.peers else { return };
         let others = peers.others().await;
@@ -296,13 +293,11 @@ impl ApiService {
     }
 
     /// Sets the receiver of the requests about the repository for backups.
-    #[doc(hidden)]
     pub fn set_backups(&self, backups: Arc<dyn BackupRequests>) {
         *self.0.backups.lock() = Some(backups);
     }
 
     /// Removes that receiver.
-    #[doc(hidden)]
     pub fn unset_backups(&self) {
         *self.0.backups.lock() = None;
     }

@@ -22,13 +22,11 @@ impl Gateways for AllGateways {
 }
 
 /// Returns the loop that records the metrics history.
-#[doc(hidden)]
 pub fn record_trends(service: ApiService, data_dir: Option<PathBuf>) -> BoxFuture<'static, ()> {
     steersman_trends::record(service.trends().clone(), service.api().clone(), Box::new(AllGateways(service)), data_dir)
 }
 
 /// Writes the metrics history to the data directory, if the server has one.
-#[doc(hidden)]
 pub async fn save_trends(service: &ApiService) {
     service.trends().clone().save().await;
 }

@@ -5,7 +5,6 @@ use std::os::fd::OwnedFd;
 use tokio::io::unix::AsyncFd;
 
 /// Opens a socket that reads and writes the ARP frames of one interface. It needs `CAP_NET_RAW`.
-#[doc(hidden)]
 #[cfg(target_os = "linux")]
 #[expect(unsafe_code, reason = "no safe wrapper has sockaddr_ll")]
 pub fn open_arp_socket(interface: u32) -> io::Result<AsyncFd<OwnedFd>> {
@@ -33,7 +32,6 @@ pub fn open_arp_socket(interface: u32) -> io::Result<AsyncFd<OwnedFd>> {
 }
 
 /// Fails, because only Linux has packet sockets.
-#[doc(hidden)]
 #[cfg(not(target_os = "linux"))]
 pub fn open_arp_socket(_interface: u32) -> io::Result<AsyncFd<OwnedFd>> {
     Err(io::ErrorKind::Unsupported.into())

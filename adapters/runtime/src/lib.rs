@@ -40,12 +40,10 @@ mod tree_removal;
 mod tree_size;
 mod volume_task;
 
-#[doc(hidden)]
 pub use arp_socket::open_arp_socket;
 pub use csi::CsiDrivers;
 pub use device_setting::{DeviceSetting, InvalidDeviceSetting};
 pub use directories::Directories;
-#[doc(hidden)]
 pub use image::spool_archive;
 pub use image::{ImageSettings, LocalImages, RegistryMirror};
 pub use kubelet_directory::KubeletDirectory;
@@ -57,5 +55,4 @@ pub use process::{
     kill_if_hung, open, open_in_node, running_pods, serve_as_first_process, set_ingress_rules, shim_main,
 };
 pub use process_metrics::ProcessMetrics;
-#[doc(hidden)]
 pub use time_sync::is_clock_synchronized;

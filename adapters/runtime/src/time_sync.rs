@@ -1,7 +1,6 @@
 //! The state of the kernel's clock.
 
 /// Returns whether a time service keeps the clock synchronized. Only Linux reports this.
-#[doc(hidden)]
 #[cfg_attr(target_os = "linux", expect(unsafe_code, reason = "no safe wrapper has adjtimex"))]
 pub fn is_clock_synchronized() -> bool {
     #[cfg(target_os = "linux")]

@@ -33,7 +33,6 @@ pub use migration_backup::save_before_migration;
 pub use migration_error::MigrationBackupError;
 #[cfg(feature = "postgres")]
 pub use repository::postgres::PostgresRepository;
-#[doc(hidden)]
 pub use repository::write_through::WriteThroughStore;
 pub use repository::{InMemoryNodeRepository, InMemoryPodRepository, InMemoryRepository};
 pub use reserve::Reserve;

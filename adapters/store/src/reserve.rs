@@ -15,7 +15,6 @@ const MIN_FREE: u64 = 32 << 20;
 
 /// A file without content that holds disk space. All operations are best effort: without a reserve, a
 /// full disk only rejects more.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Reserve(PathBuf);
 

@@ -47,6 +47,5 @@ pub use reader::{Collection, Log, Predecessor, Reader, Usage};
 pub use scene::Subject;
 pub use survey::Survey;
 pub use tracker::{Changes, FindingId, Tracker, in_turns};
-#[doc(hidden)]
 pub use traffic::{Backend, Slice, Unmatched, UnmatchedReason};
 pub use traffic::{RouteTraffic, Traffic};

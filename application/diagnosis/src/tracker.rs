@@ -87,7 +87,6 @@ impl Tracker {
     }
 
     /// Lets a new finding wait for up to this time while a restart, a drain, an update or a release may be its cause.
-    #[doc(hidden)]
     #[must_use]
     pub fn patient(self, patience: Duration) -> Self {
         Tracker { patience, ..self }
@@ -141,7 +140,6 @@ impl Tracker {
 
     /// Returns at most a number of open findings. The namespaces take turns, and each begins with its oldest errors. If
     /// there are more, the last one is a finding that says so.
-    #[doc(hidden)]
     pub fn placed(&self, places: usize) -> Vec<Finding> {
         let mut open: Vec<&Open> = self.open.values().collect();
         open.sort_by_key(|open| (open.finding.severity, open.opened));
@@ -149,13 +147,11 @@ impl Tracker {
     }
 
     /// Returns whether a finding is open.
-    #[doc(hidden)]
     pub fn is_open(&self, id: &FindingId) -> bool {
         self.open.contains_key(id)
     }
 
     /// Returns whether an object has an open or a waiting finding with a reason, of any severity.
-    #[doc(hidden)]
     pub fn has(&self, object: &ObjectRef, reason: &str) -> bool {
         [Severity::Error, Severity::Warning].into_iter().any(|severity| {
             let id = FindingId { severity, object: object.clone(), reason: reason.to_owned() };
@@ -164,13 +160,11 @@ impl Tracker {
     }
 
     /// Returns whether the last diagnosis may have missed a finding of an object that an earlier tracker has known.
-    #[doc(hidden)]
     pub fn may_miss(&self, object: &ObjectRef) -> bool {
         self.sight.may_miss_any_of(object)
     }
 
     /// Returns whether a finding waits for the end of an intended event.
-    #[doc(hidden)]
     pub fn is_waiting(&self) -> bool {
         !self.waiting.is_empty()
     }

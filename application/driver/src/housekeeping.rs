@@ -3,7 +3,6 @@
 
 mod size;
 
-#[doc(hidden)]
 pub use self::size::limit_size;
 use crate::leadership::term_of;
 use std::sync::Arc;
@@ -17,7 +16,6 @@ use steersman_domain::ports::{Clock, Store, StoreError};
 const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Default limit of the retained history in bytes of JSON, on a machine with enough memory.
-#[doc(hidden)]
 pub const MAX_HISTORY_BYTES: u64 = 128 << 20;
 
 /// Compacts the store periodically and when its history is full, for the leader of a term, until the future is dropped or the
@@ -27,7 +25,6 @@ pub async fn compact(store: Arc<dyn Store>, clock: Arc<dyn Clock>, retention: Re
 }
 
 /// Like [`compact`], with another limit for the bytes of JSON in the history.
-#[doc(hidden)]
 pub async fn compact_within(store: Arc<dyn Store>, clock: Arc<dyn Clock>, retention: Retention, term: u64, bytes: u64) {
     tokio::select! {
         biased;
@@ -37,7 +34,6 @@ pub async fn compact_within(store: Arc<dyn Store>, clock: Arc<dyn Clock>, retent
 }
 
 /// Like [`compact`], but only by the age and the number of revisions.
-#[doc(hidden)]
 pub async fn expire(store: Arc<dyn Store>, clock: Arc<dyn Clock>, retention: Retention, term: u64) {
     loop {
         match compact_once(&*store, &*clock, retention, term).await {

@@ -14,16 +14,12 @@
 
 pub mod api;
 mod background_write;
-#[doc(hidden)]
 pub mod backups;
-#[doc(hidden)]
 pub mod cluster_settings;
 pub mod controllers;
 mod events;
-#[doc(hidden)]
 pub mod host_network;
 pub mod housekeeping;
-#[doc(hidden)]
 pub mod jobs;
 pub mod leadership;
 pub mod node_agent;
@@ -33,11 +29,9 @@ pub mod provisioning;
 mod replies;
 pub mod scheduler;
 pub mod services;
-#[doc(hidden)]
 pub mod supervision;
 pub mod usage_history;
 pub mod virtual_time;
-#[doc(hidden)]
 pub mod volume_jobs;
 
 /// Re-exports the port for spawning tasks, which adapters need too.

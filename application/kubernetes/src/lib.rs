@@ -27,7 +27,6 @@
 mod absent_fields;
 pub mod admission;
 pub mod apply;
-#[doc(hidden)]
 pub mod authentication;
 mod canonical;
 pub mod check;

@@ -42,7 +42,6 @@ fn info() -> Value {
 }
 
 /// The documents of one version of Kubernetes. The functions of this module return those of the latest.
-#[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct Documents {
     version: KubernetesVersion,

@@ -207,14 +207,12 @@ fn without_pool(request: &Request, settings: &BalancerSettings) -> Option<String
 }
 
 /// Returns the key of the ConfigMap that [`request_warning`] needs, if a Service requests an address.
-#[doc(hidden)]
 pub fn settings_for_request(service: &Service) -> Option<Key> {
     let (namespace, name) = BALANCER_SETTINGS;
     Request::of(service).map(|_| Key::new(Kind::ConfigMap, namespace, name))
 }
 
 /// Returns the warning for a client that requests an address from a cluster without a pool.
-#[doc(hidden)]
 pub fn request_warning(service: &Service, settings: Option<&ConfigMap>) -> Option<String> {
     without_pool(&Request::of(service)?, &BalancerSettings::of(settings))
 }

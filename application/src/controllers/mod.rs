@@ -43,7 +43,6 @@ use load_balancer::LoadBalancers;
 use nodes::loopback::LoopbackAddresses;
 use nodes::{node_lifecycle::NodeLifecycle, overdue::Overdue, pod_ranges::PodRanges, recovery::Recoveries};
 pub use outcome::{Heal, Note, Outcome};
-#[doc(hidden)]
 pub use ownership::LOST_OWNER;
 pub use reconciler::{Moment, Reconciler};
 use set_aside::{Bounded, SetAside};
@@ -56,7 +55,6 @@ use workloads::{
 };
 
 /// The field manager of the controllers' writes.
-#[doc(hidden)]
 pub const FIELD_MANAGER: &str = "controllers";
 
 /// Returns all controllers of a cluster whose API has no address.

@@ -106,7 +106,6 @@ mod termination;
 mod tests;
 
 pub(crate) use backoff::BACKOFF_RESET_AFTER;
-#[doc(hidden)]
 pub use compose::stop_delay;
 pub use container_run::{ContainerPhase, ContainerRun, ProbeState, ProbeStates, Running};
 pub(crate) use exits::{INTERRUPTED, REPLACED, STATUS_UNKNOWN, is_function};

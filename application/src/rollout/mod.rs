@@ -5,7 +5,6 @@
 
 pub(crate) mod bounds;
 mod obstacle;
-#[doc(hidden)]
 pub mod stage;
 mod status;
 mod workload;

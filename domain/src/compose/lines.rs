@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 pub const LINES: &str = "steersman.io/compose-lines";
 
 /// The value of [`LINES`], such as `{"compose.yaml":{".":2,"image":3,"environment.MODE":5}}`.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Lines(BTreeMap<String, BTreeMap<String, usize>>);

@@ -33,7 +33,6 @@ macro_rules! lazy {
         )*})*
 
         /// The struct and wire name of each lazy field, for comparison with Kubernetes' schema.
-        #[doc(hidden)]
         pub const LAZY_FIELDS: &[(&str, &str)] = &[$($((stringify!($entity), $wire),)*)*];
     };
 }

@@ -7,6 +7,7 @@
 //! wrong type only affects itself. The authorizer calls [`rbac::Role::parse`] instead, which rejects the whole object.
 
 #![allow(missing_debug_implementations, reason = "only the crates of this workspace use these types")]
+#![allow(missing_docs, reason = "the fields have the names that the Kubernetes API documents")]
 
 mod condition;
 mod decode;

@@ -88,7 +88,6 @@ impl ClusterArchive {
     }
 
     /// Returns whether a data directory has a different authority from the backup's.
-    #[doc(hidden)]
     pub fn differs_from_authority_in(&self, data_dir: &Path) -> bool {
         let own = self.authority.get(CERTIFICATE);
         own.is_some()
@@ -100,7 +99,6 @@ impl ClusterArchive {
     ///
     /// # Errors
     /// When a file cannot be moved.
-    #[doc(hidden)]
     pub fn set_authority_aside(data_dir: &Path, aside: &Path) -> Result<(), BackupRepositoryError> {
         fs::create_dir_all(aside).map_err(|error| BackupRepositoryError::file(aside, error))?;
         for path in AUTHORITY.map(|name| data_dir.join(name)).iter().filter(|path| path.exists()) {

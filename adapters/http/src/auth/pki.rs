@@ -21,7 +21,6 @@ use rcgen::{
     ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType,
 };
 use rotation::{Generation, REPLACES};
-#[doc(hidden)]
 pub use rotation::{cluster_id, lineage, names_issuer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};

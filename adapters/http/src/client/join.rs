@@ -92,7 +92,6 @@ pub async fn join_cluster(server: &str, token: &JoinToken, node: &str) -> Result
 ///
 /// # Errors
 /// As [`join_cluster`].
-#[doc(hidden)]
 pub async fn join_as_node(
     server: &str,
     token: &JoinToken,

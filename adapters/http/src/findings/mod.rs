@@ -16,25 +16,21 @@ use workers::on_own_thread;
 
 impl ApiService {
     /// Returns the loop that sends findings to the webhooks of the settings. No receiver delays another one.
-    #[doc(hidden)]
     pub fn send_findings(&self, consensus: Arc<dyn Consensus>) -> Task {
         steersman_notifications::send_findings(self.monitored(), consensus)
     }
 
     /// Replaces the settings for findings while the service runs.
-    #[doc(hidden)]
     pub fn set_findings(&self, settings: FindingsSettings) {
         self.findings().set(settings);
     }
 
     /// Returns a sentence for each webhook that keeps rejecting alerts or cannot be reached.
-    #[doc(hidden)]
     pub fn failing_webhooks(&self) -> Vec<String> {
         self.findings().failing_webhooks()
     }
 
     /// Returns the settings for findings that are in effect.
-    #[doc(hidden)]
     pub fn findings_settings(&self) -> FindingsSettings {
         self.findings().settings()
     }

@@ -56,7 +56,6 @@ impl ApiService {
 
 impl ApiServiceBuilder {
     /// Returns a builder for an API server that other clients in this process also use.
-    #[doc(hidden)]
     pub fn with_server(server: ApiServer, config: ServiceConfig) -> Self {
         ApiServiceBuilder {
             server,
@@ -100,21 +99,18 @@ impl ApiServiceBuilder {
     }
 
     /// Makes `/livez` and `/readyz` fail while one of this supervisor's loops is not running.
-    #[doc(hidden)]
     pub fn supervisor(mut self, supervisor: Supervisor) -> Self {
         self.supervisor = Some(supervisor);
         self
     }
 
     /// Sets how findings are reported. Webhooks also need [`ApiService::send_findings`].
-    #[doc(hidden)]
     pub fn findings(mut self, settings: FindingsSettings) -> Self {
         self.findings = settings;
         self
     }
 
     /// Makes the service the read-only API of a copy of another cluster.
-    #[doc(hidden)]
     pub fn mirrored(mut self, mirrored: Mirrored) -> Self {
         self.server.rbac().without_defaults();
         self.mirrored = Some(mirrored);

@@ -90,7 +90,6 @@ impl TunnelClient {
     }
 
     /// Like [`TunnelClient::open`], with a detour for a node that `address` does not reach.
-    #[doc(hidden)]
     pub async fn open_with(
         &self,
         node: &str,
@@ -165,7 +164,6 @@ impl TunnelKeys {
     ///
     /// # Errors
     /// When it is unreachable, is another node, or takes no links.
-    #[doc(hidden)]
     pub async fn open_link(&self, node: &str, address: SocketAddr) -> io::Result<Link> {
         let mut config = ClientConfig::clone(&self.configs().client);
         config.alpn_protocols = vec![PROTOCOL.to_vec()];

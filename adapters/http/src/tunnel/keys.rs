@@ -60,7 +60,6 @@ impl TunnelKeys {
     }
 
     /// Returns the trusted CAs as PEM.
-    #[doc(hidden)]
     pub fn authority(&self) -> Arc<str> {
         self.configs().authority
     }
@@ -69,7 +68,6 @@ impl TunnelKeys {
     ///
     /// # Errors
     /// As [`TunnelKeys::renew`].
-    #[doc(hidden)]
     pub fn replace(&self, authority: &str, identity: &Identity) -> Result<(), PkiError> {
         let new = configs(authority, identity)?;
         *self.configs.write() = new;
@@ -78,7 +76,6 @@ impl TunnelKeys {
     }
 
     /// Returns the certificate and key, and each renewed one.
-    #[doc(hidden)]
     pub fn identity(&self) -> watch::Receiver<Identity> {
         self.identity.subscribe()
     }
@@ -90,7 +87,6 @@ impl TunnelKeys {
     }
 
     /// Completes once [`TunnelKeys::follow_revocations`] knows the revoked nodes.
-    #[doc(hidden)]
     pub async fn revocations_listed(&self) {
         let _never_closed = self.revocations.are_known.subscribe().wait_for(|known| *known).await.is_ok();
     }

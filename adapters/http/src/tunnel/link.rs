@@ -60,7 +60,6 @@ impl TunnelKeys {
     }
 
     /// Passes the links that other nodes open to a channel. Without one, they are closed.
-    #[doc(hidden)]
     pub fn accept_links(&self, links: mpsc::Sender<Link>) {
         self.links.get_or_init(|| links);
     }

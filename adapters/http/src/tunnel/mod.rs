@@ -20,11 +20,9 @@ mod tests;
 pub use client::{OpenFailure, TunnelClient};
 use http::{HeaderMap, HeaderValue};
 pub use keys::TunnelKeys;
-#[doc(hidden)]
 pub use link::Link;
 pub use monitoring::{Monitoring, Reviewer};
 pub use server::{Call, serve_node, serve_tunnel};
-#[doc(hidden)]
 pub use server::{Pages, serve_port};
 use std::net::SocketAddrV4;
 use steersman_domain::network_policy::Origin;

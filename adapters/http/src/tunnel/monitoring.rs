@@ -93,7 +93,6 @@ impl Monitoring {
     }
 
     /// Responds to one request over HTTP/1.1.
-    #[doc(hidden)]
     pub async fn serve(self: Arc<Self>, stream: Box<dyn PodStream>, peer: Option<Peer>) {
         let mut settings = Settings::default();
         settings.single_request_timeout = Some(REQUEST_TIMEOUT);

@@ -217,7 +217,6 @@ impl Proxy {
     }
 
     /// Takes a pod of this node by its address, even if no Service lists it yet.
-    #[doc(hidden)]
     pub fn exchange_at(&self, service: &ServiceKey, pod: &str, address: SocketAddrV4) -> Option<Exchange> {
         let binding = BindRequest {
             service: service.clone(),

@@ -46,7 +46,6 @@ impl Member {
 
     /// Returns those of the `silent` members at whose address a server answers that is not in this group. That happens
     /// when the member has gone on alone in a new group.
-    #[doc(hidden)]
     pub async fn strangers_among(&self, silent: &BTreeMap<MemberId, Peer>) -> Vec<Peer> {
         let work = join_all(silent.iter().map(async |(id, peer)| {
             let asked =

@@ -58,7 +58,6 @@ impl TaskGroup {
     }
 
     /// Returns whether the tasks are paused.
-    #[doc(hidden)]
     pub fn is_paused(&self) -> bool {
         self.lock().paused
     }

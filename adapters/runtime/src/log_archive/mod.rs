@@ -29,7 +29,6 @@ use steersman_domain::pod_logs::{
 const DIRECTORY: &str = "kept-logs";
 
 /// The logs of one node, which all of its runtimes share. Clones are cheap. All methods that touch files block.
-#[doc(hidden)]
 #[derive(Clone)]
 pub struct LogArchive(Arc<State>);
 

@@ -98,7 +98,6 @@ impl SnapshotReader {
     ///
     /// # Errors
     /// If a line is invalid.
-    #[doc(hidden)]
     pub fn read_lines(&mut self, lines: &[&[u8]]) -> Result<(), String> {
         let Some(objects) = self.objects_left else {
             let Some((header, rest)) = lines.split_first() else { return Ok(()) };

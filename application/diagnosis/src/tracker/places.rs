@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use steersman_domain::{Key, Kind};
 
 /// Orders items so that the namespaces take turns. The items of one namespace keep their order.
-#[doc(hidden)]
 pub fn in_turns<T>(items: Vec<T>, namespace: impl Fn(&T) -> &str) -> Vec<T> {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     let mut numbered = Vec::with_capacity(items.len());

@@ -34,7 +34,6 @@ impl ApiBuilder {
     }
 
     /// Gives the runtime `task` to pods without a runtime whose images all name functions.
-    #[doc(hidden)]
     pub fn function_images(mut self, is_function: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
         self.0.is_function = Some(Box::new(is_function));
         self

@@ -21,7 +21,6 @@ pub trait Explainer: Send + Sync + 'static {
     }
 
     /// Returns a task that runs `dry_run`, which calls [`Explainer::predict`], on a thread that it may block.
-    #[doc(hidden)]
     fn isolate(&self, dry_run: Task) -> Task {
         dry_run
     }

@@ -57,7 +57,6 @@ impl ControllerMeter {
     }
 
     /// Returns the number of reconciliations by all controllers.
-    #[doc(hidden)]
     pub fn reconciliations(&self) -> u64 {
         self.controllers.all().iter().map(|(_, counters)| counters.work.spread().count()).sum()
     }

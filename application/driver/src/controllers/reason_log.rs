@@ -41,7 +41,6 @@ impl ReasonLog {
     }
 
     /// Drops the reasons for objects that are gone.
-    #[doc(hidden)]
     pub fn forget(&self, keys: &BTreeSet<Key>) {
         let mut inner = self.0.lock();
         for key in keys {

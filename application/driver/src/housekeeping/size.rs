@@ -79,7 +79,6 @@ impl History {
 /// Compacts the history whenever it has more than `limit` bytes of JSON, until the future is dropped.
 ///
 /// `forget` gets the keys of deleted objects once their deletion has left the history, for whatever reason.
-#[doc(hidden)]
 pub async fn limit_size(
     store: Arc<dyn Store>,
     clock: Arc<dyn Clock>,

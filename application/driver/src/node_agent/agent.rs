@@ -65,7 +65,6 @@ impl Agent {
 
     /// Like [`Agent::with_monitors`]. The supervisor watches the tasks of the agent, and the node reports all of the
     /// supervisor's problems.
-    #[doc(hidden)]
     pub fn supervised(
         config: AgentConfig,
         ports: AgentPorts,
@@ -122,7 +121,6 @@ impl Agent {
 
     /// Takes turns with other agents to start the pods that are bound to it from before. Thousands of simulated nodes would
     /// otherwise keep their process from serving requests and heartbeats after a restart.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_start_turns(self, start_turns: Option<Arc<Semaphore>>) -> Self {
         Agent { start_turns, ..self }
@@ -136,7 +134,6 @@ impl Agent {
     }
 
     /// Sets the generator of the keys for `podCertificate` sources. Without one, pods with such a source wait.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_key_generator(self, keys: Arc<dyn KeyGenerator>) -> Self {
         let ports = StoragePorts { keys: Some(keys), ..self.storage_ports.clone() };
@@ -144,7 +141,6 @@ impl Agent {
     }
 
     /// Sets the CSI drivers of the node. Without them, pods with a volume of a driver wait.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_volume_drivers(self, drivers: Option<Arc<dyn VolumeDrivers>>) -> Self {
         let ports = StoragePorts { drivers, ..self.storage_ports.clone() };
@@ -152,7 +148,6 @@ impl Agent {
     }
 
     /// Sets the archive in which the runtimes keep logs. Without one, logs are deleted with their pods.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_node_logs(mut self, logs: Option<Arc<dyn NodeLogs>>) -> Self {
         let features = Arc::make_mut(&mut self.features);
@@ -161,7 +156,6 @@ impl Agent {
     }
 
     /// Connects the agent to the host program's job types and worker types, and to its request for a drain.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_functions(mut self, host: HostFunctions) -> Self {
         let features = Arc::make_mut(&mut self.features);

@@ -47,7 +47,6 @@ pub use crate::node_agent::simulated::runtime::{Script, SimulatedConfig, Simulat
 use crate::spawner::Spawner;
 pub use agent::Agent;
 pub use config::AgentConfig;
-#[doc(hidden)]
 pub use functions::HostFunctions;
 pub(crate) use health::probe_action;
 pub use heartbeat::LEASE_NAMESPACE;

@@ -99,7 +99,6 @@ impl Records {
     }
 
     /// Drops the records of objects that are gone.
-    #[doc(hidden)]
     pub fn forget(&self, keys: &BTreeSet<Key>) {
         let inner = &mut *self.0.lock();
         for key in keys {

@@ -14,7 +14,6 @@ use steersman_domain::{MAX_GANG_SIZE, NodeLedger, Object, Pod, Resource as _, Re
 
 /// On a new pod that a host program passes to the scheduler service: how many pods it represents. This annotation is
 /// not stored.
-#[doc(hidden)]
 pub const REPLICAS: &str = "steersman.io/replicas";
 
 /// The reason why a pod was not scheduled. It is not saved then.

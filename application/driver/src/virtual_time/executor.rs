@@ -124,7 +124,6 @@ impl Executor {
 
     /// Limits the virtual time for which the future of a run may wait without a timer of its own, that is,
     /// without a sleep or a timeout. By default only the limit of the run applies.
-    #[doc(hidden)]
     pub fn set_wait_limit(&mut self, limit: Duration) {
         self.wait_limit = Some(limit);
     }

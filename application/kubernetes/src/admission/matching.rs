@@ -40,13 +40,11 @@ fn selects(selector: &Selector, object: &Value) -> bool {
 
 impl Matcher {
     /// Reads the fields of a webhook.
-    #[doc(hidden)]
     pub fn of_webhook(webhook: &Value) -> Matcher {
         Matcher { rules: Some(Rule::list(&webhook["rules"])), ..Matcher::of_resources(webhook) }
     }
 
     /// Reads a `MatchResources`.
-    #[doc(hidden)]
     pub fn of_resources(value: &Value) -> Matcher {
         Matcher {
             rules: Some(Rule::list(&value["resourceRules"])).filter(|rules| !rules.is_empty()),

@@ -79,7 +79,6 @@ impl ApiBoard {
     }
 
     /// Sets the reader and issuer of the gateway's certificates. Later calls have no effect.
-    #[doc(hidden)]
     pub fn set_certificates(&self, certificates: Arc<dyn Certificates>) {
         self.certificates.get_or_init(|| certificates);
     }
@@ -89,7 +88,6 @@ impl ApiBoard {
     }
 
     /// Sets the authority for the certificates of pods. Later calls have no effect.
-    #[doc(hidden)]
     pub fn set_pod_signer(&self, signer: Arc<dyn PodSigner>) {
         self.pod_signer.get_or_init(|| signer);
     }
@@ -114,7 +112,6 @@ impl ApiBoard {
     }
 
     /// Replaces the number of servers.
-    #[doc(hidden)]
     pub fn set_servers(&self, servers: Servers) {
         *self.servers.lock() = Some(servers);
     }
@@ -125,13 +122,11 @@ impl ApiBoard {
     }
 
     /// Returns the counts of the gateways, by which releases are judged.
-    #[doc(hidden)]
     pub fn requests(&self) -> &RequestBoard {
         &self.requests
     }
 
     /// Returns the visits and diagnoses that releases wait for.
-    #[doc(hidden)]
     pub fn inquiries(&self) -> &Inquiries {
         &self.inquiries
     }

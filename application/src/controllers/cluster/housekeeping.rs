@@ -39,14 +39,12 @@ impl Housekeeping {
     }
 
     /// Deletes the events that have not changed for the longest time while there are more than `count`.
-    #[doc(hidden)]
     #[must_use]
     pub fn max_events(self, count: usize) -> Self {
         Housekeeping { max_events: count, ..self }
     }
 
     /// Returns a controller that spreads the deletions of each search over as many passes as they need.
-    #[doc(hidden)]
     pub fn in_portions(self) -> Box<dyn Reconciler> {
         Box::new(BatchedHousekeeping::new(self))
     }

@@ -15,7 +15,6 @@ use steersman_domain::ports::Change;
 use steersman_domain::{Key, Kind, Resource, Secret, ServiceAccount, Str};
 
 /// The type of the Secrets.
-#[doc(hidden)]
 pub const TOKEN_SECRET: &str = "kubernetes.io/service-account-token";
 const ACCOUNT_NAME: &str = "kubernetes.io/service-account.name";
 const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";

@@ -78,7 +78,6 @@ fn ingress_address(value: &str) -> Result<Ipv4Addr, String> {
 }
 
 /// Returns a warning if an object is the load balancer's ConfigMap, and one of its entries has no effect.
-#[doc(hidden)]
 pub fn balancer_settings_problem(object: &Object) -> Option<String> {
     let Object::ConfigMap(map) = object else { return None };
     if (map.metadata.namespace.as_str(), map.metadata.name.as_str()) != BALANCER_SETTINGS {

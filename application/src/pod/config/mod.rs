@@ -19,7 +19,6 @@ mod trust_bundles;
 mod variables;
 mod volumes;
 
-#[doc(hidden)]
 pub use certificates::certificate_files;
 pub(super) use container::limits;
 pub use container::{container_spec, pod_start_options, start_options};
@@ -29,7 +28,6 @@ pub use credentials::{
 };
 pub use dns::{containers_use_cluster_dns, dns_settings, host_name, uses_cluster_dns};
 pub use downward::has_downward_files;
-#[doc(hidden)]
 pub use env::environment_for;
 pub use env::{EnvInput, Environment, environment};
 pub use error::ConfigError;
@@ -37,7 +35,6 @@ pub use expand::expand;
 pub use isolation::{host_seen_from, image_start_options, restrictions, sandbox_options, with_image};
 pub(crate) use sources::secret_values;
 pub use sources::{Sources, pull_credentials};
-#[doc(hidden)]
 pub use variables::ValueKind;
 pub(crate) use volumes::bound_volume;
 pub use volumes::{NodeContext, container_volume_content, local_volume, nfs_volume, volume_content};

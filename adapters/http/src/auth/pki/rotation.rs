@@ -65,7 +65,6 @@ pub(crate) fn fingerprints(certificates: &str) -> Vec<String> {
 
 /// Returns the fingerprints of all authorities that a cluster has had, oldest first, up to the first one in a PEM
 /// text.
-#[doc(hidden)]
 pub fn lineage(certificates: &str) -> Vec<String> {
     let Some(der) = each_certificate(certificates).next() else { return Vec::new() };
     let mut lineage = Vec::new();
@@ -83,13 +82,11 @@ pub fn lineage(certificates: &str) -> Vec<String> {
 }
 
 /// Returns the fingerprint of a cluster's first authority, which identifies the cluster across replacements.
-#[doc(hidden)]
 pub fn cluster_id(certificates: &str) -> String {
     lineage(certificates).into_iter().next().unwrap_or_default()
 }
 
 /// Returns whether a certificate names the first of these authorities as its issuer. Both texts are PEM.
-#[doc(hidden)]
 pub fn names_issuer(certificate: &str, authorities: &str) -> bool {
     let issue = each_certificate(certificate).next().and_then(|der| Issue::of(&der));
     let issuer = each_certificate(authorities).next().and_then(|der| subject(&der));

@@ -57,7 +57,6 @@ impl Rbac {
     }
 
     /// Leaves the roles and bindings as they are, since they are those of another cluster.
-    #[doc(hidden)]
     pub fn without_defaults(&self) {
         self.has_defaults.store(true, Ordering::Release);
     }

@@ -56,7 +56,6 @@ pub trait TrafficDrain: Send + Sync + 'static {
     }
 
     /// Opens connections and closes them, all at once. Returns their outcomes in the same order.
-    #[doc(hidden)]
     async fn try_connections(&self, trials: Vec<Trial>) -> Vec<Outcome> {
         vec![Outcome::NotTried(NO_NETWORK.into()); trials.len()]
     }

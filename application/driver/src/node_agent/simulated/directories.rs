@@ -33,7 +33,6 @@ impl SimulatedDirectories {
     }
 
     /// Replaces the content of a directory, as a pod would. Returns whether the directory exists.
-    #[doc(hidden)]
     pub fn write(&self, name: &str, content: &str) -> bool {
         let mut files = self.disk.lock();
         let exists = files.volumes.contains_key(name) || self.assume_exists;
@@ -44,19 +43,16 @@ impl SimulatedDirectories {
     }
 
     /// Sets what the measurements of a directory show. Without this call, it is not measured.
-    #[doc(hidden)]
     pub fn set_usage(&self, name: &str, usage: VolumeUsage) {
         self.usage.lock().insert(name.to_owned(), usage);
     }
 
     /// Returns the content of a directory.
-    #[doc(hidden)]
     pub fn read(&self, name: &str) -> Option<String> {
         self.disk.lock().volumes.get(name).cloned()
     }
 
     /// Returns the content of a standby that shows a moment.
-    #[doc(hidden)]
     pub fn read_standby(&self, name: &str) -> Option<String> {
         match self.disk.lock().standbys.get(name) {
             Some(StandbyState::Shows(moment)) => Some(moment.content.clone()),

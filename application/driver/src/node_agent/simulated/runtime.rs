@@ -168,7 +168,6 @@ impl SimulatedRuntime {
     }
 
     /// Returns whether a pod is paused. A test that writes in the pod's place must not do so then.
-    #[doc(hidden)]
     pub fn is_paused(&self, pod: &Uid) -> bool {
         let until = self.lock().sandboxes.get(pod).and_then(|sandbox| sandbox.paused_until);
         until.is_some_and(|until| self.0.clock.monotonic() < until)

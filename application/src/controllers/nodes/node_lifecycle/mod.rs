@@ -24,7 +24,6 @@ pub use crate::node_lease::LEASE_NAMESPACE;
 use crate::snapshot::Snapshot;
 use ages::TaintAges;
 use eviction::NodeEviction;
-#[doc(hidden)]
 pub use eviction::eviction_time;
 pub use heartbeat_tracker::{HeartbeatTracker, ListenGuard};
 use std::collections::{BTreeMap, BTreeSet};
