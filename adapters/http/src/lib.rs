@@ -58,7 +58,6 @@ pub use crate::handlers::connect::WithoutStreams;
 pub use crate::node::links::{MessageLink, PodNames, RemoteWorkers, Uplink};
 pub use crate::node::log_relay::LogRelay;
 pub use crate::release_inquiries::answer_inquiries;
-pub use crate::streams::volume::open_volume_restore;
 pub use crate::trends::{record_trends, save_trends};
 pub use crate::wire::REQUEST;
 pub use crate::wire::body::{Body, BoxError};

@@ -1,16 +1,13 @@
 //! Streams a node's files to a client that makes a backup.
 
 use crate::call::Call;
-use crate::service::ApiService;
 use crate::streams::channels::V5;
 use crate::streams::command::Command;
 use crate::streams::socket::Upgrade;
 use crate::wire::body::Body;
 use http::Response;
 use steersman_apiserver::status::Failure;
-use steersman_application::client::ApiError;
-use steersman_domain::PersistentVolume;
-use steersman_domain::ports::{PodStream, StdioOptions};
+use steersman_domain::ports::StdioOptions;
 use steersman_driver::api::node_request::NodeRequest;
 use steersman_driver::api::saves::FilesCommand;
 
@@ -29,11 +26,4 @@ impl Call<'_> {
         Ok(upgrade
             .accept(protocol, self.service.stopping(), move |messages| command.over_websocket(protocol, messages)))
     }
-}
-
-/// Opens the stream that restores a volume, through the server that its node is connected to.
-#[doc(hidden)]
-pub async fn open_volume_restore(service: &ApiService, volume: &PersistentVolume) -> Result<PodStream, ApiError> {
-    let foreign = || ApiError::BadRequest(format!("volume {} was not provisioned by a node", volume.metadata.name));
-    service.api().dial(volume.made_by().ok_or_else(foreign)?, &NodeRequest::RestoreVolume(volume.into())).await
 }

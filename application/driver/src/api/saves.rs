@@ -2,7 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-use steersman_domain::Str;
 use steersman_domain::backups::{Inventory, Place};
 
 /// A command that reads or replaces files on a node.
@@ -36,20 +35,11 @@ pub enum Measured {
     Unreadable(String),
 }
 
-/// The volumes whose archives are saved together.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct SaveVolumes {
-    /// Names of the volumes.
-    pub volumes: Vec<Str>,
-}
-
-impl SaveVolumes {
-    /// The exit code if files have changed meanwhile. Another attempt may find them quiet.
-    pub const CHANGED: i32 = 1;
-    /// The exit code if several pauses were too short. Another attempt would only pause the pods again.
-    pub const TOO_BUSY: i32 = 2;
-}
+/// The exit code of [`FilesCommand::Save`] if files changed during the copy. Another attempt may succeed.
+pub const EXIT_CHANGED: i32 = 1;
+/// The exit code of [`FilesCommand::Save`] if several pauses were too short. Another attempt would only pause the pods
+/// again.
+pub const EXIT_TOO_BUSY: i32 = 2;
 
 /// A message that accompanies the archives of [`FilesCommand::Save`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

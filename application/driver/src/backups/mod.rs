@@ -27,7 +27,7 @@ pub use error::BackupError;
 pub use filler::Filler;
 pub use fills::Fills;
 pub use folder::{FolderSchedule, FolderSettings};
-pub use nodes::{Source, VolumeRequest};
+pub use nodes::Source;
 pub use record::report_kept_aside;
 pub use recorded_binds::record_bind_mounts;
 pub use save::{Save, Saved, prune};

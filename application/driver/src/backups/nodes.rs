@@ -2,7 +2,7 @@
 
 use super::server::{Server, change, options};
 use crate::api::node_request::NodeRequest;
-use crate::api::saves::{FilesCommand, SaveVolumes};
+use crate::api::saves::FilesCommand;
 use crate::replies;
 use async_trait::async_trait;
 use serde::de::DeserializeOwned;
@@ -19,15 +19,6 @@ const LOOK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Far more than the reply for the volumes of a pod.
 const MAX_REPLY_BYTES: usize = 1 << 20;
 
-/// What [`Source::request`] reads.
-#[derive(Clone, Debug)]
-pub enum VolumeRequest {
-    /// Several volumes at one moment.
-    Together(SaveVolumes),
-    /// One volume, without pausing its pods.
-    Single,
-}
-
 /// The cluster whose files a backup saves: as its server reaches it, or as a client does.
 #[async_trait]
 pub trait Source: Send + Sync {
@@ -38,11 +29,7 @@ pub trait Source: Send + Sync {
     async fn command(&self, node: &str, command: &FilesCommand) -> Result<Option<PodStream>, ApiError>;
 
     /// Reads a volume's archive from the data directory of a stopped cluster. Returns `None` if the cluster is running.
-    async fn request(
-        &self,
-        _volume: &PersistentVolume,
-        _request: &VolumeRequest,
-    ) -> Result<Option<PodStream>, ApiError> {
+    async fn read_archive(&self, _volume: &PersistentVolume) -> Result<Option<PodStream>, ApiError> {
         Ok(None)
     }
 

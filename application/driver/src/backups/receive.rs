@@ -1,7 +1,7 @@
 //! Receives the archives of one group of volumes from their node, and writes them to a store.
 
-use super::nodes::{Source, VolumeRequest};
-use crate::api::saves::{FilesCommand, SaveNote, SaveVolumes};
+use super::nodes::Source;
+use crate::api::saves::{EXIT_CHANGED, FilesCommand, SaveNote};
 use std::hash::{DefaultHasher, Hasher as _};
 use std::time::Duration;
 use steersman_application::backups::contents::Item;
@@ -22,8 +22,8 @@ pub(super) enum CopyError {
     Api(#[from] ApiError),
     #[error(transparent)]
     Node(#[from] RuntimeError),
-    #[error("its node or the server is older than 0.1.5: update steer there")]
-    TooOld,
+    #[error("only a running node can send it: start the cluster")]
+    Stopped,
     #[error("its node sent {0}")]
     Unexpected(&'static str),
     #[error("its copy is not a consistent snapshot{}: {reason}", kept.as_ref().map(|at| format!(", and is kept as {at}")).unwrap_or_default())]
@@ -72,7 +72,7 @@ impl NodeArchives {
         }
         match self.exit_code {
             Some(0) => Ok(()),
-            code => Err(no_moment(self.reason.take(), code == Some(SaveVolumes::CHANGED))),
+            code => Err(no_moment(self.reason.take(), code == Some(EXIT_CHANGED))),
         }
     }
 }
@@ -152,9 +152,9 @@ impl Receiver<'_> {
     }
 
     async fn open_single(&self, item: &Item) -> Result<NodeArchives, CopyError> {
-        let volume = item.volume().ok_or(CopyError::TooOld)?;
-        let stream = self.source.request(volume, &VolumeRequest::Single).await?;
-        stream.map(NodeArchives::new).ok_or(CopyError::TooOld)
+        let volume = item.volume().ok_or(CopyError::Stopped)?;
+        let stream = self.source.read_archive(volume).await?;
+        stream.map(NodeArchives::new).ok_or(CopyError::Stopped)
     }
 
     async fn read_again(&self, first_digest: u64) -> Result<(), CopyError> {

@@ -3,7 +3,7 @@
 //! Volumes that are in use go through temporary standbys, which show one moment. All others are read in place, which
 //! needs no room on the disk. So are those whose round fails: their archives are right if no file changes meanwhile.
 
-use crate::api::saves::{SaveNote, SaveVolumes};
+use crate::api::saves::{EXIT_CHANGED, EXIT_TOO_BUSY, SaveNote};
 use crate::node_agent::core::PodFiles;
 use crate::node_agent::volumes::Storage;
 use crate::node_agent::volumes::rounds::{self, RoundError};
@@ -63,7 +63,7 @@ impl Save {
         let reason = failure.as_ref().map_or_else(|| "files changed during the copy".to_owned(), ToString::to_string);
         self.note(&SaveNote::NoMoment(reason)).await;
         let is_too_busy = matches!(failure, Some(RoundError::PauseTooLong(_)));
-        Ok(if is_too_busy { SaveVolumes::TOO_BUSY } else { SaveVolumes::CHANGED })
+        Ok(if is_too_busy { EXIT_TOO_BUSY } else { EXIT_CHANGED })
     }
 
     /// Sends the archives of a round. Returns the error of the round, if it has failed before any archive was sent.

@@ -16,12 +16,9 @@ use steersman_domain::ports::{
     PodStream, RuntimeError, StreamInput, StreamOutput, StreamReceiver, StreamSender, VolumeDirectories as _,
 };
 use steersman_domain::{ConfigMap, PersistentVolume, Resource as _, Str, Time};
-use steersman_driver::api::saves::{FilesCommand, SaveVolumes};
-use steersman_driver::backups::{Source, VolumeRequest};
+use steersman_driver::api::saves::{EXIT_CHANGED, EXIT_TOO_BUSY, FilesCommand};
+use steersman_driver::backups::Source;
 use steersman_runtime::Directories;
-
-/// The words with which nodes of earlier releases refuse a stream.
-const UNKNOWN: &str = "does not know";
 
 /// Prints the messages of an operation to standard error.
 pub(super) struct Terminal;
@@ -61,25 +58,6 @@ impl RunningCluster {
         self.0.json(call).await?;
         Ok(())
     }
-
-    /// Opens a stream of the endpoint for states. Returns `None` if the server or the node does not know it.
-    async fn open(&self, query: &[(&'static str, &str)]) -> Result<Option<PodStream>, ApiError> {
-        let mut call = ApiRequest::get("/apis/steersman.io/v1/state");
-        for (name, value) in query {
-            call = call.query(name, *value);
-        }
-        let (sender, receiver) = match self.0.channels(&call, "v5.channel.k8s.io").await {
-            // A server of an earlier release ignores the parameters, and sends the objects.
-            Err(error) if has_status(&error, 200) => return Ok(None),
-            opened => opened.map_err(unavailable)?,
-        };
-        let mut output = Channels { receiver, first: None };
-        output.first = match output.read().await {
-            Err(error) if error.to_string().contains(UNKNOWN) => return Ok(None),
-            first => Some(first.map_err(unavailable)?),
-        };
-        Ok(Some(PodStream { input: Box::new(KeptOpen { _sender: sender }), output: Box::new(output) }))
-    }
 }
 
 #[async_trait]
@@ -92,14 +70,16 @@ impl Source for RunningCluster {
     }
 
     async fn command(&self, node: &str, command: &FilesCommand) -> Result<Option<PodStream>, ApiError> {
-        self.open(&[("node", node), ("files", &json!(command).to_string())]).await
-    }
-
-    async fn request(&self, volume: &PersistentVolume, request: &VolumeRequest) -> Result<Option<PodStream>, ApiError> {
-        match request {
-            VolumeRequest::Together(request) => self.open(&[("volumes", &request.volumes.join(","))]).await,
-            VolumeRequest::Single => self.open(&[("volume", &volume.metadata.name)]).await,
-        }
+        let files = json!(command).to_string();
+        let call = ApiRequest::get("/apis/steersman.io/v1/state").query("node", node).query("files", files);
+        let (sender, receiver) = match self.0.channels(&call, "v5.channel.k8s.io").await {
+            // A server that does not know these parameters sends the objects instead.
+            Err(error) if has_status(&error, 200) => {
+                return Err(ApiError::NotSupported("the server is older than 0.1.5: update steer on it".into()));
+            }
+            opened => opened.map_err(unavailable)?,
+        };
+        Ok(Some(PodStream { input: Box::new(KeptOpen { _sender: sender }), output: Box::new(Channels { receiver }) }))
     }
 
     async fn note_backup(&self, volume: &str, backup: &LastBackup) -> Result<(), ApiError> {
@@ -123,8 +103,6 @@ impl StreamSender for KeptOpen {
 /// The output of a stream, from the channels of a WebSocket.
 struct Channels {
     receiver: ChannelReceiver,
-    /// The message that has shown that the stream is known.
-    first: Option<StreamOutput>,
 }
 
 impl Channels {
@@ -136,8 +114,8 @@ impl Channels {
                 (RESULT, data) => {
                     return Ok(StreamOutput::End(match exit_code(&serde_json::from_slice(&data)?)? {
                         code if code == ExitCode::SUCCESS => 0,
-                        code if code == ExitCode::from(SaveVolumes::TOO_BUSY as u8) => SaveVolumes::TOO_BUSY,
-                        _ => SaveVolumes::CHANGED,
+                        code if code == ExitCode::from(EXIT_TOO_BUSY as u8) => EXIT_TOO_BUSY,
+                        _ => EXIT_CHANGED,
                     }));
                 }
                 _ => {}
@@ -149,10 +127,7 @@ impl Channels {
 #[async_trait]
 impl StreamReceiver for Channels {
     async fn next(&mut self) -> Result<StreamOutput, RuntimeError> {
-        match self.first.take() {
-            Some(first) => Ok(first),
-            None => self.read().await.map_err(|error| RuntimeError::Refused(format!("{error:#}"))),
-        }
+        self.read().await.map_err(|error| RuntimeError::Refused(format!("{error:#}")))
     }
 }
 
@@ -185,8 +160,7 @@ impl Source for StoppedCluster {
         Ok(None)
     }
 
-    async fn request(&self, volume: &PersistentVolume, request: &VolumeRequest) -> Result<Option<PodStream>, ApiError> {
-        let VolumeRequest::Single = request else { return Ok(None) };
+    async fn read_archive(&self, volume: &PersistentVolume) -> Result<Option<PodStream>, ApiError> {
         let node = self.node_of(volume).await?;
         let opened = async { anyhow::Ok(self.directories(&node)?.pack(&volume.metadata.name).await?) };
         opened.await.map(Some).map_err(|error| ApiError::BadRequest(format!("{error:#}")))
