@@ -3,7 +3,7 @@
 
 use super::builtin::{self, CUSTOM_RESOURCE_DEFINITION};
 use super::kind::DynamicKind;
-use super::view::Dynamic;
+use super::Dynamic;
 use crate::meta::set_condition;
 use crate::object::from_value;
 use crate::{Condition, Key, Kind, Object, Str, Time};

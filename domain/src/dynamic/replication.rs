@@ -2,7 +2,7 @@
 //! controller, as in Kubernetes.
 
 use super::builtin::REPLICATION_CONTROLLER;
-use super::view::Dynamic;
+use super::Dynamic;
 use crate::object::from_value;
 use crate::{Object, ReplicaSet, ReplicaSetStatus};
 use serde_json::{Value, json};

@@ -5,9 +5,7 @@ use std::time::Duration;
 use steersman::Scheduling;
 use steersman::domain::ports::{AutoScaler, ScaleDecision, ScaleInput};
 use steersman::simulation::{Simulation, size};
-use steersman_application::scheduling::{
-    Basis, Demand, Filter, NodeInfo, Profile, ProfileError, Reason, Score,
-};
+use steersman_application::scheduling::{Basis, Demand, Filter, NodeInfo, Profile, ProfileError, Reason, Score};
 use steersman_application::snapshot::Snapshot;
 use steersman_domain::ports::{NodeView, Placement, Scheduler};
 use steersman_domain::{Key, Kind, Pod};

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use steersman_application::scheduling::{
-    DefaultScheduler, Profile, ProfileError, Scheduler, default_profiles,
-};
+use steersman_application::scheduling::{DefaultScheduler, Profile, ProfileError, Scheduler, default_profiles};
 use steersman_domain::{Str, ports};
 
 /// A cluster's scheduler and its profiles.

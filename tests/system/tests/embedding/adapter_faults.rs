@@ -82,10 +82,10 @@ struct Faulty<F>(F);
 
 impl<F: Fn(&str) + Send + Sync> Scheduler for Faulty<F> {
     fn place(&self, pod: &Pod, nodes: &dyn NodeView) -> Placement {
-DefaultScheduler.place(pod, nodes)
-}
+        DefaultScheduler.place(pod, nodes)
+    }
 
-fn place_batch(&self, pods: &[Arc<Pod>], nodes: &mut dyn BatchView) -> Vec<Decision> {
+    fn place_batch(&self, pods: &[Arc<Pod>], nodes: &mut dyn BatchView) -> Vec<Decision> {
         // The fault comes after the index has changed.
         let decisions = DefaultScheduler.place_batch(pods, nodes);
         pods.iter().for_each(|pod| self.0(&pod.metadata.name));
@@ -331,10 +331,10 @@ fn a_pod_that_the_scheduler_leaves_out_is_reported_and_tried_again() {
     struct Forgetful(AtomicBool);
     impl Scheduler for Forgetful {
         fn place(&self, pod: &Pod, nodes: &dyn NodeView) -> Placement {
-DefaultScheduler.place(pod, nodes)
-}
+            DefaultScheduler.place(pod, nodes)
+        }
 
-fn place_batch(&self, pods: &[Arc<Pod>], nodes: &mut dyn BatchView) -> Vec<Decision> {
+        fn place_batch(&self, pods: &[Arc<Pod>], nodes: &mut dyn BatchView) -> Vec<Decision> {
             let forgets = !pods.is_empty() && self.0.swap(false, Ordering::Relaxed);
             if forgets { Vec::new() } else { DefaultScheduler.place_batch(pods, nodes) }
         }

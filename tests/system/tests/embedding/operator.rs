@@ -111,8 +111,8 @@ spec:
 
 #[tokio::test(start_paused = true)]
 async fn the_paused_clock_of_tokio_is_that_of_the_cluster() {
-    let scheduling = steersman::Scheduling::default()
-        .placed_by(Arc::new(steersman::application::scheduling::DefaultScheduler));
+    let scheduling =
+        steersman::Scheduling::default().placed_by(Arc::new(steersman::application::scheduling::DefaultScheduler));
     let cluster = Cluster::builder().nodes(0).simulated_nodes(1).scheduling(scheduling).start().await.expect("starts");
     let operator = tokio::spawn(operate(cluster.kube_client()));
     // The hour begins between two runs, when virtual time has overtaken real time.
