@@ -92,7 +92,7 @@ impl Recorder {
         let mut namespaces: Vec<Str> = recorded;
         if is_first {
             match source.api(false).await?.json(ApiRequest::get("/api/v1/pods").query("limit", "1")).await {
-                Err(error) if !has_status(&error, 403) => return Err(error),
+                Err(error) if !has_status(&error, 403) => return Err(error.into()),
                 Err(_) if namespaces.is_empty() => namespaces.push(source.context.namespace.as_str().into()),
                 _ => {}
             }
@@ -130,7 +130,7 @@ impl Recorder {
     pub async fn run(mut self) -> anyhow::Result<()> {
         loop {
             tokio::time::sleep(TICK).await;
-            let probe = async { self.source.api(false).await?.json(ApiRequest::get("/version")).await };
+            let probe = async { anyhow::Ok(self.source.api(false).await?.json(ApiRequest::get("/version")).await?) };
             let silence = tokio::time::timeout(PROBE_TIMEOUT, probe)
                 .await
                 .err()
@@ -261,7 +261,8 @@ impl Recorder {
 
     /// Names the kinds of the source that have no follower.
     async fn print_left_out(&self) {
-        let Ok(discovery) = async { Discovery::load(&*self.source.api(false).await?).await }.await else { return };
+        let Ok(api) = self.source.api(false).await else { return };
+        let Ok(discovery) = Discovery::load(&api).await else { return };
         let followed: BTreeSet<String> = self.followers.keys().map(|it| it.key().qualified_plural()).collect();
         let watchable = discovery.watchable().map(Resource::qualified);
         let left: BTreeSet<String> =

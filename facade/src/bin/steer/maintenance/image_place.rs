@@ -70,6 +70,8 @@ pub(super) async fn by_default(target: &TargetFlags, data_dir: PathBuf) -> anyho
             ));
             Ok(Place::Node(data_dir))
         }
-        Err(error) => Err(error.context("no node is running on this machine, and --data-dir does not point to one")),
+        Err(error) => {
+            Err(error.context("no node is running on this machine, and --data-dir does not point to one").into())
+        }
     }
 }

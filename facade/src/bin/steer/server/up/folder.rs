@@ -93,7 +93,7 @@ pub(super) fn read(
     leave_out_adjacent(&mut sources, folder);
     match project.load(&options.compose.options(), None) {
         Ok(compose) => sources.compose = compose,
-        Err(error) => need.excuse(error)?,
+        Err(error) => need.excuse(error.into())?,
     }
     if options.strict {
         check::documents(&sources.manifests)?;
