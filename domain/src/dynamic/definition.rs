@@ -1,9 +1,9 @@
 //! A CustomResourceDefinition's lifecycle: the names it is assigned, and its conditions. Its schemas belong to the wire
 //! format and are not read here.
 
+use super::Dynamic;
 use super::builtin::{self, CUSTOM_RESOURCE_DEFINITION};
 use super::kind::DynamicKind;
-use super::Dynamic;
 use crate::meta::set_condition;
 use crate::object::from_value;
 use crate::{Condition, Key, Kind, Object, Str, Time};

@@ -60,14 +60,14 @@ impl<'a> ComposeService<'a> {
     pub(crate) fn siblings(self, view: &View<'a>) -> Vec<Self> {
         let workloads = WORKLOAD_KINDS.iter().flat_map(|kind| view.peek_all(&Key::new(*kind, self.namespace(), "")));
         let mut siblings: Vec<Self> = workloads.filter_map(ComposeService::of_workload).collect();
-        siblings.retain(|other| other.project == self.project && other.name != self.name);
+        siblings.retain(|other| other.project == self.project && other.object_name() != self.object_name());
         siblings.sort_by_key(|other| other.name());
         siblings
     }
 
     /// Returns its name in the file.
     pub(crate) fn name(self) -> &'a str {
-        self.workload.meta().annotations.get(SERVICE_KEY).map_or(self.name.as_str(), Str::as_str)
+        self.workload.meta().annotations.get(SERVICE_KEY).map_or(self.object_name(), Str::as_str)
     }
 
     /// Returns the name of its workload, its Service and its container.
@@ -85,7 +85,7 @@ impl<'a> ComposeService<'a> {
 
     /// Returns whether a host name leads to it from the other containers of its project.
     pub(crate) fn answers_to(self, host: &str) -> bool {
-        host == self.name() || host == self.name.as_str() || items(&self.template.metadata, ALIASES).contains(&host)
+        host == self.name() || host == self.object_name() || items(&self.template.metadata, ALIASES).contains(&host)
     }
 
     /// Returns its newest pod that has not ended.
@@ -96,7 +96,7 @@ impl<'a> ComposeService<'a> {
 
     /// Returns the lines of its keys. Earlier releases have recorded none.
     pub(crate) fn lines(self, view: &View<'_>) -> Lines {
-        let service = view.peek(&Key::new(Kind::Service, self.namespace(), &self.name));
+        let service = view.peek(&Key::new(Kind::Service, self.namespace(), self.object_name()));
         let recorded = service.into_iter().chain([self.workload]).find_map(|it| it.meta().annotations.get(LINES));
         let Some(text) = recorded.filter(|text| text.len() <= MAX_LINES_BYTES) else { return Lines::default() };
         view.spend(self.namespace(), text.len() / BYTES_PER_STEP);

@@ -56,7 +56,7 @@ fn is_internal(address: &Address<'_>) -> bool {
 pub(crate) fn is_alias(view: &View<'_>, pod: &Pod, host: &str) -> bool {
     let own = ComposeService::of(view, &pod.metadata);
     own.is_some_and(|own| {
-        own.siblings(view).iter().chain([&own]).any(|it| it.name.as_str() != host && it.answers_to(host))
+        own.siblings(view).iter().chain([&own]).any(|it| it.object_name() != host && it.answers_to(host))
     })
 }
 

@@ -119,7 +119,7 @@ fn has_healthcheck(service: ComposeService<'_>) -> bool {
 /// Returns the state of a service that a pod waits for, if the pod depends on that service.
 fn awaited_state(pod: &Pod, server: ComposeService<'_>) -> Option<Awaited> {
     let mut dependencies = items(&pod.metadata, DEPENDS_ON).into_iter().filter_map(Dependency::parse);
-    Some(dependencies.find(|dependency| dependency.name == server.name.as_str())?.awaited)
+    Some(dependencies.find(|dependency| dependency.name == server.object_name())?.awaited)
 }
 
 /// Returns whether a client that did not wait for a server to be ready ended while that server was starting.
