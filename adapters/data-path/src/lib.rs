@@ -167,7 +167,7 @@ impl Network {
         tables.read_devices();
         let keys: Vec<ServiceKey> = tables.services.keys().cloned().collect();
         // Host ports belong to no Service.
-        let is_gone = |key: &ServiceKey| !key.name.starts_with('/') && !tables.services.contains_key(&owner(key));
+        let is_gone = |key: &ServiceKey| !specs::is_host_port(key) && !tables.services.contains_key(&owner(key));
         for key in self.proxy.metrics().into_keys().filter(is_gone) {
             self.apply(&tables, &key);
         }
@@ -378,7 +378,7 @@ impl Network {
         let mut pods = BTreeSet::new();
         for report in reports {
             if let PortState::Blocked { problem } | PortState::Remapped { problem, .. } = &report.state
-                && report.service.name.starts_with('/')
+                && specs::is_host_port(&report.service)
             {
                 tracing::warn!("hostPort {}: {}: {}", report.service, problem.cause, problem.remedy);
             }

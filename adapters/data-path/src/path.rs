@@ -8,6 +8,7 @@ use super::naming::{DnsNames, StandInAddresses};
 use super::peers::{Peers, accept_tunnel};
 use super::pods::LocalPods;
 use super::proxy_lock::ProxyLock;
+use super::specs::is_host_port;
 use super::routing::Routing;
 use super::threads::ProxyThreads;
 use super::{LocalNodeNames, Network, PathConfig, PathPorts, gateway, links, router_watch, server_name};
@@ -318,7 +319,9 @@ impl DataPath {
         }))
     }
 
-    /// Replaces earlier processes once everything is listed, and listens as soon as it has the lock.
+    /// Replaces earlier processes once everything is listed, and listens for Services as soon as it has the lock.
+    ///
+    /// Host ports don't wait for the lock. With several nodes on one host, no other process knows this node's pods.
     fn take_over(&mut self, config: PathConfig, id: String, clock: Arc<dyn Clock>, lists: Vec<oneshot::Receiver<()>>) {
         let pods = self.pods.clone();
         let proxy = self.proxy.clone();
@@ -331,12 +334,18 @@ impl DataPath {
             is_successor.store(true, Ordering::Relaxed);
             let inherited = handover::retire_others(config.data_dir(), &id).await;
             pods.take_over().await;
-            let held = match inherited.lock {
-                Some(socket) => ProxyLock(socket),
-                None => ProxyLock::acquire(&config.fingerprint, &*clock).await,
-            };
-            *lock.lock() = Some(held);
-            proxy.take_over(inherited.ports);
+            match inherited.lock.map(ProxyLock).or_else(|| ProxyLock::try_acquire(&config.fingerprint)) {
+                Some(held) => {
+                    *lock.lock() = Some(held);
+                    proxy.take_over(inherited.ports, |_| true);
+                }
+                None => {
+                    proxy.take_over(inherited.ports, is_host_port);
+                    let held = ProxyLock::acquire(&config.fingerprint, &*clock).await;
+                    *lock.lock() = Some(held);
+                    proxy.listen();
+                }
+            }
         });
     }
 

@@ -77,6 +77,11 @@ pub(crate) fn routed_ports(
     spec.ports.iter().map(routed).collect()
 }
 
+/// Returns whether a key belongs to one of the Services that [`host_ports`] returns.
+pub(crate) fn is_host_port(key: &ServiceKey) -> bool {
+    key.name.starts_with('/')
+}
+
 /// Returns each `hostPort` of a container pod as a Service of its own. Their names start with a slash.
 /// `takes_all` is false where a listener on all addresses would take the port from the virtual IPs.
 pub(crate) fn host_ports(

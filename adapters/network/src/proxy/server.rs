@@ -105,7 +105,7 @@ impl Proxy {
     /// Listens on the addresses of all current and future Services. On return, all available ports
     /// are bound.
     pub fn listen(&self) {
-        self.state.lock().services.listen();
+        self.state.lock().services.listen(|_| true);
     }
 
     /// Sets the addresses on which later specs may listen although the host does not have them. This needs root, and
@@ -114,10 +114,11 @@ impl Proxy {
         self.shared.binder.allow_foreign(addresses);
     }
 
-    /// Like [`Proxy::listen`], with the sockets of a retired proxy. Those that no Service needs are closed.
-    pub fn take_over(&self, sockets: Vec<OwnedFd>) {
+    /// Listens for the Services that `is_wanted` selects, reusing the sockets of a retired proxy. Sockets that none of
+    /// them needs are closed.
+    pub fn take_over(&self, sockets: Vec<OwnedFd>, is_wanted: fn(&ServiceKey) -> bool) {
         self.shared.binder.inherit(sockets);
-        self.listen();
+        self.state.lock().services.listen(is_wanted);
         self.shared.binder.inherit(Vec::new());
     }
 

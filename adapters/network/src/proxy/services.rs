@@ -31,7 +31,8 @@ pub(super) struct Services {
     targets: Targets,
     claims: HostClaims,
     tasks: Tasks,
-    is_listening: bool,
+    /// Returns whether the proxy listens for a Service.
+    listens_for: fn(&ServiceKey) -> bool,
     shared: Arc<Shared>,
 }
 
@@ -194,14 +195,15 @@ impl Services {
             targets: Targets::default(),
             claims: HostClaims::default(),
             tasks: Tasks { running: JoinSet::new(), runtime: Handle::current() },
-            is_listening: false,
+            listens_for: |_| false,
             shared,
         }
     }
 
-    pub(super) fn listen(&mut self) {
-        self.is_listening = true;
-        for handle in self.by_key.values_mut().flat_map(|service| service.ports.values_mut()) {
+    pub(super) fn listen(&mut self, is_wanted: fn(&ServiceKey) -> bool) {
+        self.listens_for = is_wanted;
+        let wanted = self.by_key.iter_mut().filter(|(key, _)| is_wanted(key));
+        for handle in wanted.flat_map(|(_, service)| service.ports.values_mut()) {
             if handle.needs_listener {
                 self.tasks.launch(handle, false);
             }
@@ -213,7 +215,7 @@ impl Services {
 
     /// Stops all listeners, which give their sockets to the successor.
     pub(super) fn retire(&mut self, successor: &Successor) {
-        self.is_listening = false;
+        self.listens_for = |_| false;
         for handle in self.by_key.values_mut().flat_map(|service| service.ports.values_mut()) {
             if let Some(stop) = handle.stop.take() {
                 let _has_ended = stop.send(successor.clone());
@@ -313,7 +315,7 @@ impl Services {
                 exposure.listens_on_virtual_ip && !update.left_to_pods.contains(&(port_spec.protocol, port_spec.port));
             if !handle.needs_listener {
                 handle.stop = None;
-            } else if self.is_listening {
+            } else if (self.listens_for)(&spec.key) {
                 self.tasks.launch(handle, false);
             }
         }
@@ -349,11 +351,9 @@ impl Services {
 
     /// Lets the owners of a port of the host listen, and stops all other claimants.
     fn settle(&mut self, port: HostPort) {
-        if !self.is_listening {
-            return;
-        }
         let (protocol, number) = port;
         let mut claimants = self.claims.claimants(port);
+        claimants.retain(|claimant| (self.listens_for)(&claimant.service));
         claimants.sort_by_key(|claimant| claimant.rival.is_none());
         let mut has_stopped_one = false;
         for claimant in claimants {

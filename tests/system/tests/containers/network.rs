@@ -141,6 +141,23 @@ fn without_a_router_pods_reach_each_other_services_and_the_host() {
 
 #[test]
 #[ignore = "needs root"]
+fn every_node_on_a_host_opens_its_host_ports() {
+    let up = SteerUp::start_with(crate::options(&["--nodes", "2", "--node-name", "n"]));
+    let k = up.kubectl();
+    for node in ["n-1", "n-2"] {
+        k.wait_for(TIMEOUT, &format!("node/{node}"), "{.status.conditions[?(@.type=='Ready')].status}", "True");
+        let port = free_port();
+        let mut published = server(node, 0);
+        published["spec"]["nodeName"] = json!(node);
+        published["spec"]["containers"][0]["ports"] =
+            json!([{"containerPort": 80, "hostPort": port, "hostIP": "127.0.0.1"}]);
+        start(&k, &[published]);
+        get_until((Ipv4Addr::LOCALHOST, port).into(), node);
+    }
+}
+
+#[test]
+#[ignore = "needs root"]
 fn pods_of_two_hosts_have_addresses_in_the_ranges_of_their_nodes() {
     let hosts = Hosts::new("ranges");
     let archive = tempfile::NamedTempFile::new().unwrap();

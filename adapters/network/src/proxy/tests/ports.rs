@@ -116,7 +116,7 @@ async fn a_successor_gets_the_waiting_clients_and_open_connections_stay() {
     let mut waiting = TcpStream::connect(net.vip()).await.unwrap();
     let new = start(&net.service([1]));
     new.retire().await;
-    new.take_over(sockets);
+    new.take_over(sockets, |_| true);
     assert_eq!(within("the new pod", waiting.read_u8()).await.unwrap(), 1);
     open.write_u8(7).await.unwrap();
     assert_eq!((open.read_u8().await.unwrap(), old.is_idle()), (7, false));
