@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 use std::borrow::Cow;
 use std::sync::Arc;
 use steersman_domain::ports::ListPage;
-use steersman_domain::{Key, Kind, Object, Revision, Stored, StoredKey, Str, Time};
+use steersman_domain::{Key, Object, Revision, Stored, StoredKey, Str, Time};
 
 /// Version of the format.
 const FORMAT: u32 = 1;

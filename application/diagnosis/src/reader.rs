@@ -15,7 +15,6 @@ use steersman_domain::inspection::{Inspection, Query};
 use steersman_domain::object::DecodeError;
 use steersman_domain::pod_logs::{LogRun, PageQuery, RunId, last_terminated_attempt};
 use steersman_domain::ports::Scope;
-use steersman_domain::selector::{FieldRequirement, FieldSelector};
 use steersman_domain::usage::PodUsage;
 use steersman_domain::{Key, KindNames, Map, MicroTime, Object, Pod, Quantity, Resource as _, Str, Time};
 

@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_diagnosis::Collection;
-use steersman_domain::dynamic::DynamicKind;
 use steersman_domain::ports::Store;
 use steersman_domain::{Key, Kind};
 use tokio::sync::watch;

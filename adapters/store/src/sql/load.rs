@@ -4,10 +4,9 @@
 use super::log::Row;
 use crate::keys::KeyRing;
 use crate::memory::{CurrentState, State};
-use std::collections::BTreeMap;
 use steersman_domain::ports::{Op, Precondition, RequestId, Txn};
 use steersman_domain::sharing::Sharing;
-use steersman_domain::{Key, Kind, Object, Revision, Stored, StoredKey, Str, Time};
+use steersman_domain::{Key, Object, Revision, Stored, StoredKey, Str, Time};
 
 /// Decoder of rows.
 pub(super) struct Reader {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use steersman_application::scheduling::{DefaultScheduler, Profile, ProfileError, Scheduler, default_profiles};
-use steersman_domain::{Str, ports};
+use steersman_domain::Str;
 
 /// A cluster's scheduler and its profiles.
 ///

@@ -5,8 +5,8 @@ use crate::api::{Api, fields};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Selection};
-use steersman_domain::ports::{ListPage, ListQuery, StoreError};
-use steersman_domain::{Key, Kind, Revision, Stored};
+use steersman_domain::ports::ListQuery;
+use steersman_domain::{Key, Revision, Stored};
 
 /// Default time for which a list can be continued, as in Kubernetes.
 pub(crate) const CONTINUE_TOKEN_LIFETIME: Duration = Duration::from_secs(300);

@@ -11,7 +11,6 @@ use steersman_application::client::{ApiError, Client, Selection};
 use steersman_application::pod::Observation;
 use steersman_application::pod::config::Sources;
 use steersman_domain::certificates::BundleProjection;
-use steersman_domain::dynamic::DynamicKind;
 use steersman_domain::dynamic::builtin::CLUSTER_TRUST_BUNDLE;
 use steersman_domain::ports::{Clock, Scope};
 use steersman_domain::selector::{FieldRequirement, FieldSelector};
