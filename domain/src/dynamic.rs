@@ -21,8 +21,7 @@
 pub mod builtin;
 pub mod definition;
 mod kind;
-mod object;
 pub mod replication;
 
-pub use kind::{DynamicKind, KindId};
-pub use object::Dynamic;
+pub use crate::object::Dynamic;
+pub use kind::DynamicKind;

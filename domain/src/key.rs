@@ -1,12 +1,12 @@
 //! Keys, which identify an object in a store, and revisions, which identify a version of it.
 
-use crate::dynamic::KindId;
 use crate::entity::Omit;
 use crate::{Kind, Str};
 use serde::de::{Deserialize, Deserializer, Error as _};
 use serde::ser::{Serialize, Serializer};
 use std::cmp::Ordering;
 use std::fmt;
+use std::sync::Arc;
 
 /// The identity of an object: its kind, namespace and name.
 ///
@@ -94,6 +94,35 @@ impl Ord for Key {
 impl PartialOrd for Key {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
+    }
+}
+
+/// Identifies a dynamic kind in keys, scopes and objects. It is the size of one pointer, and cheap to clone.
+///
+/// Stores save the ID as text: `plural.group/Kind`, or `.plural.group:Kind` for four built-in kinds.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct KindId(Arc<Str>);
+
+impl KindId {
+    /// Creates an ID from the text that [`KindId::as_str`] returns.
+    pub fn new(text: Str) -> Self {
+        KindId(Arc::new(text))
+    }
+
+    /// Returns the ID as text.
+    pub fn as_str(&self) -> &Str {
+        &self.0
+    }
+
+    /// Returns the names that the API uses for the kind.
+    pub fn names(&self) -> KindNames<'_> {
+        let parts = match self.0.strip_prefix('.') {
+            Some(dotted) => dotted.split_once(':'),
+            None => self.0.split_once('/'),
+        };
+        let (resource, kind) = parts.unwrap_or_default();
+        let (plural, group) = resource.split_once('.').unwrap_or((resource, ""));
+        KindNames { group, kind, plural }
     }
 }
 

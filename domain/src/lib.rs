@@ -80,7 +80,7 @@ pub use entity::Extra;
 pub use image_reference::{
     DEFAULT_REGISTRY, DEFAULT_TAG, ImageReference, InvalidImageName, canonical_registry, is_digest,
 };
-pub use key::{Key, KindNames, Revision};
+pub use key::{Key, KindId, KindNames, Revision};
 pub use kind::{Kind, KindInfo};
 pub use kinds::*;
 pub use kubernetes_version::{InvalidKubernetesVersion, KubernetesVersion};

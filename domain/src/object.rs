@@ -1,12 +1,14 @@
 //! The enum of all stored objects, and their typed form.
 
-use crate::dynamic::Dynamic;
+mod dynamic;
+
 use crate::entity::decode_message;
 pub use crate::key::{Key, Revision};
 pub use crate::kind::{Kind, KindInfo};
 use crate::kinds::*;
 use crate::{ObjectMeta, OwnerReference, Str};
 use bytes::Bytes;
+pub use dynamic::Dynamic;
 use serde::de::{Deserialize, DeserializeSeed, Deserializer};
 use serde::ser::Serialize;
 use std::fmt;

@@ -4,9 +4,9 @@
 //! The format has a fixed list of kinds, so it stores every dynamic object under the internal kind `AddressLedger`. The
 //! real ledger is cluster-scoped, which leaves the key's namespace free to hold the [`KindId`].
 
-use crate::dynamic::{Dynamic, KindId};
 use crate::entity::Omit;
-use crate::{Key, Kind, ObjectMeta, Str};
+use crate::object::Dynamic;
+use crate::{Key, Kind, KindId, ObjectMeta, Str};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 use smol_str::format_smolstr;

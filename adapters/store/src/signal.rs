@@ -8,9 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
-use steersman_domain::dynamic::KindId;
 use steersman_domain::ports::Scope;
-use steersman_domain::{Key, Kind, Str};
+use steersman_domain::{Key, Kind, KindId, Str};
 
 /// The number with its subscribers. Clones share them.
 #[derive(Clone, Debug)]

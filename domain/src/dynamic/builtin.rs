@@ -69,7 +69,7 @@ kinds! {
     STORAGE_VERSION_MIGRATION: "storagemigration.k8s.io", "StorageVersionMigration", "storageversionmigrations", false;
 }
 
-/// Returns whether a kind's [`super::KindId`] starts with a dot. This list is part of the data format, so it never changes.
+/// Returns whether a kind's [`crate::KindId`] starts with a dot. This list is part of the data format, so it never changes.
 pub(super) fn has_dotted_id(kind: &DynamicKind) -> bool {
     let dotted = [&CLUSTER_TRUST_BUNDLE, &DEVICE_TAINT_RULE, &POD_CERTIFICATE_REQUEST, &STORAGE_VERSION_MIGRATION];
     // The scope is left out, since a kind that comes from a key without a namespace counts as cluster-scoped.

@@ -1,10 +1,10 @@
 //! A CustomResourceDefinition's lifecycle: the names it is assigned, and its conditions. Its schemas belong to the wire
 //! format and are not read here.
 
-use super::Dynamic;
 use super::builtin::{self, CUSTOM_RESOURCE_DEFINITION};
 use super::kind::DynamicKind;
 use crate::meta::set_condition;
+use crate::object::Dynamic;
 use crate::object::from_value;
 use crate::{Condition, Key, Kind, Object, Str, Time};
 use serde::Deserialize;

@@ -1,10 +1,11 @@
-//! The names and keys of a dynamic kind.
+//! A dynamic kind, which creates the keys and objects of that kind.
 
 use super::builtin;
+use crate::object::{DecodeError, Dynamic, from_value};
 use crate::ports::Scope;
-use crate::{Key, Kind, KindNames, Str};
+use crate::{Key, Kind, KindId, KindNames, Object, Str};
+use serde_json::{Map, Value};
 use smol_str::format_smolstr;
-use std::sync::Arc;
 
 /// A dynamic object kind, across all its versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,33 +53,58 @@ impl DynamicKind {
         let names = KindNames { group: &self.group, kind: &self.kind, plural: &self.plural };
         key.kind == Kind::Dynamic && key.kind_names() == names
     }
+
+    /// The maximum nesting depth of an object. JSON parsers stop at 128 levels, and lists, watch events and managed
+    /// fields each add a few.
+    pub const MAX_DEPTH: usize = 100;
+
+    /// Creates an object of this kind from its JSON.
+    ///
+    /// # Errors
+    /// Fails if the value is not an object, is nested too deeply, or has malformed metadata or a malformed `apiVersion`.
+    pub fn object(&self, json: Value) -> Result<Object, DecodeError> {
+        let Value::Object(mut fields) = json else { return Err(DecodeError("expected an object".into())) };
+        fields.remove("kind");
+        let metadata = fields.remove("metadata").filter(|value| !value.is_null()).unwrap_or_else(|| Map::new().into());
+        if fields.values().any(|field| is_deeper(field, Self::MAX_DEPTH - 1)) {
+            return Err(DecodeError(format!("the object is nested deeper than {} levels", Self::MAX_DEPTH)));
+        }
+        let metadata = from_value(&metadata).map_err(|error| DecodeError(format!("metadata: {error}")))?;
+        let api_version = match fields.remove("apiVersion") {
+            None | Some(Value::Null) => Str::default(),
+            Some(Value::String(version)) => version.into(),
+            Some(_) => return Err(DecodeError("apiVersion: expected a string".into())),
+        };
+        let status = fields.remove("status").unwrap_or_default();
+        Ok(Dynamic::new(self.id(), api_version, metadata, &fields.into(), &status).into())
+    }
 }
 
-/// Identifies a dynamic kind in keys, scopes and objects. It is the size of one pointer, and cheap to clone.
-///
-/// Stores save the ID as text: `plural.group/Kind`, or `.plural.group:Kind` for four built-in kinds.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct KindId(Arc<Str>);
+/// Returns whether a value has more levels of nesting than `max`.
+fn is_deeper(value: &Value, max: usize) -> bool {
+    match value {
+        Value::Array(items) => max == 0 || items.iter().any(|item| is_deeper(item, max - 1)),
+        Value::Object(fields) => max == 0 || fields.values().any(|field| is_deeper(field, max - 1)),
+        _ => false,
+    }
+}
 
-impl KindId {
-    /// Creates an ID from the text that [`KindId::as_str`] returns.
-    pub fn new(text: Str) -> Self {
-        KindId(Arc::new(text))
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::dynamic::builtin::ROLE;
+    use serde_json::json;
+
+    #[test]
+    fn nesting_is_limited() {
+        let nested = |levels| (0..levels).fold(json!(1), |inner, _| json!({"a": inner}));
+        assert!(ROLE.object(nested(DynamicKind::MAX_DEPTH)).is_ok());
+        assert!(ROLE.object(nested(DynamicKind::MAX_DEPTH + 1)).is_err());
     }
 
-    /// Returns the ID as text.
-    pub fn as_str(&self) -> &Str {
-        &self.0
-    }
-
-    /// Returns the names that the API uses for the kind.
-    pub fn names(&self) -> KindNames<'_> {
-        let parts = match self.0.strip_prefix('.') {
-            Some(dotted) => dotted.split_once(':'),
-            None => self.0.split_once('/'),
-        };
-        let (resource, kind) = parts.unwrap_or_default();
-        let (plural, group) = resource.split_once('.').unwrap_or((resource, ""));
-        KindNames { group, kind, plural }
+    #[test]
+    fn an_api_version_must_be_a_string() {
+        let error = ROLE.object(json!({"apiVersion": 1})).expect_err("a number");
+        assert_eq!(error.0, "apiVersion: expected a string");
     }
 }

@@ -1,8 +1,8 @@
 //! Treats ReplicationControllers as ReplicaSets. The two kinds differ only in their selector format, so they share a
 //! controller, as in Kubernetes.
 
-use super::Dynamic;
 use super::builtin::REPLICATION_CONTROLLER;
+use crate::object::Dynamic;
 use crate::object::from_value;
 use crate::{Object, ReplicaSet, ReplicaSetStatus};
 use serde_json::{Value, json};

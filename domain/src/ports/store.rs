@@ -2,8 +2,7 @@
 
 #![cfg_attr(feature = "testing", allow(missing_debug_implementations, reason = "mocks have nothing to display"))]
 
-use crate::dynamic::KindId;
-use crate::{Key, Kind, Object, Revision, Stored, Str, Time};
+use crate::{Key, Kind, KindId, Object, Revision, Stored, Str, Time};
 use std::fmt;
 use std::num::NonZeroU64;
 use std::str::FromStr;

@@ -6,7 +6,7 @@ pub use kinds::*;
 pub use steersman_domain::amounts::Amounts;
 pub use steersman_domain::container_network::HostLoopback;
 pub use steersman_domain::cron::CronError;
-pub use steersman_domain::dynamic::{Dynamic, DynamicKind, KindId};
+pub use steersman_domain::dynamic::{Dynamic, DynamicKind};
 pub use steersman_domain::ledger::{Resources, Shortage};
 pub use steersman_domain::object::DecodeError;
 pub use steersman_domain::quantity::{Amount, InvalidQuantity};
@@ -16,9 +16,10 @@ pub use steersman_domain::testing;
 pub use steersman_domain::time::InvalidTime;
 pub use steersman_domain::validate::{FieldError, FieldErrorKind};
 pub use steersman_domain::{
-    Condition, Extra, ImageReference, InvalidImageName, Key, Kind, KindNames, LabelSelector, LabelSelectorRequirement,
-    Map, MetricReport, MicroTime, Object, ObjectMeta, OwnerReference, Quantity, ReportError, ReportedMetrics,
-    ReportedValue, Resource, Revision, Series, Shared, Stored, StoredKey, Str, Time, Uid, ports, repository, selector,
+    Condition, Extra, ImageReference, InvalidImageName, Key, Kind, KindId, KindNames, LabelSelector,
+    LabelSelectorRequirement, Map, MetricReport, MicroTime, Object, ObjectMeta, OwnerReference, Quantity, ReportError,
+    ReportedMetrics, ReportedValue, Resource, Revision, Series, Shared, Stored, StoredKey, Str, Time, Uid, ports,
+    repository, selector,
 };
 
 /// The rules and records of self-healing.

@@ -14,10 +14,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Selection};
 use steersman_application::network::trial::Trial;
-use steersman_domain::dynamic::KindId;
 use steersman_domain::ports::{Change, ListPage, Scope};
 use steersman_domain::selector::{FieldRequirement, FieldSelector};
-use steersman_domain::{Key, Kind, Map, MetricReport, Object, Pod, Revision, Series, Stored, StoredKey, Str, Uid};
+use steersman_domain::{
+    Key, Kind, KindId, Map, MetricReport, Object, Pod, Revision, Series, Stored, StoredKey, Str, Uid,
+};
 
 /// Declares structs that are written as arrays of their fields, in the order of the declaration. The derived
 /// `Deserialize` of a struct reads such an array.

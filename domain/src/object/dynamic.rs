@@ -1,14 +1,13 @@
 //! A dynamic object. Its content and status are separate pieces of raw JSON, so the API can compare and replace them
 //! without parsing.
 
-use super::kind::{DynamicKind, KindId};
-use crate::object::{DecodeError, encode, from_value};
-use crate::{Object, ObjectMeta, Str};
+use super::{Object, encode};
+use crate::{KindId, ObjectMeta, Str};
+use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
-use serde_json::{Map, Value};
 use std::sync::Arc;
 
-/// An object whose kind has no Rust type. Create one with [`DynamicKind::object`].
+/// An object whose kind has no Rust type. Create one with [`crate::dynamic::DynamicKind::object`].
 #[derive(Clone, Debug)]
 pub struct Dynamic {
     /// The object's metadata.
@@ -31,6 +30,11 @@ impl PartialEq for Dynamic {
 }
 
 impl Dynamic {
+    pub(crate) fn new(kind: KindId, api_version: Str, metadata: ObjectMeta, content: &Value, status: &Value) -> Self {
+        let status = (!status.is_null()).then(|| raw(status));
+        Dynamic { metadata, kind, api_version, content: raw(content), status, status_is_content: false }
+    }
+
     /// Returns the dynamic object, or `None` if the object is typed.
     pub fn of(object: &Object) -> Option<&Self> {
         match object {
@@ -116,61 +120,4 @@ impl Dynamic {
 
 fn raw(value: &Value) -> Arc<RawValue> {
     to_raw_value(value).expect("a JSON value has text keys, so encoding cannot fail").into()
-}
-
-/// Returns whether a value has more levels of nesting than `max`.
-fn is_deeper(value: &Value, max: usize) -> bool {
-    match value {
-        Value::Array(items) => max == 0 || items.iter().any(|item| is_deeper(item, max - 1)),
-        Value::Object(fields) => max == 0 || fields.values().any(|field| is_deeper(field, max - 1)),
-        _ => false,
-    }
-}
-
-impl DynamicKind {
-    /// The maximum nesting depth of an object. JSON parsers stop at 128 levels, and lists, watch events and managed
-    /// fields each add a few.
-    pub const MAX_DEPTH: usize = 100;
-
-    /// Creates an object of this kind from its JSON.
-    ///
-    /// # Errors
-    /// Fails if the value is not an object, is nested too deeply, or has malformed metadata or a malformed `apiVersion`.
-    pub fn object(&self, json: Value) -> Result<Object, DecodeError> {
-        let Value::Object(mut fields) = json else { return Err(DecodeError("expected an object".into())) };
-        fields.remove("kind");
-        let metadata = fields.remove("metadata").filter(|value| !value.is_null()).unwrap_or_else(|| Map::new().into());
-        if fields.values().any(|field| is_deeper(field, Self::MAX_DEPTH - 1)) {
-            return Err(DecodeError(format!("the object is nested deeper than {} levels", Self::MAX_DEPTH)));
-        }
-        let metadata = from_value(&metadata).map_err(|error| DecodeError(format!("metadata: {error}")))?;
-        let api_version = match fields.remove("apiVersion") {
-            None | Some(Value::Null) => Str::default(),
-            Some(Value::String(version)) => version.into(),
-            Some(_) => return Err(DecodeError("apiVersion: expected a string".into())),
-        };
-        let status = fields.remove("status").filter(|status| !status.is_null()).as_ref().map(raw);
-        let content = raw(&fields.into());
-        Ok(Dynamic { metadata, kind: self.id(), api_version, content, status, status_is_content: false }.into())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::dynamic::builtin::ROLE;
-    use serde_json::json;
-
-    #[test]
-    fn nesting_is_limited() {
-        let nested = |levels| (0..levels).fold(json!(1), |inner, _| json!({"a": inner}));
-        assert!(ROLE.object(nested(DynamicKind::MAX_DEPTH)).is_ok());
-        assert!(ROLE.object(nested(DynamicKind::MAX_DEPTH + 1)).is_err());
-    }
-
-    #[test]
-    fn an_api_version_must_be_a_string() {
-        let error = ROLE.object(json!({"apiVersion": 1})).expect_err("a number");
-        assert_eq!(error.0, "apiVersion: expected a string");
-    }
 }
