@@ -1,6 +1,5 @@
 //! Errors as the command line prints them.
 
-use crate::host;
 use steersman_projects::api::StatusError;
 pub use steersman_projects::errors::AlreadyPrinted;
 use steersman_projects::{Error, errors};
@@ -34,7 +33,9 @@ pub fn combine_errors(mut failures: Vec<anyhow::Error>) -> anyhow::Result<()> {
 
 /// Prints an error, unless it is [`AlreadyPrinted`].
 pub fn print_once(error: &anyhow::Error) {
-    host::local().print_error(&**error);
+    if !errors::is_already_printed(&**error) {
+        crate::out::eprintln(format_error(error));
+    }
 }
 
 /// An error whose cause may be a response from the server.

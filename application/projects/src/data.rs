@@ -19,12 +19,11 @@ mod rule;
 mod tests;
 
 use crate::api::{ApiClient, ApiRequest, encode, path_of};
-use crate::errors::Result;
+use crate::errors::{DataAtRisk, Explanation, Result};
 use crate::files::object_kind;
 use crate::project::list;
 use crate::typed;
 use layout::{Storage, Workload};
-pub use refusal::DataAtRisk;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use steersman_application::releases::{Record, Reference};
@@ -115,9 +114,9 @@ impl Guard<'_> {
     }
 
     /// Fails with these risks, or prints them if the user has accepted them.
-    fn refuse(self, risks: Vec<refusal::Explanation>) -> Result<(), DataAtRisk> {
+    fn refuse(self, risks: Vec<Explanation>) -> Result<(), DataAtRisk> {
         if !self.is_waived && !risks.is_empty() {
-            return Err(DataAtRisk { risks, command: self.command });
+            return Err(DataAtRisk { risks, is_apply: self.command == Command::Apply });
         }
         risks.iter().for_each(|risk| self.api.host.note(format!("note: {}", risk.problem)));
         Ok(())

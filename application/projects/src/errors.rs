@@ -1,11 +1,13 @@
 //! The error type of this crate, and how errors are shown to users.
 
+mod data_at_risk;
 mod format;
+mod status;
 
-use crate::data::DataAtRisk;
-use crate::ports::StatusError;
-use crate::project::control::NotStopped;
+pub use data_at_risk::DataAtRisk;
+pub(crate) use data_at_risk::Explanation;
 pub use format::{format_causes, format_error, is_already_printed, is_broken_pipe, status_of};
+pub use status::StatusError;
 use std::{fmt, io};
 use steersman_application::client::ApiError;
 use steersman_application::releases::TooLarge;
@@ -58,8 +60,13 @@ pub enum Error {
     Interrupted(String),
     #[error(transparent)]
     DataAtRisk(#[from] DataAtRisk),
-    #[error(transparent)]
-    NotStopped(#[from] NotStopped),
+    /// These pods did not stop in time.
+    #[error(
+        "the pods {} are not confirmed as stopped: their nodes may be unreachable, or may run an earlier \
+         release. See `steer why`",
+        .0.join(", ")
+    )]
+    NotStopped(Vec<String>),
     /// The dry run failed for some objects. There is one error for each.
     #[error("the cluster rejected {} objects", .0.len())]
     DryRun(Vec<Error>),

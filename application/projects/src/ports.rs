@@ -6,13 +6,12 @@
 mod images;
 mod output;
 mod request;
-mod status;
 mod transport;
 mod workspace;
 
+pub use crate::errors::StatusError;
 pub use images::{ImageBuilder, LocalBuild, NoImageStore, NodeImages};
 pub use output::{LiveDisplay, Output, RowHealth, StatusRow};
 pub use request::{ApiRequest, encode};
-pub use status::StatusError;
 pub use transport::{ByteSink, ByteStream, Transport, WebSocket};
 pub use workspace::{FileKind, Workspace};

@@ -6,10 +6,9 @@
 
 use super::layout::{Storage, WORKLOAD_KINDS, Workload};
 use super::record::LastMounted;
-use super::refusal::Explanation;
 use super::{Command, Guard, is_bound};
 use crate::api::{ApiClient, ApiRequest, MERGE_PATCH, path_of};
-use crate::errors::{Result, WithContext as _};
+use crate::errors::{Explanation, Result, WithContext as _};
 use crate::project::list;
 use crate::project::services::{Service, Workloads};
 use crate::sources::Compose;

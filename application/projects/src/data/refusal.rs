@@ -3,34 +3,9 @@
 use super::Command;
 use super::layout::{Location, Storage};
 use super::rule::Risk;
+use crate::errors::Explanation;
 use crate::shell::shell_quote;
-use std::fmt;
 use steersman_compose::model::{MountKind, Project, Service};
-
-/// The error for a change that would take data away from a workload. Nothing has been applied.
-#[derive(Debug, thiserror::Error)]
-pub struct DataAtRisk {
-    pub(super) risks: Vec<Explanation>,
-    pub(super) command: Command,
-}
-
-#[derive(Debug)]
-pub(super) struct Explanation {
-    pub(super) problem: String,
-    pub(super) remedy: String,
-}
-
-impl fmt::Display for DataAtRisk {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "nothing was changed, because data is at risk:")?;
-        for Explanation { problem, remedy } in &self.risks {
-            writeln!(f, "  {problem}\n    {remedy}")?;
-        }
-        // `steer up` also applies projects, but a flag there would be saved with the cluster's settings.
-        let action = if self.command == Command::Apply { "run `steer apply` with" } else { "add" };
-        write!(f, "To continue without that data, {action} --allow-volume-change")
-    }
-}
 
 pub(super) fn describe(risk: &Risk<'_>, command: Command, file: Option<&Project>) -> Explanation {
     let service = file.and_then(|file| file.services.get(&risk.new.title));

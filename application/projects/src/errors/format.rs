@@ -1,8 +1,7 @@
 //! Formats errors for users. These functions accept any error, because a command may have wrapped an [`Error`] in its
 //! own messages.
 
-use super::{AlreadyPrinted, Error};
-use crate::ports::StatusError;
+use super::{AlreadyPrinted, Error, StatusError};
 use std::error::Error as StdError;
 use std::io;
 

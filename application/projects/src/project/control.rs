@@ -17,15 +17,6 @@ const REPORT_TIME: Duration = Duration::from_secs(15);
 /// The longest wait between two looks at the pods, should their watch fail.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The containers of some services have not stopped in time.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "the pods {} are not confirmed as stopped: their nodes may be unreachable, or may run an earlier \
-     release. See `steer why`",
-    .0.join(", ")
-)]
-pub struct NotStopped(Vec<String>);
-
 impl Project {
     /// Asks the node of a pod for something. A pod that has been replaced meanwhile is left alone.
     pub(super) async fn request(&self, pod: &Pod, request: RunRequest) -> Result<()> {
@@ -91,7 +82,7 @@ impl Project {
     /// each service whose containers have ended. Their schedules are suspended first.
     ///
     /// # Errors
-    /// [`NotStopped`], after all services have been asked.
+    /// [`Error::NotStopped`], after all services have been asked.
     pub async fn stop(
         &self,
         services: &[&Service],
@@ -117,7 +108,7 @@ impl Project {
             }
             late.extend(unreported);
         }
-        if late.is_empty() { Ok(()) } else { Err(NotStopped(late).into()) }
+        if late.is_empty() { Ok(()) } else { Err(Error::NotStopped(late)) }
     }
 
     /// Stops services that are about to be deleted, if they depend on each other. A deletion would end them all at once.

@@ -122,6 +122,11 @@ fn flags_override_variables_which_override_the_file() {
 }
 
 #[test]
+fn the_variable_of_a_removed_setting_stops_the_start() {
+    refused("", &[("STEERSMAN_NAME", "n")], &["STEERSMAN_NAME is no longer a setting"]);
+}
+
+#[test]
 fn durations_are_whole_seconds_in_a_range() {
     let variables = [("STEERSMAN_DEFAULT_NOT_READY_TOLERATION_SECONDS", "1m")];
     let (_, text) =

@@ -113,7 +113,15 @@ struct UnknownVariable {
     suggestion: Option<String>,
 }
 
+/// Settings of 0.1.5 that no longer exist. Skipping their variables could start a node under another name or address.
+const REMOVED_SETTINGS: [&str; 7] =
+    ["address", "autoscaler-sync", "evacuate-after", "history-time", "member", "name", "node-grace"];
+
 impl UnknownVariable {
+    fn is_removed(&self) -> bool {
+        REMOVED_SETTINGS.iter().any(|key| variable(key) == self.name)
+    }
+
     /// Returns whether the name differs from a setting's in at most one character in ten.
     fn is_typo(&self) -> bool {
         self.suggestion.as_ref().is_some_and(|known| strsim::damerau_levenshtein(known, &self.name) <= known.len() / 10)
@@ -343,7 +351,12 @@ pub(crate) fn command_line<Cli: Parser>(
         errors.extend(file.iter().flat_map(|file| file_errors(&command, file)));
         for variable in unknown_variables(&command) {
             // A typo could leave backups or a protection off. Other variables may belong to another program.
-            if variable.is_typo() {
+            if variable.is_removed() {
+                errors.push(anyhow::anyhow!(
+                    "{} is no longer a setting: see the changelog for its new name",
+                    variable.name
+                ));
+            } else if variable.is_typo() {
                 errors.push(anyhow::anyhow!("{variable} Correct or unset it"));
             } else {
                 steersman_cli::out::eprintln(format!("note: {variable}"));
