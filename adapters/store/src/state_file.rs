@@ -272,7 +272,7 @@ mod tests {
     use super::*;
     use crate::{InitialState, MemoryStore};
     use steersman_domain::ports::{ListQuery, Op, Store as _, Txn};
-    use steersman_domain::{ConfigMap, ObjectMeta, Resource as _, Secret};
+    use steersman_domain::{ConfigMap, Kind, ObjectMeta, Resource as _, Secret};
 
     /// Returns a text with enough objects for several chunks, one of them a Secret.
     async fn text(keys: Option<KeyRing>) -> (String, ListPage) {
