@@ -46,10 +46,7 @@ impl Expired {
     ) -> Self {
         // A wrong clock must never cause a deletion, so backups from the future are neither counted nor removed.
         let past = &all[..all.partition_point(|backup| backup.time <= now)];
-        let mut protected = last_copies(past.iter().flat_map(|backup| &backup.copies));
-        // A volume may be empty only because its disk is not mounted.
-        let with_files = past.iter().flat_map(|backup| &backup.copies).filter(|it| it.content != CopyContent::Empty);
-        protected.extend(last_copies(with_files));
+        let mut protected = last_good_copies(past.iter().flat_map(|backup| &backup.copies));
         protected.retain(|copy| exists(&copy.volume));
 
         let too_old: BTreeSet<String> =
@@ -78,6 +75,22 @@ impl Expired {
 /// Returns the last copy of each volume.
 pub fn last_copies<'a>(copies: impl Iterator<Item = &'a VolumeCopy>) -> Vec<&'a VolumeCopy> {
     copies.map(|copy| (&copy.volume, copy)).collect::<BTreeMap<_, _>>().into_values().collect()
+}
+
+/// Returns each volume's last copy, and its last copy with files. A volume may be empty only because its disk is not
+/// mounted.
+fn last_good_copies<'a>(copies: impl Iterator<Item = &'a VolumeCopy> + Clone) -> Vec<&'a VolumeCopy> {
+    let mut last = last_copies(copies.clone());
+    last.extend(last_copies(copies.filter(|copy| copy.content != CopyContent::Empty)));
+    last
+}
+
+/// Returns the backups that may expire after a repository has taken over the volumes. The last copy of each volume
+/// stays until the repository has a newer complete backup, since a repository may be configured but unreachable.
+pub fn replaced_by_repository(all: &[RepositoryBackup], last_complete: Option<Time>) -> Vec<RepositoryBackup> {
+    let newer = all.iter().filter(|backup| last_complete.is_none_or(|time| backup.time >= time));
+    let protected = last_good_copies(newer.flat_map(|backup| &backup.copies));
+    all.iter().filter(|backup| !backup.copies.iter().any(|copy| protected.contains(&copy))).cloned().collect()
 }
 
 /// Adds a copy of each volume that a backup lacks, from the other backups in its folder. The last copy up to `time` is
@@ -149,6 +162,21 @@ mod tests {
     #[test]
     fn backups_from_the_future_do_not_displace_the_newest_real_copy() {
         assert_eq!(remaining("a a a a", 1, "a", 1), "- a a a");
+    }
+
+    #[test]
+    fn the_last_copies_stay_until_the_repository_has_a_newer_complete_backup() {
+        for (words, last_complete, expected) in [
+            ("ab ab - -", None, vec![0, 2, 3]),
+            ("ab a - -", None, vec![2, 3]),
+            ("a A - -", None, vec![2, 3]),
+            // The repository was in use before, and has not been reached since it was configured again.
+            ("- a a -", Some(0), vec![0, 1, 3]),
+            ("ab ab - -", Some(2), vec![0, 1, 2, 3]),
+        ] {
+            let replaced = replaced_by_repository(&backups(words), last_complete.map(Time::from_secs));
+            assert_eq!(replaced.iter().map(|backup| backup.time.secs()).collect::<Vec<_>>(), expected, "{words}");
+        }
     }
 
     #[test]

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 use steersman_application::backups::changes::SERIES as AFTER_CHANGE;
 use steersman_application::backups::contents::{Contents, Extent};
-use steersman_application::backups::folder::{ArchiveFolder, Expired, last_copies};
+use steersman_application::backups::folder::{ArchiveFolder, Expired, last_copies, replaced_by_repository};
 use steersman_application::backups::health::{FAILED, Health, PARTIAL, ServerTrouble};
 use steersman_application::backups::timetable::Timetable;
 use steersman_domain::Str;
@@ -106,7 +106,13 @@ impl FolderSchedule {
         let backup = RepositoryBackup::new(series, server.clock.now(), "");
         let store = &*self.store;
         let saved = Save::new(server, store, &*server.clock, &Log).run(backup, &Contents::default(), state).await?;
-        prune(store, "", &self.own_backups(series).await?, &self.settings.retention, server.clock.now(), true).await?;
+        let mut backups = self.own_backups(series).await?;
+        if self.settings.volume_copies > 0 {
+            // If the record is unreadable, the last volume copies stay.
+            let last_complete = server.health().await.ok().and_then(|health| health.repository.last_whole);
+            backups = replaced_by_repository(&backups, last_complete);
+        }
+        prune(store, "", &backups, &self.settings.retention, server.clock.now(), true).await?;
         Ok(saved)
     }
 
