@@ -13,7 +13,10 @@ use steersman_domain::selector::{FieldSelector, Selector};
 use steersman_domain::validate::FieldError;
 use steersman_domain::{Key, MetricReport, Object, Revision, Stored, Str, Uid};
 
-/// An error of the API. Each variant is one `reason` of a Kubernetes `Status`.
+/// The `Status` message of a refused eviction. The cause is sent separately, in the details.
+pub const EVICTION_REFUSED: &str = "Cannot evict pod as it would violate the pod's disruption budget.";
+
+/// An API error. Each variant maps to a Kubernetes `Status`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ApiError {
     /// The object does not exist.
@@ -58,10 +61,20 @@ pub enum ApiError {
         /// The quota and the missing amount.
         exceeded: ExceededQuota,
     },
+    /// The object cannot be created, because its namespace is being deleted.
+    #[error(
+        "{} \"{}\" is forbidden: unable to create new content in namespace {} because it is being terminated",
+        .0.qualified_plural(), .0.name, .0.namespace
+    )]
+    NamespaceTerminating(Key),
+    /// The revision does not exist yet. The text gives the requested and the newest revision. As in
+    /// Kubernetes, this is sent over the network as a timeout, so a remote client returns `Late`.
+    #[error("Too large resource version: {0}")]
+    ResourceVersionTooLarge(String),
     /// The revision is no longer retained: list again.
     #[error("{0}")]
     Expired(String),
-    /// Retry after a delay, for example because of a disruption budget.
+    /// The caller exceeded a limit, and should retry after a delay.
     #[error("{message}")]
     TooManyRequests {
         /// The limit that was reached.
@@ -69,6 +82,17 @@ pub enum ApiError {
         /// Time until a retry, in seconds.
         retry_after_secs: u32,
     },
+    /// The pod's disruption budget does not allow an eviction at the moment.
+    #[error("{} {cause}", EVICTION_REFUSED)]
+    EvictionRefused {
+        /// Why the budget refuses.
+        cause: String,
+        /// Time until a retry, in seconds, or 0 if it is unknown.
+        retry_after_secs: u32,
+    },
+    /// The pod cannot be evicted, because several disruption budgets select it.
+    #[error("This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.")]
+    MultipleDisruptionBudgets,
     /// The store or the server is unreachable. The write was not performed.
     #[error("{0}")]
     Unavailable(String),
@@ -101,7 +125,7 @@ impl From<StoreError> for ApiError {
     fn from(error: StoreError) -> Self {
         match error {
             StoreError::Compacted { .. } => ApiError::Expired(format!("The resourceVersion is too old: {error}")),
-            StoreError::Future { .. } => ApiError::BadRequest(format!("Too large resource version: {error}")),
+            StoreError::Future { .. } => ApiError::ResourceVersionTooLarge(error.to_string()),
             StoreError::Unavailable(message) => ApiError::Unavailable(message),
             StoreError::Late(message) => ApiError::Late(message),
         }
@@ -253,7 +277,7 @@ pub enum Write {
     /// Deletes an object.
     Delete(Key, DeleteOptions),
     /// Deletes a pod if its disruption budget allows, and charges the budget in the same
-    /// transaction. Returns `TooManyRequests` if the budget is exhausted.
+    /// transaction. Returns `EvictionRefused` if the budget is exhausted.
     Evict(Key, DeleteOptions),
     /// Replaces the pod of this uid by a new one with the same name, in one transaction: watches
     /// deliver a delete and a create event. A new pod that names its node is entered in the node's

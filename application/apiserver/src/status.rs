@@ -2,15 +2,11 @@
 
 use http::StatusCode;
 use serde_json::{Value, json};
-use steersman_application::client::ApiError;
+use steersman_application::client::{ApiError, EVICTION_REFUSED};
 use steersman_domain::Key;
 use steersman_domain::validate::FieldError;
-use steersman_driver::api::{EVICTION_REFUSED, NAMESPACE_TERMINATING, SEVERAL_BUDGETS};
 use steersman_kubernetes::PatchError;
 use steersman_kubernetes::custom::is_type_error;
-
-/// Start of the message for a revision that does not exist yet.
-pub const TOO_LARGE: &str = "Too large resource version";
 
 /// An error response.
 #[derive(Clone, Debug, PartialEq)]
@@ -146,6 +142,11 @@ fn cause(error: &FieldError) -> Value {
     json!({"reason": reason, "message": error.message(), "field": error.path})
 }
 
+/// Returns the details that tell a client when to retry. They are empty if the delay is unknown.
+fn retry_details(retry_after_secs: u32) -> Value {
+    if retry_after_secs > 0 { json!({"retryAfterSeconds": retry_after_secs}) } else { json!({}) }
+}
+
 impl From<PatchError> for Failure {
     fn from(error: PatchError) -> Self {
         let message = error.to_string();
@@ -168,21 +169,22 @@ impl From<ApiError> for Failure {
             ApiError::NotFound(key) => with(StatusCode::NOT_FOUND, "NotFound", message, details_of(&key)),
             ApiError::AlreadyExists(key) => with(StatusCode::CONFLICT, "AlreadyExists", message, details_of(&key)),
             ApiError::Conflict { key, .. } => with(StatusCode::CONFLICT, "Conflict", message, details_of(&key)),
-            ApiError::Forbidden { key, message: cause } => {
-                let mut failure = with(StatusCode::FORBIDDEN, "Forbidden", message, details_of(&key));
-                if cause.ends_with(NAMESPACE_TERMINATING) {
-                    failure.details["causes"] = json!([{"reason": "NamespaceTerminating",
-                        "message": format!("namespace {} is being terminated", key.namespace), "field": "metadata.namespace"}]);
-                }
-                failure
+            ApiError::Forbidden { key, .. } | ApiError::QuotaExceeded { key, .. } => {
+                with(StatusCode::FORBIDDEN, "Forbidden", message, details_of(&key))
             }
-            ApiError::QuotaExceeded { key, .. } => with(StatusCode::FORBIDDEN, "Forbidden", message, details_of(&key)),
+            ApiError::NamespaceTerminating(key) => {
+                let mut details = details_of(&key);
+                let cause = format!("namespace {} is being terminated", key.namespace);
+                details["causes"] =
+                    json!([{"reason": "NamespaceTerminating", "message": cause, "field": "metadata.namespace"}]);
+                with(StatusCode::FORBIDDEN, "Forbidden", message, details)
+            }
             ApiError::Invalid { key, errors } => {
                 let mut details = details(&key, key.kind_names().kind);
                 details["causes"] = errors.iter().map(cause).collect();
                 with(StatusCode::UNPROCESSABLE_ENTITY, "Invalid", message, details)
             }
-            ApiError::BadRequest(_) if message.starts_with(TOO_LARGE) => {
+            ApiError::ResourceVersionTooLarge(_) => {
                 let causes = json!([{"reason": "ResourceVersionTooLarge", "message": "Too large resource version"}]);
                 let details = json!({"causes": causes, "retryAfterSeconds": 1});
                 with(StatusCode::GATEWAY_TIMEOUT, "Timeout", message, details)
@@ -190,16 +192,12 @@ impl From<ApiError> for Failure {
             ApiError::BadRequest(_) => Failure::bad_request(message),
             ApiError::Expired(_) => Failure::new(StatusCode::GONE, "Expired", message),
             ApiError::TooManyRequests { retry_after_secs, .. } => {
-                let mut details = json!({});
-                if retry_after_secs > 0 {
-                    details["retryAfterSeconds"] = json!(retry_after_secs);
-                }
-                let cause = message.strip_prefix(EVICTION_REFUSED);
-                if let Some(cause) = cause {
-                    details["causes"] = json!([{"reason": "DisruptionBudget", "message": cause.trim_start()}]);
-                }
-                let message = if cause.is_some() { EVICTION_REFUSED.to_owned() } else { message };
-                with(StatusCode::TOO_MANY_REQUESTS, "TooManyRequests", message, details)
+                with(StatusCode::TOO_MANY_REQUESTS, "TooManyRequests", message, retry_details(retry_after_secs))
+            }
+            ApiError::EvictionRefused { cause, retry_after_secs } => {
+                let mut details = retry_details(retry_after_secs);
+                details["causes"] = json!([{"reason": "DisruptionBudget", "message": cause}]);
+                with(StatusCode::TOO_MANY_REQUESTS, "TooManyRequests", EVICTION_REFUSED.to_owned(), details)
             }
             ApiError::Unavailable(_) => {
                 let details = json!({"retryAfterSeconds": 1});
@@ -207,9 +205,7 @@ impl From<ApiError> for Failure {
             }
             // No `retryAfterSeconds`: clients would repeat a write that may have taken effect.
             ApiError::Late(_) => Failure::new(StatusCode::GATEWAY_TIMEOUT, "Timeout", message),
-            ApiError::NotSupported(_) if message == SEVERAL_BUDGETS => {
-                Failure::new(StatusCode::INTERNAL_SERVER_ERROR, "", message)
-            }
+            ApiError::MultipleDisruptionBudgets => Failure::new(StatusCode::INTERNAL_SERVER_ERROR, "", message),
             ApiError::NotSupported(_) => Failure::not_supported(message),
             ApiError::Unauthorized(_) => Failure { message, ..Failure::unauthorized() },
         };
@@ -229,6 +225,52 @@ mod tests {
         assert_eq!(status["message"], "deployments.apps \"web\" not found");
         assert_eq!(status["details"], json!({"name": "web", "group": "apps", "kind": "deployments"}));
         assert_eq!((&status["reason"], &status["code"]), (&json!("NotFound"), &json!(404)));
+    }
+
+    #[test]
+    fn specific_errors_have_the_status_that_kubernetes_sends() {
+        let refused = |retry_after_secs| ApiError::EvictionRefused { cause: "Too few pods".into(), retry_after_secs };
+        let eviction = "Cannot evict pod as it would violate the pod's disruption budget.";
+        let budget = json!([{"reason": "DisruptionBudget", "message": "Too few pods"}]);
+        let terminating = "pods \"a\" is forbidden: unable to create new content in namespace d because it is being \
+                           terminated";
+        let namespace = json!([{"reason": "NamespaceTerminating", "message": "namespace d is being terminated",
+            "field": "metadata.namespace"}]);
+        let revision = json!([{"reason": "ResourceVersionTooLarge", "message": "Too large resource version"}]);
+        let several =
+            "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
+        for (error, code, reason, message, details) in [
+            (refused(0), 429, "TooManyRequests", eviction, json!({"causes": budget})),
+            (refused(10), 429, "TooManyRequests", eviction, json!({"retryAfterSeconds": 10, "causes": budget})),
+            (
+                ApiError::NamespaceTerminating(Key::new(Kind::Pod, "d", "a")),
+                403,
+                "Forbidden",
+                terminating,
+                json!({"name": "a", "kind": "pods", "causes": namespace}),
+            ),
+            (
+                ApiError::ResourceVersionTooLarge("9, current: 3".into()),
+                504,
+                "Timeout",
+                "Too large resource version: 9, current: 3",
+                json!({"causes": revision, "retryAfterSeconds": 1}),
+            ),
+            (ApiError::MultipleDisruptionBudgets, 500, "", several, Value::Null),
+        ] {
+            let failure = Failure::from(error);
+            assert_eq!((failure.code.as_u16(), failure.reason, failure.message.as_str()), (code, reason, message));
+            assert_eq!(failure.details, details);
+        }
+    }
+
+    #[test]
+    fn the_message_does_not_change_the_status() {
+        let failure = Failure::from(ApiError::BadRequest("Too large resource version: 9".into()));
+        assert_eq!(failure.code, StatusCode::BAD_REQUEST);
+        let message = "because it is being terminated".into();
+        let failure = Failure::from(ApiError::Forbidden { key: Key::new(Kind::Pod, "d", "a"), message });
+        assert_eq!(failure.details, json!({"name": "a", "kind": "pods"}));
     }
 
     #[test]

@@ -55,9 +55,8 @@ async fn an_eviction_updates_the_budget_atomically() {
     let (first, second) = tokio::join!(env.api.evict(&a, &plain), env.api.evict(&b, &plain));
     let refused = [first, second].into_iter().filter_map(Result::err).collect::<Vec<_>>();
     assert_eq!(refused.len(), 1, "one allowance lets one go: {refused:?}");
-    let cause = "Cannot evict pod as it would violate the pod's disruption budget. The disruption budget two needs 1 \
-                 healthy pods and has 2 currently";
-    assert_eq!(refused[0], ApiError::TooManyRequests { message: cause.into(), retry_after_secs: 0 });
+    let cause = "The disruption budget two needs 1 healthy pods and has 2 currently";
+    assert_eq!(refused[0], ApiError::EvictionRefused { cause: cause.into(), retry_after_secs: 0 });
     let status = env.typed::<PodDisruptionBudget>(&budget).await.expect("there").status.clone();
     assert_eq!((status.disruptions_allowed.0, status.disrupted_pods.iter().count()), (0, 1));
 }
@@ -82,7 +81,7 @@ async fn unready_pods_are_evicted_according_to_the_policy() {
     env.node("n1", 1000).await;
     let sick = running(&env, "sick", false).await;
     let key = budget(&env, "strict", json!({}), 1, 2, 0).await;
-    assert!(matches!(env.api.evict(&sick, &options()).await, Err(ApiError::TooManyRequests { .. })));
+    assert!(matches!(env.api.evict(&sick, &options()).await, Err(ApiError::EvictionRefused { .. })));
     let lenient = env.update::<PodDisruptionBudget>(&key, Part::Main, |budget| {
         budget.spec.unhealthy_pod_eviction_policy = "AlwaysAllow".into();
     });

@@ -71,7 +71,7 @@ async fn the_namespace_must_exist_and_not_be_terminating() {
     assert!(namespace.typed::<Namespace>().is_some_and(|n| n.is_terminating()));
     let late = json!({"metadata": {"name": "a", "namespace": "team"}});
     let error = env.try_create(Kind::ConfigMap, late.clone()).await.expect_err("terminating");
-    assert!(matches!(error, ApiError::Forbidden { .. }), "{error}");
+    assert!(matches!(error, ApiError::NamespaceTerminating(_)), "{error}");
     let status = env.request("POST", "/api/v1/namespaces/team/configmaps", late).await.json();
     assert_eq!(status["details"]["causes"][0]["reason"], "NamespaceTerminating", "{status}");
 }

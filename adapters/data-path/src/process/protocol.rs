@@ -215,7 +215,7 @@ impl From<EncodedFailure> for Failure {
 impl From<ApiError> for Failure {
     fn from(error: ApiError) -> Self {
         match error {
-            ApiError::Forbidden { .. } => Failure::Forbidden(error.to_string()),
+            ApiError::Forbidden { .. } | ApiError::NamespaceTerminating(_) => Failure::Forbidden(error.to_string()),
             _ => Failure::Unavailable(error.to_string()),
         }
     }

@@ -5,7 +5,6 @@ use serde_json::Value;
 use steersman_application::client::ApiError;
 use steersman_domain::Key;
 use steersman_domain::validate::{FieldError, FieldErrorKind};
-use steersman_driver::api::SEVERAL_BUDGETS;
 
 const KINDS: &[FieldErrorKind] = &[
     FieldErrorKind::Required,
@@ -31,6 +30,9 @@ pub(crate) fn error(code: StatusCode, body: &[u8], key: &Key) -> ApiError {
         ("NotFound", _) if concerns_object(&status, key) => ApiError::NotFound(key.clone()),
         ("AlreadyExists", _) => ApiError::AlreadyExists(key.clone()),
         ("Conflict", _) => ApiError::Conflict { key: key.clone(), message: text_after("\": ") },
+        ("Forbidden", _) if cause_message(&status, "NamespaceTerminating").is_some() => {
+            ApiError::NamespaceTerminating(key.clone())
+        }
         ("Forbidden", _) => ApiError::Forbidden { key: key.clone(), message: text_after("is forbidden: ") },
         ("Invalid", _) if !causes(&status).is_empty() => {
             ApiError::Invalid { key: key.clone(), errors: causes(&status) }
@@ -39,12 +41,14 @@ pub(crate) fn error(code: StatusCode, body: &[u8], key: &Key) -> ApiError {
         ("Expired" | "Gone", _) | (_, 410) => ApiError::Expired(message),
         ("TooManyRequests", _) | (_, 429) => {
             let secs = status["details"]["retryAfterSeconds"].as_u64().and_then(|s| u32::try_from(s).ok());
-            // A refused eviction has its reason in the cause.
-            let cause = status["details"]["causes"][0]["message"].as_str().filter(|cause| !message.ends_with(cause));
-            let message = cause.map_or_else(|| message.clone(), |cause| format!("{message} {cause}"));
-            ApiError::TooManyRequests { message, retry_after_secs: secs.unwrap_or(0) }
+            let retry_after_secs = secs.unwrap_or(0);
+            match cause_message(&status, "DisruptionBudget") {
+                Some(cause) => ApiError::EvictionRefused { cause: cause.to_owned(), retry_after_secs },
+                None => ApiError::TooManyRequests { message, retry_after_secs },
+            }
         }
-        (_, 500) if message == SEVERAL_BUDGETS => ApiError::NotSupported(message),
+        // Kubernetes sends this error without a reason or a cause, so only the message identifies it.
+        (_, 500) if message == ApiError::MultipleDisruptionBudgets.to_string() => ApiError::MultipleDisruptionBudgets,
         (_, 501) => ApiError::NotSupported(message),
         (_, 504) => ApiError::Late(message),
         (_, 400..=499) => ApiError::BadRequest(message),
@@ -57,6 +61,12 @@ pub(crate) fn error(code: StatusCode, body: &[u8], key: &Key) -> ApiError {
 fn concerns_object(status: &Value, key: &Key) -> bool {
     status["details"]["name"].as_str() == Some(key.name.as_str())
         && status["details"]["kind"].as_str() == Some(key.kind_names().plural)
+}
+
+/// Returns the message of the first cause with this reason.
+fn cause_message<'a>(status: &'a Value, reason: &str) -> Option<&'a str> {
+    let cause = status["details"]["causes"].as_array()?.iter().find(|cause| cause["reason"] == reason)?;
+    Some(cause["message"].as_str().unwrap_or_default())
 }
 
 fn causes(status: &Value) -> Vec<FieldError> {
@@ -92,6 +102,10 @@ mod tests {
             ApiError::BadRequest("what?".into()),
             ApiError::Expired("too old".into()),
             ApiError::TooManyRequests { message: "later".into(), retry_after_secs: 3 },
+            ApiError::EvictionRefused { cause: "too few pods".into(), retry_after_secs: 0 },
+            ApiError::EvictionRefused { cause: "still counting".into(), retry_after_secs: 10 },
+            ApiError::MultipleDisruptionBudgets,
+            ApiError::NamespaceTerminating(key.clone()),
             ApiError::Unavailable("away".into()),
             ApiError::Late("perhaps".into()),
             ApiError::NotSupported("not here".into()),
@@ -104,5 +118,12 @@ mod tests {
             error(StatusCode::BAD_GATEWAY, b"<html>", &key),
             ApiError::Unavailable("the server responded with 502 Bad Gateway".into())
         );
+    }
+
+    #[test]
+    fn a_future_revision_arrives_as_a_timeout() {
+        let failure = Failure::from(ApiError::ResourceVersionTooLarge("9, current: 3".into()));
+        let received = error(failure.code, failure.status().to_string().as_bytes(), &Key::new(Kind::Pod, "d", "a"));
+        assert_eq!(received, ApiError::Late("Too large resource version: 9, current: 3".into()));
     }
 }

@@ -157,8 +157,7 @@ impl Call<'_> {
             ("" | "NotOlderThan", Some(at)) => {
                 let newest = self.api().newest(at).await?;
                 if at > newest {
-                    let message = format!("Too large resource version: {at}, current: {newest}");
-                    return Err(ApiError::BadRequest(message).into());
+                    return Err(ApiError::ResourceVersionTooLarge(format!("{at}, current: {newest}")).into());
                 }
                 Ok((None, true))
             }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_apiserver::address::Address;
 use steersman_apiserver::resource::Resource;
-use steersman_apiserver::status::{Failure, TOO_LARGE};
+use steersman_apiserver::status::Failure;
 use steersman_application::client::{ApiError, Client as _, Selection};
 use steersman_domain::dynamic::Dynamic;
 use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;
@@ -114,7 +114,7 @@ impl Call<'_> {
         let mut skip_until = Revision::default();
         let inner = match self.api().watch(&selection, start.from).await {
             // The revision does not exist yet: the watch delivers the changes after it.
-            Err(ApiError::BadRequest(reason)) if reason.starts_with(TOO_LARGE) => {
+            Err(ApiError::ResourceVersionTooLarge(_)) => {
                 skip_until = start.from;
                 let newest = self.api().head().await?.revision;
                 self.api().watch(&selection, newest.min(start.from)).await?
@@ -188,8 +188,7 @@ impl Call<'_> {
                 self.api().newest(at.unwrap_or_default()).await?;
                 let page = self.api().list_page(selection, &first).await?;
                 if let Some(at) = at.filter(|at| *at > page.revision) {
-                    let message = format!("Too large resource version: {at}, current: {}", page.revision);
-                    return Err(ApiError::BadRequest(message).into());
+                    return Err(ApiError::ResourceVersionTooLarge(format!("{at}, current: {}", page.revision)).into());
                 }
                 Ok(WatchStart {
                     from: page.revision,

@@ -141,7 +141,7 @@ async fn pod_that_becomes_ready_during_eviction_is_charged_to_its_budget() {
     store.expect_commit().never();
     let api = api(store, Arc::new(ManualClock::default()));
     let evicted = api.evict(&Key::new(Kind::Pod, "default", "p"), &DeleteOptions::default()).await;
-    assert!(matches!(evicted, Err(ApiError::TooManyRequests { .. })), "{evicted:?}");
+    assert!(matches!(evicted, Err(ApiError::EvictionRefused { .. })), "{evicted:?}");
 }
 
 /// A lagging server that cannot reach the others must not report an object as missing or as

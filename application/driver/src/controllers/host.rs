@@ -390,11 +390,15 @@ fn is_reportable(error: &ApiError) -> bool {
         ApiError::Conflict { .. }
         | ApiError::AlreadyExists(_)
         | ApiError::NotFound(_)
-        | ApiError::TooManyRequests { .. } => false,
+        | ApiError::TooManyRequests { .. }
+        | ApiError::EvictionRefused { .. } => false,
         ApiError::Invalid { .. }
         | ApiError::BadRequest(_)
         | ApiError::Forbidden { .. }
         | ApiError::QuotaExceeded { .. }
+        | ApiError::NamespaceTerminating(_)
+        | ApiError::MultipleDisruptionBudgets
+        | ApiError::ResourceVersionTooLarge(_)
         | ApiError::Expired(_)
         | ApiError::Unavailable(_)
         | ApiError::Late(_)

@@ -126,7 +126,13 @@ impl Reconciler for Releases {
 
 /// Returns whether a write may succeed if it is simply retried.
 fn is_transient(error: &ApiError) -> bool {
-    matches!(error, ApiError::Unavailable(_) | ApiError::Late(_) | ApiError::TooManyRequests { .. })
+    matches!(
+        error,
+        ApiError::Unavailable(_)
+            | ApiError::Late(_)
+            | ApiError::TooManyRequests { .. }
+            | ApiError::EvictionRefused { .. }
+    )
 }
 
 /// Most replies come within milliseconds, so the interval grows with the time that one has been awaited.

@@ -26,9 +26,6 @@ use steersman_domain::{
 };
 use steersman_domain::{IntOrString, JOB_CONTROLLER_UID, JOB_NAME, Job, LabelSelector, Resource as _, StatefulSet};
 
-/// End of the message that forbids a new object in a terminating namespace.
-pub const NAMESPACE_TERMINATING: &str = "because it is being terminated";
-
 impl WriteBatch<'_> {
     /// Creates an object with a given or generated name.
     pub(crate) async fn plan_create(&mut self, object: Object) -> Result<Plan, ApiError> {
@@ -176,9 +173,7 @@ impl WriteBatch<'_> {
             return Err(ApiError::NotFound(namespace_key(&key)));
         };
         if stored.typed::<Namespace>().is_some_and(|n| n.is_terminating()) {
-            let namespace = key.namespace.as_str();
-            let message = format!("unable to create new content in namespace {namespace} {NAMESPACE_TERMINATING}");
-            return Err(ApiError::Forbidden { key, message });
+            return Err(ApiError::NamespaceTerminating(key));
         }
         Ok(unchanged(&stored))
     }

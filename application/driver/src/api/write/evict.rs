@@ -15,12 +15,6 @@ const MAX_ATTEMPTS: usize = 20;
 /// Maximum number of unconfirmed evictions per budget.
 const MAX_DISRUPTED_PODS: usize = 2000;
 
-/// First sentence of the error message of a rejected eviction; the cause follows.
-pub const EVICTION_REFUSED: &str = "Cannot evict pod as it would violate the pod's disruption budget.";
-/// The error message for a pod with several budgets.
-#[doc(hidden)]
-pub const SEVERAL_BUDGETS: &str =
-    "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
 /// `Retry-After` in seconds while the budget is being updated.
 const BUDGET_RETRY_AFTER_SECS: u32 = 10;
 
@@ -28,8 +22,8 @@ impl Api {
     /// Evicts a pod: deletes it if its disruption budget allows.
     ///
     /// # Errors
-    /// [`ApiError::TooManyRequests`] if the budget is exhausted; `NotSupported` if several budgets
-    /// match the pod.
+    /// [`ApiError::EvictionRefused`] if the budget is exhausted, and
+    /// [`ApiError::MultipleDisruptionBudgets`] if several budgets match the pod.
     pub async fn evict(&self, key: &Key, options: &DeleteOptions) -> Result<Arc<Stored>, ApiError> {
         self.evict_as(key, options, &WriteOptions::default()).await
     }
@@ -126,7 +120,7 @@ impl Api {
         let mut covering = budgets.filter(|budget| budget.covers(pod)).cloned();
         let first = covering.next();
         if covering.next().is_some() {
-            return Err(ApiError::NotSupported(SEVERAL_BUDGETS.into()));
+            return Err(ApiError::MultipleDisruptionBudgets);
         }
         Ok(first.map_or(BudgetCoverage::Uncovered, BudgetCoverage::Covered))
     }
@@ -143,7 +137,7 @@ enum BudgetCoverage {
 }
 
 fn eviction_refused(cause: &str, retry_after_secs: u32) -> ApiError {
-    ApiError::TooManyRequests { message: format!("{EVICTION_REFUSED} {cause}"), retry_after_secs }
+    ApiError::EvictionRefused { cause: cause.into(), retry_after_secs }
 }
 
 /// Returns the budget with one disruption less; `None`: the pod is not healthy and does not count.

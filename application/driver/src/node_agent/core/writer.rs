@@ -124,7 +124,12 @@ async fn handle_response(
             Err(ApiError::NotFound(_)) => WriteResult::Gone,
             Err(_) => WriteResult::Retry(Box::new(pending.clone())),
         },
-        Err(error @ (ApiError::Invalid { .. } | ApiError::BadRequest(_) | ApiError::NotSupported(_))) => {
+        Err(
+            error @ (ApiError::Invalid { .. }
+            | ApiError::BadRequest(_)
+            | ApiError::NotSupported(_)
+            | ApiError::MultipleDisruptionBudgets),
+        ) => {
             // A retry would not help.
             tracing::warn!(pod = %pending.base.metadata.name, %error, "the API rejected a pod status");
             WriteResult::Written
@@ -133,8 +138,11 @@ async fn handle_response(
             ApiError::AlreadyExists(_)
             | ApiError::Forbidden { .. }
             | ApiError::QuotaExceeded { .. }
+            | ApiError::NamespaceTerminating(_)
+            | ApiError::ResourceVersionTooLarge(_)
             | ApiError::Expired(_)
             | ApiError::TooManyRequests { .. }
+            | ApiError::EvictionRefused { .. }
             | ApiError::Unavailable(_)
             | ApiError::Late(_)
             | ApiError::Unauthorized(_),
