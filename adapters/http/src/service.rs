@@ -10,8 +10,8 @@ use crate::auth::pki::Authority;
 use crate::auth::pki::requests::Signer;
 use crate::auth::tokens::Tokens;
 use crate::auth::user::TokenTable;
+use crate::client::ForeignClient;
 use crate::client::peers::Peers;
-use crate::client::{ForeignClient, RemoteClient};
 use crate::fair_queues::FairQueues;
 use crate::node::links::RemoteWorkers;
 use crate::node::log_relay::LogRelay;
@@ -22,7 +22,6 @@ use crate::shares::Shares;
 use crate::webhook::Webhooks;
 use aggregator::Aggregator;
 use function_names::FunctionNames;
-use futures_util::future::{join, join_all};
 use outdated::OutdatedClients;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -191,17 +190,10 @@ impl ApiService {
         &self.0.tokens
     }
 
-    /// Asks the other servers which signatures they accept and which fields they know, and keeps to that from now on.
-    pub async fn agree_on_signatures(&self) {
+    /// Asks the other servers for their versions, which determine the fields that this server accepts.
+    pub async fn check_other_servers(&self) {
         let Some(peers) = &self.0.config.peers else { return };
-        let others = peers.others().await;
-        let answers = join_all(others.iter().map(RemoteClient::knows_only_eddsa));
-        let servers = peers.all_others().await;
-        let (answers, ()) = join(answers, self.0.common_version.ask(servers)).await;
-        // Without any answer nothing is new. One silent server does not hold back the others.
-        if answers.is_empty() || answers.iter().any(Option::is_some) {
-            self.0.tokens.has_older_servers.store(answers.contains(&Some(true)), Ordering::Relaxed);
-        }
+        self.0.common_version.ask(peers.all_others().await).await;
     }
 
     pub(crate) fn common_version(&self) -> &CommonVersion {

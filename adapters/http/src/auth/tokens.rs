@@ -1,8 +1,8 @@
 //! Signs the tokens of service accounts, and verifies them and those of OIDC providers.
 //!
-//! The built-in keys are derived from that of the CA, so every server has them without a further secret to
-//! distribute, and they are replaced with the CA. Release accfa4c6 knows only the one for EdDSA, which therefore signs
-//! while it runs on any server.
+//! The built-in keys are derived from the CA's key, so the servers need no other shared secret, and the keys rotate
+//! with the CA. The ES256 key signs. The EdDSA key only verifies: Secrets and kubeconfigs can still hold tokens that
+//! it signed, and some of those never expire.
 
 use crate::auth::jwt::{Jwt, SigningKey};
 use crate::auth::pki::Authority;
@@ -13,7 +13,6 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use steersman_apiserver::access::user::{AUTHENTICATED, Identity, SERVICE_ACCOUNTS, User};
 use steersman_application::authority::Stage;
 use steersman_application::client::{ApiError, Client as _};
@@ -52,14 +51,12 @@ pub(crate) struct Tokens {
     entropy: Arc<dyn Entropy>,
     settings: Authentication,
     keys: Mutex<Option<Arc<Keys>>>,
-    pub(crate) has_older_servers: AtomicBool,
 }
 
 struct Keys {
     /// The generation of the CA from which they are derived.
     generation: usize,
     current: Arc<SigningKey>,
-    older: SigningKey,
     /// All that verify, the current one first.
     public: Vec<Value>,
     /// The public keys of the CA that does not issue, during a replacement.
@@ -82,11 +79,9 @@ impl std::fmt::Debug for Tokens {
 
 impl TokenSigner for Tokens {
     fn sign(&self, claims: &Claims) -> Str {
-        let keys = self.keys();
-        let key = if self.has_older_servers.load(Ordering::Relaxed) { &keys.older } else { &keys.current };
         let mut claims = json!(claims);
         claims["iss"] = self.issuer().into();
-        key.sign(&claims).into()
+        self.keys().current.sign(&claims).into()
     }
 
     fn authority(&self) -> Str {
@@ -96,7 +91,7 @@ impl TokenSigner for Tokens {
 
 impl Tokens {
     pub(crate) fn new(authority: Option<Arc<Authority>>, entropy: Arc<dyn Entropy>, settings: Authentication) -> Self {
-        Tokens { authority, entropy, settings, keys: Mutex::default(), has_older_servers: AtomicBool::default() }
+        Tokens { authority, entropy, settings, keys: Mutex::default() }
     }
 
     pub(crate) fn settings(&self) -> &Authentication {
@@ -119,7 +114,7 @@ impl Tokens {
             Some(authority) => authority.derive_secret(purpose),
             None => Sha256::digest([self.entropy.uid().0, self.entropy.uid().0].concat()).into(),
         };
-        let older = SigningKey::ed25519(secret(EDDSA_PURPOSE));
+        let eddsa = SigningKey::ed25519(secret(EDDSA_PURPOSE));
         let derived = Arc::new(SigningKey::p256(secret(ES256_PURPOSE)));
         let current = self.settings().signing_key.clone().unwrap_or_else(|| derived.clone());
         let mut of_other = Vec::new();
@@ -128,11 +123,11 @@ impl Tokens {
             of_other.extend(authority.derive_other_secret(EDDSA_PURPOSE).map(|it| SigningKey::ed25519(it).public));
         }
         let mut public = Vec::new();
-        let own = [&current.public, &derived.public, &older.public];
+        let own = [&current.public, &derived.public, &eddsa.public];
         for key in own.into_iter().chain(&of_other).chain(&self.settings().verifying_keys) {
             public.extend((!public.contains(key)).then(|| key.clone()));
         }
-        Keys { generation, current, older, public, of_other, verified: Mutex::default() }
+        Keys { generation, current, public, of_other, verified: Mutex::default() }
     }
 
     /// Returns the JSON Web Keys that verify tokens.

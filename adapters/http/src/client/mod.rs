@@ -144,14 +144,6 @@ impl RemoteClient {
         Ok(self.0.send(request).await?.map(Body::from))
     }
 
-    /// Returns whether the server accepts tokens with EdDSA only, or `None` if its response does not say.
-    pub(crate) async fn knows_only_eddsa(&self) -> Option<bool> {
-        let request = self.request(Method::GET, "/.well-known/openid-configuration", Body::empty()).ok()?;
-        let (_, document) = self.round_trip(request, Duration::from_secs(3)).await.ok()?;
-        let document: Value = serde_json::from_slice(&document).ok()?;
-        Some(*document["id_token_signing_alg_values_supported"].as_array()? == ["EdDSA"])
-    }
-
     /// Returns the minor version of Kubernetes that the server reports, or `None` if it reports none.
     pub(crate) async fn kubernetes_minor(&self) -> Option<u16> {
         let request = self.request(Method::GET, "/version", Body::empty()).ok()?;

@@ -69,7 +69,7 @@ impl EndpointPublisher {
         ApiAccess { servers, cluster_ip: Some(self.cluster_ip), ..ApiAccess::default() }
     }
 
-    /// Keeps the published endpoints, the signatures of tokens and the accepted fields in line with the current set of servers.
+    /// Keeps the published endpoints and the accepted fields in line with the current set of servers.
     pub(super) fn run(self, core: &Core, service: ApiService) -> Task {
         let consensus = core.consensus.clone();
         let clock = core.clock.clone();
@@ -77,7 +77,7 @@ impl EndpointPublisher {
         Box::pin(async move {
             loop {
                 published.put(self.endpoints(&consensus.members().await));
-                service.agree_on_signatures().await;
+                service.check_other_servers().await;
                 clock.sleep(POLL_INTERVAL).await;
             }
         })
