@@ -31,6 +31,7 @@ mod mirror;
 mod mount;
 pub(crate) mod node;
 mod older_servers;
+mod oldest_release;
 mod permits;
 mod release_inquiries;
 mod request_metrics;

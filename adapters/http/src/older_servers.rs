@@ -6,6 +6,7 @@
 //! replicates their objects, does not see their collections, and responds with 404.
 
 use crate::client::RemoteClient;
+use crate::oldest_release::{ServerVersion, too_old};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -22,15 +23,20 @@ const OLDEST_FIELD_TABLE: u16 = 35;
 #[derive(Debug, Default)]
 pub(crate) struct CommonVersion(Mutex<BTreeMap<Str, u16>>);
 
-async fn minor_of(name: Str, client: Result<RemoteClient, ApiError>) -> (Str, Option<u16>) {
-    let Ok(client) = client else { return (name, None) };
-    (name, client.kubernetes_minor().await)
+async fn version_of(name: Str, client: Result<RemoteClient, ApiError>) -> (Str, ServerVersion) {
+    let Ok(client) = client else { return (name, ServerVersion::default()) };
+    (name, client.server_version().await.unwrap_or_default())
 }
 
 impl CommonVersion {
-    /// Asks all other servers for their versions.
-    pub(crate) async fn ask(&self, servers: Vec<(Str, Result<RemoteClient, ApiError>)>) {
-        self.record(join_all(servers.into_iter().map(|(name, client)| minor_of(name, client))).await);
+    /// Asks all other servers for their versions. Fails if one of them runs an unsupported release.
+    pub(crate) async fn ask(&self, servers: Vec<(Str, Result<RemoteClient, ApiError>)>) -> Result<(), ApiError> {
+        let versions = join_all(servers.into_iter().map(|(name, client)| version_of(name, client))).await;
+        self.record(versions.iter().map(|(name, version)| (name.clone(), version.kubernetes_minor())).collect());
+        match versions.iter().find(|(_, version)| version.is_too_old()) {
+            Some((name, _)) => Err(ApiError::BadRequest(too_old(&format!("server {name}")))),
+            None => Ok(()),
+        }
     }
 
     /// Takes the answer of each other server. One that is silent may return with the release that it had.

@@ -28,6 +28,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use steersman_apiserver::ApiServer;
 use steersman_apiserver::access::user::User;
+use steersman_application::client::ApiError;
 use steersman_domain::meter::{Meters, MetricsSnapshot};
 use steersman_domain::ports::{ClusterAdmin, Membership, Messenger, Meter as _};
 use steersman_domain::{Str, Time};
@@ -191,9 +192,12 @@ impl ApiService {
     }
 
     /// Asks the other servers for their versions, which determine the fields that this server accepts.
-    pub async fn check_other_servers(&self) {
-        let Some(peers) = &self.0.config.peers else { return };
-        self.0.common_version.ask(peers.all_others().await).await;
+    ///
+    /// # Errors
+    /// If a server runs a release that is too old to share a cluster with this one.
+    pub async fn check_other_servers(&self) -> Result<(), ApiError> {
+        let Some(peers) = &self.0.config.peers else { return Ok(()) };
+        self.0.common_version.ask(peers.all_others().await).await
     }
 
     pub(crate) fn common_version(&self) -> &CommonVersion {

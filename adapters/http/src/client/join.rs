@@ -5,6 +5,7 @@ use super::connection::{self, Connection};
 use super::{ClientError, RemoteClient, RemoteConfig};
 use crate::auth::join::JoinToken;
 use crate::auth::pki::{Identity, fingerprint_of, generate_key};
+use crate::oldest_release::too_old;
 use crate::wire::body::Body;
 use bytes::Bytes;
 use http::{Method, Request, header};
@@ -98,8 +99,8 @@ pub async fn join_as_node(
     node: &str,
 ) -> Result<(RemoteConfig, ClusterCidr), ClientError> {
     let (config, reply) = redeem_token(server, token, "node", node).await?;
-    let too_old = || ClientError::Refused("the server is older than 0.1.5: update steer on it".into());
-    Ok((config, reply["clusterCidr"].as_str().and_then(|text| text.parse().ok()).ok_or_else(too_old)?))
+    let refusal = || ClientError::Refused(too_old("the server"));
+    Ok((config, reply["clusterCidr"].as_str().and_then(|text| text.parse().ok()).ok_or_else(refusal)?))
 }
 
 /// Exchanges a join token for the configuration that all servers share, and for the ID of the new
@@ -140,7 +141,11 @@ async fn redeem_token(
     let mut tls = connection::tls(RootCertStore::empty(), None)?;
     let verifier = FingerprintVerifier { fingerprint: token.fingerprint.clone(), provider };
     tls.dangerous().set_certificate_verifier(Arc::new(verifier));
-    let connection = Connection::with_tls(server, tls, None)?;
+    let connection = Arc::new(Connection::with_tls(server, tls, None)?);
+    // A token works only once, so the version check comes first.
+    if RemoteClient(connection.clone()).server_version().await.is_some_and(|version| version.is_too_old()) {
+        return Err(ClientError::Refused(too_old("the server")));
+    }
     let key = generate_key().map_err(|e| fail(&e))?;
     let request = CertificateParams::default().serialize_request(&key).map_err(|e| fail(&e))?;
     let body = json!({"token": format!("{}.{}", token.id, token.secret), field: name, "takesClusterCidr": true,

@@ -26,6 +26,7 @@ use crate::node::log_relay::{decode_log_request, decode_page_request};
 use crate::node::request_codec::Open;
 use crate::node::stream_link::LinkBuilder;
 use crate::node::stream_relay::decode_stream_request;
+use crate::oldest_release::ServerVersion;
 use crate::wire::body::Body;
 use crate::wire::prefer;
 use bytes::{Bytes, BytesMut};
@@ -40,7 +41,7 @@ pub use join::{join_as_node, join_cluster, join_servers};
 use objects::Exchange;
 pub use renew::keep_renewed;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Selection, Write, WriteOptions};
@@ -144,12 +145,11 @@ impl RemoteClient {
         Ok(self.0.send(request).await?.map(Body::from))
     }
 
-    /// Returns the minor version of Kubernetes that the server reports, or `None` if it reports none.
-    pub(crate) async fn kubernetes_minor(&self) -> Option<u16> {
+    /// Returns the server's version, or `None` if the server does not report it.
+    pub(crate) async fn server_version(&self) -> Option<ServerVersion> {
         let request = self.request(Method::GET, "/version", Body::empty()).ok()?;
         let (_, document) = self.round_trip(request, Duration::from_secs(3)).await.ok()?;
-        let document: Value = serde_json::from_slice(&document).ok()?;
-        document["minor"].as_str()?.parse().ok()
+        serde_json::from_slice(&document).ok()
     }
 
     /// Sends a request and returns the response body, or an error for a failure status.

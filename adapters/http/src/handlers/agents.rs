@@ -3,6 +3,7 @@
 
 use crate::call::Call;
 use crate::node::links::accept_link;
+use crate::oldest_release::too_old;
 use crate::wire::body::Body;
 use crate::wire::error::json_response;
 use http::{HeaderValue, Method, Response, StatusCode, header};
@@ -29,8 +30,7 @@ impl Call<'_> {
         match (self.method, id) {
             (&Method::GET, None) => {
                 if !(self.query.flag("streams")? && self.query.flag("pages")?) {
-                    let message = format!("the agent of node {node} is older than 0.1.5: update steer on that node");
-                    return Err(Failure::bad_request(message));
+                    return Err(Failure::bad_request(too_old(&format!("node {node}"))));
                 }
                 let requests = relay.listen(node, self.service.stopping());
                 Ok(streaming_response("application/json", requests))

@@ -4,6 +4,7 @@
 //! through the same path.
 
 use crate::call::Call;
+use crate::oldest_release::too_old;
 use crate::wire::body::Body;
 use http::{HeaderValue, Method, Response, StatusCode, header};
 use serde::Deserialize;
@@ -51,9 +52,7 @@ impl Call<'_> {
             return self.files_of_node(self.query.get("node"), self.query.get("files"));
         }
         if !self.query.get("volume").is_empty() || !self.query.get("volumes").is_empty() {
-            return Err(Failure::bad_request(
-                "this client or the volume's node is older than 0.1.5: update steer there",
-            ));
+            return Err(Failure::bad_request(too_old("this client or the volume's node")));
         }
         let secrets = match self.query.get("secrets") {
             "" | "encrypted" => SavedSecrets::Encrypted,

@@ -5,6 +5,7 @@ use crate::auth::join::{Joins, check_join_token, create_join_token};
 use crate::auth::registration::{NodeConnection, Replacement};
 use crate::call::Call;
 use crate::call::decode::{media_type, parse};
+use crate::oldest_release::too_old;
 use crate::wire::body::Body;
 use crate::wire::error::json_response;
 use http::{Response, StatusCode};
@@ -69,7 +70,7 @@ impl Call<'_> {
         let joins = if server.is_empty() { Joins::Node } else { Joins::Server };
         let stored = check_join_token(self.api(), &token, joins).await?;
         if request["takesClusterCidr"] != true {
-            let message = "the joining host is older than 0.1.5: update steer on it, then retry with the same token";
+            let message = format!("{}, then retry with the same token", too_old("the joining host"));
             return Err(Failure::bad_request(message));
         }
         let cluster_cidr = ClusterCidr::recorded_in(self.api().get(&ClusterCidr::key()).await?.object.meta());

@@ -77,7 +77,9 @@ impl EndpointPublisher {
         Box::pin(async move {
             loop {
                 published.put(self.endpoints(&consensus.members().await));
-                service.check_other_servers().await;
+                if let Err(error) = service.check_other_servers().await {
+                    tracing::warn!("{error}");
+                }
                 clock.sleep(POLL_INTERVAL).await;
             }
         })

@@ -90,7 +90,7 @@ pub(in crate::cluster) async fn start(options: ClusterBuilder) -> Result<Cluster
     cluster.loops.extend(spawn_loops(&core, servers, membership, kubeconfig));
     cluster.loops.extend(settings_loops);
     watch_servers(&mut cluster, &core);
-    Box::pin(cluster.server.service.check_other_servers()).await;
+    Box::pin(cluster.server.service.check_other_servers()).await?;
     let backups = Box::pin(BackupTasks::prepare(&cluster, &core, &server)).await;
     Box::pin(hold_nodes(&mut cluster, &core, &options, &server)).await?;
     start_nodes(&mut cluster, &core, &options, cluster_cidr, &mut certificates).await?;
