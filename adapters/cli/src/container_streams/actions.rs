@@ -2,7 +2,6 @@
 
 use super::captured::{capture, exec_request};
 use crate::client::ApiRequest;
-use anyhow::Context as _;
 use steersman_domain::Pod;
 use steersman_domain::container_action::{ACTION_PARAMETER, Action};
 use steersman_projects::project::Project;
@@ -15,15 +14,6 @@ pub(crate) fn request(project: &Project, pod: &Pod, action: &Action) -> ApiReque
 /// Performs an action that has no input, and returns its output.
 pub(crate) async fn perform(project: &Project, pod: &Pod, action: &Action) -> anyhow::Result<Vec<u8>> {
     let mut output = Vec::new();
-    match capture(&project.api, request(project, pod, action), std::io::empty(), &mut output).await {
-        Err(error) if crate::client::has_status(&error, 400) => {
-            Err(error).context("the server may run an earlier release of steer that cannot do this")
-        }
-        result => result.map(|_| output),
-    }
-}
-
-/// Returns whether the server, the node and the pod are all recent enough for actions.
-pub(crate) async fn are_supported(project: &Project, pod: &Pod) -> bool {
-    perform(project, pod, &Action::Check).await.is_ok()
+    capture(&project.api, request(project, pod, action), std::io::empty(), &mut output).await?;
+    Ok(output)
 }

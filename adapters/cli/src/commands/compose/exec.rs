@@ -1,6 +1,5 @@
 //! `compose exec`.
 
-use super::exec_script;
 use super::target::ProjectFlags;
 use crate::container_streams::{Streams, actions, connect, exec_request};
 use crate::errors;
@@ -119,10 +118,10 @@ impl CommandFlags {
         command.is_detached = self.detach;
         let has_settings = command != Command::default();
         command.words = words.to_vec();
-        let call = if has_settings && actions::are_supported(project, pod).await {
+        let call = if has_settings {
             actions::request(project, pod, &Action::Run(command))
         } else {
-            exec_request(&project.pod_path(pod), pod).queries("command", exec_script::wrap(&command)?)
+            exec_request(&project.pod_path(pod), pod).queries("command", command.words)
         };
         let streams = if self.detach { Streams::default() } else { streams };
         connect(&project.api, call, streams).await

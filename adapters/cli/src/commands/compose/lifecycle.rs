@@ -197,13 +197,11 @@ impl Kill {
 }
 
 async fn send(project: &Project, pod: &Pod, signal: &str) -> anyhow::Result<()> {
-    if actions::are_supported(project, pod).await {
-        match actions::perform(project, pod, &Action::Signal(signal.to_owned())).await {
-            Err(error) if has_status(&error, 403) => {}
-            result => return result.map(drop),
-        }
+    match actions::perform(project, pod, &Action::Signal(signal.to_owned())).await {
+        Err(error) if has_status(&error, 403) => {}
+        result => return result.map(drop),
     }
-    // An earlier release started this pod, or the user may only run commands in it.
+    // The user may run commands in the pod, but may not signal it directly.
     if pod.spec.share_process_namespace() || pod.spec.host_pid() {
         bail!(
             "the service sets `init` or `pid`, so its main process is not PID 1: use `steer compose exec SERVICE kill \

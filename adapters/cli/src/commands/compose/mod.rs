@@ -8,7 +8,6 @@ mod copy;
 pub mod docker;
 mod down;
 mod exec;
-mod exec_script;
 mod format;
 mod images;
 mod lifecycle;
