@@ -36,10 +36,10 @@ pub struct RouteTraffic {
     pub requests: u64,
     /// The number of those with a status 5xx, from a pod or from the gateway itself.
     pub failures: u64,
-    /// The same requests by the `NAMESPACE/NAME` of their Service. Gateways of earlier releases do not report them.
+    /// The same requests by the `NAMESPACE/NAME` of their Service.
     #[serde(default, rename = "requestsByService", skip_serializing_if = "BTreeMap::is_empty")]
     pub requests_by_service: BTreeMap<String, u64>,
-    /// The past of the backends with recent failures. Servers of earlier releases do not report it.
+    /// The history of the backends with recent failures. A large response omits it for some routes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failing: Vec<Backend>,
     /// Its hosts whose requests match no rule. A route that was deleted has nothing else.

@@ -33,7 +33,7 @@ pub(crate) struct Renderer {
     columns_sent: bool,
     /// True if the items of a list have no `apiVersion` and `kind`. Kubernetes omits them for
     /// built-in kinds, and typed Go clients compare such items with objects that have none. Other
-    /// clients get them, as from earlier releases.
+    /// clients get both fields.
     bare_items: bool,
     /// The name of the client program, for pods.
     program: Str,

@@ -15,8 +15,7 @@ struct Token {
     rv: u64,
     ns: String,
     name: String,
-    /// Missing in the tokens of earlier releases.
-    #[serde(default)]
+    /// Unix time of the first page.
     since: Option<i64>,
 }
 

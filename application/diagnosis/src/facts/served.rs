@@ -28,7 +28,7 @@ impl Entrance<'_> {
 
     fn is_failing(&self, view: &View<'_>) -> bool {
         if self.route.failing.is_empty() {
-            // Servers of earlier releases report no history, so any failure may be new.
+            // A large response omits the history of some routes. Without it, any failure may be new.
             return self.route.failures > 0;
         }
         let mut own = self.route.failing.iter().filter(|it| it.service == self.service || it.service.is_empty());

@@ -39,10 +39,7 @@ fn lines(record: &Record, servers: &[&str]) -> Vec<String> {
     }
     for server in servers.iter().filter(|server| !record.has_server(server)) {
         lines.push(format!("server {server} has not applied the settings"));
-        lines.push(
-            "  Start it if it is stopped. If it runs a release before 0.1.4, update it or pass it the same flags."
-                .to_owned(),
-        );
+        lines.push("  Start it if it is stopped.".to_owned());
     }
     lines
 }

@@ -123,7 +123,7 @@ fn is_current(pod: &Pod, run: &LogRun) -> bool {
     run.id.uid == pod.metadata.uid && i64::from(run.id.attempt) >= i64::from(restarts)
 }
 
-/// Reads a live pod whose node lists no run of it, such as a function, or a pod on a node of an earlier release.
+/// Reads a live pod for which its node lists no runs, such as a function pod.
 async fn unlisted_lines(logs: &Logs, api: &Api, pod: &Pod, object: &Value) -> anyhow::Result<Vec<RunLines>> {
     let name = &pod.metadata.name;
     let path = format!("/api/v1/namespaces/{}/pods/{name}/log", pod.metadata.namespace);

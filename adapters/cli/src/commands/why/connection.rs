@@ -1,6 +1,6 @@
 //! `steer why POD --to POD|SERVICE`: explains whether a connection works.
 
-use super::verdict::{NO_TRIALS, basis, untried_lines, without_failure};
+use super::verdict::{basis, untried_lines, without_failure};
 use crate::client::{self, Api, ApiRequest, Discovery, has_status};
 use crate::out;
 use anyhow::{bail, ensure};
@@ -129,7 +129,9 @@ async fn try_from(api: &Api, pod: &Key, trials: &[Trial]) -> Result<Vec<Outcome>
             let tried: Tried = serde_json::from_value(response).map_err(|error| error.to_string())?;
             tried.outcomes.ok_or(tried.reason)
         }
-        Err(error) if has_status(&error, 404) => Err(NO_TRIALS.into()),
+        Err(error) if has_status(&error, 404) => {
+            Err("the server cannot run checks on nodes: Kubernetes lacks this feature".into())
+        }
         Err(error) => Err(format!("{error:#}")),
     }
 }

@@ -1,7 +1,7 @@
 //! `steer why URL`, and the steps of the requests of an Ingress or a route.
 
 use super::published;
-use super::verdict::{NO_TRIALS, basis, untried_lines, without_failure};
+use super::verdict::{basis, untried_lines, without_failure};
 use crate::client::{Api, ApiRequest, has_status};
 use crate::out;
 use anyhow::ensure;
@@ -23,8 +23,7 @@ const NOT_CHECKED: &str =
 struct UrlTrace {
     source: Option<Source>,
     steps: Vec<CheckedStep>,
-    /// Servers of earlier releases try nothing, and lack this field.
-    untried: Option<Vec<String>>,
+    untried: Vec<String>,
 }
 
 #[derive(Deserialize, Serialize)]
@@ -51,8 +50,7 @@ async fn diagnose(api: &Api, route: &Key) -> anyhow::Result<Diagnosis> {
 /// Prints the steps of a request, and fails if one does. Also prints the diagnosis of its route, and returns that.
 pub(super) async fn explain_url(api: &Api, url: &str, is_json: bool) -> anyhow::Result<Diagnosis> {
     let response = api.json(ApiRequest::get(TRACE_PATH).query("url", url)).await?;
-    let UrlTrace { source, mut steps, untried } = serde_json::from_value(response)?;
-    let mut untried = untried.unwrap_or_else(|| vec![format!("all ways: {NO_TRIALS}")]);
+    let UrlTrace { source, mut steps, mut untried } = serde_json::from_value(response)?;
     let mut diagnosis = Diagnosis::default();
     if steps.iter().any(|checked| checked.step.reason == "NoListener")
         && let Some(published) = published::follow(api, url).await
@@ -95,7 +93,7 @@ pub(super) async fn explain_url(api: &Api, url: &str, is_json: bool) -> anyhow::
 /// Returns the steps of the requests of an object below a title; empty if the gateway does not serve it.
 pub(super) async fn explain_object(api: &Api, kind: &str, namespace: &str, name: &str) -> anyhow::Result<String> {
     let steps = match trace(api, &format!("{kind}/{namespace}/{name}")).await {
-        // The server is Kubernetes, or of an earlier release.
+        // The server is Kubernetes, or the user may not read the route.
         Err(error) if has_status(&error, 404) || has_status(&error, 403) => Vec::new(),
         traced => traced?.trace.steps,
     };

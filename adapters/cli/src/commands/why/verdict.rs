@@ -2,10 +2,6 @@
 
 use steersman_diagnosis::Diagnosis;
 
-/// The reason why nothing was tried, if the server has no trials.
-pub(super) const NO_TRIALS: &str =
-    "the server cannot run checks on nodes: Kubernetes and earlier releases of steer lack this feature";
-
 /// Returns the end of the line of a step.
 pub(super) fn basis(is_tried: bool) -> &'static str {
     if is_tried { "(tried)" } else { "(derived)" }

@@ -32,10 +32,10 @@ impl FailedStep {
                 remedy: "Only one node can use the volume. Run one replica with strategy.type: Recreate. If each \
                      replica can start with an empty volume, give each its own claim.",
             },
-            // Agents up to 0.1.2 report this, and nodes that run the pod as a process or a function.
+            // A node reports this if it runs the pod as a process or a function.
             "FailedMount" if warning.message.contains("type image") => FailedStep {
                 action: "mount an image",
-                remedy: "Image volumes work only for containers. If the pod runs in containers, update steer on its node.",
+                remedy: "Image volumes work only for containers. Run the pod in containers, or use another volume type.",
             },
             "FailedMount" if warning.message.contains("is not registered on node") => FailedStep {
                 action: "reach the CSI driver of its volume",

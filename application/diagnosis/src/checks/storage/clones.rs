@@ -44,8 +44,7 @@ fn unfinished_copy(view: &View<'_>, claim: &PersistentVolumeClaim, volume: &Pers
     let node = volume.made_by()?;
     let age = view.age(volume.metadata.creation_timestamp);
     let cause = format!("the claim has waited {age} for node {node} to copy volume {original}");
-    let remedy = "Copying a large volume takes a while. Agents up to 0.1.2 cannot copy volumes, so update steer if \
-         the node runs one.";
+    let remedy = "Copying a large volume takes a while.";
     let events = view.events_about("PersistentVolumeClaim", &claim.metadata);
     let queue = events.iter().find(|event| event.reason == CLONE_WAITING).map_or("", |event| &event.message);
     Some(Finding::warning(&key, "Cloning", cause).evidence(queue).remedy(remedy))

@@ -59,5 +59,5 @@ fn unchecked_dependencies(view: &View<'_>, pod: &Pod) -> Option<Finding> {
     }
     let cause = "no server has checked a pod's dependencies".to_owned();
     let finding = blame::of_pod(view, pod, WAITING_FOR_DEPENDENCY, cause);
-    Some(finding.remedy("Update the servers: releases up to 0.1.2 do not support dependencies."))
+    Some(finding.remedy("The leader checks dependencies. Run `steer cluster status` to see whether there is one."))
 }
