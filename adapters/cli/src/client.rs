@@ -23,7 +23,7 @@ use anyhow::Context as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use connect::Connector;
-pub(crate) use connect::{check_certificate, is_loopback};
+pub(crate) use connect::{check_certificate, host_of, is_loopback};
 pub use fallback::{fall_back_to_kubectl_config, prefer_kubectl_config};
 pub use flags::{ClientFlags, Scope, ScopeFlags, Target as TargetFlags};
 use futures_util::StreamExt as _;

@@ -4,12 +4,12 @@ use super::flags::ClientFlags;
 use super::kubeconfig::{self, ResolvedConfig};
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
+use hyper::http::uri::Authority;
 use hyper::{HeaderMap, Request, Uri};
 use rustls::ClientConfig;
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use std::fmt;
-use std::net::IpAddr;
 use std::sync::Arc;
 use steersman_network::outbound::{self, Client};
 use steersman_network::retries::CONNECT_TIMEOUT;
@@ -49,14 +49,16 @@ impl Connector {
     }
 
     fn prepare(access: &ResolvedConfig, server: &str) -> anyhow::Result<Self> {
-        let (scheme, rest) = match server.split_once("://") {
-            Some(("https", rest)) => ("https", rest),
-            Some(("http", rest)) => ("http", rest),
-            _ => bail!("invalid server address {server:?}: write https://HOST:PORT"),
+        let invalid = || format!("invalid server address {server:?}: write https://HOST:PORT");
+        let url: Uri = server.parse().ok().with_context(invalid)?;
+        let scheme = match url.scheme_str() {
+            Some("https") => "https",
+            Some("http") => "http",
+            _ => bail!(invalid()),
         };
-        let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-        let prefix = path.trim_end_matches('/').to_owned();
-        let host = host_of(authority)?;
+        let authority = url.authority().filter(|authority| is_host_and_port(authority)).with_context(invalid)?;
+        let prefix = url.path().trim_end_matches('/').to_owned();
+        let host = host_of(server).with_context(invalid)?;
         let host = access.tls_server_name.clone().unwrap_or(host);
         let mut tls = Err(outbound::Error::Configuration(format!("{server} does not use TLS")));
         if scheme == "https" {
@@ -65,7 +67,7 @@ impl Connector {
         }
         let client =
             Client::builder(move || tls.clone()).server_name(host.clone()).connect_timeout(CONNECT_TIMEOUT).build();
-        let authority = authority.to_owned();
+        let authority = authority.to_string();
         Ok(Self {
             server: server.to_owned(),
             token: access.token.clone(),
@@ -115,9 +117,7 @@ pub(crate) async fn check_certificate(flags: &ClientFlags, url: &str) -> anyhow:
 
 /// Returns whether a URL leads to the machine on which it is used.
 pub(crate) fn is_loopback(url: &str) -> bool {
-    let authority = url.split('/').nth(2).unwrap_or_default();
-    let is_local = |host: String| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-    host_of(authority).is_ok_and(is_local)
+    host_of(url).is_some_and(|host| outbound::is_loopback(&host))
 }
 
 /// Explains a failed TLS handshake and how to fix it.
@@ -142,21 +142,16 @@ fn explain_tls_error(error: &std::io::Error, host: &str) -> anyhow::Error {
     anyhow::Error::msg(reason)
 }
 
-/// Checks `host:port`, `[v6]:port` or a host without a port, and returns the host.
-fn host_of(authority: &str) -> anyhow::Result<String> {
-    let bad = || format!("{authority:?} is not HOST:PORT");
-    let (host, port) = match authority.strip_prefix('[').map(|rest| rest.split_once(']').with_context(bad)) {
-        Some(bracketed) => {
-            let (host, port) = bracketed?;
-            (host, port.strip_prefix(':'))
-        }
-        None => authority.split_once(':').map_or((authority, None), |(host, port)| (host, Some(port))),
-    };
-    anyhow::ensure!(!host.is_empty(), bad());
-    if let Some(port) = port {
-        port.parse::<u16>().with_context(bad)?;
-    }
-    Ok(host.to_owned())
+/// Returns the host of a URL, without the brackets around an IPv6 address.
+pub(crate) fn host_of(url: &str) -> Option<String> {
+    let url: Uri = url.parse().ok()?;
+    Some(url.host()?.trim_matches(['[', ']']).to_owned())
+}
+
+/// Returns whether an authority is `HOST` or `HOST:PORT`. [`Uri`] also accepts credentials and any text as the port.
+fn is_host_and_port(authority: &Authority) -> bool {
+    let port = authority.port().map(|port| format!(":{}", port.as_str())).unwrap_or_default();
+    !authority.host().is_empty() && authority.as_str() == format!("{}{port}", authority.host())
 }
 
 fn tls_config(access: &ResolvedConfig) -> anyhow::Result<ClientConfig> {
@@ -200,8 +195,21 @@ mod tests {
             assert_eq!(connector.host, host);
             assert_eq!(outbound::port(&connector.url("/").expect("a URL")), port);
         }
-        for bad in ["", ":1", "[::1", "a:b", "a:70000"] {
-            assert!(host_of(bad).is_err(), "{bad}");
+        for bad in ["", ":1", "[::1", "a:", "a:b", "a:70000", "ann@a:1"] {
+            let error = Connector::prepare(&ResolvedConfig::default(), &format!("https://{bad}")).expect_err(bad);
+            assert!(error.to_string().ends_with("write https://HOST:PORT"), "{error}");
+        }
+    }
+
+    #[test]
+    fn the_path_of_a_server_prefixes_every_request() {
+        for (server, url) in [
+            ("http://a:1", "http://a:1/api?watch=true"),
+            ("http://a:1/", "http://a:1/api?watch=true"),
+            ("http://a/clusters/b/", "http://a/clusters/b/api?watch=true"),
+        ] {
+            let connector = Connector::prepare(&ResolvedConfig::default(), server).expect("a valid address");
+            assert_eq!(connector.url("/api?watch=true").expect("a URL").to_string(), url);
         }
     }
 

@@ -2,7 +2,7 @@
 
 mod settings;
 
-use crate::client::{Api, ApiRequest, ClientFlags, is_loopback};
+use crate::client::{Api, ApiRequest, ClientFlags, host_of, is_loopback};
 use crate::out;
 use crate::servers::{SERVERS, create_join_token};
 use clap::{Args, Subcommand};
@@ -144,12 +144,11 @@ async fn remove_server(Remove { server: ServerArg { name, client }, force }: Rem
 async fn claims_beside(api: &Api, group: &Group, server: &str) -> anyhow::Result<Vec<String>> {
     let url =
         group.servers.iter().find(|it| it.name == server).and_then(|it| it.address.as_deref()).unwrap_or_default();
-    let host =
-        url.trim_start_matches("https://").rsplit_once(':').map_or("", |(host, _)| host.trim_matches(['[', ']']));
+    let host = host_of(url).unwrap_or_default();
     let mut nodes = Vec::new();
     for node in api.list(&ApiRequest::get("/api/v1/nodes")).await? {
         let node: Node = serde_json::from_value(node)?;
-        if node.is_ready() && node.status.addresses.iter().any(|it| is_same_machine(&it.address, host)) {
+        if node.is_ready() && node.status.addresses.iter().any(|it| is_same_machine(&it.address, &host)) {
             nodes.push(node.metadata.name);
         }
     }

@@ -1,9 +1,9 @@
 //! The addresses of the API in the kubeconfig of a grant, whose user is usually on another machine.
 
-use crate::client::{Api, ApiRequest, is_loopback};
+use crate::client::{Api, ApiRequest, host_of, is_loopback};
 use crate::servers::{SERVERS, advertised_servers};
 use serde::Deserialize;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 /// The remedy for a cluster whose addresses are all loopback addresses.
 pub(super) const LISTEN_REMEDY: &str = "restart the server with --listen 0.0.0.0:6443, and add --advertise-address IP \
@@ -51,7 +51,7 @@ impl Addresses {
 
     /// Returns whether the first URL has an address that the internet does not route.
     pub(super) fn is_private(&self) -> bool {
-        match self.first.trim_start_matches("https://").parse().map(|address: SocketAddr| address.ip()) {
+        match host_of(&self.first).unwrap_or_default().parse::<IpAddr>() {
             Ok(IpAddr::V4(address)) => address.is_private(),
             Ok(IpAddr::V6(address)) => address.is_unique_local(),
             Err(_) => false,
