@@ -98,7 +98,7 @@ fn web_key(der: &[u8]) -> Option<Value> {
 
 /// Returns the JSON Web Keys for the public keys, certificates and private keys of a PEM text.
 pub(crate) fn web_keys(pem: &str) -> Result<Vec<Value>, String> {
-    let pem = pem.trim_start_matches('\u{feff}').as_bytes();
+    let pem = pem.as_bytes();
     let of_certificate =
         |der: CertificateDer<'_>| web_key(x509_parser::parse_x509_certificate(&der).ok()?.1.public_key().raw);
     let public = SubjectPublicKeyInfoDer::pem_slice_iter(pem).map(|der| web_key(&der.ok()?));
@@ -126,7 +126,7 @@ impl SigningKey {
     }
 
     pub(crate) fn from_pem(pem: &str) -> Result<Self, String> {
-        let der = PrivateKeyDer::from_pem_slice(pem.trim_start_matches('\u{feff}').as_bytes()).ok();
+        let der = PrivateKeyDer::from_pem_slice(pem.as_bytes()).ok();
         der.as_ref()
             .and_then(Self::new)
             .ok_or_else(|| format!("expected an unencrypted PEM-encoded private key: {SUPPORTED_KEYS}"))
