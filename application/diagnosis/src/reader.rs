@@ -39,7 +39,6 @@ impl Collection {
     }
 
     /// Returns the key of one of its objects.
-    #[doc(hidden)]
     pub fn key_of(&self, name: &str) -> Key {
         self.0.sibling(self.namespace(), name)
     }
@@ -129,7 +128,6 @@ impl Log {
     }
 
     /// Returns the request for those lines as they were at an earlier time, given the pods of that time.
-    #[doc(hidden)]
     pub fn page_at(&self, pods: &[Object], at: Time) -> Option<PageQuery> {
         let pod = pods.iter().filter_map(Pod::from_object).find(|pod| pod.metadata.name == self.pod.name)?;
         let status = pod.status.container(&self.container)?;
@@ -166,7 +164,6 @@ pub struct Predecessor {
 
 impl Predecessor {
     /// Returns the request for the lines that it wrote before the present pod, given the kept runs of the workload.
-    #[doc(hidden)]
     pub fn page(&self, runs: &[LogRun]) -> Option<PageQuery> {
         let earlier = runs.iter().filter(|run| run.id.container == self.container && run.first.0 < self.created);
         let run = earlier.filter(|run| run.bytes > 0).max_by_key(|run| run.first)?;
@@ -229,7 +226,6 @@ pub trait Reader: Sync {
     }
 
     /// Returns the objects of a collection that have changed or were deleted since a time, the last one at the end.
-    #[doc(hidden)]
     async fn changed(&self, _collection: &Collection, _since: Time) -> Vec<Key> {
         Vec::new()
     }
@@ -255,20 +251,17 @@ pub trait Reader: Sync {
     }
 
     /// Returns the last week of a workload by hours, or `None` if that is not recorded.
-    #[doc(hidden)]
     async fn trend(&self, _workload: &Key) -> Option<Trend> {
         None
     }
 
     /// Returns the sockets or some files of a pod as its node sees them, or `None` if the node does not show them.
-    #[doc(hidden)]
     async fn inspect(&self, _pod: &Key, _query: &Query) -> Option<Inspection> {
         None
     }
 
     /// Returns the latest state of a listed pod, or `None` if the pod is gone or cannot be read. A reader that inspects
     /// live pods must override this, because a pod can close its ports after it was listed.
-    #[doc(hidden)]
     async fn latest(&self, pod: &Arc<Pod>) -> Option<Arc<Pod>> {
         Some(Arc::clone(pod))
     }

@@ -31,7 +31,6 @@ use crate::wire::body::Body;
 use crate::wire::prefer;
 use bytes::{Bytes, BytesMut};
 use connection::Connection;
-#[doc(hidden)]
 pub use foreign::{ForeignClient, Transport};
 use futures_util::stream;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};

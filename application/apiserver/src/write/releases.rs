@@ -89,7 +89,6 @@ impl ApiServer {
     ///
     /// # Errors
     /// When the API refuses a definition.
-    #[doc(hidden)]
     pub async fn define_releases(&self) -> Result<(), ApiError> {
         let client = self.client(User::new(SERVER, &[]).into());
         let options = WriteOptions { field_manager: "releases".into(), ..WriteOptions::default() };
