@@ -31,10 +31,10 @@ pub use input::{Entry, EntryKind, Files, Input, Purpose};
 pub use load::{LoadError, configuration, default_files, files_of_directory, is_compose, load};
 pub use text::{EncodingError, decode_text};
 pub use translate::{
-    CARRIED_FROM, CHECKSUM, CONFIG_TEMPLATE_KEY, CONFIG_VARIABLE_PREFIX, CONTAINER_NAME, Carry, EDITION, Edition,
-    HEALTHY_WITHIN, ImageCheck, InvalidCommand, NamedVolume, ONE_OFF, Object, OneOffCommand, Options, PROJECT_LABEL,
-    PULL_SECRET_KEY, Problem, PublishedPort, Refusal, SERVICE_KEY, SERVICE_LABEL, ServiceImage, Translation,
-    VOLUME_NAME, add_secret_variables, checksum, claim_manifest, image_claim, image_name, namespace_of, object_name,
-    one_off, one_off_policy, one_off_template, pod_selector, policy_name, project_label, project_selector,
+    CARRIED_FROM, CHECKSUM, CONFIG_TEMPLATE_KEY, CONFIG_VARIABLE_PREFIX, CONTAINER_NAME, CURRENT_EDITION, Carry,
+    EDITION, HEALTHY_WITHIN, ImageCheck, InvalidCommand, NamedVolume, ONE_OFF, Object, OneOffCommand, Options,
+    PROJECT_LABEL, PULL_SECRET_KEY, Problem, PublishedPort, Refusal, SERVICE_KEY, SERVICE_LABEL, ServiceImage,
+    Translation, VOLUME_NAME, add_secret_variables, checksum, claim_manifest, image_claim, image_name, namespace_of,
+    object_name, one_off, one_off_policy, one_off_template, pod_selector, policy_name, project_label, project_selector,
     pull_secret_name, record_lines, split_command, translate,
 };

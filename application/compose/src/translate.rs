@@ -37,7 +37,7 @@ pub use names::{
 };
 pub use object::Object;
 pub use one_off::{InvalidCommand, ONE_OFF, OneOffCommand, one_off, one_off_template, split_command};
-pub use options::{Carry, EDITION, Edition, ImageCheck, Options, ServiceImage};
+pub use options::{Carry, ImageCheck, Options, ServiceImage};
 use pod::{Pod, ProjectContext};
 pub use policies::{one_off_policy, policy_name};
 pub use pull_secret::{PULL_SECRET_KEY, pull_secret_name};
@@ -48,8 +48,12 @@ pub use shared::{VOLUME_NAME, claim_manifest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use steersman_domain::Namespace;
+pub use steersman_domain::compose::EDITION;
 pub use variables::{CONFIG_TEMPLATE_KEY, CONFIG_VARIABLE_PREFIX, add_secret_variables};
 pub use workload::{CHECKSUM, CONTAINER_NAME, HEALTHY_WITHIN, SERVICE_KEY};
+
+/// The value of the [`EDITION`] annotation.
+pub const CURRENT_EDITION: &str = "2";
 
 /// The objects of a project, and what its user has to know.
 #[derive(Clone, Debug, Default)]
@@ -108,7 +112,7 @@ pub fn translate(project: &Project, options: &Options, files: &dyn Files) -> Res
         report.refuse(place, message);
     }
 
-    let mut objects = shared::claims(project, options.edition, &mut report);
+    let mut objects = shared::claims(project, &mut report);
     let file_objects = shared::file_objects(project, options, files, &mut report);
     let context = ProjectContext {
         project,
@@ -145,8 +149,8 @@ pub fn translate(project: &Project, options: &Options, files: &dyn Files) -> Res
     for mut object in objects {
         object.set_namespace(&translation.namespace);
         object.label(PROJECT_LABEL, &project_label(&project.name));
-        if options.edition == Edition::Second && (object.is_workload() || object.kind() == "PersistentVolumeClaim") {
-            object.annotate(EDITION, "2");
+        if object.is_workload() || object.kind() == "PersistentVolumeClaim" {
+            object.annotate(EDITION, CURRENT_EDITION);
         }
         translation.objects.push(object);
     }

@@ -1,7 +1,7 @@
 //! The official images of databases, and the directories with their data.
 //!
 //! Many Compose files give a database no volume, since Docker keeps the `VOLUME` of its image during an update. This list
-//! stands in for the image where that is not known, and in projects of the first edition.
+//! stands in for the image when the image's volumes are not known.
 
 use crate::model::Service;
 use steersman_domain::ImageReference;

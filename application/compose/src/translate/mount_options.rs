@@ -1,6 +1,5 @@
 //! The options of a `tmpfs`, and those in a volume's `driver_opts`. Both have the syntax of `mount -o`.
 
-use super::Edition;
 use super::report::Report;
 use crate::model::Place;
 use steersman_domain::restrictions::MountOptions;
@@ -32,8 +31,8 @@ pub(super) struct MountSettings {
 impl MountSettings {
     /// Returns the defaults for a service's `tmpfs`. Docker's are `noexec`, `nosuid` and `nodev`, and every in-memory
     /// volume already has the last two.
-    pub(super) fn of_tmpfs(edition: Edition) -> Self {
-        let options = MountOptions { no_exec: edition == Edition::Second, ..MountOptions::default() };
+    pub(super) fn of_tmpfs() -> Self {
+        let options = MountOptions { no_exec: true, ..MountOptions::default() };
         MountSettings { options, ..MountSettings::default() }
     }
 

@@ -3,9 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The annotation that records the [`Edition`] of a project.
-pub const EDITION: &str = steersman_domain::compose::EDITION;
-
 /// The facts for a translation that are not in the files.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -14,7 +11,6 @@ pub struct Options {
     pub namespace: Option<String>,
     /// The `kubernetes.io/hostname` of the node on the machine that has the files.
     pub node: Option<String>,
-    pub edition: Edition,
     /// The images that are known, by the names of their services.
     pub images: BTreeMap<String, ServiceImage>,
     /// The services whose images could not be read. Their nodes check that the images need no claims.
@@ -39,21 +35,10 @@ pub enum Carry {
     #[default]
     Never,
     /// They go if there is no [`Options::node`], unless they are among the [`Options::host_paths`]. Any other bind mount
-    /// then gets a warning, since earlier releases accept it.
+    /// then gets a warning.
     WithoutNode,
     /// They always go, so that they belong to their revision. Without a node, any other bind mount is refused.
     Always,
-}
-
-/// The defaults of a project. It keeps those of its first apply, since other defaults would replace its pods.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Edition {
-    /// A service without `restart` restarts after a failure, a restart discards the files of its container, and only the
-    /// usual databases get a claim for the `VOLUME` of their image.
-    First,
-    /// The defaults of Docker.
-    #[default]
-    Second,
 }
 
 /// The image of a service.

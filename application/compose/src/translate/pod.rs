@@ -18,7 +18,7 @@ use super::extension::Schedule;
 use super::object::{named, set_field};
 use super::relations::Relations;
 use super::report::Report;
-use super::{Edition, Object, Options, PublishedPort, databases, names, other_keys, policies};
+use super::{Object, Options, PublishedPort, databases, names, other_keys, policies};
 use crate::Files;
 use crate::model::{Place, Project, Protocol, Service, UpdateOrder};
 pub(super) use ports::protocol_name;
@@ -179,7 +179,6 @@ impl<'a> Pod<'a> {
     /// even if it gets `start-first` from an anchor that all services share.
     fn may_share_storage(&self) -> bool {
         self.service.deploy.update_config.order == Some(UpdateOrder::StartFirst)
-            && self.options.edition == Edition::Second
             && databases::served_by(self.service).is_none()
     }
 

@@ -3,7 +3,7 @@
 use super::object::named;
 use super::report::Report;
 use super::variables::{config_secret, secret_parts};
-use super::{Edition, NamedVolume, Object, Options, names};
+use super::{NamedVolume, Object, Options, names};
 use crate::Files;
 use crate::model::{FileMount, FileObject, Place, Project, Service, Volume};
 use base64::Engine as _;
@@ -92,7 +92,7 @@ pub(super) fn named_volumes(project: &Project) -> Vec<NamedVolume> {
 }
 
 /// Returns the claims of the named volumes.
-pub(super) fn claims(project: &Project, edition: Edition, report: &mut Report) -> Vec<Object> {
+pub(super) fn claims(project: &Project, report: &mut Report) -> Vec<Object> {
     let mut claims = Vec::new();
     for (key, volume) in &project.volumes {
         let place = &volume.keys.place;
@@ -107,7 +107,7 @@ pub(super) fn claims(project: &Project, edition: Edition, report: &mut Report) -
             ),
             Backing::Claim(name) => {
                 let mut object = claim(place, &name);
-                if edition == Edition::Second && volume.name != format!("{}_{name}", project.name) {
+                if volume.name != format!("{}_{name}", project.name) {
                     object.annotate(VOLUME_NAME, &volume.name);
                 }
                 object.add_labels(&volume.labels, volume.keys.of("labels"), report);

@@ -2,8 +2,8 @@
 
 mod binds;
 mod default_network;
-mod editions;
 mod reports;
+mod restarts;
 mod restrictions;
 mod storage;
 mod variables;

@@ -3,7 +3,7 @@
 use super::object::{named, template_text};
 use super::pod::{Kind, Pod};
 use super::report::Report;
-use super::{Edition, Object, names, policies, schedules, variables};
+use super::{Object, names, policies, schedules, variables};
 use crate::model::{Condition, Restart, RestartCondition, Service, UpdateOrder};
 use std::collections::BTreeMap;
 use steersman_domain::compose::{DEPENDS_ON, KEEP_CONTAINERS, RESTART};
@@ -119,7 +119,7 @@ fn template(pod: &mut Pod<'_>, restart: Restart) -> PodTemplateSpec {
             pod.annotate(RESTART, &format!("on-failure:{retries}"))
         }
     }
-    if pod.options.edition == Edition::Second && pod.kind() != Kind::Job {
+    if pod.kind() != Kind::Job {
         pod.annotate(KEEP_CONTAINERS, "true");
     }
     let mut template = PodTemplateSpec { spec: std::mem::take(&mut pod.spec), ..PodTemplateSpec::default() };
@@ -179,7 +179,7 @@ fn workload(pod: &Pod<'_>, template: &Shared<PodTemplateSpec>, restart: Restart,
     if let Some(name) = &service.container_name {
         object.annotate(CONTAINER_NAME, name);
     }
-    if let (Edition::Second, Some(limit)) = (pod.options.edition, pod.healthy_within) {
+    if let Some(limit) = pod.healthy_within {
         object.annotate(HEALTHY_WITHIN, &limit.as_secs().to_string());
     }
     object
@@ -211,10 +211,7 @@ fn strategy(service: &Service) -> DeploymentStrategy {
 fn restart(pod: &Pod<'_>, report: &mut Report) -> Restart {
     let service = pod.service;
     let Some(policy) = &service.deploy.restart_policy else {
-        return service.restart.unwrap_or(match pod.options.edition {
-            Edition::First => Restart::OnFailure { max_retries: None },
-            Edition::Second => Restart::No,
-        });
+        return service.restart.unwrap_or(Restart::No);
     };
     for (key, is_set) in [("delay", policy.delay.is_some()), ("window", policy.window.is_some())] {
         if is_set {
@@ -240,7 +237,7 @@ fn restart(pod: &Pod<'_>, report: &mut Report) -> Restart {
 /// delay the failure of an apply by minutes, and end without a log.
 fn limit_if_awaited(pod: &Pod<'_>, restart: Restart, report: &mut Report) -> Restart {
     let is_endless = matches!(restart, Restart::Always | Restart::UnlessStopped);
-    if !is_endless || !pod.is_awaited() || pod.options.edition == Edition::First {
+    if !is_endless || !pod.is_awaited() {
         return restart;
     }
     let service = pod.service;

@@ -80,7 +80,8 @@ fn project_of(claim: &PersistentVolumeClaim) -> &str {
     claim.metadata.labels.get(PROJECT_LABEL).map_or("", |name| name.as_str())
 }
 
-/// Returns whether Docker would give a claim and a wanted volume the same name. The oldest claims do not record theirs.
+/// Returns whether Docker would give a claim and a wanted volume the same name. A claim without [`EDITION`] does
+/// not record its Docker name.
 fn may_be_volume(claim: &PersistentVolumeClaim, wanted: &Object, compose: &Compose) -> bool {
     let docker_name = |project: &str, metadata: &ObjectMeta| {
         metadata

@@ -7,12 +7,11 @@ use super::numbered;
 use crate::api::{ApiRequest, encode, path_of};
 use crate::errors::{Error, Result};
 use crate::project::Project;
-use crate::typed;
 use serde_json::json;
 use steersman_application::releases::{Entry, KEEPS_VALUES, Record, Release, current};
 use steersman_compose::{
-    EDITION, ONE_OFF, OneOffCommand, PROJECT_LABEL, SERVICE_KEY, SERVICE_LABEL, add_secret_variables, object_name,
-    one_off_policy, one_off_template, policy_name, project_label,
+    CURRENT_EDITION, EDITION, ONE_OFF, OneOffCommand, PROJECT_LABEL, SERVICE_KEY, SERVICE_LABEL, add_secret_variables,
+    object_name, one_off_policy, one_off_template, policy_name, project_label,
 };
 use steersman_domain::compose::AWAIT_ATTACH;
 use steersman_domain::compose::variables::SALT;
@@ -61,10 +60,7 @@ impl ReleasedProject {
         job.metadata.labels.insert(SERVICE_LABEL, job_name.into());
         job.metadata.annotations.insert(ONE_OFF, service.into());
         job.metadata.annotations.insert(SERVICE_KEY, name.into());
-        // A workload without this annotation would move the whole project to the first edition.
-        if let Some(edition) = typed::metadata(&workload).annotations.get(EDITION) {
-            job.metadata.annotations.insert(EDITION, edition.clone());
-        }
+        job.metadata.annotations.insert(EDITION, CURRENT_EDITION.into());
         job.spec.backoff_limit = Some(0);
         job.spec.template = Shared::new(template);
         let call = ApiRequest::post(path_of(Kind::Job, Some(&self.project.namespace)), &json!(job));

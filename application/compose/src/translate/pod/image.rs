@@ -3,7 +3,7 @@
 use super::mounts::{last_part, mount};
 use super::{Kind, Pod};
 use crate::translate::object::set_field;
-use crate::translate::{Edition, databases, names, pull_secret, shared};
+use crate::translate::{databases, names, pull_secret, shared};
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 use steersman_domain::IMAGE_PULL_SECRETS;
@@ -80,11 +80,11 @@ impl Pod<'_> {
         if self.has_several_replicas() || self.kind() == Kind::Job {
             return;
         }
-        if self.options.unread_images.contains(self.key) && self.options.edition == Edition::Second {
+        if self.options.unread_images.contains(self.key) {
             self.annotate(REQUIRES_VOLUMES, "true");
         }
         match self.options.images.get(self.key) {
-            Some(image) if self.options.edition == Edition::Second => {
+            Some(image) => {
                 // In this order, a directory comes before those within it.
                 let directories: BTreeSet<PathBuf> = image.volumes.iter().filter_map(|path| clean(path)).collect();
                 for directory in directories.iter().take(MAX_IMAGE_CLAIMS) {
@@ -93,7 +93,7 @@ impl Pod<'_> {
                     }
                 }
             }
-            Some(_) | None => {
+            None => {
                 if let Some(database) = databases::served_by(self.service)
                     && !self.is_within_mount(Path::new(database.data))
                 {

@@ -56,7 +56,7 @@ impl Pod<'_> {
             (MountKind::Volume, Some(key)) => self.add_named_volume(mount, key, &project.volumes[key], read_only),
             (MountKind::Volume, None) => self.add_anonymous_volume(owner, mount, read_only),
             (MountKind::Tmpfs, _) => {
-                let defaults = MountSettings::of_tmpfs(self.options.edition);
+                let defaults = MountSettings::of_tmpfs();
                 let options = MountOptions { mode: mount.tmpfs.mode, ..defaults.options };
                 self.mount_memory(target, MountSettings { options, size: mount.tmpfs.size, read_only });
             }
@@ -139,7 +139,7 @@ impl Pod<'_> {
     /// Adds an entry of `tmpfs`, which is `PATH` or `PATH:OPTIONS`.
     fn add_tmpfs_entry(&mut self, entry: &str) {
         let (target, options) = entry.split_once(':').unwrap_or((entry, ""));
-        let defaults = MountSettings::of_tmpfs(self.options.edition);
+        let defaults = MountSettings::of_tmpfs();
         let settings = defaults.with(options, Storage::Memory, self.service.keys.of("tmpfs"), &mut self.report);
         self.mount_memory(target, settings);
     }

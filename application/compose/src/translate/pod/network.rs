@@ -4,7 +4,7 @@ use super::{Kind, Pod, distinct};
 use crate::translate::names::dns_label;
 use crate::translate::object::set_field;
 use crate::translate::one_off::is_one_off;
-use crate::translate::{Edition, policies};
+use crate::translate::policies;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use steersman_domain::compose::{
@@ -71,7 +71,7 @@ impl Pod<'_> {
         }
         let prefix = format!("{}-{}", self.project.name, self.key);
         // The number of a container has to fit too.
-        if self.options.edition == Edition::Second && is_host_name(&format!("{prefix}-9999")) {
+        if is_host_name(&format!("{prefix}-9999")) {
             object.annotate(CONTAINER_NAMES, &prefix);
         }
         self.objects.push(object);
@@ -132,16 +132,8 @@ impl Pod<'_> {
     }
 
     fn add_domain_name(&mut self) {
-        let Some(domain) = self.service.domainname.as_deref().filter(|domain| is_host_name(domain)) else { return };
-        match self.options.edition {
-            Edition::First => {
-                let remedy = "run `steer compose up --force-recreate` to fix this";
-                self.warn(
-                    "domainname",
-                    format!("`hostname -f` omits the domain in projects created by an earlier release: {remedy}"),
-                );
-            }
-            Edition::Second => self.annotate(DOMAIN_NAME, domain),
+        if let Some(domain) = self.service.domainname.as_deref().filter(|domain| is_host_name(domain)) {
+            self.annotate(DOMAIN_NAME, domain);
         }
     }
 

@@ -7,7 +7,7 @@ use crate::project::services::Service;
 use crate::sources::Compose;
 use crate::typed;
 use std::collections::{BTreeMap, BTreeSet};
-use steersman_compose::{Edition, Object, object_name};
+use steersman_compose::{Object, object_name};
 use steersman_domain::compose::{Awaited, DEPENDS_ON, Dependency, items};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,8 +42,7 @@ pub(super) fn plan(
     // The services that the files do not have, or not now, and that go on.
     let mut kept: BTreeMap<&str, PlannedAction> = BTreeMap::new();
     for (name, service) in services.iter().filter(|(name, _)| !active.contains(**name)) {
-        let is_of_other_file =
-            compose.options.edition == Edition::Second && is_from_other_file(&service.metadata, compose);
+        let is_of_other_file = is_from_other_file(&service.metadata, compose);
         match intent.orphans {
             _ if inactive.contains(*name) => kept.insert(name, PlannedAction::Keep),
             Orphans::Remove if service.one_off_of().is_none() || service.outcome.is_some() => None,

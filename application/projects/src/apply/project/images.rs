@@ -10,13 +10,14 @@ use super::ReconcileOptions;
 use crate::api::ApiClient;
 use crate::errors::{Error, Result, WithContext as _};
 use crate::images::{ImageEndpoint, from_builder, pin, reference};
+use crate::manifest::template;
 use crate::ports::NodeImages;
 use crate::project::Project;
 use crate::project::services::{Service, status_of};
 use crate::sources::Compose;
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
-use steersman_compose::{Edition, ImageCheck, ServiceImage, image_claim, image_name, object_name};
+use steersman_compose::{ImageCheck, ServiceImage, image_claim, image_name, object_name};
 use steersman_domain::compose::{IMAGE_ID, IMAGE_SOURCE, REQUIRES_VOLUMES, pinned_name, pinning_namespace};
 use steersman_domain::ports::Image;
 use steersman_domain::sent_images::owner;
@@ -73,12 +74,6 @@ impl Wanted<'_> {
     fn was_unread(&self) -> bool {
         self.unchanged().is_some_and(|earlier| earlier.template.metadata.annotations.contains_key(REQUIRES_VOLUMES))
     }
-
-    /// Returns whether the image that runs on `node` can be compared with the local one. Another node may have pulled a
-    /// later image than this one has.
-    fn is_comparable(&self, node: &str, compose: &Compose) -> bool {
-        self.pull == Pull::Always || compose.options.node.as_deref() == Some(node)
-    }
 }
 
 /// Returns the directories of a pod whose claims stand for a `VOLUME`.
@@ -92,6 +87,24 @@ fn image_volumes(key: &str, spec: &PodSpec) -> Vec<String> {
     let mounts = spec.containers.iter().flat_map(|container| &container.volume_mounts);
     let paths = mounts.map(|mount| mount.mount_path.to_string());
     paths.filter(|path| claims.contains(image_claim(key, path).as_str())).collect()
+}
+
+/// Returns the directories that get a claim while a service's image is unknown, which are those of a well-known database.
+fn database_volumes(key: &str, compose: &Compose) -> Vec<String> {
+    let name = object_name(key);
+    let workloads = compose.translation.objects.iter().filter(|object| object.is_workload() && object.name() == name);
+    workloads.flat_map(|workload| image_volumes(key, &template(&workload.manifest).spec)).collect()
+}
+
+/// Returns the directories that a well-known database already keeps in claims. It must not lose them just because its
+/// image turns out to declare no `VOLUME`.
+fn existing_database_volumes(wanted: &Wanted<'_>, compose: &Compose) -> Vec<String> {
+    let mut volumes = database_volumes(wanted.key, compose);
+    volumes.retain(|path| match wanted.earlier {
+        Some(earlier) => image_volumes(wanted.key, &earlier.template.spec).contains(path),
+        None => compose.options.claims.contains(&image_claim(wanted.key, path)),
+    });
+    volumes
 }
 
 /// Finds the images of the services, and puts them into the options of the project.
@@ -154,8 +167,12 @@ pub(super) async fn resolve(
             start_period: details.start_period,
         });
         for wanted in users {
-            let Some(source) = source_of(wanted, name, &image, compose) else { continue };
-            let volumes = details.volumes.iter().map(Str::to_string).collect();
+            let source = source_of(wanted, name, &image);
+            let volumes = if details.volumes.is_empty() {
+                existing_database_volumes(wanted, compose)
+            } else {
+                details.volumes.iter().map(Str::to_string).collect()
+            };
             resolution
                 .images
                 .insert(wanted.key.to_owned(), ServiceImage { id: Some(image.id.to_string()), source, volumes, check });
@@ -216,34 +233,21 @@ async fn find(
     Ok(present)
 }
 
-/// Returns whether a service has got an image before.
+/// Returns whether a service is pinned to an image, or has a pod that got one.
 fn has_image(service: &Service) -> bool {
-    service.template.metadata.annotations.contains_key(IMAGE_ID) || running_digests(service).next().is_some()
+    service.template.metadata.annotations.contains_key(IMAGE_ID)
+        || service.pods.iter().filter_map(status_of).any(|status| status.image_id.0.contains('@'))
 }
 
-/// Returns the node and the digest of the image of each pod that has one.
-fn running_digests(service: &Service) -> impl Iterator<Item = (&str, &str)> {
-    service
-        .pods
-        .iter()
-        .filter_map(|pod| Some((pod.spec.node_name.as_str(), status_of(pod)?.image_id.0.rsplit_once('@')?.1)))
-}
-
-/// Returns the value of [`IMAGE_SOURCE`], which a template of an earlier release lacks. Returns nothing for a service of
-/// the first edition that runs this image without a pin: a pin would replace its pods for no reason.
-fn source_of(wanted: &Wanted<'_>, name: &ImageReference, image: &Image, compose: &Compose) -> Option<Option<String>> {
+/// Returns the value of [`IMAGE_SOURCE`]. A service whose image is unchanged keeps its value, even if it has none,
+/// because a different value would replace its pods.
+fn source_of(wanted: &Wanted<'_>, name: &ImageReference, image: &Image) -> Option<String> {
     let before = wanted.as_before().unwrap_or_default();
     if before.id.as_deref() == Some(image.id.as_str()) {
-        return Some(before.source);
-    }
-    if compose.options.edition == Edition::First && before.id.is_none() && !compose.built.contains_key(name) {
-        let mut running = wanted.unchanged().into_iter().flat_map(running_digests);
-        if !running.any(|(node, digest)| wanted.is_comparable(node, compose) && digest != image.digest) {
-            return None;
-        }
+        return before.source;
     }
     let is_named_by_tag = !image.is_loaded && name.digest().is_none();
-    Some(Some(if is_named_by_tag { format!("{}@{}", wanted.name, image.digest) } else { wanted.name.clone() }))
+    Some(if is_named_by_tag { format!("{}@{}", wanted.name, image.digest) } else { wanted.name.clone() })
 }
 
 /// Removes the pinned names of a namespace that no revision refers to any longer. `in_use` are known to be needed.

@@ -10,6 +10,7 @@ mod file_secrets;
 pub mod images;
 mod mounted_files;
 mod notes;
+mod old_defaults;
 pub(crate) mod ports;
 mod volumes;
 
@@ -36,7 +37,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use steersman_application::releases::Reference;
-use steersman_compose::{EDITION, Edition, Object};
+use steersman_compose::Object;
 use steersman_domain::compose::STOPS_WITH_NODE;
 use steersman_domain::{Kind, Uid};
 use volumes::VolumePlan;
@@ -184,6 +185,7 @@ pub async fn apply(
         return Ok(Applied::default());
     }
     volumes.records.write(project).await?;
+    old_defaults::mark_remaining(project, compose, &existing, &actions, &before, intent).await;
     if !compose.is_awaited {
         ports::announce(compose, options, intent);
     }
@@ -192,8 +194,7 @@ pub async fn apply(
     let workloads = compose.translation.objects.iter().filter(|object| object.is_workload());
     let services = workloads.filter(|object| intent.selects(object.service())).map(|object| object.name().to_owned());
     let services: BTreeSet<String> = services.collect();
-    let is_second_edition = compose.options.edition == Edition::Second;
-    let resting = resting(&before, &services, &with_new_files, is_second_edition, intent);
+    let resting = resting(&before, &services, &with_new_files, intent);
     Ok(Applied { before, services, resting })
 }
 
@@ -242,7 +243,6 @@ async fn prepare(
     find_node(project, compose).await?;
     let (existing, foreign) = LiveObject::list(project, discovery).await?;
     let before = project.services().await?;
-    compose.options.edition = edition(&existing, &before, intent);
     let claims = existing.iter().filter(|object| object.kind() == CLAIM);
     compose.options.claims = claims.map(|claim| claim.name().to_owned()).collect();
     file_secrets::choose(&mut compose.options, &before, intent);
@@ -254,7 +254,7 @@ async fn prepare(
     images::resolve(&project.api, compose, &before, images, intent, options.dry_run).await?;
     compose.translate()?;
     existing::record_files(compose);
-    // A project that an apply, a release or an earlier version created keeps coming back after a reboot.
+    // A project that `steer compose up` did not create keeps coming back after a reboot.
     if intent.is_up && (before.is_empty() || before.iter().any(Service::stops_with_node)) {
         for workload in compose.translation.objects.iter_mut().filter(|object| object.is_workload()) {
             workload.annotate(STOPS_WITH_NODE, "true");
@@ -264,6 +264,7 @@ async fn prepare(
     let volumes =
         Box::pin(VolumePlan::new(project, compose, &existing, &before, &with_new_files, options, intent)).await?;
     notes::before_apply(project, compose, &before, images, intent).await;
+    old_defaults::announce(compose, &before, intent);
     Ok(Prepared { existing, before, with_new_files, volumes })
 }
 
@@ -285,6 +286,7 @@ pub(crate) async fn plan(
     file_secrets::keep_for_revisions(project, compose, &existing, &mut actions).await?;
     let with_action = |wanted: &[PlannedAction]| actions::select(&existing, &actions, wanted);
     notes::of_leftovers(compose, &with_action(&[PlannedAction::Unused]), &with_action(&[PlannedAction::Orphan]));
+    old_defaults::mark_remaining(project, compose, &existing, &actions, &before, intent).await;
     resume(project, compose, &before, &with_new_files).await;
     let wanted = compose.translation.objects.iter().filter_map(Object::service);
     project.resume_schedules(&wanted.map(str::to_owned).collect()).await?;
@@ -301,8 +303,7 @@ async fn resume(project: &Project, compose: &Compose, before: &[Service], with_n
     let wanted: BTreeSet<&str> = compose.translation.objects.iter().filter_map(Object::service).collect();
     let kept = before.iter().filter(|service| service.kind != Kind::Job && wanted.contains(service.name()));
     let services: BTreeSet<String> = kept.map(|service| service.name().to_owned()).collect();
-    let is_second_edition = compose.options.edition == Edition::Second;
-    let resting = resting(before, &services, with_new_files, is_second_edition, &ReconcileOptions::default());
+    let resting = resting(before, &services, with_new_files, &ReconcileOptions::default());
     if resting.is_empty() {
         return;
     }
@@ -325,29 +326,6 @@ async fn find_node(project: &Project, compose: &mut Compose) -> Result<()> {
         };
     }
     Ok(())
-}
-
-/// Returns the edition of the existing objects. A project that gets new containers anyway moves to the latest.
-fn edition(existing: &[LiveObject], services: &[Service], intent: &ReconcileOptions) -> Edition {
-    let mut staying = services.iter().filter(|service| !is_recreated(service, intent));
-    let mut claims = existing.iter().filter(|object| object.kind() == CLAIM).peekable();
-    let is_first = if services.is_empty() {
-        // `steer delete -f` leaves only the claims. No script of an earlier release calls `steer compose`.
-        !intent.is_up && claims.peek().is_some() && !claims.any(|claim| is_marked(&claim.metadata))
-    } else {
-        staying.any(|service| !is_marked(&service.metadata))
-    };
-    if is_first { Edition::First } else { Edition::Second }
-}
-
-/// Returns whether the user asked to recreate this service.
-fn is_recreated(service: &Service, intent: &ReconcileOptions) -> bool {
-    matches!(&intent.recreate, Recreate::Also(names) if names.contains(service.name()))
-}
-
-/// Returns whether an object records the edition that created it.
-fn is_marked(metadata: &steersman_domain::ObjectMeta) -> bool {
-    metadata.annotations.contains_key(EDITION)
 }
 
 fn is_applied(object: &Object, before: &[Service], intent: &ReconcileOptions) -> bool {
@@ -391,7 +369,6 @@ fn resting(
     before: &[Service],
     applied: &BTreeSet<String>,
     with_new_files: &BTreeSet<String>,
-    is_second_edition: bool,
     intent: &ReconcileOptions,
 ) -> BTreeSet<Uid> {
     let by_name: BTreeMap<&str, &Service> = before.iter().map(|service| (service.name(), service)).collect();
@@ -400,9 +377,7 @@ fn resting(
         for pod in service.pods.iter().filter(|pod| !pod.is_terminal()) {
             let runs_again = match Stage::of(pod) {
                 Stage::Stopped(_) => true,
-                Stage::Exited(code) => {
-                    intent.is_up || with_new_files.contains(service.name()) || code != 0 && is_second_edition
-                }
+                Stage::Exited(code) => intent.is_up || with_new_files.contains(service.name()) || code != 0,
                 _ => false,
             };
             if runs_again {

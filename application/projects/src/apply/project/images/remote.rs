@@ -1,18 +1,17 @@
 //! Asks the cluster for the ID and the volumes of an image, if this machine has no node that could read the image.
 
-use super::{Pull, Resolution, Wanted, image_volumes, source_of};
+use super::{Pull, Resolution, Wanted, database_volumes, source_of};
 use crate::api::ApiClient;
 use crate::apply::project::CLAIM;
 use crate::errors::{Error, Result};
 use crate::images::ImageEndpoint;
-use crate::manifest::template;
 use crate::sources::Compose;
 use futures_util::future::join_all;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use steersman_application::image_sharing::sent::{FoundImage, LookupPull};
-use steersman_compose::{Edition, ServiceImage, object_name, pull_secret_name};
+use steersman_compose::{ServiceImage, object_name, pull_secret_name};
 use steersman_domain::ImageReference;
 use steersman_domain::ports::Image;
 
@@ -26,11 +25,9 @@ const SILENT_WAIT: Duration = Duration::from_secs(3);
 pub(super) async fn resolve(
     api: &ApiClient,
     compose: &Compose,
-    mut images: BTreeMap<ImageReference, Vec<Wanted<'_>>>,
+    images: BTreeMap<ImageReference, Vec<Wanted<'_>>>,
     resolution: &mut Resolution,
 ) -> Result<()> {
-    // The first edition gives claims only to well-known databases, and pins an image only to update it.
-    images.retain(|_, users| compose.options.edition == Edition::Second || pull_of(users) == LookupPull::Always);
     let replies = look_up(api, compose, &images).await;
     for ((name, users), reply) in images.iter().zip(replies) {
         let error = match reply {
@@ -41,7 +38,7 @@ pub(super) async fn resolve(
             Ok(None) => None,
             Err(error) => Some(error),
         };
-        // Kubernetes and earlier servers have no such endpoint.
+        // Kubernetes has no such endpoint.
         if !error.as_ref().is_some_and(|error| error.has_status(404)) {
             if let Some(error) = &error {
                 api.host.note(format!("note: cannot find out which volumes the image {name} declares: {error:#}"));
@@ -107,24 +104,23 @@ fn report_unchecked(users: &[Wanted<'_>], cause: &Error, compose: &Compose) -> R
 fn add(wanted: &Wanted<'_>, name: &ImageReference, found: &FoundImage, compose: &Compose, resolution: &mut Resolution) {
     let before = wanted.as_before();
     let mut image = before.clone().unwrap_or_default();
-    update_pin(&mut image, wanted, name, &found.image, compose);
+    update_pin(&mut image, wanted, name, &found.image);
     if image.id.as_deref().is_some_and(|id| found.image.id != id) {
         return;
     }
     let workload = object_name(wanted.key);
-    let own = compose.translation.objects.iter().filter(|object| object.service() == Some(&workload));
-    if !found.details.volumes.is_empty() || !own.clone().any(|object| object.kind() == CLAIM) {
+    let mut own = compose.translation.objects.iter().filter(|object| object.service() == Some(&workload));
+    if !found.details.volumes.is_empty() || !own.any(|object| object.kind() == CLAIM) {
         image.volumes = found.details.volumes.iter().map(ToString::to_string).collect();
     } else if before.is_none() {
         // A well-known database keeps its claim even if its image declares no volume.
-        let workloads = own.filter(|object| object.is_workload());
-        image.volumes = workloads.flat_map(|it| image_volumes(wanted.key, &template(&it.manifest).spec)).collect();
+        image.volumes = database_volumes(wanted.key, compose);
     }
     resolution.images.insert(wanted.key.to_owned(), image);
 }
 
 /// Pins a service to the image that the cluster has found, if it is to get a new image.
-fn update_pin(image: &mut ServiceImage, wanted: &Wanted<'_>, name: &ImageReference, found: &Image, compose: &Compose) {
+fn update_pin(image: &mut ServiceImage, wanted: &Wanted<'_>, name: &ImageReference, found: &Image) {
     if found.is_loaded {
         // The next load takes the name, and no registry could bring this image back, so the pods follow the name.
         let was_pulled = image.source.as_ref().is_some_and(|source| *source != wanted.name);
@@ -136,8 +132,8 @@ fn update_pin(image: &mut ServiceImage, wanted: &Wanted<'_>, name: &ImageReferen
     }
     // The server that answers need not run the service, and may just have pulled a later version under the same tag.
     let takes_new_image = wanted.pull == Pull::Always || wanted.unchanged().is_none();
-    if takes_new_image && let Some(source) = source_of(wanted, name, found, compose) {
+    if takes_new_image {
         image.id = Some(found.id.to_string());
-        image.source = source;
+        image.source = source_of(wanted, name, found);
     }
 }
