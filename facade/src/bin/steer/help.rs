@@ -67,7 +67,7 @@ const COMMANDS: [(&str, &[&str]); 7] = [
 
 /// The options of `up`, `server` and `agent`, by the beginnings of their names. The others come first.
 const OPTIONS: [(&str, &str); 11] = [
-    ("Compose", "profile env-file no-compose watch with-registry-auth"),
+    ("Compose", "profile env-file no-compose auto-apply watch with-registry-auth"),
     ("Cluster", "join token server advertise tls-san listen dashboard node-ip"),
     ("Nodes", "nodes node-name node-runtimes provisioner simulated runtimes default-runtime max-pods pod-max machine"),
     ("Resources", "eviction pod-log system-reserved devices metrics usage horizontal rebalance"),

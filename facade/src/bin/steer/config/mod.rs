@@ -8,6 +8,7 @@ mod reference;
 mod remembered;
 mod show;
 mod start;
+mod stored_formats;
 
 use clap::builder::Resettable;
 use clap::error::{ContextKind, ContextValue};

@@ -4,6 +4,7 @@
 //! setting cannot be kept, because its value was not recorded, the start is refused.
 
 use super::start::{self, FileRecord, Flags, Start, is_secret, words};
+use super::stored_formats::unrecorded_start;
 use super::{File, origin, settings};
 use anyhow::{Context as _, bail};
 use clap::parser::ValueSource;
@@ -97,7 +98,10 @@ impl NewStart<'_> {
     fn last(&self) -> anyhow::Result<Option<Start>> {
         let Some(data_dir) = self.data_dir() else { return Ok(None) };
         match Start::read(&data_dir) {
-            Ok(last) => Ok(last.filter(|last| (last.command == AGENT) == (self.command.get_name() == AGENT))),
+            Ok(last) => {
+                let last = last.or_else(|| unrecorded_start(&data_dir));
+                Ok(last.filter(|last| (last.command == AGENT) == (self.command.get_name() == AGENT)))
+            }
             Err(error) if Start::exists(&data_dir) && !self.forgets_all() => bail!(
                 "{error:#}. Nothing was started, because the settings of the last start would be lost: pass all of \
                  them again, and add --forget"

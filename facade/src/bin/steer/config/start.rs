@@ -3,6 +3,7 @@
 //! `steer restart` repeats all of it, and `remembered` decides what another start keeps. The settings file is read again
 //! on every start. Its record only serves to notice what has changed.
 
+use super::stored_formats::StoredStart;
 use super::{File, settings};
 use anyhow::Context as _;
 use clap::parser::ValueSource;
@@ -29,7 +30,7 @@ const MAINTENANCE_PATHS: [&str; 6] =
 pub(super) type Flags = BTreeMap<String, Vec<String>>;
 
 /// A start of `up`, `server` or `agent`.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Start {
     pub(crate) command: String,
     /// The working directory, to which paths are relative.
@@ -40,23 +41,20 @@ pub(crate) struct Start {
     #[serde(default, skip_serializing_if = "Flags::is_empty")]
     pub(super) unused: Flags,
     /// The settings whose values are left out, since they have a password or are not UTF-8.
-    withheld: BTreeSet<String>,
+    pub(super) withheld: BTreeSet<String>,
     /// The settings file, if the start read one.
     #[serde(default)]
     pub(super) file: Option<FileRecord>,
     /// True if `--forget` has removed a setting of the start before this one.
     #[serde(skip)]
     pub(super) has_forgotten: bool,
-    /// True if `steer up` applies the Compose file of its directory by default. The first start of a cluster sets it.
-    #[serde(default)]
-    pub(crate) applies_folder: bool,
     /// The entries of `--devices` that a Compose file has added.
     #[serde(default)]
     pub(crate) compose_devices: Vec<String>,
 }
 
 /// What a start read from its settings file.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct FileRecord {
     pub(super) path: PathBuf,
     /// The values as they were written. A secret setting has none.
@@ -134,15 +132,6 @@ pub(super) fn data_dir(command: &Command, matches: &ArgMatches, file: Option<&Fi
     matches.get_one::<PathBuf>("data_dir").cloned().or(configured).or(default.ok())
 }
 
-/// Returns whether a data directory has no cluster yet, or one that was created with the default of `steer up`.
-fn applies_folder(data_dir: &Path) -> bool {
-    match Start::read(data_dir) {
-        Ok(Some(last)) => last.applies_folder,
-        // Every server writes this file.
-        Ok(None) | Err(_) => !data_dir.join("kubeconfig").exists(),
-    }
-}
-
 impl Start {
     /// Returns the record of a parsed command.
     pub(super) fn new(command: &Command, matches: &ArgMatches, file: Option<&File>) -> Self {
@@ -154,7 +143,6 @@ impl Start {
             withheld: BTreeSet::new(),
             file: file.map(|file| FileRecord::of(command, file)),
             has_forgotten: false,
-            applies_folder: data_dir(command, matches, file).is_some_and(|dir| applies_folder(&dir)),
             compose_devices: Vec::new(),
         };
         let config = command.get_arguments().filter(|arg| arg.get_long() == Some(CONFIG_FLAG));
@@ -195,7 +183,10 @@ impl Start {
         let context = || format!("cannot read {}", path.display());
         match std::fs::read(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            read => serde_json::from_slice(&read.with_context(context)?).with_context(context),
+            read => {
+                let stored: StoredStart = serde_json::from_slice(&read.with_context(context)?).with_context(context)?;
+                Ok(Some(stored.decode()))
+            }
         }
     }
 
@@ -206,8 +197,9 @@ impl Start {
 
     /// Stores the record. Call it once the start has succeeded, so that a mistake is not remembered.
     pub(crate) fn save(&self, data_dir: &Path) {
+        let stored = StoredStart::encode(self.clone());
         let saved =
-            steersman_store::write_whole(&data_dir.join(FILE), |file| Ok(serde_json::to_writer_pretty(file, self)?));
+            steersman_store::write_whole(&data_dir.join(FILE), |file| Ok(serde_json::to_writer_pretty(file, &stored)?));
         if let Err(error) = saved {
             tracing::warn!(%error, "cannot write {FILE}: the settings of this start will not be remembered");
         }
@@ -302,23 +294,6 @@ mod tests {
     fn record(line: &str) -> Start {
         let (command, matches) = parse(line);
         Start::new(&command, &matches, None)
-    }
-
-    #[test]
-    fn only_a_new_cluster_applies_the_compose_file_of_the_folder() {
-        let dir = tempfile::tempdir().expect("a folder");
-        let line = format!("up --data-dir {}", dir.path().display());
-        let first = record(&line);
-        assert!(first.applies_folder);
-
-        std::fs::write(dir.path().join("kubeconfig"), "").expect("written");
-        let updated = record(&line);
-        assert!(!updated.applies_folder, "an earlier release has left no record");
-        updated.save(dir.path());
-        assert!(!record(&line).applies_folder);
-
-        first.save(dir.path());
-        assert!(record(&line).applies_folder);
     }
 
     /// Release 0.1.5 also accepted `--member`, `--address` and others, but recorded them under the names below.

@@ -46,6 +46,9 @@ pub(crate) struct Up {
     /// Do not apply the Compose file in the current directory when `--filename` is omitted
     #[arg(long)]
     no_compose: bool,
+    /// Whether every start applies the Compose file in the current directory when `--filename` is omitted. Default: true
+    #[arg(long, value_name = "BOOL")]
+    auto_apply: Option<bool>,
     #[command(flatten)]
     compose: ComposeFlags,
     /// Sync, restart or rebuild services according to their `develop` sections, and stream their logs
@@ -187,7 +190,7 @@ impl Up {
         let nodes = (in_process, nodes - in_process);
         Ok(UpOptions {
             files,
-            no_compose: self.no_compose,
+            no_compose: self.no_compose || self.auto_apply == Some(false),
             compose: self.compose,
             watch: self.watch,
             serve,

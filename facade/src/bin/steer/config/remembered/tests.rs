@@ -155,6 +155,26 @@ fn a_damaged_record_stops_the_start_until_it_is_forgotten() {
 }
 
 #[test]
+fn a_cluster_without_a_record_remembers_not_to_apply_the_compose_file() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let line = |flags: &str| format!("up --data-dir {} {flags}", dir.path().display());
+    let kept = |flags: &str| {
+        let (command, matches) = parse(&line(flags));
+        words(&NewStart { command: &command, matches: &matches, file: None }.remembered().expect("valid").kept)
+    };
+    assert!(kept("--detach").is_empty());
+
+    std::fs::write(dir.path().join("kubeconfig"), "").expect("written");
+    assert_eq!(kept("--detach"), ["--auto-apply=false"]);
+    record(&line("--auto-apply=false"), None).save(dir.path());
+    assert_eq!(kept("--no-compose"), ["--auto-apply=false"]);
+    assert!(kept("--forget=auto-apply").is_empty() && kept("--auto-apply=true").is_empty());
+
+    record(&line("--no-compose"), None).save(dir.path());
+    assert!(kept("--detach").is_empty());
+}
+
+#[test]
 fn a_restore_finds_the_store_of_the_last_start() {
     let dir = tempfile::tempdir().expect("a folder");
     let store_after = |line: &str| {

@@ -1,8 +1,8 @@
 //! The sources of `steer up`, whose default is the Compose file of the current directory.
 //!
-//! Releases up to 0.1.2 started an empty cluster in such a directory. Their clusters keep that behaviour, and so do
-//! services of systemd, whose directory no user has chosen. For the same reason, a start continues without a Compose file
-//! that cannot run, unless its command line asks for that file. With `--detach`, the command then still exits with an error.
+//! A systemd service has no such default, because no user chose its directory. The user may not have meant to run the file
+//! either, so a start continues without a Compose file that cannot run, unless its command line asks for that file. With
+//! `--detach`, the command then still exits with an error.
 
 use super::{UpOptions, check};
 use crate::config::Start;
@@ -22,8 +22,6 @@ pub(super) enum Folder {
     Unused,
     /// Its Compose file is the source.
     Applied,
-    /// It has a Compose file, but the cluster is that of an earlier release.
-    LeftOut,
 }
 
 /// Whether a start requires its Compose project.
@@ -55,12 +53,9 @@ impl Need {
 
 /// Makes the current directory the source if that is the default. A service has no `start`.
 pub(super) fn add_default(options: &mut UpOptions, start: Option<&Start>) -> Folder {
-    let Some(start) = start else { return Folder::Unused };
-    if !options.files.is_empty() || options.no_compose || compose_files(host::local(), Path::new(".")).is_empty() {
+    let has_default = start.is_some() && options.files.is_empty() && !options.no_compose;
+    if !has_default || compose_files(host::local(), Path::new(".")).is_empty() {
         return Folder::Unused;
-    }
-    if !start.applies_folder {
-        return Folder::LeftOut;
     }
     options.files.push(".".into());
     Folder::Applied
@@ -72,15 +67,8 @@ pub(super) fn read(
     folder: Folder,
     start: Option<&mut Start>,
 ) -> anyhow::Result<(Sources, Need)> {
-    match folder {
-        Folder::Unused => {}
-        Folder::Applied => {
-            out::eprintln("note: applying the Compose file of this directory (--no-compose starts without it)");
-        }
-        Folder::LeftOut => out::eprintln(
-            "note: a cluster created by an earlier release only applies this directory's Compose file if you pass `-f \
-                .`",
-        ),
+    if folder == Folder::Applied {
+        out::eprintln("note: applying the Compose file of this directory (--no-compose starts without it)");
     }
     if options.wait && options.files.is_empty() {
         bail!("--wait needs manifests to wait for: add --filename");
