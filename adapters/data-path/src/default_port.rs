@@ -1,18 +1,11 @@
-//! The port at which other hosts reach the first node of a data directory, unless one is set.
-//!
-//! Earlier releases took a free port. A firewall may have been opened for the range of those ports, so a node that other
-//! hosts have reached that way stays with them. A file tells the data directories apart.
+//! The port at which other hosts reach the first node of a data directory, unless `--tunnel-port` is set.
 
-use super::handover::DIR;
-use std::fs::{self, DirBuilder};
+use super::stored_formats;
 use std::net::{IpAddr, SocketAddr};
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
-/// The port. It is fixed so that a firewall can admit it.
+/// The usual port. It is fixed so that a firewall can admit it.
 pub(crate) const DEFAULT_PORT: u16 = 6450;
-/// The file with the address of the first node, as the last data path has served it.
-const FILE: &str = "address";
 
 /// The port that a node takes by default.
 #[derive(Debug, PartialEq, Eq)]
@@ -24,8 +17,8 @@ pub(crate) enum DefaultPort {
     },
     /// A free one, since no firewall is in the way of a loopback address, and many clusters may share that address.
     FreeOnLoopback,
-    /// A free one, as with the earlier release that has used the data directory.
-    FreeAsBefore,
+    /// A free one, because that is the default saved in the data directory.
+    Free,
 }
 
 impl DefaultPort {
@@ -34,22 +27,17 @@ impl DefaultPort {
         if ip.is_loopback() {
             return DefaultPort::FreeOnLoopback;
         }
-        match fs::read_to_string(data_dir.join(DIR).join(FILE)) {
-            Ok(last) => DefaultPort::Fixed { was_served: last == SocketAddr::new(ip, DEFAULT_PORT).to_string() },
-            Err(_) if data_dir.join("nodes").exists() => DefaultPort::FreeAsBefore,
-            Err(_) => DefaultPort::Fixed { was_served: false },
+        if stored_formats::default_port(data_dir, DEFAULT_PORT) == 0 {
+            return DefaultPort::Free;
         }
+        let was_served = stored_formats::last_address(data_dir) == Some(SocketAddr::new(ip, DEFAULT_PORT));
+        DefaultPort::Fixed { was_served }
     }
 
-    /// Records the address that the node has got.
+    /// Records the address that the node got.
     pub(crate) fn record(&self, data_dir: &Path, address: SocketAddr) {
-        if *self == DefaultPort::FreeAsBefore && address.port() != DEFAULT_PORT {
-            return;
-        }
-        let dir = data_dir.join(DIR);
-        let created = DirBuilder::new().mode(0o700).recursive(true).create(&dir);
-        if let Err(error) = created.and_then(|()| fs::write(dir.join(FILE), address.to_string())) {
-            tracing::warn!(%error, "failed to save this node's tunnel port, so the port may change after a restart");
+        if *self != DefaultPort::Free {
+            stored_formats::save_address(data_dir, address);
         }
     }
 
@@ -60,9 +48,9 @@ impl DefaultPort {
                 "port {DEFAULT_PORT} is in use, so other nodes connect to this node at {address}: if there is a \
                  firewall between them, choose a port with --tunnel-port and open it"
             ),
-            DefaultPort::FreeAsBefore => tracing::info!(
-                "other nodes still connect to this node at {address}, on the dynamic port chosen before the update: \
-                 set --tunnel-port {DEFAULT_PORT} to use the same fixed port as new nodes"
+            DefaultPort::Free => tracing::info!(
+                "other nodes connect to this node at {address}, which changes with every start: set --tunnel-port \
+                 {DEFAULT_PORT} to use a fixed port"
             ),
             DefaultPort::Fixed { .. } | DefaultPort::FreeOnLoopback => {}
         }
@@ -72,6 +60,7 @@ impl DefaultPort {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
 
     /// Plays a start that gets an address, and returns its default.
     fn start(data_dir: &Path, address: &str) -> DefaultPort {
@@ -92,12 +81,26 @@ mod tests {
     }
 
     #[test]
-    fn a_node_of_an_earlier_release_keeps_free_ports_until_the_fixed_one_is_set() {
+    fn a_node_that_took_free_ports_saves_that_default() {
         let dir = tempfile::tempdir().expect("a directory");
         fs::create_dir_all(dir.path().join("nodes/a")).expect("a directory");
-        for address in ["192.0.2.1:40000", "192.0.2.1:40001", "192.0.2.1:6450"] {
-            assert_eq!(start(dir.path(), address), DefaultPort::FreeAsBefore);
+        for address in ["192.0.2.1:40000", "192.0.2.1:40001"] {
+            assert_eq!(start(dir.path(), address), DefaultPort::Free);
         }
+        let saved = dir.path().join("network/default-port");
+        assert_eq!(fs::read_to_string(&saved).expect("saved"), "0");
+        assert!(!dir.path().join("network/address").exists(), "0.1.5 would move to the fixed port");
+
+        fs::write(&saved, "6450\n").expect("written");
+        assert_eq!(start(dir.path(), "192.0.2.1:6450"), DefaultPort::Fixed { was_served: false });
+    }
+
+    #[test]
+    fn a_node_that_0_1_5_served_on_the_fixed_port_keeps_it() {
+        let dir = tempfile::tempdir().expect("a directory");
+        fs::create_dir_all(dir.path().join("nodes/a")).expect("a directory");
+        fs::create_dir_all(dir.path().join("network")).expect("a directory");
+        fs::write(dir.path().join("network/address"), "192.0.2.1:6450").expect("written");
         assert_eq!(start(dir.path(), "192.0.2.1:6450"), DefaultPort::Fixed { was_served: true });
     }
 }

@@ -32,6 +32,7 @@ mod server_name;
 mod settings;
 mod specs;
 mod stable_address;
+mod stored_formats;
 mod tables;
 mod threads;
 mod trials;
