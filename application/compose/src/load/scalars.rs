@@ -6,6 +6,7 @@ use super::reader::Source;
 use crate::model::PortRange;
 use std::path::PathBuf;
 use std::time::Duration;
+use steersman_domain::spans;
 
 /// Reads a scalar with a parser. `expected` completes "must be" in the message.
 pub(crate) fn parsed<T>(node: &Node, expected: &'static str, parse: fn(&str) -> Option<T>) -> Result<T, LoadError> {
@@ -108,30 +109,8 @@ pub(crate) fn parse_bytes(text: &str) -> Option<u64> {
     (bytes < i64::MAX as f64).then_some(bytes as u64)
 }
 
+/// Parses a duration. As in Docker, every number other than a lone `0` needs a unit.
 pub(crate) fn parse_duration(text: &str) -> Option<Duration> {
-    if text == "0" {
-        return Some(Duration::ZERO);
-    }
-    let mut total = Duration::ZERO;
-    let mut rest = text;
-    loop {
-        let (number, after) = split_number(rest)?;
-        let (unit, next) = after.split_at(after.find(is_part_of_number).unwrap_or(after.len()));
-        let seconds = match unit {
-            "ns" => 1e-9,
-            "us" | "µs" => 1e-6,
-            "ms" => 1e-3,
-            "s" => 1.0,
-            "m" => 60.0,
-            "h" => 3_600.0,
-            "d" => 86_400.0,
-            "w" => 604_800.0,
-            _ => return None,
-        };
-        total = total.checked_add(Duration::try_from_secs_f64(number * seconds).ok()?)?;
-        if next.is_empty() {
-            return Some(total);
-        }
-        rest = next;
-    }
+    const EXTRA_UNITS: [(&str, f64); 4] = [("ns", 1e-9), ("us", 1e-6), ("µs", 1e-6), ("w", 604_800.0)];
+    if text == "0" { Some(Duration::ZERO) } else { spans::with_units(text, &EXTRA_UNITS) }
 }
