@@ -17,7 +17,7 @@ const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The wait for the addresses of Ingresses, which those of other controllers never get.
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(5);
-/// The wait for their ports, which nodes of earlier releases never report.
+/// How long to wait for a host to report their ports.
 const PORTS_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The trace of an Ingress or a route.
@@ -25,8 +25,6 @@ const PORTS_TIMEOUT: Duration = Duration::from_secs(15);
 pub struct ObjectTrace {
     #[serde(flatten)]
     pub trace: Trace,
-    /// Servers of earlier releases lack this field.
-    #[serde(default)]
     orders: Vec<Order>,
 }
 
@@ -120,7 +118,7 @@ async fn report(api: &ApiClient, documents: &[Document], namespace: &str, promis
         let name = object["metadata"]["name"].as_str().unwrap_or_default();
         let ObjectTrace { trace: traced, orders } = loop {
             let response = match trace(api, &format!("Ingress/{namespace}/{name}")).await {
-                // The server is Kubernetes, or of an earlier release, or this user may not ask.
+                // The server is Kubernetes, or this user may not ask.
                 Err(error) if error.has_status(404) || error.has_status(403) => return Ok(broken),
                 // The failure that was already printed decides the result.
                 Err(error) if !broken.is_empty() => {

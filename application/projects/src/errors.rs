@@ -62,8 +62,7 @@ pub enum Error {
     DataAtRisk(#[from] DataAtRisk),
     /// These pods did not stop in time.
     #[error(
-        "the pods {} are not confirmed as stopped: their nodes may be unreachable, or may run an earlier \
-         release. See `steer why`",
+        "the pods {} are not confirmed as stopped: their nodes may be unreachable. See `steer why`",
         .0.join(", ")
     )]
     NotStopped(Vec<String>),

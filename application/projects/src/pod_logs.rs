@@ -119,7 +119,7 @@ pub(crate) async fn last_lines(
     Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
-/// Like [`last_lines`], for a pod whose runs no node lists: a function, or a pod on a node of an earlier release.
+/// Like [`last_lines`], for a pod whose runs no node lists: a function, or a pod on Kubernetes.
 async fn last_live_lines(api: &ApiClient, pod_path: &str, container: &str, lines: usize) -> Result<String> {
     for previous in ["false", "true"] {
         let request = ApiRequest::get(format!("{pod_path}/log")).accept("*/*");

@@ -259,14 +259,8 @@ impl Reader for ApiReader<'_> {
             request = request.query("object", object);
         }
         match self.api.json(request).await.and_then(|response| Ok(serde_json::from_value(response)?)) {
-            // Releases up to 0.1.3 take a namespace for a route.
-            Ok(Traffic { gaps, .. }) if gaps.iter().any(|gap| gap.contains("does not serve Namespace/")) => {
-                Traffic::unknown("the server is an earlier release of steer")
-            }
             Ok(traffic) => traffic,
-            Err(error) if error.has_status(404) => {
-                Traffic::unknown("the server is Kubernetes, or an earlier release of steer")
-            }
+            Err(error) if error.has_status(404) => Traffic::unknown("the server is Kubernetes"),
             // Kubernetes checks the permission for a path before it looks for the path.
             Err(error) if error.has_status(403) => {
                 Traffic::unknown("you may not read them, or the server is Kubernetes")

@@ -12,8 +12,7 @@ pub async fn fetch(api: &ApiClient, query: &Query) -> Result<Trends> {
     match api.json(request).await {
         Ok(response) => Ok(serde_json::from_value(response)?),
         Err(error) if error.has_status(404) => Err(Error::Unsupported(
-            "the server does not keep workload history: Kubernetes and earlier releases of steer lack this feature"
-                .to_owned(),
+            "the server does not keep workload history: Kubernetes lacks this feature".to_owned(),
         )),
         Err(error) => Err(error),
     }

@@ -15,8 +15,7 @@ use steersman_domain::meta::condition;
 use steersman_domain::{Condition, Pod, Protocol, Service};
 
 const PORTS_BOUND: &str = "PortsBound";
-/// The longest wait for a report, which takes milliseconds on an idle host. Simulated nodes never report, and hosts of
-/// earlier releases report only the ports that they cannot open.
+/// The longest wait for a report, which takes milliseconds on an idle host. Simulated nodes never report.
 pub(crate) const REPORT_TIME: Duration = Duration::from_secs(10);
 
 /// A host without root serves a port below this one at a higher number.
@@ -105,9 +104,7 @@ pub(crate) fn is_service_unreported(service: &Service) -> bool {
 
 /// Says that a wait has ended without a report on the ports of a subject, such as `service web`.
 pub(crate) fn note_unreported(host: &Host, subject: &str) {
-    host.note(format!(
-        "note: {subject}: no host has confirmed its published ports; hosts that run an earlier release of steer do not report ports"
-    ));
+    host.note(format!("note: {subject}: no host has confirmed its published ports"));
 }
 
 #[cfg(test)]
