@@ -1,9 +1,13 @@
-//! Opens the data that each release stored. See `docs/compatibility.md`.
+//! Opens the data that each release stored, and compiles the programs in the current release's manual. See
+//! `docs/compatibility.md`.
 //!
 //! The files in `data` never change. If a test here fails, users would lose access to their data: fix the reader, or add a
 //! migration.
 
 mod jobs;
+#[rustfmt::skip]
+#[allow(warnings, clippy::all, reason = "the programs are verbatim copies, and nothing calls them")]
+mod programs;
 mod sample;
 mod subset;
 mod v0_1_0;

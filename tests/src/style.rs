@@ -6,9 +6,12 @@ use syn::{
     Expr, FnArg, ImplItemFn, ItemFn, ItemMod, ItemUse, Local, LocalInit, Pat, Signature, Type, UseTree, Visibility,
 };
 
-/// Returns the Rust files.
+/// The programs in the current release's manual. They are verbatim copies, so their style cannot change.
+const RELEASED_PROGRAMS: &str = "tests/released/programs.rs";
+
+/// Returns the Rust files that the rules apply to.
 fn sources(files: &[File]) -> impl Iterator<Item = &File> {
-    files.iter().filter(|file| file.path.ends_with(".rs"))
+    files.iter().filter(|file| file.path.ends_with(".rs") && file.path != RELEASED_PROGRAMS)
 }
 
 /// Returns a sentence for each blank line between imports. rustfmt sorts each block separately, so

@@ -1,6 +1,4 @@
 //! The second tier of tests. The suites are in `tests`, and use the fixtures of `steersman-tests`.
-//!
-//! The link `released` lets the suites of earlier releases, which never change, find their files from this package.
 
 /// The guides, whose programs run as tests.
 #[cfg(doctest)]

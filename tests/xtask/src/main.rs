@@ -48,6 +48,7 @@ mod python;
 mod qualify;
 mod reference;
 mod released;
+mod released_programs;
 #[path = "../../../domain/src/kubernetes_version/releases.rs"]
 mod releases;
 mod run;

@@ -100,8 +100,7 @@ default = ["steersman/default"]
     Ok(())
 }
 
-/// Runs the programs of the guide to `steersman-core`, one that uses openraft itself, one that checks its refusals, and
-/// one that uses each of its released names.
+/// Runs the programs of the guide to `steersman-core`, one that uses openraft itself, and one that checks its refusals.
 fn run_small_library(dir: &Path, url: &str, commit: &str, used: &mut UsedCrates) -> Result<()> {
     let manifest = format!(
         r#"[package]

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The commit of the current release.
-const CURRENT: &str = "83577051";
+pub(crate) const CURRENT: &str = "83577051";
 
 /// Runs the servers and agents of the current release beside those of this tree, in one cluster.
 ///

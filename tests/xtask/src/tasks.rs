@@ -3,8 +3,8 @@
 use crate::{
     addons, applications, backups, bench, beside_docker, binaries, clients, compare, compose_applications,
     compose_config, conformance, controller_runtime, copies, develop, dist, failures, fuzz, gateway, guides,
-    kubernetes, layers, life, moves, outside, pictures, qualify, reference, released, s3, schema, simulate, site, soak,
-    test, verify, vm,
+    kubernetes, layers, life, moves, outside, pictures, qualify, reference, released, released_programs, s3, schema,
+    simulate, site, soak, test, verify, vm,
 };
 use anyhow::{Result, bail, ensure};
 use std::fmt::Write as _;
@@ -94,7 +94,8 @@ const TASKS: &[Task] = &[
     Task {
         name: "generate",
         options: "NAME [OPTIONS]",
-        about: "write the site, its pictures, the reference or the field tables. `generate` alone lists them",
+        about: "write the site, its pictures, the reference, the field tables or the released programs. `generate` \
+            alone lists them",
         run: |words| run_group("generate", GENERATORS, words),
     },
 ];
@@ -310,6 +311,13 @@ const GENERATORS: &[Task] = &[
         about: "write the pages of annotations, metrics and reasons of findings in docs/reference, or only say \
             whether they are up to date",
         run: |options| reference::run(has_flag(options, "--check")?),
+    },
+    Task {
+        name: "released-programs",
+        options: "[--check]",
+        about: "copy the Rust programs in the current release's manual into the compatibility test, or only say \
+            whether the copy is up to date",
+        run: |options| released_programs::run(has_flag(options, "--check")?),
     },
     Task {
         name: "schema",

@@ -3,7 +3,7 @@
 use crate::binaries::TASK_PROGRAMS;
 use crate::cache::{Cache, REPORT_CRATES, UsedCrates};
 use crate::run::{Steps, cargo, run, target_dir};
-use crate::{clients, features, guides, prerequisites, python, reference, schema, tools};
+use crate::{clients, features, guides, prerequisites, python, reference, released_programs, schema, tools};
 use anyhow::{Result, bail};
 
 /// Checks formatting, lints, the site, the licences, bans and sources of all dependencies, that each is used, and that
@@ -31,6 +31,7 @@ pub(crate) fn verify(options: &[&str]) -> Result<()> {
     if is_thorough {
         steps.step("combinations of features", features::check);
         steps.step("programs of the guides", guides::check);
+        steps.step("copy of the released programs", || released_programs::run(true));
         steps.step("lints of the library alone", || lint_alone("--package=steersman"));
         steps.step("documentation", check_documentation);
         steps.step("macOS", crate::targets::check_macos);
