@@ -54,7 +54,7 @@ impl Cluster {
         cluster
     }
 
-    fn servers(&self) -> impl Iterator<Item = &SteerUp> {
+    pub(crate) fn servers(&self) -> impl Iterator<Item = &SteerUp> {
         self.servers.iter().flatten()
     }
 
@@ -121,18 +121,6 @@ impl Cluster {
         self.wait_for_node(node);
     }
 
-    /// Starts a pod on a node and waits until it is ready.
-    pub(crate) fn start_pod(&self, name: &str, node: &str) {
-        let kubectl = self.server(0).kubectl();
-        start_pod(&kubectl, name, node);
-        kubectl.wait_for(TIMEOUT, &format!("pod/{name}"), "{.status.phase}", "Running");
-    }
-
-    pub(crate) fn assert_never_restarted(&self, pod: &str) {
-        let path = "jsonpath={.status.phase} {.status.containerStatuses[0].restartCount}";
-        assert_eq!(self.server(0).kubectl().ok(&["get", "pod", pod, "--output", path]), "Running 0");
-    }
-
     /// Checks writes, reads and tokens through every server, and pod logs with clients of both releases.
     pub(crate) fn check(&self, label: &str) {
         let clients: Vec<Kubectl> = self.servers().map(SteerUp::kubectl).collect();
@@ -168,18 +156,14 @@ impl Cluster {
     }
 }
 
-/// Checks that each server accepts the tokens of all. Those of 790b5b7 have none.
+/// Checks that each server accepts the tokens of all.
 fn check_tokens(clients: &[Kubectl]) {
-    let has_tokens =
-        |client: &&Kubectl| client.ok(&["get", "--raw", "/apis/authentication.k8s.io/v1"]).contains("tokenreviews");
-    let clients: Vec<&Kubectl> = clients.iter().filter(has_tokens).collect();
     let post = |client: &Kubectl, path: &str, kind: &str, spec: Value| {
         let body = json!({"apiVersion": "authentication.k8s.io/v1", "kind": kind, "spec": spec});
         let output = client.run_with(&["create", "--raw", path, "--filename", "-"], &body.to_string(), &[]);
         serde_json::from_str::<Value>(&output.stdout).map_err(|_| output.to_string())
     };
     for (issuer, reader) in clients.iter().flat_map(|issuer| clients.iter().map(move |reader| (issuer, reader))) {
-        // A server notices an older one after some seconds.
         eventually(TIMEOUT, "a token of one server is valid at another", || {
             let path = "/api/v1/namespaces/default/serviceaccounts/default/token";
             let token = json!({"token": post(issuer, path, "TokenRequest", json!({}))?["status"]["token"]});

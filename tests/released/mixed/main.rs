@@ -6,8 +6,12 @@
 mod cluster;
 mod images;
 mod volumes;
+mod workloads;
+mod writer;
 
 use cluster::{Cluster, Release};
+use workloads::Workloads;
+use writer::Writer;
 
 /// All scenarios by name. Each panics when something does not work.
 const SCENARIOS: [(&str, fn()); 5] = [
@@ -54,17 +58,32 @@ fn a_rolling_update_and_its_rollback_lose_nothing() {
     cluster.add_node("node-1", Release::Old);
     cluster.add_node("node-2", Release::Old);
     cluster.check("before");
-    cluster.start_pod("witness", "node-1");
-    for release in [Release::New, Release::Old] {
-        for server in 0..3 {
-            cluster.replace_server(server, release);
-            cluster.check(&format!("server-{server}-{release:?}").to_lowercase());
+    let writers = [0, 1, 2].map(|server| Writer::start(&cluster, server));
+
+    let started_by_old = Workloads::start(&cluster, "old");
+    roll_out(&mut cluster, Release::New, &writers);
+    started_by_old.assert_never_restarted(&cluster);
+
+    let started_by_new = Workloads::start(&cluster, "new");
+    roll_out(&mut cluster, Release::Old, &writers);
+    started_by_old.assert_never_restarted(&cluster);
+    started_by_new.assert_never_restarted(&cluster);
+}
+
+/// Replaces the servers one at a time and then the agents, and checks the cluster and the writes after each step.
+fn roll_out(cluster: &mut Cluster, release: Release, writers: &[Writer]) {
+    let check = |cluster: &Cluster, step: &str| {
+        cluster.check(&format!("{step}-{release:?}").to_lowercase());
+        for writer in writers {
+            writer.assert_no_write_lost(cluster);
         }
-        for node in ["node-1", "node-2"] {
-            cluster.replace_agent(node, release);
-        }
-        cluster.check(&format!("all-{release:?}").to_lowercase());
+    };
+    for server in 0..3 {
+        cluster.replace_server(server, release);
+        check(cluster, &format!("server-{server}"));
     }
-    // An update of the agents leaves pods alone.
-    cluster.assert_never_restarted("witness");
+    for node in ["node-1", "node-2"] {
+        cluster.replace_agent(node, release);
+    }
+    check(cluster, "all");
 }
