@@ -10,6 +10,7 @@ mod jobs;
 mod programs;
 mod sample;
 mod subset;
+mod template_hashes;
 mod v0_1_0;
 mod v0_1_1;
 mod v0_1_2;
