@@ -2,6 +2,8 @@
 //! crash leaves either the old or the new version.
 
 use super::cgroup::Cgroups;
+use super::shim_version::ShimVersion;
+use super::stored_formats::{self, ShimFlags, StoredSandbox};
 use crate::layout;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::de::DeserializeOwned;
@@ -16,43 +18,38 @@ use steersman_domain::ports::{ContainerRecord, ExitCause, ExitRecord, SandboxOpt
 use steersman_domain::{Str, Time};
 use steersman_files::{Durability, Replacement};
 
-/// The start of the message for a container that was lost.
-const LOST: &str = "the exit status of the container is unknown";
-
 /// `sandbox.json`: the pod, written before each of its shims starts.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(from = "StoredSandbox", into = "StoredSandbox")]
 pub(super) struct SandboxFile {
     pub(super) spec: SandboxSpec,
     pub(super) ip: Ipv4Addr,
     pub(super) cgroups: Cgroups,
     pub(super) log_max_bytes: u64,
     pub(super) log_max_files: u32,
-    /// The pod has ended, and its address may belong to another one.
-    #[serde(default)]
+    /// True if the pod has terminated, so that its address may now belong to another pod.
     pub(super) released: bool,
-    /// Set if its containers run in images.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// Set if the pod's containers run in images.
     pub(super) isolation: Option<Isolation>,
-    /// True if its shim sets variables that are not UTF-8. Those of releases up to 0.1.3 would leave them out.
-    #[serde(default)]
-    pub(super) sets_binary_variables: bool,
-    /// True if its shim enforces the restrictions in a launch request. Those of releases up to 0.1.5 would ignore them.
-    #[serde(default)]
-    pub(super) enforces_restrictions: bool,
+    /// The version of the pod's shim. An old record gives only a lower bound, so read it through
+    /// [`Self::shim_version_with`].
+    pub(super) shim_version: ShimVersion,
 }
 
 /// The settings of a pod whose containers run in images.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug)]
 pub(super) struct Isolation {
     pub(super) options: SandboxOptions,
     /// The Service proxy cannot bind lower ports, and serves them at other numbers.
     pub(super) lowest_service_port: u16,
-    /// True if its shim mounts image volumes. Those of releases up to 0.1.2 do not.
-    #[serde(default)]
-    pub(super) mounts_images: bool,
 }
 
 impl SandboxFile {
+    /// Returns the version of the pod's shim, given the containers that the shim has started.
+    pub(super) fn shim_version_with(&self, containers: &[ContainerState]) -> ShimVersion {
+        containers.iter().map(|container| container.shim_flags.min_shim_version()).fold(self.shim_version, Ord::max)
+    }
+
     /// Returns whether the pod has the address of its node.
     pub(super) fn is_on_host_network(&self) -> bool {
         self.isolation.as_ref().is_some_and(|isolation| isolation.options.host_network.is_some())
@@ -158,15 +155,8 @@ pub(super) struct ContainerState {
     pub(super) started_at_micros: i64,
     /// Index of the container in the order of first starts.
     pub(super) order: u32,
-    /// True if its shim knows the request `Resize`. Earlier ones would close the connection.
-    #[serde(default)]
-    pub(super) is_resizable: bool,
-    /// The same for the requests `Pause` and `Resume`.
-    #[serde(default)]
-    pub(super) is_pausable: bool,
-    /// The same for the request `Act`.
-    #[serde(default)]
-    pub(super) has_actions: bool,
+    #[serde(flatten)]
+    pub(super) shim_flags: ShimFlags,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) exit: Option<ExitRecord>,
 }
@@ -204,11 +194,7 @@ pub(super) fn load_containers(pod: &Path) -> Vec<ContainerState> {
 pub(super) fn load_container(pod: &Path, name: &str, attempt: u32) -> Option<ContainerState> {
     let dir = layout::attempt_dir(pod, name, attempt);
     let mut state: ContainerState = read_json(&dir.join(layout::CONTAINER)).ok()??;
-    state.exit = read_json(&dir.join(layout::EXIT)).ok().flatten();
-    // Records written up to 0.1.5 have no cause, only this message.
-    if let Some(exit) = state.exit.as_mut().filter(|exit| exit.signal == 9 && exit.message.starts_with(LOST)) {
-        exit.cause = ExitCause::Lost;
-    }
+    state.exit = read_json(&dir.join(layout::EXIT)).ok().flatten().map(stored_formats::with_exit_cause);
     Some(state)
 }
 
@@ -220,7 +206,7 @@ pub(super) fn record_lost(pod: &Path, state: &mut ContainerState, reason: &str) 
         oom_killed: false,
         started_at_micros: state.started_at_micros,
         finished_at_micros: now_micros(),
-        message: format!("{LOST}: {reason}").into(),
+        message: format!("the exit status of the container is unknown: {reason}").into(),
         cause: ExitCause::Lost,
     };
     let dir = layout::attempt_dir(pod, &state.name, state.attempt);

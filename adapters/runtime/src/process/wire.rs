@@ -4,7 +4,7 @@
 //! any order. Responses with number 0 are events.
 //!
 //! A shim survives an upgrade of its agent, so either side can be older. New fields must have a
-//! default. Other changes need a new version.
+//! default. A new request, or a field that a shim must not ignore, also needs a feature in `shim_version`.
 
 use super::identity::Credentials;
 use super::record::ContainerState;
@@ -22,8 +22,9 @@ use steersman_domain::ports::{
 };
 use steersman_domain::restrictions::{MountOptions, Ulimit};
 
-/// The protocol version.
-pub(super) const VERSION: u32 = 1;
+/// The version in `Hello`. A shim rejects every other value, so changing it would cut the agent off from all running
+/// pods. See `shim_version` for how to extend the protocol instead.
+pub(super) const HANDSHAKE_VERSION: u32 = 1;
 
 /// Maximum frame size in bytes. Environments and the output of commands are far smaller.
 const MAX_FRAME: usize = 16 * 1024 * 1024;

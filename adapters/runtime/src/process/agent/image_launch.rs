@@ -11,6 +11,7 @@ use crate::layout;
 use crate::process::accounts::{self, Account};
 use crate::process::identity::{self, Credentials};
 use crate::process::record::VolumeFile;
+use crate::process::shim_version::Feature;
 use crate::process::signal_names::signal;
 use crate::process::wire::{ImageRoot, ImageVolume, Launch, LaunchRestrictions, MountPoint};
 use std::path::{Path, PathBuf};
@@ -136,8 +137,8 @@ fn declared_volumes(
 ) -> Result<Vec<PathBuf>, RuntimeError> {
     let mut volumes: Vec<_> = config.volumes.iter().flatten().map(|(path, _)| Path::new("/").join(path)).collect();
     volumes.retain(|path| !mounts.iter().any(|mount| path.starts_with(&mount.target)));
-    // The shim of an earlier release would not fill them, and so hide the files of the image.
-    if options.has_anonymous_volumes && !options.keeps_files && mounts_images(pod) {
+    // If the shim cannot populate the volumes, they would hide the image's files.
+    if options.has_anonymous_volumes && !options.keeps_files && pod.supports(Feature::FilledVolumes) {
         let anonymous = anonymous_volumes::take(&pod.dir, &spec.name, &mut volumes);
         mounts.extend(anonymous.map_err(|error| RuntimeError::Unavailable(format!("anonymous volumes: {error}")))?);
     }
@@ -148,7 +149,7 @@ fn declared_volumes(
 fn image_volumes(images: &LocalImages, pod: &Pod, options: &StartOptions) -> Result<Vec<ImageVolume>, RuntimeError> {
     let mut volumes = Vec::new();
     for (name, image) in &options.image_volumes {
-        check_shim(pod)?;
+        pod.require_for_start(Feature::ImageVolumes)?;
         if !layout::is_safe_name(name) {
             return refuse(format!("{name:?} is not a valid volume name"));
         }
@@ -157,22 +158,6 @@ fn image_volumes(images: &LocalImages, pod: &Pod, options: &StartOptions) -> Res
         volumes.push(ImageVolume { name: name.clone(), source, layers: contents.layers });
     }
     Ok(volumes)
-}
-
-fn mounts_images(pod: &Pod) -> bool {
-    pod.sandbox.isolation.as_ref().is_some_and(|isolation| isolation.mounts_images)
-}
-
-/// Fails if the shim of a pod is too old to mount images.
-fn check_shim(pod: &Pod) -> Result<(), RuntimeError> {
-    if mounts_images(pod) {
-        return Ok(());
-    }
-    // Such a pod has waited for the update of its node. The agent replaces a sandbox that is reported as missing.
-    if pod.to_record().containers.is_empty() {
-        return Err(RuntimeError::NotFound(format!("a shim with image mount support for pod {}", pod.uid())));
-    }
-    refuse("this pod was started by an earlier version of steer that cannot mount images: recreate the pod".into())
 }
 
 /// `command` replaces the entrypoint and the arguments of the image, `args` only its arguments.

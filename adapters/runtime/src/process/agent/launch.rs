@@ -10,6 +10,7 @@ use crate::layout;
 use crate::process::cgroup::Controller;
 use crate::process::identity;
 use crate::process::record::VolumeFile;
+use crate::process::shim_version::Feature;
 use crate::process::wire::{Launch, LaunchRestrictions, MountPoint};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt as _;
@@ -47,12 +48,7 @@ pub(super) fn check(inner: &Inner, spec: &ContainerSpec) -> Result<(), RuntimeEr
 /// Adds the variables that are not UTF-8. They replace those of the image.
 pub(super) fn add_binary_variables(pod: &Pod, options: &StartOptions, launch: &mut Launch) -> Result<(), RuntimeError> {
     let Some((first, _)) = options.binary_variables.first() else { return Ok(()) };
-    if !pod.sandbox.sets_binary_variables {
-        return refuse(format!(
-            "this pod was started by an earlier version of steer that cannot set {first} to a non-UTF-8 value: \
-             recreate the pod"
-        ));
-    }
+    pod.require_for_start(Feature::BinaryVariable(first))?;
     let names: BTreeSet<&String> = options.binary_variables.iter().map(|(name, _)| name).collect();
     launch.env.retain(|(name, _)| !names.contains(name));
     launch.binary_env.clone_from(&options.binary_variables);

@@ -6,8 +6,9 @@ use crate::layout;
 use crate::process::cgroup;
 use crate::process::config::UsageSource;
 use crate::process::record::{self, ContainerState, ProcessId, SandboxFile};
+use crate::process::shim_version::Feature;
 use crate::process::usage;
-use crate::process::wire::{Reply, Request, VERSION, millis};
+use crate::process::wire::{HANDSHAKE_VERSION, Reply, Request, millis};
 use parking_lot::Mutex;
 use std::io;
 use std::path::PathBuf;
@@ -86,6 +87,27 @@ impl Pod {
             ))),
             false => Ok(()),
         }
+    }
+
+    /// Returns whether the pod's shim has a feature.
+    pub(super) fn supports(&self, feature: Feature<'_>) -> bool {
+        self.sandbox.shim_version_with(&self.containers.lock()).supports(feature)
+    }
+
+    /// Fails if the pod's shim is too old for a feature.
+    pub(super) fn require(&self, feature: Feature<'_>) -> Result<(), RuntimeError> {
+        if self.supports(feature) { Ok(()) } else { Err(feature.refusal(&self.sandbox.spec.name)) }
+    }
+
+    /// Fails if the pod's shim is too old for a feature that a container needs in order to start.
+    ///
+    /// If no container is running, the error is `NotFound`, which makes the node agent replace the sandbox. The pod then
+    /// gets a current shim without anyone having to recreate it.
+    pub(super) fn require_for_start(&self, feature: Feature<'_>) -> Result<(), RuntimeError> {
+        if !self.supports(feature) && !self.has_running_containers() {
+            return Err(RuntimeError::NotFound(format!("a shim that supports {feature} for pod {}", self.uid())));
+        }
+        self.require(feature)
     }
 
     pub(super) fn has_shim(&self) -> bool {
@@ -201,15 +223,8 @@ impl Pod {
             }
         };
         let connection = ShimConnection::connect(&self.dir, on_event, on_close).await.map_err(unavailable)?;
-        let hello = Request::Hello { version: VERSION };
+        let hello = Request::Hello { version: HANDSHAKE_VERSION };
         match connection.request(hello).await? {
-            Reply::Hello { version, .. } if version != VERSION => {
-                return Err(RuntimeError::Unavailable(format!(
-                    "pod {}: its shim uses protocol version {version}, but this agent uses version {VERSION}: remove \
-                     the pod, or run the version of steer that started it",
-                    self.uid()
-                )));
-            }
             Reply::Failed(failure) => return Err(failure.into()),
             Reply::Hello { containers, .. } => containers.into_iter().for_each(|state| self.record_state(inner, state)),
             other => return Err(unexpected(&other)),
@@ -234,10 +249,8 @@ impl Pod {
         limits: Limits,
         pod_limits: Option<Limits>,
     ) -> Result<(), RuntimeError> {
-        if self.container(name).is_some_and(|container| !container.is_resizable) {
-            let message = "the container cannot be resized in place because an earlier version of steer started it: \
-                           set a resizePolicy that restarts the container, or recreate the pod";
-            return Err(RuntimeError::Refused(message.to_owned()));
+        if self.container(name).is_some() {
+            self.require(Feature::Resize)?;
         }
         match self.request(inner, Request::Resize { name: name.into(), limits, pod_limits }).await? {
             Reply::Done => Ok(()),
@@ -250,12 +263,7 @@ impl Pod {
         if !self.has_running_containers() {
             return Err(RuntimeError::NotFound(format!("a running container of pod {}", self.uid())));
         }
-        if !self.knows_pauses() {
-            let name = &self.sandbox.spec.name;
-            return Err(RuntimeError::Refused(format!(
-                "pod {name} was started by an earlier version of steer: recreate the pod"
-            )));
-        }
+        self.require(Feature::Pause)?;
         match self.request(inner, Request::Pause { limit_ms: millis(limit) }).await? {
             Reply::Done => Ok(()),
             other => Err(unexpected(&other)),
@@ -264,18 +272,13 @@ impl Pod {
 
     /// Ends a pause. Returns whether it has lasted until now.
     pub(super) async fn resume(self: &Arc<Self>, inner: &Arc<Inner>) -> Result<bool, RuntimeError> {
-        if !self.knows_pauses() {
+        if !self.supports(Feature::Pause) || self.containers.lock().is_empty() {
             return Ok(false);
         }
         match self.request(inner, Request::Resume).await? {
             Reply::Resumed { has_lasted } => Ok(has_lasted),
             other => Err(unexpected(&other)),
         }
-    }
-
-    /// Returns whether the shim has started a container since shims know pauses.
-    fn knows_pauses(&self) -> bool {
-        self.containers.lock().iter().any(|container| container.is_pausable)
     }
 
     /// Handles a connection that the shim has closed, either after its shutdown or because it was

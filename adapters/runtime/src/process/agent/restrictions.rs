@@ -6,6 +6,7 @@ use super::{Inner, seccomp, volumes};
 use crate::kubelet_directory::KubeletDirectory;
 use crate::process::cgroup::Controller;
 use crate::process::record::VolumeFile;
+use crate::process::shim_version::Feature;
 use crate::process::wire::{Launch, Permissions, SeccompFilter};
 use std::fs;
 use std::io;
@@ -164,17 +165,10 @@ fn read_profile(node_dir: &Path, name: &str) -> Result<Profile, RuntimeError> {
 
 /// Fails if the pod's shim is so old that it would ignore a restriction. Every shim enforces limits.
 fn check_shim(pod: &Pod, wanted: &Restrictions) -> Result<(), RuntimeError> {
-    if pod.sandbox.enforces_restrictions {
-        return Ok(());
-    }
     let others = Restrictions { pids_limit: None, limits_pod_cpu: false, limits_pod_memory: false, ..wanted.clone() };
     let settings = others.settings().join(", ");
     if settings.is_empty() {
         return Ok(());
     }
-    // The agent replaces a sandbox that is reported as missing, which harms nothing if no container is running.
-    if !pod.has_running_containers() {
-        return Err(RuntimeError::NotFound(format!("a shim that enforces {settings} for pod {}", pod.uid())));
-    }
-    refuse(format!("this pod was started by an earlier version of steer that ignores {settings}: recreate the pod"))
+    pod.require_for_start(Feature::Restrictions(&settings))
 }

@@ -10,6 +10,7 @@ use crate::process::cgroup;
 use crate::process::claim;
 use crate::process::node_logs::PodLogs;
 use crate::process::record::{self, Isolation, SandboxFile};
+use crate::process::shim_version::ShimVersion;
 use crate::process::wire::Request;
 use std::fs;
 use std::io::{self, Write as _};
@@ -153,8 +154,6 @@ impl Inner {
 
     fn sandbox_file(&self, spec: &SandboxSpec, ip: Ipv4Addr, isolation: Option<Isolation>) -> SandboxFile {
         SandboxFile {
-            sets_binary_variables: true,
-            enforces_restrictions: true,
             spec: spec.clone(),
             ip,
             cgroups: self.detected.cgroups.clone(),
@@ -162,6 +161,7 @@ impl Inner {
             log_max_files: self.config.log_max_files,
             released: false,
             isolation,
+            shim_version: ShimVersion::CURRENT,
         }
     }
 

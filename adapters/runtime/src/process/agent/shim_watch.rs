@@ -6,7 +6,7 @@
 use super::pod::Pod;
 use super::{Inner, devices};
 use crate::process::record::ProcessId;
-use crate::process::wire::{Request, VERSION};
+use crate::process::wire::{HANDSHAKE_VERSION, Request};
 use rustix::process::Signal;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -47,7 +47,7 @@ fn check(inner: &Arc<Inner>, pod: Arc<Pod>) {
 /// Waits until the shim responds or ends. The shims of all releases know this request.
 async fn ask(inner: Arc<Inner>, pod: Arc<Pod>) {
     let was_connected = pod.is_connected();
-    let has_responded = pod.request(&inner, Request::Hello { version: VERSION }).await.is_ok();
+    let has_responded = pod.request(&inner, Request::Hello { version: HANDSHAKE_VERSION }).await.is_ok();
     let was_slow = pod.open_checks.swap(0, Ordering::Relaxed) > 1;
     if has_responded && was_slow {
         // The renewals of that time were not sent, and the next one might come too late.

@@ -3,6 +3,7 @@
 
 use super::connection::connect_socket;
 use super::pod::{Pod, unexpected};
+use crate::process::shim_version::Feature;
 use crate::process::wire::{self, Reply, Request, StreamEnds};
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
@@ -34,14 +35,13 @@ fn lost(error: impl std::fmt::Display) -> RuntimeError {
 /// Opens an exec, attach or action stream.
 pub(super) async fn open(pod: &Pod, target: &StreamTarget, stdio: StdioOptions) -> Result<PodStream, RuntimeError> {
     let name = target.container().cloned().unwrap_or_default();
-    let Some(container) = pod.container(&name).filter(|container| container.exit.is_none()) else {
+    if pod.container(&name).is_none_or(|container| container.exit.is_some()) {
         return Err(RuntimeError::NotFound(format!("running container {name}")));
-    };
+    }
     let request = match target {
-        StreamTarget::Action { request, .. } if container.has_actions => Request::Act(request.clone(), stdio),
-        StreamTarget::Action { .. } => {
-            let message = "the pod was started by an earlier version of steer that cannot do this: recreate the pod";
-            return Err(RuntimeError::Refused(message.to_owned()));
+        StreamTarget::Action { request, .. } => {
+            pod.require(Feature::Actions)?;
+            Request::Act(request.clone(), stdio)
         }
         _ => Request::OpenStream(target.clone()),
     };
@@ -62,8 +62,7 @@ pub(super) async fn open(pod: &Pod, target: &StreamTarget, stdio: StdioOptions) 
         }
         // A shim closes the connection after a request that it does not know.
         if receive(&socket, &mut buffer, &mut descriptors).await.map_err(lost)? == 0 {
-            let message = "the pod was started by a version of steer without exec and attach: recreate the pod";
-            return Err(RuntimeError::Refused(message.to_owned()));
+            return Err(Feature::Streams.refusal(&pod.sandbox.spec.name));
         }
     };
     // The constructors only skip the check that a descriptor is a pipe. It may be a terminal.

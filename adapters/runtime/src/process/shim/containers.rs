@@ -15,6 +15,7 @@ use crate::log_format::Stream;
 use crate::process::cgroup::Group;
 use crate::process::node_logs::PublishedLog;
 use crate::process::record::{self, ContainerState};
+use crate::process::stored_formats::ShimFlags;
 use crate::process::wire::{Failure, Launch, Reply};
 use crate::tree_removal::remove_tree;
 use crate::{layout, log_format};
@@ -131,9 +132,7 @@ impl Shim {
             start_time: record::ProcessStat::read(started.pid).map_or(0, |stat| stat.start_time),
             started_at_micros,
             order,
-            is_resizable: true,
-            is_pausable: true,
-            has_actions: true,
+            shim_flags: ShimFlags::ALL,
             exit: None,
         };
         if let Some(binds) = started.binds {

@@ -233,8 +233,8 @@ impl Shim {
             return pause.delayed.push((connection, frame));
         }
         match frame.body {
-            Request::Hello { version } if version != wire::VERSION => {
-                let ours = wire::VERSION;
+            Request::Hello { version } if version != wire::HANDSHAKE_VERSION => {
+                let ours = wire::HANDSHAKE_VERSION;
                 let message =
                     format!("the pod's shim uses protocol version {ours}, but the agent uses version {version}");
                 self.fail(waiter, Failure::Unavailable(message));
@@ -245,7 +245,7 @@ impl Shim {
                 }
                 let mut containers: Vec<_> = self.containers.values().map(|c| c.state.clone()).collect();
                 containers.sort_by_key(|c| c.order);
-                self.reply(waiter, Reply::Hello { version: wire::VERSION, containers });
+                self.reply(waiter, Reply::Hello { version: wire::HANDSHAKE_VERSION, containers });
             }
             Request::Start(launch) => {
                 let reply = match self.start(*launch) {
