@@ -10,9 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use steersman_domain::AddressRange;
 use steersman_domain::ports::{
-    Clock, ContainerSpec, HealthAction, HealthCheck, HealthMonitor as _, Identity, Limits, LogQuery, MessageError,
-    Messenger as _, Recipient, Runtime as _, RuntimeError, RuntimeEvent, RuntimeEvents, SandboxSpec, SpawnHandle,
-    Spawner, Task,
+    Clock, ContainerSpec, HealthAction, HealthCheck, HealthMonitor as _, LogQuery, MessageError, Messenger as _,
+    Recipient, Runtime as _, RuntimeError, RuntimeEvent, RuntimeEvents, SandboxSpec, SpawnHandle, Spawner, Task,
 };
 use steersman_domain::testing::SeededEntropy;
 use steersman_domain::{Time, Uid};
@@ -123,19 +122,10 @@ impl Fixture {
 }
 
 fn spec(pod: &str, function: &str, parameters: Option<&str>) -> ContainerSpec {
-    ContainerSpec {
-        pod: pod.into(),
-        name: "main".into(),
-        attempt: 0,
-        init: false,
-        image: function.into(),
-        command: parameters.map(str::to_owned).into_iter().collect(),
-        env: vec![("COLOUR".into(), "red".into())],
-        working_dir: None,
-        identity: Identity::default(),
-        limits: Limits::default(),
-        mounts: Vec::new(),
-    }
+    let mut spec = ContainerSpec::new(pod.into(), "main", function);
+    spec.command = parameters.map(str::to_owned).into_iter().collect();
+    spec.env = vec![("COLOUR".into(), "red".into())];
+    spec
 }
 
 fn within() -> Duration {

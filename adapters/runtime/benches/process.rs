@@ -19,10 +19,10 @@ fn main() {
 
 #[cfg(target_os = "linux")]
 mod figures {
-    use crate::fixture::{Fixture, Pod, event, program};
+    use crate::fixture::{Fixture, Pod, SpecExt as _, event, program};
     use std::net::Ipv4Addr;
     use std::time::{Duration, Instant};
-    use steersman_domain::ports::{ContainerSpec, Runtime};
+    use steersman_domain::ports::Runtime;
 
     /// Number of pods to measure, one after the other. The result is the median of each step.
     const PODS: usize = 40;
@@ -83,14 +83,14 @@ mod figures {
     /// Returns the duration of one bind in microseconds, as the calling program measures it.
     async fn bind(pod: &Pod<'_>, ip: Ipv4Addr) -> String {
         let command = vec![program().to_str().unwrap().to_owned(), "cost".to_owned(), ip.to_string()];
-        let name = format!("bind-{}", u8::from(ip.is_unspecified())).into();
-        pod.output(&ContainerSpec { name, command, ..pod.spec("") }).await
+        let name = format!("bind-{}", u8::from(ip.is_unspecified()));
+        pod.output(&pod.spec("").with_name(&name).with_command(command)).await
     }
 
     async fn log(pod: &Pod<'_>) {
         let script = format!("yes 0123456789012345678901234567890 | head -c {LOG_BYTES}");
         let begun = Instant::now();
-        pod.run(&ContainerSpec { name: "loud".into(), ..pod.spec(&script) }).await;
+        pod.run(&pod.spec(&script).with_name("loud")).await;
         let rate = f64::from(LOG_BYTES) / 1e6 / begun.elapsed().as_secs_f64();
         println!("{:<36} {rate:>9.0} MB/s", "log taken");
     }

@@ -5,7 +5,7 @@
 //! programs, writes their logs and records their exits. Shims outlive the agent, which adopts them
 //! after a restart. For containers, [`LocalImages`] first pulls and unpacks the image.
 //!
-//! To act on a further field of a pod, add it to the start options in `steersman_domain::ports`, set
+//! To support another pod field, add it to `ContainerSpec` or `SandboxSpec` in `steersman_domain::ports`, set
 //! it in `steersman_application::pod::config`, and apply it in `process/shim`.
 //!
 //! This is the only crate that may use `unsafe`. It does so for the system calls in `process::sys`,

@@ -4,7 +4,7 @@
 
 use super::{
     ContainerSpec, DiskCheck, DiskUsage, Headroom, HealthMonitor, ImageStore, Limits, MetricsSource, PodStream,
-    SandboxOptions, SandboxSpec, StartOptions, StreamRequest, VolumeContent, VolumeOptions,
+    SandboxOptions, SandboxSpec, StreamRequest, VolumeContent, VolumeOptions,
 };
 use crate::inspection::{Inspection, Query};
 use crate::{Condition, Map, NfsVolumeSource, Str, Time, Uid};
@@ -199,7 +199,8 @@ pub struct ExecOutput {
 /// part of the runtime because they depend on how containers run.
 #[async_trait::async_trait]
 pub trait Runtime: HealthMonitor + MetricsSource {
-    /// Returns the handler name for runtime classes.
+    /// Returns the handler name for runtime classes. A runtime that takes the name of a built-in one must also enforce
+    /// [`ContainerSpec::restrictions`], or pass them on to the runtime that it wraps.
     fn handler(&self) -> &'static str;
 
     /// Returns node conditions about the runtime, such as missing mechanisms and their
@@ -215,7 +216,7 @@ pub trait Runtime: HealthMonitor + MetricsSource {
     }
 
     /// Returns the image store, if this runtime runs containers from images. The agent then passes each container's
-    /// image in [`StartOptions::image`]. Defaults to `None`.
+    /// image in [`ContainerSpec::resolved_image`]. Defaults to `None`.
     fn images(&self) -> Option<Arc<dyn ImageStore>> {
         None
     }
@@ -235,7 +236,7 @@ pub trait Runtime: HealthMonitor + MetricsSource {
     /// Returns the extended resources that map to devices, with the amount of each that the host currently has, whether
     /// in use or not.
     ///
-    /// The node advertises these resources, and passes requests for them in [`StartOptions::devices`]. This is called
+    /// The node advertises these resources, and passes requests for them in [`ContainerSpec::devices`]. This is called
     /// on every heartbeat. Empty by default.
     async fn devices(&self) -> Map<i64> {
         Map::new()
@@ -282,7 +283,7 @@ pub trait Runtime: HealthMonitor + MetricsSource {
     /// Returns whether containers can mount `image` volumes.
     ///
     /// If so, instead of preparing these volumes, the agent gets their images from [`Self::images`] and passes them in
-    /// [`StartOptions::image_volumes`]. Defaults to false, in which case a pod that needs an image volume waits and
+    /// [`ContainerSpec::image_volumes`]. Defaults to false, in which case a pod that needs an image volume waits and
     /// reports why.
     fn accepts_image_volumes(&self) -> bool {
         false
@@ -290,7 +291,7 @@ pub trait Runtime: HealthMonitor + MetricsSource {
 
     /// Returns whether environment variables can contain any bytes except NUL, as they can in an operating system.
     ///
-    /// If so, the runtime sets the variables in [`StartOptions::binary_variables`]. If not, a container with a binary
+    /// If so, the runtime sets the variables in [`ContainerSpec::binary_variables`]. If not, a container with a binary
     /// variable stays waiting. Defaults to false.
     fn accepts_binary_variables(&self) -> bool {
         false
@@ -305,15 +306,6 @@ pub trait Runtime: HealthMonitor + MetricsSource {
     /// Starts a container and returns once the program is running (that is, its `exec` succeeded). Fails with
     /// [`RuntimeError::NotFound`] if the sandbox was lost, for example in a reboot.
     async fn start_container(&self, spec: &ContainerSpec) -> Result<ContainerRecord, RuntimeError>;
-
-    /// Starts a container with additional options. The default implementation ignores them.
-    async fn start_container_with(
-        &self,
-        spec: &ContainerSpec,
-        _options: &StartOptions,
-    ) -> Result<ContainerRecord, RuntimeError> {
-        self.start_container(spec).await
-    }
 
     /// Returns the disk-backed volumes that are known to exceed their size limit. This is called regularly and returns
     /// immediately. A runtime that implements [`Self::disk_usage`] does not need to report any.
@@ -355,7 +347,7 @@ pub trait Runtime: HealthMonitor + MetricsSource {
         )))
     }
 
-    /// Resizes a container along with its pod, which gets new [`StartOptions::pod_limits`]. The default implementation
+    /// Resizes a container along with its pod, which gets new [`ContainerSpec::pod_limits`]. The default implementation
     /// ignores the pod limits.
     async fn resize_container_with(
         &self,
@@ -449,8 +441,8 @@ pub trait Runtime: HealthMonitor + MetricsSource {
         self.remove_sandbox(pod).await
     }
 
-    /// Returns the pods that have files retained by [`StartOptions::keeps_files`] or [`Self::suspend_sandbox`], whether or
-    /// not they have a sandbox. Empty by default.
+    /// Returns the pods that have files retained by [`ContainerSpec::keeps_files`] or [`Self::suspend_sandbox`],
+    /// whether or not they have a sandbox. Empty by default.
     async fn pods_with_kept_files(&self) -> Vec<Uid> {
         Vec::new()
     }

@@ -218,7 +218,17 @@ pub enum VolumeContent {
 }
 
 /// A container to start. Variables in arguments and environment are already expanded.
-#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+///
+/// To build one, call [`ContainerSpec::new`] and then set the fields you need:
+///
+/// ```
+/// use steersman_domain::ports::ContainerSpec;
+///
+/// let mut spec = ContainerSpec::new("pod-uid".into(), "main", "busybox:1");
+/// spec.command = vec!["sleep".into(), "60".into()];
+/// ```
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ContainerSpec {
     /// UID of the pod.
     pub pod: Uid,
@@ -243,12 +253,6 @@ pub struct ContainerSpec {
     pub limits: Limits,
     /// Volume mounts.
     pub mounts: Vec<Mount>,
-}
-
-/// Start options that are not part of [`ContainerSpec`]. The default value requests nothing extra.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct StartOptions {
     /// Source of the termination message.
     pub termination_message: TerminationMessage,
     /// Standard input and terminal of the main process.
@@ -260,8 +264,9 @@ pub struct StartOptions {
     /// The combined weight and limits for all the pod's containers, including whatever they leave in memory-backed
     /// volumes. There is no pod-level `pids_limit`. `None` leaves the pod's limits unchanged.
     pub pod_limits: Option<Limits>,
-    /// The container's other restrictions. They are only passed to the runtimes `container`, `process` and `simulated`.
-    /// With any other runtime, a container that has one does not start.
+    /// The container's other restrictions. A runtime whose [`handler`](super::Runtime::handler) is `container` or
+    /// `process` must enforce each one or refuse the container. Except for `simulated`, other runtimes never receive
+    /// any, because the node refuses such a container itself.
     pub restrictions: Restrictions,
     /// The extended resources in the container's limits, with their amounts. A runtime ignores any that are not among
     /// its [`devices`](super::Runtime::devices).
@@ -270,12 +275,12 @@ pub struct StartOptions {
     pub volume_devices: Vec<(Str, PathBuf)>,
     /// The mounts that propagate, by their [`Mount::path`].
     pub propagation: Vec<(PathBuf, MountPropagation)>,
-    /// Environment variables that are left out of [`ContainerSpec::env`] because their values are not UTF-8. See
+    /// Environment variables that are left out of [`Self::env`] because their values are not UTF-8. See
     /// [`Runtime::accepts_binary_variables`](super::Runtime::accepts_binary_variables).
     pub binary_variables: Vec<(String, Vec<u8>)>,
-    /// The image from [`Runtime::images`](super::Runtime::images). The remaining options only apply to runtimes that
+    /// The image from [`Runtime::images`](super::Runtime::images). The remaining fields only apply to runtimes that
     /// use images.
-    pub image: Option<Image>,
+    pub resolved_image: Option<Image>,
     /// The images for the container's image volumes, by volume name. These are not prepared like other volumes. See
     /// [`Runtime::accepts_image_volumes`](super::Runtime::accepts_image_volumes).
     pub image_volumes: Vec<(Str, Image)>,
@@ -298,6 +303,13 @@ pub struct StartOptions {
     pub keeps_files: bool,
     /// Overrides the image's user, as `USER` or `USER:GROUP`.
     pub image_user: Option<Str>,
+}
+
+impl ContainerSpec {
+    /// Returns the first attempt of a container that runs its image's default command, without limits or mounts.
+    pub fn new(pod: Uid, name: &str, image: &str) -> Self {
+        ContainerSpec { pod, name: name.into(), image: image.into(), ..ContainerSpec::default() }
+    }
 }
 
 /// Volume options that are not part of [`VolumeContent`]. The default value requests nothing extra.

@@ -3,7 +3,7 @@
 use super::{metrics, wait_for, with_timeout};
 use crate::ports::{
     Clock, ContainerRecord, ContainerSpec, ExitRecord, HealthAction, HealthCheck, LogQuery, Mount, Runtime,
-    RuntimeError, RuntimeEvent, RuntimeEvents, SandboxRecord, SandboxSpec, StartOptions,
+    RuntimeError, RuntimeEvent, RuntimeEvents, SandboxRecord, SandboxSpec,
 };
 use crate::{NfsVolumeSource, Str, Uid};
 use std::future::Future;
@@ -153,13 +153,12 @@ impl Suite<'_> {
         self.run_sandbox("a").await;
         let mut spec = ContainerSpec { pod: "a".into(), name: "main".into(), ..self.programs.stays.clone() };
         spec.mounts.push(Mount { volume: "v".into(), path: "/v".into(), sub_path: "".into(), read_only: true });
-        let mut options = StartOptions::default();
         if let Some(store) = self.runtime.images() {
             let reference = spec.image.parse().expect("the program names an image");
             let image = store.find(&reference).await.expect("the store works").expect("the store has the image");
-            options.image_volumes.push(("v".into(), image));
+            spec.image_volumes.push(("v".into(), image));
         }
-        let start = self.runtime.start_container_with(&spec, &options);
+        let start = self.runtime.start_container(&spec);
         let started = wait_for(self.clock, "a start with an image volume", start).await.expect("it starts");
         assert_eq!(started.exit, None);
         self.runtime.remove_sandbox(&spec.pod).await.expect("the pod is removed");
@@ -178,10 +177,9 @@ impl Suite<'_> {
             assert!(name.contains('/') && *amount >= 0, "devices are extended resources: {amount} of {name}");
         }
         self.run_sandbox("a").await;
-        let spec = ContainerSpec { pod: "a".into(), name: "main".into(), ..self.programs.stays.clone() };
-        let mut options = StartOptions::default();
-        options.devices.push(("conformance.example/licence".into(), 1));
-        let start = self.runtime.start_container_with(&spec, &options);
+        let mut spec = ContainerSpec { pod: "a".into(), name: "main".into(), ..self.programs.stays.clone() };
+        spec.devices.push(("conformance.example/licence".into(), 1));
+        let start = self.runtime.start_container(&spec);
         let started = wait_for(self.clock, "a start with an extended resource", start).await;
         started.expect("a resource without devices is only counted");
         self.runtime.remove_sandbox(&spec.pod).await.expect("the pod is removed");

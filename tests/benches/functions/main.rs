@@ -14,7 +14,7 @@ use std::future::Future;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use steersman::domain::ports::{ContainerSpec, Identity, Limits, Runtime as _, SandboxSpec};
+use steersman::domain::ports::{ContainerSpec, Runtime as _, SandboxSpec};
 use steersman::functions::{Address, Context, Registry, Switchboard};
 use steersman::{OsEntropy, SystemClock, TokioSpawner};
 use steersman_domain::AddressRange;
@@ -84,19 +84,7 @@ async fn function() -> Address {
         lookup: Default::default(),
     };
     runtime.run_sandbox(&sandbox).await.expect("room");
-    let container = ContainerSpec {
-        pod: "p".into(),
-        name: "main".into(),
-        attempt: 0,
-        init: false,
-        image: "bench/next".into(),
-        command: Vec::new(),
-        env: Vec::new(),
-        working_dir: None,
-        identity: Identity::default(),
-        limits: Limits::default(),
-        mounts: Vec::new(),
-    };
+    let container = ContainerSpec::new("p".into(), "main", "bench/next");
     runtime.start_container(&container).await.expect("starts");
     std::mem::forget(runtime);
     board.address(&steersman::domain::ports::Recipient::pod("d", "p"))

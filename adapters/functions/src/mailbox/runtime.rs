@@ -18,8 +18,8 @@ use steersman_domain::inspection::{Inspection, Query};
 use steersman_domain::ports::{
     ContainerRecord, ContainerSpec, DiskCheck, DiskUsage, ExecOutput, ExitRecord, FullVolume, Headroom, HealthCheck,
     HealthMonitor, Limits, LogQuery, LogStream, MachineReading, Messenger, MetricsSource, PodReading, PodStream,
-    Runtime, RuntimeError, RuntimeEvent, RuntimeEvents, SandboxRecord, SandboxSpec, StartOptions, Statistics,
-    StreamRequest, Unhealthy, VolumeContent, VolumeOptions,
+    Runtime, RuntimeError, RuntimeEvent, RuntimeEvents, SandboxRecord, SandboxSpec, Statistics, StreamRequest,
+    Unhealthy, VolumeContent, VolumeOptions,
 };
 use steersman_domain::{Condition, NfsVolumeSource, Str, Uid};
 use tokio::net::UnixListener;
@@ -183,27 +183,6 @@ impl MailboxRuntime {
         // Dropped outside the lock.
         drop(mailbox);
     }
-
-    async fn start(&self, spec: &ContainerSpec, options: &StartOptions) -> Result<ContainerRecord, RuntimeError> {
-        let Some(mailbox) = self.begin(&spec.pod, &spec.name, spec.attempt) else {
-            return self.0.inner.start_container_with(spec, options).await;
-        };
-        if let Some(user) = spec.identity.user {
-            let owned = chown(&mailbox.path, Some(user), spec.identity.group);
-            owned.map_err(|error| {
-                RuntimeError::Refused(format!("failed to change the mailbox owner to user {user}: {error}"))
-            })?;
-        }
-        let mut spec = spec.clone();
-        spec.env.push((MAILBOX_VARIABLE.to_owned(), mailbox.path.display().to_string()));
-        spec.env.push((NAME_VARIABLE.to_owned(), mailbox.owner.name.to_string()));
-        let started = self.0.inner.start_container_with(&spec, options).await;
-        let ended = started.as_ref().map_or(true, |record| record.exit.is_some());
-        if let Some(run) = mailbox.run.borrow().as_ref().filter(|_| ended) {
-            run.end();
-        }
-        started
-    }
 }
 
 /// Accepts connections of a worker, each for the current attempt.
@@ -317,15 +296,24 @@ impl Runtime for MailboxRuntime {
     }
 
     async fn start_container(&self, spec: &ContainerSpec) -> Result<ContainerRecord, RuntimeError> {
-        self.start(spec, &StartOptions::default()).await
-    }
-
-    async fn start_container_with(
-        &self,
-        spec: &ContainerSpec,
-        options: &StartOptions,
-    ) -> Result<ContainerRecord, RuntimeError> {
-        self.start(spec, options).await
+        let Some(mailbox) = self.begin(&spec.pod, &spec.name, spec.attempt) else {
+            return self.0.inner.start_container(spec).await;
+        };
+        if let Some(user) = spec.identity.user {
+            let owned = chown(&mailbox.path, Some(user), spec.identity.group);
+            owned.map_err(|error| {
+                RuntimeError::Refused(format!("failed to change the mailbox owner to user {user}: {error}"))
+            })?;
+        }
+        let mut spec = spec.clone();
+        spec.env.push((MAILBOX_VARIABLE.to_owned(), mailbox.path.display().to_string()));
+        spec.env.push((NAME_VARIABLE.to_owned(), mailbox.owner.name.to_string()));
+        let started = self.0.inner.start_container(&spec).await;
+        let ended = started.as_ref().map_or(true, |record| record.exit.is_some());
+        if let Some(run) = mailbox.run.borrow().as_ref().filter(|_| ended) {
+            run.end();
+        }
+        started
     }
 
     async fn full_volumes(&self) -> Vec<FullVolume> {

@@ -15,9 +15,7 @@ use std::ffi::OsString;
 use std::net::Ipv4Addr;
 use std::process::Command;
 use std::time::{Duration, Instant};
-use steersman_domain::ports::{
-    ContainerSpec, Identity, ImageStore as _, Limits, PullRequest, Runtime as _, SandboxSpec,
-};
+use steersman_domain::ports::{ContainerSpec, ImageStore as _, PullRequest, Runtime as _, SandboxSpec};
 use steersman_runtime::{ImageSettings, LocalImages, ProcessConfig, ProcessRuntime};
 use tokio::task::JoinSet;
 
@@ -56,19 +54,8 @@ async fn timed(work: impl Future<Output = ()>) -> Duration {
 async fn start(runtime: ProcessRuntime, image: String, name: String) -> u32 {
     let sandbox = SandboxSpec { uid: name.as_str().into(), hostname: name.as_str().into(), ..SandboxSpec::default() };
     runtime.run_sandbox(&sandbox).await.expect("a sandbox");
-    let spec = ContainerSpec {
-        pod: sandbox.uid,
-        name: "main".into(),
-        attempt: 0,
-        init: false,
-        image: image.into(),
-        command: COMMAND.map(String::from).into(),
-        env: Vec::new(),
-        working_dir: None,
-        identity: Identity::default(),
-        limits: Limits::default(),
-        mounts: Vec::new(),
-    };
+    let mut spec = ContainerSpec::new(sandbox.uid, "main", &image);
+    spec.command = COMMAND.map(String::from).into();
     runtime.start_container(&spec).await.expect("a container").pid.expect("it runs")
 }
 

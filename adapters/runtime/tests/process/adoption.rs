@@ -1,8 +1,8 @@
 //! Pods outlive their agent.
 
-use crate::fixture::{Fixture, Pod, event, is_running, sandbox, until};
+use crate::fixture::{Fixture, Pod, SpecExt as _, event, is_running, sandbox, until};
 use std::time::Duration;
-use steersman_domain::ports::{ContainerSpec, LogQuery, Runtime, RuntimeError, RuntimeEvent, StartOptions};
+use steersman_domain::ports::{LogQuery, Runtime, RuntimeError, RuntimeEvent};
 
 #[tokio::test]
 async fn a_new_agent_adopts_running_containers_and_reads_exits() {
@@ -11,8 +11,7 @@ async fn a_new_agent_adopts_running_containers_and_reads_exits() {
         let pod = fixture.pod("kept").await;
         let pid = pod.start(&pod.spec("trap 'exit 5' TERM; echo up; while :; do sleep 0.02; done")).await.pid;
         pod.logged("up").await;
-        let other =
-            ContainerSpec { name: "side".into(), ..pod.spec("while [ ! -e go ]; do sleep 0.01; done; exit 42") };
+        let other = pod.spec("while [ ! -e go ]; do sleep 0.01; done; exit 42").with_name("side");
         pod.start(&other).await;
         (pod.uid.clone(), pod.ip, pid.unwrap())
     };
@@ -65,7 +64,7 @@ async fn a_shim_without_a_program_does_not_outlive_its_agent_for_long() {
     fixture.reopen().await;
     let pod = Pod { fixture: &fixture, uid: uid.clone(), ip };
     assert_eq!(pod.exit("app").await.exit_code, 9);
-    let again = ContainerSpec { attempt: 1, ..pod.spec("exit 3") };
+    let again = pod.spec("exit 3").with_attempt(1);
     let early = fixture.runtime().start_container(&again).await;
     assert!(matches!(early, Err(RuntimeError::NotFound(_))), "{early:?}");
     assert_eq!(fixture.pod("rests").await.ip, ip);
@@ -88,7 +87,7 @@ async fn a_killed_shim_ends_its_containers_and_can_be_replaced() {
     ended(main).await;
     // The same pod continues with a new shim.
     assert_eq!(fixture.runtime().run_sandbox(&sandbox(&pod.uid, "lost")).await.unwrap(), pod.ip);
-    let again = pod.run(&ContainerSpec { attempt: 1, ..pod.spec("exit 6") }).await;
+    let again = pod.run(&pod.spec("exit 6").with_attempt(1)).await;
     assert_eq!(again.exit_code, 6);
 }
 
@@ -112,13 +111,12 @@ async fn a_pod_that_starts_anew_leaves_an_address_that_is_no_longer_its_own() {
 async fn a_single_start_is_not_repeated_when_its_record_is_lost() {
     let fixture = Fixture::new().await;
     let pod = fixture.pod("once").await;
-    let mut options = StartOptions::default();
-    options.starts_once = true;
-    let spec = pod.spec("sleep 300");
-    fixture.runtime().start_container_with(&spec, &options).await.unwrap();
+    let mut spec = pod.spec("sleep 300");
+    spec.starts_once = true;
+    fixture.runtime().start_container(&spec).await.unwrap();
     fixture.runtime().reset_sandbox(&pod.uid).await.unwrap();
     fixture.pod("once").await;
-    let again = fixture.runtime().start_container_with(&spec, &options).await;
+    let again = fixture.runtime().start_container(&spec).await;
     assert!(matches!(again, Err(RuntimeError::CannotRun { exit_code: 137, .. })), "{again:?}");
 }
 
@@ -185,7 +183,7 @@ async fn a_released_pod_keeps_its_records_and_frees_its_address() {
     assert!(record.released && record.containers[0].exit.as_ref().is_some_and(|e| e.exit_code == 9), "{record:?}");
     let over = Pod { fixture: &fixture, uid: uid.clone(), ip };
     assert_eq!(over.log(LogQuery::default()).await.unwrap(), "words\n");
-    let again = ContainerSpec { attempt: 1, ..over.spec("exit 0") };
+    let again = over.spec("exit 0").with_attempt(1);
     assert!(over.refused(&again).await.contains("has terminated: no more processes can be started in it"));
     fixture.runtime().remove_sandbox(&uid).await.unwrap();
     assert!(!fixture.pod_dir(&uid).exists());

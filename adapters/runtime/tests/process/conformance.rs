@@ -4,7 +4,7 @@ use crate::fixture::Fixture;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use steersman_domain::Time;
-use steersman_domain::ports::{Clock, ContainerSpec, Identity, Limits, Runtime};
+use steersman_domain::ports::{Clock, ContainerSpec, Runtime};
 use steersman_domain::testing::runtime::{Programs, conformance};
 use steersman_runtime::process::UsageSource;
 
@@ -24,19 +24,10 @@ impl Clock for RealClock {
 }
 
 fn program(script: &str) -> ContainerSpec {
-    ContainerSpec {
-        pod: "".into(),
-        name: "".into(),
-        attempt: 0,
-        init: false,
-        image: "".into(),
-        command: vec!["/bin/sh".into(), "-c".into(), script.into()],
-        env: vec![("PATH".into(), "/usr/bin:/bin".into())],
-        working_dir: None,
-        identity: Identity::default(),
-        limits: Limits::default(),
-        mounts: Vec::new(),
-    }
+    let mut spec = ContainerSpec::new("".into(), "", "");
+    spec.command = vec!["/bin/sh".into(), "-c".into(), script.into()];
+    spec.env = vec![("PATH".into(), "/usr/bin:/bin".into())];
+    spec
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 use steersman_domain::ports::{
-    ContainerRecord, ContainerSpec, ExitRecord, Identity, Limits, LogQuery, Runtime, RuntimeError, RuntimeEvent,
+    ContainerRecord, ContainerSpec, ExitRecord, Identity, Limits, LogQuery, Mount, Runtime, RuntimeError, RuntimeEvent,
     SandboxSpec,
 };
 use steersman_domain::{Map, Uid};
@@ -128,6 +128,60 @@ pub(crate) fn sandbox(uid: &Uid, name: &str) -> SandboxSpec {
     }
 }
 
+/// Chainable setters, because struct update syntax does not work on a non-exhaustive [`ContainerSpec`].
+pub(crate) trait SpecExt {
+    fn with_name(self, name: &str) -> Self;
+    fn with_attempt(self, attempt: u32) -> Self;
+    fn with_command(self, command: Vec<String>) -> Self;
+    fn with_working_dir(self, dir: impl Into<PathBuf>) -> Self;
+    fn with_identity(self, identity: Identity) -> Self;
+    fn with_limits(self, limits: Limits) -> Self;
+    fn with_pod_limits(self, limits: Limits) -> Self;
+    fn with_mounts(self, mounts: Vec<Mount>) -> Self;
+}
+
+impl SpecExt for ContainerSpec {
+    fn with_name(mut self, name: &str) -> Self {
+        self.name = name.into();
+        self
+    }
+
+    fn with_attempt(mut self, attempt: u32) -> Self {
+        self.attempt = attempt;
+        self
+    }
+
+    fn with_command(mut self, command: Vec<String>) -> Self {
+        self.command = command;
+        self
+    }
+
+    fn with_working_dir(mut self, dir: impl Into<PathBuf>) -> Self {
+        self.working_dir = Some(dir.into());
+        self
+    }
+
+    fn with_identity(mut self, identity: Identity) -> Self {
+        self.identity = identity;
+        self
+    }
+
+    fn with_limits(mut self, limits: Limits) -> Self {
+        self.limits = limits;
+        self
+    }
+
+    fn with_pod_limits(mut self, limits: Limits) -> Self {
+        self.pod_limits = Some(limits);
+        self
+    }
+
+    fn with_mounts(mut self, mounts: Vec<Mount>) -> Self {
+        self.mounts = mounts;
+        self
+    }
+}
+
 /// Returns whether a process is running. A zombie is not.
 pub(crate) fn is_running(pid: u32) -> bool {
     std::fs::read_to_string(format!("/proc/{pid}/stat"))
@@ -186,19 +240,10 @@ pub(crate) struct Pod<'a> {
 impl Pod<'_> {
     /// Returns a container that runs a shell script.
     pub(crate) fn spec(&self, script: &str) -> ContainerSpec {
-        ContainerSpec {
-            pod: self.uid.clone(),
-            name: "app".into(),
-            attempt: 0,
-            init: false,
-            image: "".into(),
-            command: vec!["/bin/sh".into(), "-c".into(), script.into()],
-            env: vec![("PATH".into(), "/usr/local/bin:/usr/bin:/bin".into())],
-            working_dir: None,
-            identity: Identity::default(),
-            limits: Limits::default(),
-            mounts: Vec::new(),
-        }
+        let mut spec = ContainerSpec::new(self.uid.clone(), "app", "");
+        spec.command = vec!["/bin/sh".into(), "-c".into(), script.into()];
+        spec.env = vec![("PATH".into(), "/usr/local/bin:/usr/bin:/bin".into())];
+        spec
     }
 
     pub(crate) async fn start(&self, spec: &ContainerSpec) -> ContainerRecord {

@@ -1,8 +1,8 @@
 //! Environment, file descriptors, users and capabilities.
 
-use crate::fixture::{Fixture, Pod, sandbox, shim};
+use crate::fixture::{Fixture, Pod, SpecExt as _, sandbox, shim};
 use steersman_domain::Uid;
-use steersman_domain::ports::{ContainerSpec, Identity, Mount, Runtime as _, SandboxSpec, VolumeContent};
+use steersman_domain::ports::{Identity, Mount, Runtime as _, SandboxSpec, VolumeContent};
 
 #[tokio::test]
 async fn the_environment_is_exactly_what_the_spec_says() {
@@ -80,7 +80,7 @@ async fn users_groups_and_capabilities_match_the_spec() {
     let script =
         "id -u; id -g; id -G; grep CapEff /proc/self/status | cut -f2; touch here.$$ && echo wrote > /dev/stdout";
     let run = async |attempt: u32, identity: Identity| {
-        pod.output(&ContainerSpec { identity, attempt, ..pod.spec(script) }).await.replace('\n', " ")
+        pod.output(&pod.spec(script).with_identity(identity).with_attempt(attempt)).await.replace('\n', " ")
     };
     let nobody = Identity { user: Some(65534), non_root: true, ..Identity::default() };
     let groups = Identity { group: Some(7), supplemental_groups: vec![8, 9], ..nobody.clone() };
@@ -97,11 +97,11 @@ async fn users_groups_and_capabilities_match_the_spec() {
 async fn unsupported_settings_are_rejected() {
     let fixture = Fixture::new().await;
     let pod = fixture.pod("refuse").await;
-    let with = |identity: Identity| ContainerSpec { identity, ..pod.spec("true") };
+    let with = |identity: Identity| pod.spec("true").with_identity(identity);
     let bad = with(Identity { add_capabilities: vec!["FLY".into()], ..Identity::default() });
     assert!(pod.refused(&bad).await.contains("unknown capability FLY"));
-    assert!(pod.refused(&ContainerSpec { command: vec![], ..pod.spec("") }).await.contains("set `command`"));
-    let relative = ContainerSpec { working_dir: Some("here".into()), ..pod.spec("true") };
+    assert!(pod.refused(&pod.spec("").with_command(vec![])).await.contains("set `command`"));
+    let relative = pod.spec("true").with_working_dir("here");
     assert!(pod.refused(&relative).await.contains("workingDir here must be absolute"));
 }
 
@@ -111,7 +111,7 @@ async fn run_as_non_root_rejects_root() {
     let fixture = Fixture::new().await;
     let pod = fixture.pod("root").await;
     let identity = Identity { non_root: true, ..Identity::default() };
-    let message = pod.refused(&ContainerSpec { identity, ..pod.spec("true") }).await;
+    let message = pod.refused(&pod.spec("true").with_identity(identity)).await;
     assert!(message.contains("runAsNonRoot"), "{message}");
 }
 
@@ -138,7 +138,7 @@ async fn hostname_and_fs_group_are_applied() {
         Identity { user: Some(1234), group: Some(1234), supplemental_groups: vec![4321], ..Identity::default() };
     let script = "cat /proc/sys/kernel/hostname; touch /mnt/room/new; stat -c '%g %a' /mnt/room /mnt/room/new; \
                   cat /mnt/shelf/d/f; echo; stat -L -c '%g %a' /mnt/shelf/d /mnt/shelf/d/f";
-    let spec = ContainerSpec { identity, mounts: vec![mount("room"), mount("shelf")], ..pod.spec(script) };
+    let spec = pod.spec(script).with_identity(identity).with_mounts(vec![mount("room"), mount("shelf")]);
     let printed = pod.output(&spec).await;
     let expected = ["my-pod", "4321 2777", "4321 644", "words", "4321 2755", "4321 440"];
     assert_eq!(printed.lines().collect::<Vec<_>>(), expected);

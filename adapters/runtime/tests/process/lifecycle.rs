@@ -1,11 +1,9 @@
 //! Start, exit, exec and errors.
 
-use crate::fixture::{Fixture, TIMEOUT, event, is_running, program, sandbox, until};
+use crate::fixture::{Fixture, SpecExt as _, TIMEOUT, event, is_running, program, sandbox, until};
 use std::time::{Duration, Instant};
 use steersman_domain::Uid;
-use steersman_domain::ports::{
-    ContainerSpec, LogQuery, Runtime, RuntimeError, RuntimeEvent, StartOptions, TerminationMessage,
-};
+use steersman_domain::ports::{LogQuery, Runtime, RuntimeError, RuntimeEvent, TerminationMessage};
 
 #[tokio::test]
 async fn exits_are_delivered_once_to_every_subscription() {
@@ -16,7 +14,7 @@ async fn exits_are_delivered_once_to_every_subscription() {
     let exit = pod.run(&pod.spec("exit 3")).await;
     assert_eq!((exit.exit_code, exit.signal, exit.oom_killed), (3, 0, false));
     assert!(exit.started_at_micros > 0 && exit.finished_at_micros >= exit.started_at_micros);
-    let killed = pod.run(&ContainerSpec { attempt: 1, ..pod.spec("kill -9 $$") }).await;
+    let killed = pod.run(&pod.spec("kill -9 $$").with_attempt(1)).await;
     assert_eq!((killed.exit_code, killed.signal), (137, 9));
     for events in [&mut first, &mut second] {
         let mut seen = Vec::new();
@@ -39,7 +37,7 @@ async fn repeating_a_start_changes_nothing() {
     let spec = pod.spec("sleep 60");
     let first = pod.start(&spec).await;
     assert_eq!(pod.start(&spec).await, first);
-    let other = fixture.runtime().start_container(&ContainerSpec { attempt: 1, ..spec }).await;
+    let other = fixture.runtime().start_container(&spec.with_attempt(1)).await;
     assert!(matches!(&other, Err(RuntimeError::Unavailable(m)) if m.contains("attempt 0")), "{other:?}");
 }
 
@@ -83,11 +81,10 @@ async fn a_termination_message_is_left_without_a_trace_on_the_host() {
     let pod = fixture.pod("message").await;
     let host = || std::fs::read("/dev/termination-log").unwrap_or_default();
     let before = host();
-    let mut options = StartOptions::default();
-    options.termination_message = TerminationMessage { path: "/dev/termination-log".into(), log_on_error: true };
     let end = async |attempt: u32, script: &str| {
-        let spec = ContainerSpec { attempt, ..pod.spec(script) };
-        fixture.runtime().start_container_with(&spec, &options).await.unwrap();
+        let mut spec = pod.spec(script).with_attempt(attempt);
+        spec.termination_message = TerminationMessage { path: "/dev/termination-log".into(), log_on_error: true };
+        fixture.runtime().start_container(&spec).await.unwrap();
         until("the end", || async {
             let exit = pod.record("app").await.filter(|c| c.attempt == attempt).and_then(|c| c.exit);
             exit.map(|exit| exit.message.to_string()).ok_or_else(|| "it runs".to_owned())
@@ -171,7 +168,7 @@ async fn exec_failures_report_the_cause() {
         (path("nonsense"), 126, "not a program"),
     ];
     for (attempt, (program, code, expected)) in (0..).zip(cases) {
-        let spec = ContainerSpec { command: vec![program], attempt, ..pod.spec("") };
+        let spec = pod.spec("").with_command(vec![program]).with_attempt(attempt);
         match fixture.runtime().start_container(&spec).await {
             Err(RuntimeError::CannotRun { message, exit_code, .. }) => {
                 assert_eq!(exit_code, code, "{message}");
@@ -180,7 +177,7 @@ async fn exec_failures_report_the_cause() {
             other => panic!("{other:?}"),
         }
     }
-    let spec = ContainerSpec { working_dir: Some("/no/such/dir".into()), attempt: 9, ..pod.spec("true") };
+    let spec = pod.spec("true").with_working_dir("/no/such/dir").with_attempt(9);
     let error = fixture.runtime().start_container(&spec).await.unwrap_err();
     assert!(error.to_string().contains("working directory /no/such/dir: no such file or directory"), "{error}");
     assert_eq!(pod.record("app").await, None, "a failed start leaves no record");

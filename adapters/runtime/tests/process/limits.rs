@@ -1,8 +1,8 @@
 //! Limits by cgroups.
 
-use crate::fixture::{Fixture, Pod};
+use crate::fixture::{Fixture, Pod, SpecExt as _};
 use std::path::{Path, PathBuf};
-use steersman_domain::ports::{ContainerSpec, Limits, LogQuery, Runtime, StartOptions};
+use steersman_domain::ports::{Limits, LogQuery, Runtime};
 
 /// Returns a world on a host where root can limit these resources.
 async fn fixture_with_limits(resources: &[&str]) -> Fixture {
@@ -40,10 +40,10 @@ async fn a_container_over_its_memory_limit_is_reported_as_oom_killed() {
     let limits = Limits { memory_limit_bytes: 24 << 20, ..Limits::default() };
     // The shell itself uses the memory.
     let script = "x=0123456789abcdef; while :; do x=$x$x; done";
-    let exit = pod.run(&ContainerSpec { limits, ..pod.spec(script) }).await;
+    let exit = pod.run(&pod.spec(script).with_limits(limits)).await;
     assert!(exit.oom_killed, "{exit:?}");
     assert_eq!((exit.exit_code, exit.signal), (137, 9));
-    let fine = pod.run(&ContainerSpec { limits, attempt: 1, ..pod.spec("exit 1") }).await;
+    let fine = pod.run(&pod.spec("exit 1").with_limits(limits).with_attempt(1)).await;
     assert!(!fine.oom_killed, "{fine:?}");
 }
 
@@ -54,7 +54,7 @@ async fn a_container_cannot_start_more_processes_than_its_limit() {
     let pod = fixture.pod("pids").await;
     let limits = Limits { pids_limit: 4, ..Limits::default() };
     let script = "for i in 1 2 3 4 5 6 7 8; do sleep 30 & done; echo never";
-    let exit = pod.run(&ContainerSpec { limits, ..pod.spec(script) }).await;
+    let exit = pod.run(&pod.spec(script).with_limits(limits)).await;
     let text = pod.log(LogQuery::default()).await.unwrap();
     assert!(exit.exit_code != 0 && text.contains("fork"), "{exit:?}: {text}");
 }
@@ -67,7 +67,7 @@ async fn a_cpu_limit_throttles_a_busy_container() {
     let limits = Limits { cpu_limit_milli: 100, cpu_request_milli: 50, ..Limits::default() };
     // One second of wall time at a tenth of a core.
     let script = "timeout 1 sh -c 'while :; do :; done'; cat /proc/$$/stat | cut -d' ' -f16";
-    let text = pod.output(&ContainerSpec { limits, ..pod.spec(script) }).await;
+    let text = pod.output(&pod.spec(script).with_limits(limits)).await;
     let ticks: u64 = text.trim().parse().unwrap();
     assert!(ticks <= 40, "a tenth of 100 ticks was allowed, but {ticks} were used");
 }
@@ -78,7 +78,7 @@ async fn cgroups_are_removed_with_their_containers() {
     let fixture = fixture_with_limits(&["memory", "pids", "cpu"]).await;
     let pod = fixture.pod("tidy").await;
     let limits = Limits { memory_limit_bytes: 64 << 20, pids_limit: 50, cpu_limit_milli: 500, cpu_request_milli: 100 };
-    pod.start(&ContainerSpec { limits, ..pod.spec("sleep 60") }).await;
+    pod.start(&pod.spec("sleep 60").with_limits(limits)).await;
     assert!(!groups_of(&fixture).is_empty());
     fixture.runtime().remove_sandbox(&pod.uid).await.unwrap();
     assert_eq!(groups_of(&fixture), Vec::<PathBuf>::new());
@@ -92,10 +92,10 @@ async fn pod_weight_follows_the_requests_of_running_containers() {
     let requests = |cpu_request_milli| Limits { cpu_request_milli, ..Limits::default() };
     let large = fixture.pod("large").await;
     let small = fixture.pod("small").await;
-    large.start(&ContainerSpec { limits: requests(500), ..large.spec("sleep 60") }).await;
-    let second = ContainerSpec { limits: requests(400), name: "second".into(), ..large.spec("sleep 60") };
+    large.start(&large.spec("sleep 60").with_limits(requests(500))).await;
+    let second = large.spec("sleep 60").with_limits(requests(400)).with_name("second");
     large.start(&second).await;
-    small.start(&ContainerSpec { limits: requests(100), ..small.spec("sleep 60") }).await;
+    small.start(&small.spec("sleep 60").with_limits(requests(100))).await;
     assert_eq!(weight(&large).unwrap() / weight(&small).unwrap(), 9);
     fixture.runtime().stop_container(&large.uid, "second", std::time::Duration::ZERO).await.unwrap();
     assert_eq!(weight(&large).unwrap() / weight(&small).unwrap(), 5);
@@ -103,12 +103,6 @@ async fn pod_weight_follows_the_requests_of_running_containers() {
 
 fn limited(cpu_milli: i64, mebibytes: i64) -> Limits {
     Limits { cpu_request_milli: 10, cpu_limit_milli: cpu_milli, memory_limit_bytes: mebibytes << 20, pids_limit: 0 }
-}
-
-fn with_pod_limits(limits: Limits) -> StartOptions {
-    let mut options = StartOptions::default();
-    options.pod_limits = Some(limits);
-    options
 }
 
 #[tokio::test]
@@ -122,8 +116,8 @@ async fn the_limits_of_a_pod_rise_and_sink_with_those_of_its_containers() {
         (quota / 100, setting(&pod, ["memory.limit_in_bytes", "memory.max"]).unwrap() >> 20)
     };
     for name in ["a", "b"] {
-        let spec = ContainerSpec { name: name.into(), limits: limited(500, 32), ..pod.spec("sleep 60") };
-        runtime.start_container_with(&spec, &with_pod_limits(limited(1000, 64))).await.unwrap();
+        let spec = pod.spec("sleep 60").with_name(name).with_limits(limited(500, 32));
+        runtime.start_container(&spec.with_pod_limits(limited(1000, 64))).await.unwrap();
         assert_eq!(enforced(), (1000, 64));
     }
     runtime.resize_container_with(&pod.uid, "a", &limited(1500, 96), &limited(2000, 128)).await.unwrap();
@@ -145,11 +139,7 @@ async fn the_limits_of_a_pod_rise_and_sink_with_those_of_its_containers() {
 async fn the_containers_of_a_pod_may_together_have_more_cpu_than_their_node() {
     let fixture = fixture_with_limits(&["cpu"]).await;
     let pod = fixture.pod("wide").await;
-    let limited_to = |name: &str, cpu_milli| ContainerSpec {
-        name: name.into(),
-        limits: limited(cpu_milli, 0),
-        ..pod.spec("sleep 60")
-    };
+    let limited_to = |name: &str, cpu_milli| pod.spec("sleep 60").with_name(name).with_limits(limited(cpu_milli, 0));
     pod.start(&limited_to("a", 600)).await;
     for node in groups_of(&fixture).iter().filter_map(|group| group.parent()) {
         for file in ["cpu.cfs_quota_us", "cpu.max"].map(|name| node.join(name)).iter().filter(|file| file.exists()) {
@@ -157,9 +147,9 @@ async fn the_containers_of_a_pod_may_together_have_more_cpu_than_their_node() {
         }
     }
     let runtime = fixture.runtime();
-    runtime.start_container_with(&limited_to("b", 100), &with_pod_limits(limited(700, 0))).await.unwrap();
+    runtime.start_container(&limited_to("b", 100).with_pod_limits(limited(700, 0))).await.unwrap();
     runtime.resize_container_with(&pod.uid, "b", &limited(900, 0), &limited(1500, 0)).await.unwrap();
-    runtime.start_container_with(&limited_to("c", 900), &with_pod_limits(limited(2400, 0))).await.unwrap();
+    runtime.start_container(&limited_to("c", 900).with_pod_limits(limited(2400, 0))).await.unwrap();
 }
 
 #[tokio::test]
@@ -169,18 +159,17 @@ async fn the_memory_that_a_container_leaves_counts_for_its_pod() {
     let runtime = fixture.runtime();
     let pod = fixture.pod("files").await;
     let memory = tempfile::tempdir_in("/dev/shm").unwrap();
-    let fill = |name: &str| ContainerSpec {
-        name: name.into(),
-        ..pod.spec(&format!("exec head -c 12000000 /dev/zero > {}/{name}", memory.path().display()))
+    let fill = |name: &str| {
+        pod.spec(&format!("exec head -c 12000000 /dev/zero > {}/{name}", memory.path().display())).with_name(name)
     };
     assert_eq!(pod.run(&fill("first")).await.exit_code, 0);
     assert!(runtime.memory_usage(&pod.uid).await.unwrap() >= 12_000_000);
 
-    let idle = ContainerSpec { limits: limited(0, 8), ..pod.spec("sleep 60") };
-    let error = runtime.start_container_with(&idle, &with_pod_limits(limited(0, 8))).await.unwrap_err();
+    let idle = pod.spec("sleep 60").with_limits(limited(0, 8));
+    let error = runtime.start_container(&idle.with_pod_limits(limited(0, 8))).await.unwrap_err();
     assert!(error.to_string().contains("below the pod's current usage"), "{error}");
-    let done = ContainerSpec { limits: limited(0, 20), ..pod.spec("true") };
-    runtime.start_container_with(&done, &with_pod_limits(limited(0, 20))).await.unwrap();
+    let done = pod.spec("true").with_limits(limited(0, 20));
+    runtime.start_container(&done.with_pod_limits(limited(0, 20))).await.unwrap();
     runtime.stop_container(&pod.uid, "app", std::time::Duration::ZERO).await.unwrap();
     assert!(pod.run(&fill("second")).await.oom_killed);
 }

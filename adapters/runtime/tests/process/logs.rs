@@ -1,9 +1,9 @@
 //! Logs of real containers.
 
-use crate::fixture::{Fixture, TIMEOUT};
+use crate::fixture::{Fixture, SpecExt as _, TIMEOUT};
 use std::time::Duration;
 use steersman_domain::Time;
-use steersman_domain::ports::{ContainerSpec, LogQuery, Runtime, RuntimeError};
+use steersman_domain::ports::{LogQuery, Runtime, RuntimeError};
 
 #[tokio::test]
 async fn a_rotated_log_is_read_across_its_files() {
@@ -66,7 +66,7 @@ async fn the_previous_log_is_retained_and_older_ones_are_deleted() {
     let fixture = Fixture::new().await;
     let pod = fixture.pod("previous").await;
     for attempt in 0..3 {
-        pod.run(&ContainerSpec { attempt, ..pod.spec(&format!("echo start {attempt}")) }).await;
+        pod.run(&pod.spec(&format!("echo start {attempt}")).with_attempt(attempt)).await;
     }
     let log = async |attempt| pod.log(LogQuery { attempt, ..LogQuery::default() }).await;
     assert_eq!(log(None).await.unwrap(), "start 2\n");

@@ -1,9 +1,9 @@
 //! Pauses of pods.
 
-use crate::fixture::{Fixture, Pod, until};
+use crate::fixture::{Fixture, Pod, SpecExt as _, until};
 use std::path::Path;
 use std::time::Duration;
-use steersman_domain::ports::{ContainerSpec, Runtime as _};
+use steersman_domain::ports::Runtime as _;
 
 const LONG: Duration = Duration::from_secs(600);
 
@@ -36,7 +36,7 @@ async fn a_paused_pod_neither_writes_nor_starts_anything() {
     let before = length(&file);
     let script = format!("echo >>{}", file.display());
     let command = ["/bin/sh".to_owned(), "-c".to_owned(), script.clone()];
-    let second = ContainerSpec { name: "second".into(), ..pod.spec(&script) };
+    let second = pod.spec(&script).with_name("second");
     let resume = async {
         // The writer would have written twenty times by then.
         tokio::time::sleep(Duration::from_millis(200)).await;

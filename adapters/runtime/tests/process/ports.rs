@@ -1,6 +1,6 @@
 //! Wildcard binds are rewritten to the pod's address.
 
-use crate::fixture::{Fixture, Pod, SharedDir, TIMEOUT, program, until};
+use crate::fixture::{Fixture, Pod, SharedDir, SpecExt as _, TIMEOUT, program, until};
 use rustix::io::Errno;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
@@ -33,7 +33,7 @@ impl BindResult {
 pub(crate) fn bind(pod: &Pod<'_>, mode: &str, address: impl Into<SocketAddr>) -> ContainerSpec {
     let program = program().into_os_string().into_string().unwrap();
     let command = vec![program, mode.to_owned(), address.into().to_string(), pod.uid.to_string()];
-    ContainerSpec { command, ..pod.spec("") }
+    pod.spec("").with_command(command)
 }
 
 pub(crate) async fn greeting(address: SocketAddr) -> String {
@@ -84,7 +84,7 @@ async fn pods_share_a_port_each_at_its_own_address() {
         assert_eq!(greeting(address).await, pod.uid.as_str());
     }
     // The port is in use within the same pod.
-    let again = ContainerSpec { name: "again".into(), ..bind(&one, "bind", (Ipv4Addr::UNSPECIFIED, port)) };
+    let again = bind(&one, "bind", (Ipv4Addr::UNSPECIFIED, port)).with_name("again");
     assert_eq!(BindResult::parse(&one.output(&again).await).address, Err(Errno::ADDRINUSE));
 }
 
@@ -167,7 +167,7 @@ async fn another_user_and_commands_are_rewritten_too() {
     let identity = Identity { user: Some(65534), ..Identity::default() };
     let shared = SharedDir::new();
     let program = shared.copy(&program()).into_os_string().into_string().unwrap();
-    let mut spec = ContainerSpec { identity, ..bind(&pod, "serve", (Ipv4Addr::UNSPECIFIED, free_port())) };
+    let mut spec = bind(&pod, "serve", (Ipv4Addr::UNSPECIFIED, free_port())).with_identity(identity);
     spec.command[0].clone_from(&program);
     pod.start(&spec).await;
     assert_eq!(bound(&pod).await.address.unwrap().ip(), pod.ip);
@@ -186,7 +186,7 @@ async fn a_pod_owns_the_low_ports_of_its_address_and_no_others() {
     let program = shared.copy(&program()).into_os_string().into_string().unwrap();
     let run = async |attempt: u32, ip: Ipv4Addr| {
         let identity = Identity { user: Some(65534), ..Identity::default() };
-        let mut spec = ContainerSpec { identity, attempt, ..bind(&pod, "bind", (ip, LOW_PORT)) };
+        let mut spec = bind(&pod, "bind", (ip, LOW_PORT)).with_identity(identity).with_attempt(attempt);
         spec.command[0].clone_from(&program);
         BindResult::parse(&pod.output(&spec).await).address
     };

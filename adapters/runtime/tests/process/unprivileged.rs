@@ -1,7 +1,7 @@
 //! Behaviour without root: supported and rejected features. As root, each test reruns itself as
 //! another user.
 
-use crate::fixture::{Fixture, SharedDir, is_running, program, shim, until};
+use crate::fixture::{Fixture, SharedDir, SpecExt as _, is_running, program, shim, until};
 use crate::ports::{LOW_PORT, bind, bound, free_port, greeting, is_privileged};
 use rustix::io::Errno;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -9,7 +9,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use steersman_domain::ports::{ContainerSpec, Identity, Limits, LogQuery, Mount, Runtime, VolumeContent};
+use steersman_domain::ports::{Identity, Limits, LogQuery, Mount, Runtime, VolumeContent};
 
 const NOBODY: u32 = 65534;
 
@@ -62,7 +62,7 @@ fn limits_are_not_enforced_but_never_silently() {
         assert_eq!(of("VolumeMounts").status, "False");
         let pod = fixture.pod("limited").await;
         let limits = Limits { memory_limit_bytes: 64 << 20, pids_limit: 100, ..Limits::default() };
-        assert_eq!(pod.run(&ContainerSpec { limits, ..pod.spec("exit 0") }).await.exit_code, 0);
+        assert_eq!(pod.run(&pod.spec("exit 0").with_limits(limits)).await.exit_code, 0);
     });
 }
 
@@ -115,14 +115,14 @@ fn volumes_are_links_below_the_working_directory() {
             sub_path: "".into(),
             read_only,
         };
-        let spec = |mounts| ContainerSpec {
-            mounts,
-            working_dir: Some(work.clone()),
-            ..pod.spec("cat etc/conf/key; echo x > scratch/file && cat scratch/file")
+        let spec = |mounts| {
+            pod.spec("cat etc/conf/key; echo x > scratch/file && cat scratch/file")
+                .with_mounts(mounts)
+                .with_working_dir(&work)
         };
         let good = vec![mount("conf", &work.join("etc/conf"), true), mount("scratch", &work.join("scratch"), false)];
         assert_eq!(pod.output(&spec(good)).await, "valuex\n");
-        let refused = |mounts| ContainerSpec { attempt: 1, ..spec(mounts) };
+        let refused = |mounts| spec(mounts).with_attempt(1);
         let message = pod.refused(&refused(vec![mount("conf", Path::new("/etc/conf"), false)])).await;
         assert!(message.contains("inside the container's workingDir"), "{message}");
         let message = pod.refused(&refused(vec![mount("scratch", &work.join("s2"), true)])).await;
@@ -146,12 +146,12 @@ fn settings_that_need_root_are_rejected() {
             (Identity { allow_privilege_escalation: true, ..Identity::default() }, "allowPrivilegeEscalation"),
             (Identity { add_capabilities: vec!["SYS_TIME".into()], ..Identity::default() }, "does not have it"),
         ] {
-            let message = pod.refused(&ContainerSpec { identity, ..pod.spec("true") }).await;
+            let message = pod.refused(&pod.spec("true").with_identity(identity)).await;
             assert!(message.contains(expected), "{message}");
         }
         let me = rustix::process::geteuid().as_raw();
         let identity = Identity { user: Some(me), non_root: true, ..Identity::default() };
-        pod.start(&ContainerSpec { identity, ..pod.spec("id -u; sleep 60") }).await;
+        pod.start(&pod.spec("id -u; sleep 60").with_identity(identity)).await;
         until("its user", || async {
             let text = pod.log(LogQuery::default()).await.unwrap();
             if text == format!("{me}\n") { Ok(()) } else { Err(text) }

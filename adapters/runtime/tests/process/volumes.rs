@@ -1,8 +1,8 @@
 //! Volumes in real containers.
 
-use crate::fixture::{Fixture, Pod};
+use crate::fixture::{Fixture, Pod, SpecExt as _};
 use std::path::{Path, PathBuf};
-use steersman_domain::ports::{ContainerSpec, Identity, Mount, Runtime, VolumeContent};
+use steersman_domain::ports::{Identity, Mount, Runtime, VolumeContent};
 
 fn mount(volume: &str, path: impl Into<PathBuf>) -> Mount {
     Mount { volume: volume.into(), path: path.into(), sub_path: PathBuf::new(), read_only: false }
@@ -35,7 +35,7 @@ async fn files_are_mounted_at_new_paths_and_updated_while_running() {
                   echo x > /etc/steersman-test/nested/file && echo y > /var/steersman-test/in && \
                   cat /etc/steersman-test/nested/made/here/in && echo ok; \
                   while [ \"$(cat /steersman-test/conf/a.txt)\" = one ]; do sleep 0.01; done; echo changed";
-    pod.start(&ContainerSpec { mounts, ..pod.spec(script) }).await;
+    pod.start(&pod.spec(script).with_mounts(mounts)).await;
     let text = pod.logged("ok").await;
     assert_eq!(text, "onetwoy\nok\n");
     volume(&pod, "conf", &files(&[("a.txt", "three", 0o640)])).await;
@@ -61,7 +61,7 @@ async fn other_users_see_their_volumes_and_commands_see_them_too() {
     ];
     let identity = Identity { user: Some(65534), ..Identity::default() };
     let script = "cat /run/steersman-test/conf/key; echo w > /run/steersman-test/scratch/f && echo wrote; sleep 60";
-    pod.start(&ContainerSpec { mounts, identity, ..pod.spec(script) }).await;
+    pod.start(&pod.spec(script).with_mounts(mounts).with_identity(identity)).await;
     assert_eq!(pod.logged("wrote").await, "secretwrote\n");
     let command = ["sh", "-c", "id -u; cat /run/steersman-test/scratch/f"].map(str::to_owned);
     let got = fixture.runtime().exec(&pod.uid, "app", &command, crate::fixture::TIMEOUT).await.unwrap();
@@ -84,7 +84,7 @@ async fn read_only_is_read_only() {
     let script = "cat /mnt/steersman-host/file; echo x > /mnt/steersman-host/new || echo no; \
                   echo x > /tmp/steersman-test-new || echo no; echo x > /mnt/steersman-rw/new && echo yes; \
                   echo x > /dev/null && echo yes";
-    let text = pod.output(&ContainerSpec { mounts, identity, ..pod.spec(script) }).await;
+    let text = pod.output(&pod.spec(script).with_mounts(mounts).with_identity(identity)).await;
     let shown: Vec<_> = text.lines().filter(|l| !l.starts_with("/bin/sh:") && !l.starts_with("sh:")).collect();
     assert_eq!(shown, ["from the host", "no", "no", "yes", "yes"], "{text}");
     assert!(!host.join("new").exists());
@@ -101,12 +101,12 @@ async fn a_sub_path_stays_inside_its_volume() {
     std::os::unix::fs::symlink("/etc", data.join("escape")).unwrap();
     for sub in ["escape", "../..", "/etc", "escape/deeper"] {
         let mounts = vec![Mount { sub_path: sub.into(), ..mount("scratch", "/mnt/steersman-test") }];
-        let message = pod.refused(&ContainerSpec { mounts, ..pod.spec("true") }).await;
+        let message = pod.refused(&pod.spec("true").with_mounts(mounts)).await;
         assert!(message.contains("subPath"), "{message}");
     }
     volume(&pod, "conf", &files(&[("only", "me", 0o444)])).await;
     let mounts = vec![Mount { sub_path: "only".into(), ..mount("conf", "/etc/steersman-test-only") }];
-    assert_eq!(pod.output(&ContainerSpec { mounts, ..pod.spec("cat /etc/steersman-test-only") }).await, "me");
+    assert_eq!(pod.output(&pod.spec("cat /etc/steersman-test-only").with_mounts(mounts)).await, "me");
 }
 
 #[tokio::test]
@@ -119,7 +119,7 @@ async fn memory_volumes_are_limited_and_go_with_the_pod() {
     let mounts = vec![mount("fast", "/mnt/steersman-fast")];
     let script = "head -c 500000 /dev/zero > /mnt/steersman-fast/a && echo fits; \
                   head -c 2000000 /dev/zero > /mnt/steersman-fast/b || echo full";
-    let text = pod.output(&ContainerSpec { mounts, ..pod.spec(script) }).await;
+    let text = pod.output(&pod.spec(script).with_mounts(mounts)).await;
     assert!(text.contains("fits\n") && text.contains("full\n"), "{text}");
     let data = fixture.pod_dir(&pod.uid).join("volumes/fast/data");
     let mounted = || std::fs::read_to_string("/proc/self/mounts").unwrap().contains(data.to_str().unwrap());
@@ -132,7 +132,7 @@ async fn memory_volumes_are_limited_and_go_with_the_pod() {
 async fn an_unprepared_volume_is_an_error() {
     let fixture = Fixture::new().await;
     let pod = fixture.pod("unknown").await;
-    let spec = ContainerSpec { mounts: vec![mount("nothing", "/mnt/x")], ..pod.spec("true") };
+    let spec = pod.spec("true").with_mounts(vec![mount("nothing", "/mnt/x")]);
     let error = fixture.runtime().start_container(&spec).await.unwrap_err();
     assert!(error.to_string().contains("volume nothing has not been prepared"), "{error}");
     let missing = VolumeContent::Host { path: "/no/such/host/dir".into(), create: false };

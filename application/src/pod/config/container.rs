@@ -13,9 +13,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use steersman_domain::csi::VolumeDevice;
 use steersman_domain::ledger::Resources;
-use steersman_domain::ports::{
-    ContainerSpec, Identity, Limits, Mount, MountPropagation, StartOptions, TerminationMessage,
-};
+use steersman_domain::ports::{ContainerSpec, Identity, Limits, Mount, MountPropagation, TerminationMessage};
 use steersman_domain::{Container, Pod, Quantity, VolumeMount};
 
 /// The variables that the arguments and the mounts of a container refer to.
@@ -37,14 +35,15 @@ impl<'a> Variables<'a> {
     }
 }
 
-/// Returns the specification of one attempt. Commands and arguments are expanded with the
-/// environment.
+/// Returns the specification of one attempt, with the environment's variables expanded in its command and arguments.
+/// `pids_limit` and `capacity` come from the node.
 pub fn container_spec(
     pod: &Pod,
     container: &Container,
     attempt: u32,
     environment: Environment,
     pids_limit: i64,
+    capacity: &Resources,
 ) -> Result<ContainerSpec, ConfigError> {
     let words = container.command.iter().chain(&container.args);
     let variables = Variables::new(pod, &environment);
@@ -52,44 +51,29 @@ pub fn container_spec(
     let command = command.collect::<Result<_, _>>()?;
     let mounts = mounts(pod, container, &variables)?;
     drop(variables);
-    Ok(ContainerSpec {
-        pod: pod.metadata.uid.clone(),
-        name: container.name.clone(),
-        attempt,
-        init: pod.spec.init_containers.iter().any(|c| c.name == container.name && init_role(c) == Role::Init),
-        image: container.image.clone(),
-        command,
-        working_dir: (!container.working_dir.is_empty()).then(|| PathBuf::from(container.working_dir.as_str())),
-        identity: identity(pod, container)?,
-        limits: within_pod(pod, limits(container, pids_limit)),
-        mounts,
-        env: environment.variables,
-    })
-}
-
-/// Returns the start options that are not part of the specification. `capacity` is that of the node.
-pub fn pod_start_options(pod: &Pod, container: &Container, capacity: &Resources) -> StartOptions {
-    let mut options = start_options(container);
     let role = find_container(pod, &container.name).map_or(Role::Ephemeral, |(role, _)| role);
-    options.starts_once = starts_once(pod, role);
-    options.oom_score = oom_score(pod, container, role, capacity.memory_bytes);
-    options
-}
-
-/// Returns the start options that depend on the container alone.
-pub fn start_options(container: &Container) -> StartOptions {
-    let mut options = StartOptions::default();
-    options.termination_message = TerminationMessage {
+    let mut spec = ContainerSpec::new(pod.metadata.uid.clone(), &container.name, &container.image);
+    spec.attempt = attempt;
+    spec.init = pod.spec.init_containers.iter().any(|c| c.name == container.name && init_role(c) == Role::Init);
+    spec.command = command;
+    spec.env = environment.variables;
+    spec.working_dir = (!container.working_dir.is_empty()).then(|| PathBuf::from(container.working_dir.as_str()));
+    spec.identity = identity(pod, container)?;
+    spec.limits = within_pod(pod, limits(container, pids_limit));
+    spec.mounts = mounts;
+    spec.propagation = propagating_mounts(container);
+    spec.termination_message = TerminationMessage {
         path: PathBuf::from(container.termination_message_path.as_str()),
         log_on_error: container.termination_message_policy == "FallbackToLogsOnError",
     };
-    options.stdio = container.stdio();
+    spec.stdio = container.stdio();
+    spec.starts_once = starts_once(pod, role);
+    spec.oom_score = oom_score(pod, container, role, capacity.memory_bytes);
     let block = VolumeDevice::of(container).into_iter();
-    options.volume_devices = block.map(|device| (device.name, PathBuf::from(device.path.as_str()))).collect();
-    options.propagation = propagating_mounts(container);
+    spec.volume_devices = block.map(|device| (device.name, PathBuf::from(device.path.as_str()))).collect();
     let extended = container.resources.limits.iter().filter(|(name, _)| name.contains('/'));
-    options.devices = extended.map(|(name, amount)| (name.clone(), amount.value())).collect();
-    options
+    spec.devices = extended.map(|(name, amount)| (name.clone(), amount.value())).collect();
+    Ok(spec)
 }
 
 fn propagating_mounts(container: &Container) -> Vec<(PathBuf, MountPropagation)> {
@@ -201,7 +185,7 @@ mod tests {
                 {"mountPath": "/none", "mountPropagation": "None"},
                 {"mountPath": "/in", "mountPropagation": "HostToContainer"},
                 {"mountPath": "/both", "mountPropagation": "Bidirectional"}]});
-            start_options(&serde_json::from_value(container).unwrap()).propagation
+            propagating_mounts(&serde_json::from_value(container).unwrap())
         };
         let inward = (PathBuf::from("/in"), MountPropagation::HostToContainer);
         let both = (PathBuf::from("/both"), MountPropagation::Bidirectional);
@@ -262,7 +246,8 @@ mod tests {
             .into_iter()
             .collect();
         let environment = Environment { variables: vec![("WHAT".into(), "true".into())], skipped: Vec::new() };
-        let spec = container_spec(&Pod::default(), &container, 3, environment, 99).expect("valid");
+        let spec =
+            container_spec(&Pod::default(), &container, 3, environment, 99, &Resources::default()).expect("valid");
         assert_eq!(spec.command, ["/bin/true", "$(WHAT)", "$(NOT)"]);
         assert_eq!(
             spec.limits,

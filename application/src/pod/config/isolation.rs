@@ -1,11 +1,10 @@
 //! The namespaces of a pod and the confinement of its containers, for runtimes with images. Pure.
 
-use super::container::start_options;
 use super::error::ConfigError;
 use crate::sandbox::namespaces;
 use std::net::Ipv4Addr;
 use steersman_domain::container_network::{NO_HOST_LOOPBACK, NODE_LOOPBACK, seen_from_container};
-use steersman_domain::ports::{Image, SandboxOptions, StartOptions};
+use steersman_domain::ports::{ContainerSpec, Image, SandboxOptions};
 use steersman_domain::restrictions::Restrictions;
 use steersman_domain::{Container, Pod, Str, compose};
 
@@ -15,27 +14,19 @@ pub fn sandbox_options(pod: &Pod, host_ips: &[Str]) -> Result<SandboxOptions, Co
     namespaces(pod, host_ips, &[]).map_err(|error| ConfigError(error.to_string()))
 }
 
-/// Returns the start options of a container that runs in an image, without those that depend on its node.
-pub fn image_start_options(pod: &Pod, container: &Container, image: Image) -> Result<StartOptions, ConfigError> {
-    let mut options = start_options(container);
-    options.restrictions = restrictions(pod, container, "container")?;
-    Ok(with_image(options, pod, container, image))
-}
-
-/// Adds the start options of a container that runs in an image.
-pub fn with_image(mut options: StartOptions, pod: &Pod, container: &Container, image: Image) -> StartOptions {
-    options.image = Some(image);
-    options.keeps_entrypoint = container.command.is_empty();
-    options.no_new_privileges =
+/// Sets a container's image, along with the settings that only apply to runtimes that use images.
+pub fn set_image(spec: &mut ContainerSpec, pod: &Pod, container: &Container, image: Image) {
+    spec.resolved_image = Some(image);
+    spec.keeps_entrypoint = container.command.is_empty();
+    spec.no_new_privileges =
         container.security_context.as_ref().and_then(|context| context.allow_privilege_escalation) == Some(false);
-    options.ignores_image_groups = pod.spec.supplemental_groups_policy() == "Strict";
-    options.filled_volumes = filled_volumes(pod);
-    options.has_anonymous_volumes = compose::has_anonymous_volumes(pod);
-    options.keeps_files = compose::keeps_containers(pod);
-    options.image_user = pod.metadata.annotations.get(compose::USER).cloned();
-    options.target_container = container.target_container();
-    options.is_unconfined = pod.spec.seccomp_type(container) == "Unconfined";
-    options
+    spec.ignores_image_groups = pod.spec.supplemental_groups_policy() == "Strict";
+    spec.filled_volumes = filled_volumes(pod);
+    spec.has_anonymous_volumes = compose::has_anonymous_volumes(pod);
+    spec.keeps_files = compose::keeps_containers(pod);
+    spec.image_user = pod.metadata.annotations.get(compose::USER).cloned();
+    spec.target_container = container.target_container();
+    spec.is_unconfined = pod.spec.seccomp_type(container) == "Unconfined";
 }
 
 /// Returns the restrictions that a runtime has to enforce for a container. A runtime that does not know about

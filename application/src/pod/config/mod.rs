@@ -20,8 +20,8 @@ mod variables;
 mod volumes;
 
 pub use certificates::certificate_files;
+pub use container::container_spec;
 pub(super) use container::limits;
-pub use container::{container_spec, pod_start_options, start_options};
 pub use credentials::{
     CREDENTIALS_PATH, TOKEN_FILE, TOKEN_VOLUME, TokenFile, account_automounts, credential_files, credential_mount,
     pod_automounts, token_files, token_options,
@@ -32,7 +32,7 @@ pub use env::environment_for;
 pub use env::{EnvInput, Environment, environment};
 pub use error::ConfigError;
 pub use expand::expand;
-pub use isolation::{host_seen_from, image_start_options, restrictions, sandbox_options, with_image};
+pub use isolation::{host_seen_from, restrictions, sandbox_options, set_image};
 pub(crate) use sources::secret_values;
 pub use sources::{Sources, pull_credentials};
 pub use variables::ValueKind;

@@ -142,7 +142,6 @@ forward! {
         prepare_volume_with(pod: &Uid, name: &str, content: &VolumeContent, options: &VolumeOptions) -> Result<(), RuntimeError>;
         mount_nfs(pod: &Uid, name: &str, source: &NfsVolumeSource, options: &[Str]) -> Result<(), RuntimeError>;
         start_container(spec: &ContainerSpec) -> Result<ContainerRecord, RuntimeError>;
-        start_container_with(spec: &ContainerSpec, options: &StartOptions) -> Result<ContainerRecord, RuntimeError>;
         full_volumes() -> Vec<FullVolume>;
         headroom() -> Option<Headroom>;
         disk_usage(pod: &Uid) -> Option<DiskUsage>;

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use steersman::SystemClock;
-use steersman_domain::ports::{ContainerSpec, Identity, Limits, Runtime, SandboxOptions, SandboxSpec};
+use steersman_domain::ports::{ContainerSpec, Runtime, SandboxOptions, SandboxSpec};
 use steersman_domain::testing::runtime::{Programs, conformance};
 use steersman_runtime::{ProcessConfig, ProcessRuntime};
 use steersman_tests::process::{self, Signal};
@@ -13,19 +13,9 @@ use steersman_tests::steer::binary;
 use steersman_tests::wait::until;
 
 fn program(script: &str) -> ContainerSpec {
-    ContainerSpec {
-        pod: "".into(),
-        name: "".into(),
-        attempt: 0,
-        init: false,
-        image: "busybox:1".into(),
-        command: vec!["sh".into(), "-c".into(), script.into()],
-        env: Vec::new(),
-        working_dir: None,
-        identity: Identity::default(),
-        limits: Limits::default(),
-        mounts: Vec::new(),
-    }
+    let mut spec = ContainerSpec::new("".into(), "", "busybox:1");
+    spec.command = vec!["sh".into(), "-c".into(), script.into()];
+    spec
 }
 
 #[tokio::test]

@@ -17,12 +17,12 @@ use crate::process::wire::{ImageRoot, ImageVolume, Launch, LaunchRestrictions, M
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use steersman_domain::compose::STOP_SIGNAL;
-use steersman_domain::ports::{ContainerSpec, ImageStore as _, RuntimeError, StartOptions};
+use steersman_domain::ports::{ContainerSpec, ImageStore as _, RuntimeError};
 use steersman_domain::{Map, Str};
 
 /// Returns the image that the caller has provided, or else the one with the container's name.
-async fn image_id(images: &LocalImages, spec: &ContainerSpec, options: &StartOptions) -> Result<Str, RuntimeError> {
-    if let Some(image) = &options.image {
+async fn image_id(images: &LocalImages, spec: &ContainerSpec) -> Result<Str, RuntimeError> {
+    if let Some(image) = &spec.resolved_image {
         return Ok(image.id.clone());
     }
     let reference = spec.image.parse().or_else(|error| refuse(format!("{error}")))?;
@@ -37,28 +37,27 @@ pub(super) async fn prepare(
     images: &LocalImages,
     pod: &Pod,
     spec: &ContainerSpec,
-    options: &StartOptions,
 ) -> Result<Launch, RuntimeError> {
-    let image_id = image_id(images, spec, options).await?;
+    let image_id = image_id(images, spec).await?;
     let contents = images.contents(&image_id).map_err(|error| RuntimeError::Unavailable(error.to_string()))?;
     let config = &contents.config;
     let layers = &contents.layers;
     let [passwd, groups] = ["/etc/passwd", "/etc/group"].map(|path| accounts::read_file(layers, path));
-    let user = options.image_user.as_deref().or(config.user.as_deref());
+    let user = spec.image_user.as_deref().or(config.user.as_deref());
     let account = accounts::account(user.unwrap_or_default(), &spec.identity, &passwd, &groups);
     let mut account = account.map_err(|unknown| RuntimeError::Refused(unknown.to_string()))?;
-    if options.ignores_image_groups {
+    if spec.ignores_image_groups {
         account.groups.retain(|group| *group == account.group || spec.identity.supplemental_groups.contains(group));
     }
-    let image_volumes = image_volumes(images, pod, options)?;
+    let image_volumes = image_volumes(images, pod, spec)?;
     let mut mounts = Vec::new();
     let mut memory_volumes = Vec::new();
     for mount in &spec.mounts {
         let point = if let Some(volume) = image_volumes.iter().find(|volume| volume.name == mount.volume) {
             MountPoint { read_only: true, ..mount_point(volume.source.clone(), mount)? }
         } else {
-            let (mut point, kind) = volume_mount(inner, pod, options, mount)?;
-            point.is_filled = options.filled_volumes.contains(&mount.volume);
+            let (mut point, kind) = volume_mount(inner, pod, spec, mount)?;
+            point.is_filled = spec.filled_volumes.contains(&mount.volume);
             if let VolumeFile::Managed { files, pending_memory, .. } = kind {
                 point.read_only |= files;
                 memory_volumes.extend(pending_memory.map(|bytes| (point.source.clone(), bytes)));
@@ -69,8 +68,8 @@ pub(super) async fn prepare(
         mounts.push(MountPoint { target: Path::new("/").join(&point.target), ..point });
     }
     log_mounts::add(&pod.dir, &mut mounts).map_err(|error| RuntimeError::Unavailable(format!("/var/log: {error}")))?;
-    let volumes = declared_volumes(pod, config, spec, options, &mut mounts)?;
-    let mut termination = options.termination_message.clone();
+    let volumes = declared_volumes(pod, config, spec, &mut mounts)?;
+    let mut termination = spec.termination_message.clone();
     if mounts.iter().any(|mount| mount.target == termination.path) {
         termination.path.clear();
     }
@@ -80,35 +79,35 @@ pub(super) async fn prepare(
         name: spec.name.clone(),
         attempt: spec.attempt,
         id: container_id(pod, spec),
-        command: command(config, spec, options.keeps_entrypoint)?,
+        command: command(config, spec)?,
         env: environment(pod, config, spec, &account.home),
         binary_env: Vec::new(),
         working_dir: Some(directory.map_or_else(|| PathBuf::from("/"), |directory| Path::new("/").join(directory))),
-        credentials: credentials(inner, images.helper().ids(), account, spec, options)?,
+        credentials: credentials(inner, images.helper().ids(), account, spec)?,
         limits: spec.limits,
-        pod_limits: options.pod_limits,
+        pod_limits: spec.pod_limits,
         mounts,
         read_only_root: spec.identity.read_only_root,
         hostname: None,
         rewrite_binds: false,
         termination,
-        stdio: options.stdio,
-        starts_once: options.starts_once,
+        stdio: spec.stdio,
+        starts_once: spec.starts_once,
         is_init: spec.init,
-        oom_score: options.oom_score,
+        oom_score: spec.oom_score,
         restrictions: LaunchRestrictions::default(),
         image: Some(ImageRoot {
             stop_signal: stop_signal(&pod.sandbox.spec.annotations, config.stop_signal.as_deref())?,
             layers: contents.layers,
-            kept: if options.keeps_files { Some(kept_root(inner, pod, spec, image_id).await?) } else { None },
+            kept: if spec.keeps_files { Some(kept_root(inner, pod, spec, image_id).await?) } else { None },
             volumes,
             memory_volumes,
             image_volumes,
             devices: Vec::new(),
             links: Vec::new(),
             is_privileged: spec.identity.privileged,
-            is_unconfined: options.is_unconfined,
-            target_container: options.target_container.clone(),
+            is_unconfined: spec.is_unconfined,
+            target_container: spec.target_container.clone(),
         }),
     })
 }
@@ -132,13 +131,12 @@ fn declared_volumes(
     pod: &Pod,
     config: &RunConfig,
     spec: &ContainerSpec,
-    options: &StartOptions,
     mounts: &mut Vec<MountPoint>,
 ) -> Result<Vec<PathBuf>, RuntimeError> {
     let mut volumes: Vec<_> = config.volumes.iter().flatten().map(|(path, _)| Path::new("/").join(path)).collect();
     volumes.retain(|path| !mounts.iter().any(|mount| path.starts_with(&mount.target)));
     // If the shim cannot populate the volumes, they would hide the image's files.
-    if options.has_anonymous_volumes && !options.keeps_files && pod.supports(Feature::FilledVolumes) {
+    if spec.has_anonymous_volumes && !spec.keeps_files && pod.supports(Feature::FilledVolumes) {
         let anonymous = anonymous_volumes::take(&pod.dir, &spec.name, &mut volumes);
         mounts.extend(anonymous.map_err(|error| RuntimeError::Unavailable(format!("anonymous volumes: {error}")))?);
     }
@@ -146,9 +144,9 @@ fn declared_volumes(
 }
 
 /// Returns the images that a container mounts as volumes.
-fn image_volumes(images: &LocalImages, pod: &Pod, options: &StartOptions) -> Result<Vec<ImageVolume>, RuntimeError> {
+fn image_volumes(images: &LocalImages, pod: &Pod, spec: &ContainerSpec) -> Result<Vec<ImageVolume>, RuntimeError> {
     let mut volumes = Vec::new();
-    for (name, image) in &options.image_volumes {
+    for (name, image) in &spec.image_volumes {
         pod.require_for_start(Feature::ImageVolumes)?;
         if !layout::is_safe_name(name) {
             return refuse(format!("{name:?} is not a valid volume name"));
@@ -161,8 +159,8 @@ fn image_volumes(images: &LocalImages, pod: &Pod, options: &StartOptions) -> Res
 }
 
 /// `command` replaces the entrypoint and the arguments of the image, `args` only its arguments.
-fn command(config: &RunConfig, spec: &ContainerSpec, keeps_entrypoint: bool) -> Result<Vec<String>, RuntimeError> {
-    let keeps_entrypoint = keeps_entrypoint || spec.command.is_empty();
+fn command(config: &RunConfig, spec: &ContainerSpec) -> Result<Vec<String>, RuntimeError> {
+    let keeps_entrypoint = spec.keeps_entrypoint || spec.command.is_empty();
     // `ENTRYPOINT [""]` removes that of the base image.
     let entrypoint =
         config.entrypoint.as_deref().filter(|words| keeps_entrypoint && *words != [""]).unwrap_or_default();
@@ -192,7 +190,6 @@ fn credentials(
     ids: &IdMap,
     account: Account,
     spec: &ContainerSpec,
-    options: &StartOptions,
 ) -> Result<Credentials, RuntimeError> {
     if spec.identity.non_root && account.user == 0 {
         return refuse("container has runAsNonRoot and image will run as root: set runAsUser to another user".into());
@@ -216,7 +213,7 @@ fn credentials(
         groups: (*ids != IdMap::Single).then_some(groups),
         capabilities: identity::container_capabilities(&spec.identity, available)?,
         reduce_bounding_set: true,
-        no_new_privs: options.no_new_privileges,
+        no_new_privs: spec.no_new_privileges,
     })
 }
 

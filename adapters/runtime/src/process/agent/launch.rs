@@ -17,7 +17,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Component, Path, PathBuf};
 use std::sync::atomic::Ordering;
 use steersman_domain::ports::{
-    CREDENTIALS_KUBECONFIG, CREDENTIALS_VOLUME, ContainerSpec, Mount, RuntimeError, StartOptions, TerminationMessage,
+    CREDENTIALS_KUBECONFIG, CREDENTIALS_VOLUME, ContainerSpec, Mount, RuntimeError, TerminationMessage,
 };
 
 /// Search path for programs if the container sets no `PATH`.
@@ -46,12 +46,12 @@ pub(super) fn check(inner: &Inner, spec: &ContainerSpec) -> Result<(), RuntimeEr
 }
 
 /// Adds the variables that are not UTF-8. They replace those of the image.
-pub(super) fn add_binary_variables(pod: &Pod, options: &StartOptions, launch: &mut Launch) -> Result<(), RuntimeError> {
-    let Some((first, _)) = options.binary_variables.first() else { return Ok(()) };
+pub(super) fn add_binary_variables(pod: &Pod, spec: &ContainerSpec, launch: &mut Launch) -> Result<(), RuntimeError> {
+    let Some((first, _)) = spec.binary_variables.first() else { return Ok(()) };
     pod.require_for_start(Feature::BinaryVariable(first))?;
-    let names: BTreeSet<&String> = options.binary_variables.iter().map(|(name, _)| name).collect();
+    let names: BTreeSet<&String> = spec.binary_variables.iter().map(|(name, _)| name).collect();
     launch.env.retain(|(name, _)| !names.contains(name));
-    launch.binary_env.clone_from(&options.binary_variables);
+    launch.binary_env.clone_from(&spec.binary_variables);
     Ok(())
 }
 
@@ -73,11 +73,11 @@ pub(super) fn distinct_variables<'a>(variables: impl Iterator<Item = (&'a str, &
 pub(super) fn volume_mount(
     inner: &Inner,
     pod: &Pod,
-    options: &StartOptions,
+    spec: &ContainerSpec,
     mount: &Mount,
 ) -> Result<(MountPoint, VolumeFile), RuntimeError> {
     let (source, kind) = volumes::find(&pod.dir, &mount.volume)?;
-    let propagation = propagation::prepare(inner, pod, options, mount, &source)?;
+    let propagation = propagation::prepare(inner, pod, spec, mount, &source)?;
     Ok((MountPoint { propagation, ..mount_point(source, mount)? }, kind))
 }
 
@@ -96,7 +96,6 @@ pub(super) fn prepare(
     inner: &Inner,
     pod: &Pod,
     spec: &ContainerSpec,
-    options: &StartOptions,
     rewrite_binds: bool,
 ) -> Result<Launch, RuntimeError> {
     if spec.command.first().is_none_or(String::is_empty) {
@@ -144,16 +143,16 @@ pub(super) fn prepare(
         working_dir: spec.working_dir.clone(),
         credentials,
         limits: spec.limits,
-        pod_limits: options.pod_limits,
-        mounts: mounts(inner, pod, spec, options)?,
+        pod_limits: spec.pod_limits,
+        mounts: mounts(inner, pod, spec)?,
         read_only_root: spec.identity.read_only_root,
         hostname: inner.privileges.can_mount().then(|| pod.sandbox.spec.hostname.to_string()).filter(|n| !n.is_empty()),
         rewrite_binds,
-        termination: termination(inner, spec, &options.termination_message),
-        stdio: options.stdio,
-        starts_once: options.starts_once,
+        termination: termination(inner, spec),
+        stdio: spec.stdio,
+        starts_once: spec.starts_once,
         is_init: spec.init,
-        oom_score: options.oom_score,
+        oom_score: spec.oom_score,
         restrictions: LaunchRestrictions::default(),
         image: None,
     })
@@ -173,7 +172,8 @@ fn unmounted_kubeconfig(inner: &Inner, pod: &Pod, spec: &ContainerSpec) -> Optio
 
 /// Without mounts, a container has no file for its termination message. The end of its log can
 /// still replace it.
-fn termination(inner: &Inner, spec: &ContainerSpec, config: &TerminationMessage) -> TerminationMessage {
+fn termination(inner: &Inner, spec: &ContainerSpec) -> TerminationMessage {
+    let config = &spec.termination_message;
     let mounted = spec.mounts.iter().any(|mount| mount.path == config.path);
     let path = if inner.privileges.can_mount() && !mounted { config.path.clone() } else { PathBuf::new() };
     TerminationMessage { path, ..config.clone() }
@@ -203,15 +203,10 @@ fn missing_controllers(inner: &Inner, spec: &ContainerSpec) -> Vec<Controller> {
 
 /// As root, volumes are mounted in the container's mount namespace. Otherwise they are symbolic
 /// links below its working directory.
-fn mounts(
-    inner: &Inner,
-    pod: &Pod,
-    spec: &ContainerSpec,
-    options: &StartOptions,
-) -> Result<Vec<MountPoint>, RuntimeError> {
+fn mounts(inner: &Inner, pod: &Pod, spec: &ContainerSpec) -> Result<Vec<MountPoint>, RuntimeError> {
     let mut found = Vec::new();
     for mount in &spec.mounts {
-        let (point, kind) = volume_mount(inner, pod, options, mount)?;
+        let (point, kind) = volume_mount(inner, pod, spec, mount)?;
         let is_credentials = mount.volume == CREDENTIALS_VOLUME;
         if inner.privileges.can_mount() {
             if is_credentials {

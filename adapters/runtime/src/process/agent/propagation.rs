@@ -9,18 +9,18 @@ use crate::process::mount_table;
 use crate::process::user_namespace::is_in_user_namespace;
 use std::io;
 use std::path::Path;
-use steersman_domain::ports::{Mount, MountPropagation, RuntimeError, StartOptions};
+use steersman_domain::ports::{ContainerSpec, Mount, MountPropagation, RuntimeError};
 
 /// Returns the propagation of a mount whose volume is at `source`. Fails if the container's mounts should reach the
 /// host and cannot: a storage driver would then let pods write to the host's own disk.
 pub(super) fn prepare(
     inner: &Inner,
     pod: &Pod,
-    options: &StartOptions,
+    spec: &ContainerSpec,
     mount: &Mount,
     source: &Path,
 ) -> Result<MountPropagation, RuntimeError> {
-    let Some((_, propagation)) = options.propagation.iter().find(|(path, _)| *path == mount.path) else {
+    let Some((_, propagation)) = spec.propagation.iter().find(|(path, _)| *path == mount.path) else {
         return Ok(MountPropagation::None);
     };
     let unavailable = |error: io::Error| RuntimeError::Unavailable(format!("volume {}: {error}", source.display()));

@@ -21,13 +21,8 @@ const SELINUX_SWITCH: &str = "/sys/fs/selinux/enforce";
 /// The directory of `Localhost` profiles, below the kubelet's.
 const PROFILES: &str = "seccomp";
 
-pub(super) fn add(
-    inner: &Inner,
-    pod: &Pod,
-    spec: &ContainerSpec,
-    wanted: &Restrictions,
-    launch: &mut Launch,
-) -> Result<(), RuntimeError> {
+pub(super) fn add(inner: &Inner, pod: &Pod, spec: &ContainerSpec, launch: &mut Launch) -> Result<(), RuntimeError> {
+    let wanted = &spec.restrictions;
     check_supported(wanted)?;
     check_controllers(inner, pod, wanted)?;
     launch.restrictions.has_fixed_pod_limits = wanted.limits_pod_cpu || wanted.limits_pod_memory;

@@ -19,8 +19,8 @@ use steersman_domain::pod_logs::RunId;
 use steersman_domain::ports::{
     ContainerRecord, ContainerSpec, DiskCheck, DiskUsage, ExecOutput, ExitRecord, Headroom, HealthAction, HealthCheck,
     HealthMonitor, ImageStore, Limits, LogQuery, LogStream, MachineReading, MetricsSource, PodReading, PodStream,
-    Runtime, RuntimeError, RuntimeEvent, RuntimeEvents, SandboxOptions, SandboxRecord, SandboxSpec, StartOptions,
-    Statistics, StreamRequest, StreamTarget, Unhealthy, VolumeContent, VolumeOptions,
+    Runtime, RuntimeError, RuntimeEvent, RuntimeEvents, SandboxOptions, SandboxRecord, SandboxSpec, Statistics,
+    StreamRequest, StreamTarget, Unhealthy, VolumeContent, VolumeOptions,
 };
 use steersman_domain::{Condition, Map, NfsVolumeSource, Str, Uid};
 use steersman_network::health;
@@ -171,14 +171,6 @@ impl Runtime for ProcessRuntime {
     }
 
     async fn start_container(&self, spec: &ContainerSpec) -> Result<ContainerRecord, RuntimeError> {
-        self.start_container_with(spec, &StartOptions::default()).await
-    }
-
-    async fn start_container_with(
-        &self,
-        spec: &ContainerSpec,
-        options: &StartOptions,
-    ) -> Result<ContainerRecord, RuntimeError> {
         // Waits for a shim that is starting or ending.
         let locked = self.inner.lock_pod(&spec.pod).await.map(|(pod, _)| pod);
         let pod = locked.ok_or_else(|| RuntimeError::NotFound(format!("pod {}", spec.pod)))?;
@@ -191,13 +183,13 @@ impl Runtime for ProcessRuntime {
         }
         launch::check(&self.inner, spec)?;
         let mut launch = match &self.inner.images {
-            Some(images) => image_launch::prepare(&self.inner, images, &pod, spec, options).await?,
-            None => launch::prepare(&self.inner, &pod, spec, options, self.inner.rewriting().await.is_ok())?,
+            Some(images) => image_launch::prepare(&self.inner, images, &pod, spec).await?,
+            None => launch::prepare(&self.inner, &pod, spec, self.inner.rewriting().await.is_ok())?,
         };
-        launch::add_binary_variables(&pod, options, &mut launch)?;
-        restrictions::add(&self.inner, &pod, spec, &options.restrictions, &mut launch)?;
-        block_volumes::add(&self.inner, &pod, &options.volume_devices, &mut launch)?;
-        devices::add(&self.inner, &pod, &options.devices, &spec.env, &mut launch).await?;
+        launch::add_binary_variables(&pod, spec, &mut launch)?;
+        restrictions::add(&self.inner, &pod, spec, &mut launch)?;
+        block_volumes::add(&self.inner, &pod, &spec.volume_devices, &mut launch)?;
+        devices::add(&self.inner, &pod, &spec.devices, &spec.env, &mut launch).await?;
         if let Some(logs) = &self.inner.node.logs {
             let directory = pod.dir.clone();
             let next = RunId { uid: spec.pod.clone(), container: spec.name.clone(), attempt: spec.attempt };

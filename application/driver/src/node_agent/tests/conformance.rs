@@ -34,19 +34,7 @@ fn assert_fails(found: Result<(), String>, expected: &str) {
 }
 
 fn programs() -> testing::runtime::Programs {
-    let program = |image: &str| ContainerSpec {
-        pod: Uid::default(),
-        name: Str::default(),
-        attempt: 0,
-        init: false,
-        image: image.into(),
-        command: Vec::new(),
-        env: Vec::new(),
-        working_dir: None,
-        identity: Identity::default(),
-        limits: Limits::default(),
-        mounts: Vec::new(),
-    };
+    let program = |image: &str| ContainerSpec::new(Uid::default(), "", image);
     testing::runtime::Programs { stays: program("stays"), ends: program("ends"), code: 3 }
 }
 

@@ -16,7 +16,7 @@ use steersman_domain::csi::VolumeDrivers;
 use steersman_domain::ports::{
     Clock, ContainerRecord, ContainerSpec, DiskCheck, ExecOutput, ExitRecord, HealthAction, HealthCheck, HealthMonitor,
     ImageStore, LogQuery, LogStream, MetricsSource, PodReading, Runtime, RuntimeError, RuntimeEvents, SandboxRecord,
-    SandboxSpec, StartOptions, Unhealthy, VolumeContent,
+    SandboxSpec, Unhealthy, VolumeContent,
 };
 use steersman_domain::testing::{ManualClock, SeededEntropy};
 use steersman_domain::{Condition, Key, Kind, NfsVolumeSource, Object, Pod, Str, Uid};
@@ -61,8 +61,6 @@ pub(super) struct ScriptedRuntime {
     pub(super) closed_ports: Mutex<Vec<u16>>,
     /// Specifications of all starts.
     pub(super) starts: Mutex<Vec<ContainerSpec>>,
-    /// Options of all starts.
-    pub(super) start_options: Mutex<Vec<StartOptions>>,
     pub(super) accepts_credentials: AtomicBool,
     pub(super) images: Mutex<Option<Arc<dyn ImageStore>>>,
     /// While one of them fails, no sandbox can be removed.
@@ -155,15 +153,6 @@ impl Runtime for ScriptedRuntime {
         }
         self.starts.lock().push(spec.clone());
         self.inner.start_container(spec).await
-    }
-
-    async fn start_container_with(
-        &self,
-        spec: &ContainerSpec,
-        options: &StartOptions,
-    ) -> Result<ContainerRecord, RuntimeError> {
-        self.start_options.lock().push(options.clone());
-        self.start_container(spec).await
     }
 
     async fn stop_container(&self, pod: &Uid, name: &str, grace: Duration) -> Result<ExitRecord, RuntimeError> {
@@ -296,7 +285,6 @@ impl AgentFixture {
             images: Mutex::default(),
             disks: Mutex::default(),
             drivers: Mutex::default(),
-            start_options: Mutex::default(),
             accepts_credentials: AtomicBool::new(false),
         });
         let api = Arc::new(MemoryApi::default());

@@ -405,6 +405,21 @@ async fn a_private_image_on_the_node_serves_no_pod_without_valid_credentials() {
 }
 
 #[tokio::test]
+async fn a_wrapped_runtime_receives_the_security_settings_of_a_container() {
+    let (fixture, images) = fixture();
+    images.load(&"app:1".parse().unwrap());
+    let profile = json!({"type": "Localhost", "localhostProfile": "strict.json"});
+    let context = json!({"allowPrivilegeEscalation": false, "seccompProfile": profile});
+    let spec = json!({"containers": [{"name": "a", "image": "app:1", "securityContext": context}]});
+    fixture.create_pod("p", &spec.to_string());
+    fixture.until("p", Pod::is_ready).await;
+    let started = fixture.runtime.starts.lock().remove(0);
+    assert!(started.no_new_privileges);
+    assert!(started.restrictions.seccomp.is_some());
+    assert!(started.resolved_image.is_some());
+}
+
+#[tokio::test]
 async fn the_image_of_a_volume_is_pulled_by_its_own_policy() {
     let (fixture, images) = fixture();
     images.load(&"app:1".parse().unwrap());
@@ -418,10 +433,9 @@ async fn the_image_of_a_volume_is_pulled_by_its_own_policy() {
         fixture.delete_pod(&name, Some(0));
         fixture.until_gone(&name).await;
     }
-    let options = fixture.runtime.start_options.lock().remove(0);
-    let volumes: Vec<_> = options.image_volumes.iter().map(|(name, image)| format!("{name}={}", image.name)).collect();
-    assert_eq!(volumes, ["v=docker.io/library/data:1"]);
     let spec = fixture.runtime.starts.lock().remove(0);
+    let volumes: Vec<_> = spec.image_volumes.iter().map(|(name, image)| format!("{name}={}", image.name)).collect();
+    assert_eq!(volumes, ["v=docker.io/library/data:1"]);
     assert_eq!(spec.mounts.iter().map(|mount| mount.read_only).collect::<Vec<_>>(), [true, true]);
 }
 

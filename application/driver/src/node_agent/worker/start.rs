@@ -12,12 +12,12 @@ use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_application::pod::config::{
     CREDENTIALS_PATH, ConfigError, EnvInput, Sources, TOKEN_VOLUME, ValueKind, container_spec, credential_mount,
-    environment_for, host_seen_from, pod_start_options, restrictions, with_image,
+    environment_for, host_seen_from, restrictions, set_image,
 };
 use steersman_application::pod::{Block, Observation, StartFailure, grace};
 use steersman_application::sandbox::pod_limits;
 use steersman_domain::Key;
-use steersman_domain::ports::{CREDENTIALS_VOLUME, ContainerSpec, Runtime, RuntimeError, StartOptions};
+use steersman_domain::ports::{CREDENTIALS_VOLUME, ContainerSpec, Runtime, RuntimeError};
 
 /// Timeout of postStart hooks. The API defines none, and a hook that hangs must not block its
 /// container.
@@ -48,7 +48,7 @@ pub(super) async fn start(input: EffectInput, start: ContainerTarget, credential
         let message = format!("Container {} was stopped because its node could not reach any server", container.name);
         context.record_event(EventRecord::warning("Fenced", &container.name, message));
     }
-    let (mut spec, options) = match prepare(&input, &start, images).await {
+    let mut spec = match prepare(&input, &start, images).await {
         Ok(prepared) => prepared,
         Err(block) => {
             context.record_event(EventRecord::warning("Failed", &container.name, format!("Error: {}", block.message)));
@@ -68,7 +68,7 @@ pub(super) async fn start(input: EffectInput, start: ContainerTarget, credential
         return context.inbox.push(Observation::SandboxLost { message });
     }
     let permit = core.pauses.permit_start(&context.pod).await;
-    let started = guarded(runtime.start_container_with(&spec, &options)).await;
+    let started = guarded(runtime.start_container(&spec)).await;
     drop(permit);
     let record = match started {
         Ok(record) => record,
@@ -150,11 +150,7 @@ fn value_kind(runtime: &dyn Runtime) -> ValueKind {
 }
 
 /// Builds the container specification with all references resolved.
-async fn prepare(
-    input: &EffectInput,
-    start: &ContainerTarget,
-    images: Option<Images>,
-) -> Result<(ContainerSpec, StartOptions), Block> {
+async fn prepare(input: &EffectInput, start: &ContainerTarget, images: Option<Images>) -> Result<ContainerSpec, Block> {
     const REASON: &str = "CreateContainerConfigError";
     let context = &input.context;
     let last_sources = || input.state.last_sources.lock();
@@ -194,21 +190,25 @@ async fn prepare(
         }
         context.block(REASON, error.0, DEPENDENCY_RETRY_INTERVAL)
     };
-    let mut options = pod_start_options(pod, container, &core.config.capacity);
-    let environment = environment_for(env_input, value_kind(&*start.runtime), &mut options.binary_variables)
-        .map_err(wait_for_sources)?;
+    let mut binary_variables = Vec::new();
+    let environment =
+        environment_for(env_input, value_kind(&*start.runtime), &mut binary_variables).map_err(wait_for_sources)?;
     for skipped in &environment.skipped {
         context.record_event(EventRecord::warning("InvalidEnvironmentVariableNames", &container.name, skipped.clone()));
     }
+    let restrictions = restrictions(pod, container, start.runtime.handler())
+        .map_err(|error| context.block(REASON, error.0, REJECTED_RETRY_INTERVAL))?;
+    let config = &core.config;
+    let mut spec = container_spec(pod, container, start.attempt, environment, config.pids_limit, &config.capacity)
+        .map_err(wait_for_sources)?;
+    spec.restrictions = restrictions;
+    spec.binary_variables = binary_variables;
     // Another container may have been resized while this one waited for its image.
     let allocated = core.registry.view(&pod.metadata.uid).map(|view| view.pod);
-    options.pod_limits = Some(pod_limits(allocated.as_ref().unwrap_or(pod)));
-    options.restrictions = restrictions(pod, container, start.runtime.handler())
-        .map_err(|error| context.block(REASON, error.0, REJECTED_RETRY_INTERVAL))?;
+    spec.pod_limits = Some(pod_limits(allocated.as_ref().unwrap_or(pod)));
     if let Some(images) = images {
-        options.image_volumes = images.volumes;
-        options = with_image(options, pod, container, images.root);
+        spec.image_volumes = images.volumes;
+        set_image(&mut spec, pod, container, images.root);
     }
-    let spec = container_spec(pod, container, start.attempt, environment, core.config.pids_limit);
-    Ok((spec.map_err(wait_for_sources)?, options))
+    Ok(spec)
 }
