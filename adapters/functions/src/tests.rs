@@ -69,18 +69,11 @@ impl Fixture {
     }
 
     async fn sandbox(&self, name: &str, annotations: &[(&'static str, &str)]) -> Result<Ipv4Addr, RuntimeError> {
-        let spec = SandboxSpec {
-            uid: name.into(),
-            namespace: "d".into(),
-            name: name.into(),
-            hostname: name.into(),
-            fs_group: None,
-            service_account: "default".into(),
-            labels: [("app", name.into())].into_iter().collect(),
-            annotations: annotations.iter().map(|(key, value)| (*key, (*value).into())).collect(),
-            main_container: "main".into(),
-            lookup: Default::default(),
-        };
+        let mut spec = SandboxSpec::new(name.into(), "d", name);
+        spec.service_account = "default".into();
+        spec.labels = [("app", name.into())].into_iter().collect();
+        spec.annotations = annotations.iter().map(|(key, value)| (*key, (*value).into())).collect();
+        spec.main_container = "main".into();
         self.runtime.run_sandbox(&spec).await
     }
 

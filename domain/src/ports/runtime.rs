@@ -4,7 +4,7 @@
 
 use super::{
     ContainerSpec, DiskCheck, DiskUsage, Headroom, HealthMonitor, ImageStore, Limits, MetricsSource, PodStream,
-    SandboxOptions, SandboxSpec, StreamRequest, VolumeContent, VolumeOptions,
+    SandboxSpec, StreamRequest, VolumeContent, VolumeOptions,
 };
 use crate::inspection::{Inspection, Query};
 use crate::{Condition, Map, NfsVolumeSource, Str, Time, Uid};
@@ -209,11 +209,6 @@ pub trait Runtime: HealthMonitor + MetricsSource {
 
     /// Creates a pod's sandbox, including its address, directories and limits, and returns the address.
     async fn run_sandbox(&self, spec: &SandboxSpec) -> Result<Ipv4Addr, RuntimeError>;
-
-    /// Creates a pod's sandbox with additional options. The default implementation ignores them.
-    async fn run_sandbox_with(&self, spec: &SandboxSpec, _options: &SandboxOptions) -> Result<Ipv4Addr, RuntimeError> {
-        self.run_sandbox(spec).await
-    }
 
     /// Returns the image store, if this runtime runs containers from images. The agent then passes each container's
     /// image in [`ContainerSpec::resolved_image`]. Defaults to `None`.

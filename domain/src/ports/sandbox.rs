@@ -7,8 +7,10 @@ use crate::{Map, Str, Uid};
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
-/// A pod as seen by a runtime: the sandbox of its containers.
+/// A pod as seen by a runtime: the sandbox of its containers. To build one, call [`SandboxSpec::new`] and then set the
+/// fields you need.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[non_exhaustive]
 pub struct SandboxSpec {
     /// UID of the pod.
     pub uid: Uid,
@@ -36,6 +38,17 @@ pub struct SandboxSpec {
     /// DNS settings of the containers.
     #[serde(default)]
     pub lookup: DnsSettings,
+    /// The pod's namespaces and network. The agent sets these only for runtimes that use images.
+    #[serde(default, skip_serializing_if = "SandboxOptions::is_default")]
+    pub options: SandboxOptions,
+}
+
+impl SandboxSpec {
+    /// Returns the spec of a pod whose host name is its own name.
+    pub fn new(uid: Uid, namespace: &str, name: &str) -> Self {
+        let name = Str::from(name);
+        SandboxSpec { uid, namespace: namespace.into(), hostname: name.clone(), name, ..SandboxSpec::default() }
+    }
 }
 
 /// A pod's namespaces, for runtimes that use images. By default, the pod shares none of them with the host.
@@ -61,6 +74,12 @@ pub struct SandboxOptions {
     pub sysctls: Vec<(Str, Str)>,
     /// Files on the host that are created empty if they are missing.
     pub host_files: Vec<PathBuf>,
+}
+
+impl SandboxOptions {
+    fn is_default(&self) -> bool {
+        *self == SandboxOptions::default()
+    }
 }
 
 /// The owner of a container's PID namespace.

@@ -59,14 +59,7 @@ fn is_not_found<T>(result: &Result<T, RuntimeError>) -> bool {
 
 impl Suite<'_> {
     async fn run_sandbox(&self, pod: &str) -> Ipv4Addr {
-        let spec = SandboxSpec {
-            uid: pod.into(),
-            namespace: "default".into(),
-            name: pod.into(),
-            hostname: pod.into(),
-            main_container: "main".into(),
-            ..SandboxSpec::default()
-        };
+        let spec = SandboxSpec { main_container: "main".into(), ..SandboxSpec::new(pod.into(), "default", pod) };
         self.runtime.run_sandbox(&spec).await.expect("the sandbox is created")
     }
 

@@ -71,18 +71,9 @@ async fn function() -> Address {
         scratch: None,
         live: true,
     });
-    let sandbox = SandboxSpec {
-        uid: "p".into(),
-        namespace: "d".into(),
-        name: "p".into(),
-        hostname: "p".into(),
-        fs_group: None,
-        service_account: "default".into(),
-        labels: Default::default(),
-        annotations: Default::default(),
-        main_container: "main".into(),
-        lookup: Default::default(),
-    };
+    let mut sandbox = SandboxSpec::new("p".into(), "d", "p");
+    sandbox.service_account = "default".into();
+    sandbox.main_container = "main".into();
     runtime.run_sandbox(&sandbox).await.expect("room");
     let container = ContainerSpec::new("p".into(), "main", "bench/next");
     runtime.start_container(&container).await.expect("starts");

@@ -52,7 +52,7 @@ async fn timed(work: impl Future<Output = ()>) -> Duration {
 
 /// Starts a pod, and returns the ID of its process.
 async fn start(runtime: ProcessRuntime, image: String, name: String) -> u32 {
-    let sandbox = SandboxSpec { uid: name.as_str().into(), hostname: name.as_str().into(), ..SandboxSpec::default() };
+    let sandbox = SandboxSpec::new(name.as_str().into(), "default", &name);
     runtime.run_sandbox(&sandbox).await.expect("a sandbox");
     let mut spec = ContainerSpec::new(sandbox.uid, "main", &image);
     spec.command = COMMAND.map(String::from).into();

@@ -147,7 +147,7 @@ mod tests {
     }
 
     fn spec(name: &str, uid: &str) -> SandboxSpec {
-        SandboxSpec { uid: uid.into(), namespace: "shop".into(), name: name.into(), ..SandboxSpec::default() }
+        SandboxSpec::new(uid.into(), "shop", name)
     }
 
     #[test]

@@ -14,7 +14,7 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 use steersman_domain::container_network::NO_HOST_LOOPBACK;
-use steersman_domain::ports::{ContainerRecord, ExitCause, ExitRecord, SandboxOptions, SandboxSpec};
+use steersman_domain::ports::{ContainerRecord, ExitCause, ExitRecord, SandboxSpec};
 use steersman_domain::{Str, Time};
 use steersman_files::{Durability, Replacement};
 
@@ -36,10 +36,9 @@ pub(super) struct SandboxFile {
     pub(super) shim_version: ShimVersion,
 }
 
-/// The settings of a pod whose containers run in images.
+/// The node's settings for a pod whose containers run in images.
 #[derive(Clone, Debug)]
 pub(super) struct Isolation {
-    pub(super) options: SandboxOptions,
     /// The Service proxy cannot bind lower ports, and serves them at other numbers.
     pub(super) lowest_service_port: u16,
 }
@@ -52,7 +51,7 @@ impl SandboxFile {
 
     /// Returns whether the pod has the address of its node.
     pub(super) fn is_on_host_network(&self) -> bool {
-        self.isolation.as_ref().is_some_and(|isolation| isolation.options.host_network.is_some())
+        self.isolation.is_some() && self.spec.options.host_network.is_some()
     }
 
     /// Returns whether the loopback of the host is closed to the pod. A process pod may have the annotation too, but it

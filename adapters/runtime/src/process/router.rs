@@ -12,8 +12,9 @@ use steersman_network::router::Holder;
 /// if it has no network of its own.
 pub fn running_pods(runtimes: &[PathBuf]) -> impl Iterator<Item = Option<bool>> {
     let is_routed = |dir: &Path| {
-        let options = record::read_json::<SandboxFile>(&dir.join(layout::SANDBOX)).ok()??.isolation?.options;
-        options.host_network.is_none().then_some(options.is_routed)
+        let sandbox = record::read_json::<SandboxFile>(&dir.join(layout::SANDBOX)).ok()??;
+        let has_own_network = sandbox.isolation.is_some() && !sandbox.is_on_host_network();
+        has_own_network.then_some(sandbox.spec.options.is_routed)
     };
     let is_running = |dir: &PathBuf| {
         record::read_json::<ProcessId>(&dir.join(layout::SHIM)).is_ok_and(|shim| shim.is_some_and(|it| it.is_alive()))

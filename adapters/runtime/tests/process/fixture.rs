@@ -5,11 +5,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
+use steersman_domain::Uid;
 use steersman_domain::ports::{
     ContainerRecord, ContainerSpec, ExitRecord, Identity, Limits, LogQuery, Mount, Runtime, RuntimeError, RuntimeEvent,
     SandboxSpec,
 };
-use steersman_domain::{Map, Uid};
 use steersman_runtime::{ProcessConfig, ProcessRuntime};
 
 /// Timeout of each wait.
@@ -114,18 +114,10 @@ fn remove_groups(parent: &str) {
 }
 
 pub(crate) fn sandbox(uid: &Uid, name: &str) -> SandboxSpec {
-    SandboxSpec {
-        uid: uid.clone(),
-        namespace: "default".into(),
-        name: name.into(),
-        fs_group: None,
-        hostname: name.into(),
-        service_account: "default".into(),
-        labels: Map::new(),
-        annotations: Map::new(),
-        main_container: "app".into(),
-        lookup: Default::default(),
-    }
+    let mut spec = SandboxSpec::new(uid.clone(), "default", name);
+    spec.service_account = "default".into();
+    spec.main_container = "app".into();
+    spec
 }
 
 /// Chainable setters, because struct update syntax does not work on a non-exhaustive [`ContainerSpec`].

@@ -2,7 +2,7 @@
 
 use crate::fixture::{Fixture, Pod, SpecExt as _, sandbox, shim};
 use steersman_domain::Uid;
-use steersman_domain::ports::{Identity, Mount, Runtime as _, SandboxSpec, VolumeContent};
+use steersman_domain::ports::{Identity, Mount, Runtime as _, VolumeContent};
 
 #[tokio::test]
 async fn the_environment_is_exactly_what_the_spec_says() {
@@ -120,7 +120,9 @@ async fn run_as_non_root_rejects_root() {
 async fn hostname_and_fs_group_are_applied() {
     let fixture = Fixture::new().await;
     let uid = Uid::from("grouped");
-    let spec = SandboxSpec { hostname: "my-pod".into(), fs_group: Some(4321), ..sandbox(&uid, "grouped") };
+    let mut spec = sandbox(&uid, "grouped");
+    spec.hostname = "my-pod".into();
+    spec.fs_group = Some(4321);
     let ip = fixture.runtime().run_sandbox(&spec).await.unwrap();
     let pod = Pod { fixture: &fixture, uid: uid.clone(), ip };
     let empty = VolumeContent::Empty { limit_bytes: 0, memory: false };

@@ -1,18 +1,11 @@
-//! The namespaces of a pod and the confinement of its containers, for runtimes with images. Pure.
+//! A container's image settings and restrictions. Pure.
 
 use super::error::ConfigError;
-use crate::sandbox::namespaces;
 use std::net::Ipv4Addr;
 use steersman_domain::container_network::{NO_HOST_LOOPBACK, NODE_LOOPBACK, seen_from_container};
-use steersman_domain::ports::{ContainerSpec, Image, SandboxOptions};
+use steersman_domain::ports::{ContainerSpec, Image};
 use steersman_domain::restrictions::Restrictions;
 use steersman_domain::{Container, Pod, Str, compose};
-
-/// Returns the namespaces of a pod on a node with these addresses, which allows only safe sysctls. The error names a
-/// forbidden one.
-pub fn sandbox_options(pod: &Pod, host_ips: &[Str]) -> Result<SandboxOptions, ConfigError> {
-    namespaces(pod, host_ips, &[]).map_err(|error| ConfigError(error.to_string()))
-}
 
 /// Sets a container's image, along with the settings that only apply to runtimes that use images.
 pub fn set_image(spec: &mut ContainerSpec, pod: &Pod, container: &Container, image: Image) {
@@ -68,11 +61,13 @@ pub fn host_seen_from(pod: &Pod, has_images: bool, host: &str) -> Str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sandbox::namespaces;
     use serde_json::{Value, json};
-    use steersman_domain::ports::PidNamespace;
+    use steersman_domain::ports::{PidNamespace, SandboxOptions};
 
     fn options(spec: Value) -> Result<SandboxOptions, ConfigError> {
-        sandbox_options(&serde_json::from_value(json!({"spec": spec})).unwrap(), &["::1".into(), "192.0.2.7".into()])
+        let pod: Pod = serde_json::from_value(json!({"spec": spec})).unwrap();
+        namespaces(&pod, &["::1".into(), "192.0.2.7".into()], &[]).map_err(|error| ConfigError(error.to_string()))
     }
 
     #[test]

@@ -32,7 +32,7 @@ pub use env::environment_for;
 pub use env::{EnvInput, Environment, environment};
 pub use error::ConfigError;
 pub use expand::expand;
-pub use isolation::{host_seen_from, restrictions, sandbox_options, set_image};
+pub use isolation::{host_seen_from, restrictions, set_image};
 pub(crate) use sources::secret_values;
 pub use sources::{Sources, pull_credentials};
 pub use variables::ValueKind;

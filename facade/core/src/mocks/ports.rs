@@ -134,7 +134,6 @@ forward! {
         inspect(pod: &Uid, query: Query) -> Option<Inspection>;
         conditions() -> Vec<Condition>;
         run_sandbox(spec: &SandboxSpec) -> Result<Ipv4Addr, RuntimeError>;
-        run_sandbox_with(spec: &SandboxSpec, options: &SandboxOptions) -> Result<Ipv4Addr, RuntimeError>;
         is_available() -> bool;
         devices() -> Map<i64>;
         sandboxes() -> Result<Vec<SandboxRecord>, RuntimeError>;

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use steersman::SystemClock;
-use steersman_domain::ports::{ContainerSpec, Runtime, SandboxOptions, SandboxSpec};
+use steersman_domain::ports::{ContainerSpec, Runtime, SandboxSpec};
 use steersman_domain::testing::runtime::{Programs, conformance};
 use steersman_runtime::{ProcessConfig, ProcessRuntime};
 use steersman_tests::process::{self, Signal};
@@ -45,17 +45,16 @@ async fn a_pod_keeps_its_address_while_it_runs_and_then_moves_into_the_range_of_
     let mut config = ProcessConfig::new(dir.path().join("node"), Ipv4Addr::new(10, 223, 100, 0), shim);
     config.cgroup_parent = "steersman/ranges".into();
     let runtime = ProcessRuntime::open_for_containers(config, crate::pulls::open(dir.path(), |_| {})).await.unwrap();
-    let spec = SandboxSpec { uid: "moves".into(), hostname: "moves".into(), ..SandboxSpec::default() };
+    let mut spec = SandboxSpec::new("moves".into(), "default", "moves");
     let old = runtime.run_sandbox(&spec).await.unwrap();
-    let mut options = SandboxOptions::default();
-    options.pod_range = Some(Ipv4Addr::new(10, 223, 101, 0));
-    assert_eq!(runtime.run_sandbox_with(&spec, &options).await.unwrap(), old);
+    spec.options.pod_range = Some(Ipv4Addr::new(10, 223, 101, 0));
+    assert_eq!(runtime.run_sandbox(&spec).await.unwrap(), old);
 
     let record = std::fs::read(dir.path().join("node/pods/moves/shim.json")).unwrap();
     let pid = serde_json::from_slice::<serde_json::Value>(&record).unwrap()["pid"].to_string().parse().unwrap();
     assert!(process::signal(pid, Signal::KILL));
     until(crate::TIMEOUT, "the shim has ended", || !process::is_running(pid), String::new);
-    let new = runtime.run_sandbox_with(&spec, &options).await.unwrap();
+    let new = runtime.run_sandbox(&spec).await.unwrap();
     runtime.remove_sandbox(&spec.uid).await.unwrap();
     assert_eq!([old.octets()[2], new.octets()[2]], [100, 101]);
 }

@@ -97,6 +97,6 @@ impl Inner {
             let created = kubelet_mounts::redirect(self, path).and_then(|path| create_if_missing(&path));
             created.map_err(|error| RuntimeError::Unavailable(format!("hostPath {}: {error}", path.display())))?;
         }
-        Ok(Isolation { options: options.clone(), lowest_service_port: lowest_service_port(&self.privileges) })
+        Ok(Isolation { lowest_service_port: lowest_service_port(&self.privileges) })
     }
 }

@@ -208,7 +208,7 @@ mod tests {
 
     #[test]
     fn the_pods_own_name_comes_before_the_hosts() {
-        let mut spec = SandboxSpec { hostname: "db-0".into(), ..SandboxSpec::default() };
+        let mut spec = SandboxSpec::new("u".into(), "data", "db-0");
         spec.lookup.full_name = "db-0.db.data.svc.cluster.local".into();
         spec.lookup.hosts =
             vec![("10.1.1.1".into(), vec!["a".into(), "b".into()]), (Str::default(), vec!["c_1".into()])];

@@ -19,8 +19,8 @@ use steersman_domain::pod_logs::RunId;
 use steersman_domain::ports::{
     ContainerRecord, ContainerSpec, DiskCheck, DiskUsage, ExecOutput, ExitRecord, Headroom, HealthAction, HealthCheck,
     HealthMonitor, ImageStore, Limits, LogQuery, LogStream, MachineReading, MetricsSource, PodReading, PodStream,
-    Runtime, RuntimeError, RuntimeEvent, RuntimeEvents, SandboxOptions, SandboxRecord, SandboxSpec, Statistics,
-    StreamRequest, StreamTarget, Unhealthy, VolumeContent, VolumeOptions,
+    Runtime, RuntimeError, RuntimeEvent, RuntimeEvents, SandboxRecord, SandboxSpec, Statistics, StreamRequest,
+    StreamTarget, Unhealthy, VolumeContent, VolumeOptions,
 };
 use steersman_domain::{Condition, Map, NfsVolumeSource, Str, Uid};
 use steersman_network::health;
@@ -120,11 +120,7 @@ impl Runtime for ProcessRuntime {
     }
 
     async fn run_sandbox(&self, spec: &SandboxSpec) -> Result<Ipv4Addr, RuntimeError> {
-        self.run_sandbox_with(spec, &SandboxOptions::default()).await
-    }
-
-    async fn run_sandbox_with(&self, spec: &SandboxSpec, options: &SandboxOptions) -> Result<Ipv4Addr, RuntimeError> {
-        self.inner.run_sandbox(spec, options).await
+        self.inner.run_sandbox(spec).await
     }
 
     async fn sandboxes(&self) -> Result<Vec<SandboxRecord>, RuntimeError> {

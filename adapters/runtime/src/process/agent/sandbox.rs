@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use steersman_domain::compose::KEEP_CONTAINERS;
-use steersman_domain::ports::{RuntimeError, SandboxOptions, SandboxSpec};
+use steersman_domain::ports::{RuntimeError, SandboxSpec};
 use steersman_domain::{Backoff, Uid};
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
@@ -78,14 +78,10 @@ impl Inner {
 
     /// Creates a pod, or returns the address of the existing one. A pod without a shim starts anew,
     /// and keeps only its volumes, its logs and, if possible, its address.
-    pub(super) async fn run_sandbox(
-        self: &Arc<Self>,
-        spec: &SandboxSpec,
-        options: &SandboxOptions,
-    ) -> Result<Ipv4Addr, RuntimeError> {
+    pub(super) async fn run_sandbox(self: &Arc<Self>, spec: &SandboxSpec) -> Result<Ipv4Addr, RuntimeError> {
         let dir = self.pod_dir(&spec.uid)?;
         let isolation = match &self.images {
-            Some(images) => Some(self.isolation(images, options).await?),
+            Some(images) => Some(self.isolation(images, &spec.options).await?),
             None => None,
         };
         let registered = self.register(spec, isolation.clone(), dir)?;
@@ -190,7 +186,7 @@ impl Inner {
         isolation: Option<&Isolation>,
         before: Option<Ipv4Addr>,
     ) -> Result<Ipv4Addr, RuntimeError> {
-        let options = isolation.map(|isolation| &isolation.options);
+        let options = isolation.is_some().then_some(&spec.options);
         let subnet = options.and_then(|options| options.pod_range).unwrap_or(self.config.pod_subnet);
         let is_usable = |ip: Ipv4Addr| ip.octets()[..3] == subnet.octets()[..3] && !claim::is_claimed(ip);
         let kept = || before.filter(|ip| is_usable(*ip));

@@ -22,7 +22,7 @@ fn namespace_of(pid: u32, kind: &str) -> Result<File, Failure> {
 
 impl Shim {
     fn pid_namespace(&self) -> PidNamespace {
-        self.sandbox.isolation.as_ref().map_or(PidNamespace::Host, |isolation| isolation.options.pid_namespace)
+        if self.sandbox.isolation.is_some() { self.sandbox.spec.options.pid_namespace } else { PidNamespace::Host }
     }
 
     fn entry(&self, pids: Pids, root: Root) -> Option<Entry<'_>> {

@@ -83,10 +83,10 @@ fn become_shim(dir: &Path) -> io::Result<state::Shim> {
         // Each connection of the pod takes a descriptor.
         let files = rustix::process::getrlimit(Resource::Nofile);
         rustix::process::setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files })?;
-        namespaces = Some(isolation::PodNamespaces::enter(dir, &sandbox.spec.hostname, &isolation.options)?);
+        namespaces = Some(isolation::PodNamespaces::enter(dir, &sandbox.spec.hostname, &sandbox.spec.options)?);
         network = address
             .take()
-            .map(|listener| network::Network::create(&sandbox.spec.uid, sandbox.ip, isolation, listener))
+            .map(|listener| network::Network::create(&sandbox.spec, sandbox.ip, isolation, listener))
             .transpose()?;
     }
     let locks = [lock.into()].into_iter().chain(address.map(Into::into)).collect();

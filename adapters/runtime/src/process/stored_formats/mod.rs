@@ -16,6 +16,7 @@ use super::cgroup::Cgroups;
 use super::record::{Isolation, SandboxFile};
 use super::shim_version::{Feature, ShimVersion};
 use serde::{Deserialize, Serialize};
+use std::mem;
 use std::net::Ipv4Addr;
 use steersman_domain::ports::{ExitCause, ExitRecord, SandboxOptions, SandboxSpec};
 
@@ -45,6 +46,7 @@ pub(super) struct StoredSandbox {
 
 #[derive(Serialize, Deserialize)]
 struct StoredIsolation {
+    /// [`SandboxSpec::options`], in the place where every release reads them.
     options: SandboxOptions,
     lowest_service_port: u16,
     #[serde(default)]
@@ -68,18 +70,21 @@ impl StoredSandbox {
 impl From<StoredSandbox> for SandboxFile {
     fn from(stored: StoredSandbox) -> Self {
         let shim_version = stored.min_shim_version();
-        let StoredSandbox { spec, ip, cgroups, log_max_bytes, log_max_files, released, isolation, .. } = stored;
-        let isolation = isolation
-            .map(|stored| Isolation { options: stored.options, lowest_service_port: stored.lowest_service_port });
+        let StoredSandbox { mut spec, ip, cgroups, log_max_bytes, log_max_files, released, isolation, .. } = stored;
+        let isolation = isolation.map(|isolation| {
+            spec.options = isolation.options;
+            Isolation { lowest_service_port: isolation.lowest_service_port }
+        });
         SandboxFile { spec, ip, cgroups, log_max_bytes, log_max_files, released, isolation, shim_version }
     }
 }
 
 impl From<SandboxFile> for StoredSandbox {
     fn from(file: SandboxFile) -> Self {
-        let SandboxFile { spec, ip, cgroups, log_max_bytes, log_max_files, released, isolation, shim_version } = file;
+        let SandboxFile { mut spec, ip, cgroups, log_max_bytes, log_max_files, released, isolation, shim_version } =
+            file;
         let isolation = isolation.map(|isolation| StoredIsolation {
-            options: isolation.options,
+            options: mem::take(&mut spec.options),
             lowest_service_port: isolation.lowest_service_port,
             mounts_images: shim_version.supports(Feature::ImageVolumes),
         });

@@ -99,7 +99,9 @@ fn new_records_include_everything_that_the_last_release_reads() {
     assert_eq!(written["isolation"]["mounts_images"], true);
     assert_eq!(written["isolation"]["lowest_service_port"], 1024);
     assert_eq!(written["isolation"]["options"]["host_network"], "192.0.2.7");
-    assert_eq!(read_sandbox(written).shim_version, ShimVersion::CURRENT);
+    assert_eq!(written["spec"].get("options"), None);
+    let read = read_sandbox(written);
+    assert_eq!((read.spec, read.shim_version), (sandbox.spec, ShimVersion::CURRENT));
 
     let state = ContainerState { shim_flags: ShimFlags::ALL, ..read_container(container(0)) };
     assert_eq!(serde_json::to_value(&state).unwrap(), container(5));

@@ -100,7 +100,7 @@ async fn orphaned_sandbox_is_removed() {
     let count = removed.clone();
     let mut runtime = runtime();
     runtime.expect_sandboxes().returning(|| {
-        let spec = SandboxSpec { uid: Uid::from("ghost"), name: "ghost".into(), ..SandboxSpec::default() };
+        let spec = SandboxSpec::new(Uid::from("ghost"), "", "ghost");
         let ip = Ipv4Addr::new(127, 72, 0, 9);
         Ok(vec![SandboxRecord { spec, ip, released: false, containers: Vec::new() }])
     });

@@ -114,26 +114,23 @@ async fn try_sandbox(input: &EffectInput, lost: Option<Arc<dyn Runtime>>) -> Res
         network::set_options(context, &*features.traffic, &mut options).await?;
     }
     let dns = if uses_dns { cluster_dns(context).await? } else { None };
-    let spec = SandboxSpec {
-        uid: pod.metadata.uid.clone(),
-        namespace: pod.metadata.namespace.clone(),
-        name: pod.metadata.name.clone(),
-        hostname,
-        // Validation has rejected invalid group ids.
-        fs_group: pod.spec.security_context.as_ref().and_then(|c| c.fs_group).and_then(|id| u32::try_from(id).ok()),
-        service_account: pod.spec.service_account_name.clone(),
-        labels: pod.metadata.labels.clone(),
-        annotations: steersman_annotations(pod),
-        main_container: main_container(pod),
-        lookup: dns_settings(pod, dns.as_deref()),
-    };
+    let mut spec = SandboxSpec::new(pod.metadata.uid.clone(), &pod.metadata.namespace, &pod.metadata.name);
+    spec.hostname = hostname;
+    // Validation has rejected invalid group ids.
+    spec.fs_group = pod.spec.security_context.as_ref().and_then(|c| c.fs_group).and_then(|id| u32::try_from(id).ok());
+    spec.service_account = pod.spec.service_account_name.clone();
+    spec.labels = pod.metadata.labels.clone();
+    spec.annotations = steersman_annotations(pod);
+    spec.main_container = main_container(pod);
+    spec.lookup = dns_settings(pod, dns.as_deref());
+    spec.options = options;
     let created = async {
         match lost {
             Some(lost) if lost.handler() == runtime.handler() => guarded(lost.reset_sandbox(&spec.uid)).await?,
             Some(lost) => guarded(lost.remove_sandbox(&spec.uid)).await?,
             None => {}
         }
-        guarded(runtime.run_sandbox_with(&spec, &options)).await
+        guarded(runtime.run_sandbox(&spec)).await
     };
     match created.await {
         Ok(ip) => Ok((runtime.handler(), ip)),

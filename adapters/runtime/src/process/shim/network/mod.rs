@@ -41,6 +41,7 @@ use steersman_domain::Uid;
 use steersman_domain::container_network::{
     ClusterCidr, HostLoopback, LOW_PORT_OFFSET, NODE_LOOPBACK, is_metadata_service, is_proxied_address, seen_from_host,
 };
+use steersman_domain::ports::SandboxSpec;
 use steersman_network::dns::is_host_resolver;
 use steersman_network::echo;
 use steersman_network::packets::is_error;
@@ -82,22 +83,33 @@ impl std::fmt::Debug for Network {
 
 impl Network {
     /// Creates the namespace. `listener` has the name of the pod's address.
-    pub(super) fn create(pod: &Uid, ip: Ipv4Addr, isolation: &Isolation, listener: UnixListener) -> io::Result<Self> {
-        let (namespace, tap) = namespace::create(ip, &isolation.options)?;
+    pub(super) fn create(
+        spec: &SandboxSpec,
+        ip: Ipv4Addr,
+        isolation: &Isolation,
+        listener: UnixListener,
+    ) -> io::Result<Self> {
+        let (namespace, tap) = namespace::create(ip, &spec.options)?;
         let poller = Poller::new()?;
         let tap = tap.map(|tap| Device::new(tap, ip)).map(|device| Tap {
             peers: Peers::default(),
             filter: Filter::default(),
             tcp: TcpRelay::new(&device),
             udp: UdpRelay::default(),
-            cluster_cidr: isolation.options.cluster_cidr,
-            host_loopback: isolation.options.host_loopback,
+            cluster_cidr: spec.options.cluster_cidr,
+            host_loopback: spec.options.host_loopback,
             lowest_service_port: isolation.lowest_service_port,
             buffer: vec![0; MAX_FRAME_BYTES],
             device,
         });
         tap.iter().try_for_each(|tap| poller.add(&tap.device, Source::Device))?;
-        Ok(Network { pod: pod.clone(), socket_server: SocketServer::new(listener, &poller)?, namespace, poller, tap })
+        Ok(Network {
+            pod: spec.uid.clone(),
+            socket_server: SocketServer::new(listener, &poller)?,
+            namespace,
+            poller,
+            tap,
+        })
     }
 
     pub(super) fn namespace(&self) -> BorrowedFd<'_> {
