@@ -397,8 +397,7 @@ async fn volumes_are_accessed_by_name() {
     fixture.registry.register("shows", shows).expect("free");
     let pod = Uid::from("p");
     let dir = tempfile::tempdir().expect("a directory");
-    let files =
-        |colour: &str| VolumeContent::Files { files: vec![("colour".into(), colour.into(), 0o644)], secret: false };
+    let files = |colour: &str| VolumeContent::files(vec![("colour".into(), colour.into(), 0o644)], false);
     let data = VolumeContent::Persistent { path: dir.path().to_owned() };
     assert!(matches!(fixture.runtime.prepare_volume(&pod, "data", &data).await, Err(RuntimeError::NotFound(_))));
     fixture.sandbox("p", &[]).await.expect("made");

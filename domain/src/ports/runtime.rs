@@ -4,7 +4,7 @@
 
 use super::{
     ContainerSpec, DiskCheck, DiskUsage, Headroom, HealthMonitor, ImageStore, Limits, MetricsSource, PodStream,
-    SandboxSpec, StreamRequest, VolumeContent, VolumeOptions,
+    SandboxSpec, StreamRequest, VolumeContent,
 };
 use crate::inspection::{Inspection, Query};
 use crate::{Condition, Map, NfsVolumeSource, Str, Time, Uid};
@@ -242,17 +242,6 @@ pub trait Runtime: HealthMonitor + MetricsSource {
 
     /// Creates or updates one of the pod's volumes.
     async fn prepare_volume(&self, pod: &Uid, name: &str, content: &VolumeContent) -> Result<(), RuntimeError>;
-
-    /// Creates or updates a volume with additional options. The default implementation ignores them.
-    async fn prepare_volume_with(
-        &self,
-        pod: &Uid,
-        name: &str,
-        content: &VolumeContent,
-        _options: &VolumeOptions,
-    ) -> Result<(), RuntimeError> {
-        self.prepare_volume(pod, name, content).await
-    }
 
     /// Prepares a pod volume by mounting an NFS export, with options in `mountOptions` format. Succeeds if it is
     /// already mounted. Releasing or removing the sandbox unmounts it. The default implementation refuses.

@@ -220,6 +220,9 @@ pub enum VolumeContent {
         files: Vec<(PathBuf, Vec<u8>, u32)>,
         /// If true, only the pod can read the files.
         secret: bool,
+        /// Further limits on who can read individual files.
+        #[serde(default)]
+        options: VolumeOptions,
     },
     /// A host directory that was provisioned or reserved for claims, and outlives the pod. It must already exist. Its
     /// group is changed to the pod's group.
@@ -234,6 +237,13 @@ pub enum VolumeContent {
         /// If true, a missing directory is created.
         create: bool,
     },
+}
+
+impl VolumeContent {
+    /// Returns a volume of files whose permissions depend only on their modes.
+    pub fn files(files: Vec<(PathBuf, Vec<u8>, u32)>, secret: bool) -> Self {
+        VolumeContent::Files { files, secret, options: VolumeOptions::default() }
+    }
 }
 
 /// A container to start. Variables in arguments and environment are already expanded.
@@ -331,8 +341,9 @@ impl ContainerSpec {
     }
 }
 
-/// Volume options that are not part of [`VolumeContent`]. The default value requests nothing extra.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// The private files in a [`VolumeContent::Files`] volume, and their owner. By default, no file is private.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
 #[non_exhaustive]
 pub struct VolumeOptions {
     /// Files that only `user` and the pod's group may read, if the pod has either.

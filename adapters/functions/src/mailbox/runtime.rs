@@ -19,7 +19,7 @@ use steersman_domain::ports::{
     ContainerRecord, ContainerSpec, DiskCheck, DiskUsage, ExecOutput, ExitRecord, FullVolume, Headroom, HealthCheck,
     HealthMonitor, Limits, LogQuery, LogStream, MachineReading, Messenger, MetricsSource, PodReading, PodStream,
     Runtime, RuntimeError, RuntimeEvent, RuntimeEvents, SandboxRecord, SandboxSpec, Statistics, StreamRequest,
-    Unhealthy, VolumeContent, VolumeOptions,
+    Unhealthy, VolumeContent,
 };
 use steersman_domain::{Condition, NfsVolumeSource, Str, Uid};
 use tokio::net::UnixListener;
@@ -273,16 +273,6 @@ impl Runtime for MailboxRuntime {
 
     async fn prepare_volume(&self, pod: &Uid, name: &str, content: &VolumeContent) -> Result<(), RuntimeError> {
         self.0.inner.prepare_volume(pod, name, content).await
-    }
-
-    async fn prepare_volume_with(
-        &self,
-        pod: &Uid,
-        name: &str,
-        content: &VolumeContent,
-        options: &VolumeOptions,
-    ) -> Result<(), RuntimeError> {
-        self.0.inner.prepare_volume_with(pod, name, content, options).await
     }
 
     async fn mount_nfs(

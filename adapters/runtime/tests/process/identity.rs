@@ -126,7 +126,7 @@ async fn hostname_and_fs_group_are_applied() {
     let ip = fixture.runtime().run_sandbox(&spec).await.unwrap();
     let pod = Pod { fixture: &fixture, uid: uid.clone(), ip };
     let empty = VolumeContent::Empty { limit_bytes: 0, memory: false };
-    let files = VolumeContent::Files { files: vec![("d/f".into(), b"words".to_vec(), 0o400)], secret: true };
+    let files = VolumeContent::files(vec![("d/f".into(), b"words".to_vec(), 0o400)], true);
     for (name, content) in [("room", &empty), ("shelf", &files)] {
         fixture.runtime().prepare_volume(&uid, name, content).await.unwrap();
     }

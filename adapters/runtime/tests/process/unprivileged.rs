@@ -102,11 +102,7 @@ fn volumes_are_links_below_the_working_directory() {
         let work = fixture.dir.path().join("work");
         std::fs::create_dir(&work).unwrap();
         let files = vec![("key".into(), b"value".to_vec(), 0o400)];
-        fixture
-            .runtime()
-            .prepare_volume(&pod.uid, "conf", &VolumeContent::Files { files, secret: true })
-            .await
-            .unwrap();
+        fixture.runtime().prepare_volume(&pod.uid, "conf", &VolumeContent::files(files, true)).await.unwrap();
         let empty = VolumeContent::Empty { limit_bytes: 0, memory: true };
         fixture.runtime().prepare_volume(&pod.uid, "scratch", &empty).await.unwrap();
         let mount = |volume: &str, path: &Path, read_only| Mount {

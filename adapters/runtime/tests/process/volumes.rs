@@ -10,7 +10,7 @@ fn mount(volume: &str, path: impl Into<PathBuf>) -> Mount {
 
 fn files(list: &[(&str, &str, u32)]) -> VolumeContent {
     let files = list.iter().map(|(path, text, mode)| ((*path).into(), (*text).into(), *mode)).collect();
-    VolumeContent::Files { files, secret: true }
+    VolumeContent::files(files, true)
 }
 
 async fn volume(pod: &Pod<'_>, name: &str, content: &VolumeContent) {

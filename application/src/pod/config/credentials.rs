@@ -51,8 +51,9 @@ pub fn credential_files(pod: &Pod, token: Option<&Token>, host: &str, port: u16)
         let kubeconfig = file(CREDENTIALS_KUBECONFIG, &kubeconfig.to_string());
         files.extend([file(TOKEN_FILE, &token.text), file("ca.crt", &token.authority), kubeconfig]);
     }
+    let options = token_options(pod, token.iter().map(|_| TOKEN_FILE.into()).collect());
     // On disk, beside the key of the node: a tmpfs for each pod would slow down every later start.
-    VolumeContent::Files { files, secret: false }
+    VolumeContent::Files { files, secret: false, options }
 }
 
 /// Returns the mount of the credentials, unless one of a container's own mounts takes its place or
@@ -117,6 +118,17 @@ pub fn token_options(pod: &Pod, tokens: Vec<PathBuf>) -> VolumeOptions {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_credentials_volume_belongs_to_the_user_of_the_pod() {
+        let spec = json!({"securityContext": {"runAsUser": 7}, "containers": [{}]});
+        let pod: Pod = serde_json::from_value(json!({"spec": spec})).unwrap();
+        let VolumeContent::Files { options, .. } = credential_files(&pod, None, "192.0.2.1", 6443) else {
+            panic!("credentials are files");
+        };
+        assert_eq!(options.user, Some(7));
+        assert!(options.private_files.is_empty(), "without a token, nothing is private");
+    }
 
     #[test]
     fn tokens_belong_to_the_user_of_all_containers() {

@@ -67,15 +67,15 @@ fn content(
     }
     if let Some(source) = &volume.config_map {
         let from = projection(&source.name, &source.items, source.default_mode, source.optional);
-        return Ok(VolumeContent::Files { files: config_map_files(namespace, &from, sources, budget)?, secret: false });
+        return Ok(VolumeContent::files(config_map_files(namespace, &from, sources, budget)?, false));
     }
     if let Some(source) = &volume.secret {
         let from = projection(&source.secret_name, &source.items, source.default_mode, source.optional);
-        return Ok(VolumeContent::Files { files: secret_files(namespace, &from, sources, budget)?, secret: true });
+        return Ok(VolumeContent::files(secret_files(namespace, &from, sources, budget)?, true));
     }
     if let Some(source) = &volume.downward_api {
         let files = downward_api_files(pod, &source.items, source.default_mode, context.allocatable, budget)?;
-        return Ok(VolumeContent::Files { files, secret: false });
+        return Ok(VolumeContent::files(files, false));
     }
     if let Some(source) = &volume.projected {
         return projected(pod, source, sources, context, budget);
@@ -234,7 +234,7 @@ fn projected(
             )));
         }
     }
-    Ok(VolumeContent::Files { files: last_of_each_path(files), secret: has_secret })
+    Ok(VolumeContent::files(last_of_each_path(files), has_secret))
 }
 
 /// Lets the file of a later source replace that of an earlier one, which is how charts override their defaults.
@@ -297,20 +297,20 @@ mod tests {
             let context = NodeContext { node: &"n1".into(), root: None, allocatable: &Resources::default() };
             volume_content(&Pod::default(), v, &sources(), &context)
         };
-        let all = VolumeContent::Files {
-            files: vec![
+        let all = VolumeContent::files(
+            vec![
                 ("a".into(), b"1".to_vec(), 0o400),
                 ("b".into(), b"2".to_vec(), 0o400),
                 ("c".into(), vec![0, 255], 0o400),
             ],
-            secret: false,
-        };
+            false,
+        );
         assert_eq!(made(&volume("m", &[], false)), Ok(all));
-        let one = VolumeContent::Files { files: vec![("x/y".into(), b"2".to_vec(), 0o400)], secret: false };
+        let one = VolumeContent::files(vec![("x/y".into(), b"2".to_vec(), 0o400)], false);
         assert_eq!(made(&volume("m", &[("b", "x/y"), ("gone", "z")], true)), Ok(one));
         assert!(made(&volume("m", &[("gone", "z")], false)).is_err());
         assert!(made(&volume("m", &[("a", "../z")], false)).is_err());
-        assert_eq!(made(&volume("none", &[], true)), Ok(VolumeContent::Files { files: Vec::new(), secret: false }));
+        assert_eq!(made(&volume("none", &[], true)), Ok(VolumeContent::files(Vec::new(), false)));
         assert_eq!(made(&volume("none", &[], false)), Err(ConfigError("configmap \"none\" not found".into())));
     }
 
@@ -364,8 +364,8 @@ b="2""#
             ),
             ("memory".into(), b"64".to_vec(), 0o444),
         ];
-        assert_eq!(made(all), Ok(VolumeContent::Files { files, secret: true }));
-        let empty = VolumeContent::Files { files: vec![("ca".into(), Vec::new(), 0o400)], secret: false };
+        assert_eq!(made(all), Ok(VolumeContent::files(files, true)));
+        let empty = VolumeContent::files(vec![("ca".into(), Vec::new(), 0o400)], false);
         assert_eq!(made(json!([{"clusterTrustBundle": {"name": "a", "path": "ca", "optional": true}}])), Ok(empty));
         let error = made(json!([{"futureSource": {"path": "ca"}}])).expect_err("no node knows it");
         assert!(error.0.contains("futureSource"), "{error}");

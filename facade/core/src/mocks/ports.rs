@@ -138,7 +138,6 @@ forward! {
         devices() -> Map<i64>;
         sandboxes() -> Result<Vec<SandboxRecord>, RuntimeError>;
         prepare_volume(pod: &Uid, name: &str, content: &VolumeContent) -> Result<(), RuntimeError>;
-        prepare_volume_with(pod: &Uid, name: &str, content: &VolumeContent, options: &VolumeOptions) -> Result<(), RuntimeError>;
         mount_nfs(pod: &Uid, name: &str, source: &NfsVolumeSource, options: &[Str]) -> Result<(), RuntimeError>;
         start_container(spec: &ContainerSpec) -> Result<ContainerRecord, RuntimeError>;
         full_volumes() -> Vec<FullVolume>;

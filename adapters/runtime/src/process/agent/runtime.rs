@@ -20,7 +20,7 @@ use steersman_domain::ports::{
     ContainerRecord, ContainerSpec, DiskCheck, DiskUsage, ExecOutput, ExitRecord, Headroom, HealthAction, HealthCheck,
     HealthMonitor, ImageStore, Limits, LogQuery, LogStream, MachineReading, MetricsSource, PodReading, PodStream,
     Runtime, RuntimeError, RuntimeEvent, RuntimeEvents, SandboxRecord, SandboxSpec, Statistics, StreamRequest,
-    StreamTarget, Unhealthy, VolumeContent, VolumeOptions,
+    StreamTarget, Unhealthy, VolumeContent,
 };
 use steersman_domain::{Condition, Map, NfsVolumeSource, Str, Uid};
 use steersman_network::health;
@@ -128,18 +128,7 @@ impl Runtime for ProcessRuntime {
     }
 
     async fn prepare_volume(&self, pod: &Uid, name: &str, content: &VolumeContent) -> Result<(), RuntimeError> {
-        self.prepare_volume_with(pod, name, content, &VolumeOptions::default()).await
-    }
-
-    async fn prepare_volume_with(
-        &self,
-        pod: &Uid,
-        name: &str,
-        content: &VolumeContent,
-        options: &VolumeOptions,
-    ) -> Result<(), RuntimeError> {
         let pod = self.inner.pod(pod)?;
-        let options = options.clone();
         let inner = self.inner.clone();
         let name = name.to_owned();
         let content = content.clone();
@@ -147,7 +136,7 @@ impl Runtime for ProcessRuntime {
         let prepared = tokio::task::spawn_blocking(move || {
             let _updating = updating;
             let _guard = pod.volumes.lock();
-            volumes::prepare(&inner, &pod, &name, &content, &options)
+            volumes::prepare(&inner, &pod, &name, &content)
         });
         prepared.await.map_err(|e| RuntimeError::Unavailable(e.to_string()))?
     }

@@ -26,13 +26,7 @@ fn unavailable(path: &Path, error: &io::Error) -> RuntimeError {
 }
 
 /// Creates or updates a volume.
-pub(super) fn prepare(
-    inner: &Inner,
-    pod: &Pod,
-    name: &str,
-    content: &VolumeContent,
-    options: &VolumeOptions,
-) -> Result<()> {
+pub(super) fn prepare(inner: &Inner, pod: &Pod, name: &str, content: &VolumeContent) -> Result<()> {
     if !layout::is_safe_name(name) {
         return Err(RuntimeError::Refused(format!("{name:?} is not a valid volume name")));
     }
@@ -52,7 +46,7 @@ pub(super) fn prepare(
             let limit_bytes = if kind.memory { 0 } else { limit };
             VolumeFile::Managed { files: false, limit_bytes, pending_memory }
         }
-        VolumeContent::Files { files, secret } => {
+        VolumeContent::Files { files, secret, options } => {
             // The volume's directory has mode 0700. The one inside, which containers see, must be
             // open to any user. Secrets are kept in memory if possible.
             let kind = Kind { mode: 0o755, limit_bytes: 0, memory: *secret && inner.privileges.can_mount() };

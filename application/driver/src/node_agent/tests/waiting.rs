@@ -52,7 +52,7 @@ async fn volumes_wait_for_their_source_and_follow_it() {
     fixture.until("p", |p| p.is_ready()).await;
     let held = |text: &str| {
         let files = vec![("k".into(), text.as_bytes().to_vec(), 0o644)];
-        fixture.runtime.inner.volume(&fixture.uid("p"), "v") == Some(VolumeContent::Files { files, secret: false })
+        fixture.runtime.inner.volume(&fixture.uid("p"), "v") == Some(VolumeContent::files(files, false))
     };
     assert!(held("1"));
     fixture.api.apply(Write::Update(config_map(&[("k", "2")]), Part::Main));

@@ -9,9 +9,7 @@ use crate::node_agent::core::{
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
-use steersman_application::pod::config::{
-    TOKEN_FILE, account_automounts, credential_files, host_seen_from, pod_automounts, token_options,
-};
+use steersman_application::pod::config::{account_automounts, credential_files, host_seen_from, pod_automounts};
 use steersman_application::service_account::{POD_LIFETIME, Token, TokenRequest, account_of};
 use steersman_domain::ports::{CREDENTIALS_VOLUME, Runtime};
 use steersman_domain::{Backoff, Pod, ServiceAccount};
@@ -69,8 +67,7 @@ pub(crate) async fn keep_credentials(
         // A refusal keeps the last token, which may still be valid.
         if token.is_some() || !is_written {
             let files = credential_files(pod, token.as_ref(), host, *port);
-            let options = token_options(pod, token.iter().map(|_| TOKEN_FILE.into()).collect());
-            match guarded(runtime.prepare_volume_with(&pod.metadata.uid, CREDENTIALS_VOLUME, &files, &options)).await {
+            match guarded(runtime.prepare_volume(&pod.metadata.uid, CREDENTIALS_VOLUME, &files)).await {
                 Ok(()) => ready.send_modify(|ready| *ready = true),
                 Err(error) => {
                     let message = format!("failed to write the service account token: {error}");

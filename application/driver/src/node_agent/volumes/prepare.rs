@@ -150,13 +150,13 @@ async fn try_volumes(
             }
         };
         let tokens = token_files(pod, volume).map_err(|e| failed(e.0, REJECTED_RETRY_INTERVAL))?;
-        let mut options = token_options(pod, tokens.iter().map(|file| file.path.clone()).collect());
-        if let Some(certificates) = &mut certificates
-            && let VolumeContent::Files { files, .. } = &mut content
-        {
-            let own = certificates.take_files(&volume.name);
-            options.private_files.extend(own.iter().map(|(path, ..)| path.clone()));
-            files.extend(own);
+        if let VolumeContent::Files { files, options, .. } = &mut content {
+            *options = token_options(pod, tokens.iter().map(|file| file.path.clone()).collect());
+            if let Some(certificates) = &mut certificates {
+                let own = certificates.take_files(&volume.name);
+                options.private_files.extend(own.iter().map(|(path, ..)| path.clone()));
+                files.extend(own);
+            }
         }
         for file in tokens {
             let token = core.client.request_token(&file.request).await.map_err(|error| match error {
@@ -186,7 +186,7 @@ async fn try_volumes(
             (None, None) => Ok(()),
         };
         let prepared = match ensured {
-            Ok(()) => guarded(runtime.prepare_volume_with(&pod.metadata.uid, &volume.name, &content, &options)).await,
+            Ok(()) => guarded(runtime.prepare_volume(&pod.metadata.uid, &volume.name, &content)).await,
             Err(error) => Err(error),
         };
         prepared.map_err(|error| match error {
