@@ -3,7 +3,7 @@
 #![cfg_attr(feature = "testing", allow(missing_debug_implementations, reason = "mocks have nothing to display"))]
 
 use super::{
-    ContainerSpec, DiskCheck, DiskUsage, Headroom, HealthMonitor, ImageStore, Limits, MetricsSource, PodStream,
+    ContainerSpec, DiskCheck, DiskUsage, Headroom, HealthMonitor, ImageStore, MetricsSource, PodStream, ResizeSpec,
     SandboxSpec, StreamRequest, VolumeContent,
 };
 use crate::inspection::{Inspection, Query};
@@ -322,25 +322,13 @@ pub trait Runtime: HealthMonitor + MetricsSource {
         None
     }
 
-    /// Changes a running container's CPU and memory, leaving its `pids_limit` unchanged. Fails if the container is
-    /// using more memory than the new limit. The default implementation refuses.
-    async fn resize_container(&self, _pod: &Uid, _name: &str, _limits: &Limits) -> Result<(), RuntimeError> {
+    /// Changes the CPU and memory of a running container and of its pod. Fails if the container is using more memory
+    /// than the new limit. The default implementation refuses.
+    async fn resize_container(&self, _spec: &ResizeSpec) -> Result<(), RuntimeError> {
         let handler = self.handler();
         Err(RuntimeError::Refused(format!(
             "the runtime {handler} cannot resize containers in place: set the resizePolicy to RestartContainer"
         )))
-    }
-
-    /// Resizes a container along with its pod, which gets new [`ContainerSpec::pod_limits`]. The default implementation
-    /// ignores the pod limits.
-    async fn resize_container_with(
-        &self,
-        pod: &Uid,
-        name: &str,
-        limits: &Limits,
-        _pod_limits: &Limits,
-    ) -> Result<(), RuntimeError> {
-        self.resize_container(pod, name, limits).await
     }
 
     /// Pauses all of a pod's running containers, and returns once they are frozen.

@@ -341,6 +341,27 @@ impl ContainerSpec {
     }
 }
 
+/// New limits for a running container.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ResizeSpec {
+    /// UID of the pod.
+    pub pod: Uid,
+    /// Name of the container.
+    pub name: Str,
+    /// The container's new CPU and memory. Its `pids_limit` does not change.
+    pub limits: Limits,
+    /// The pod's new limits, as in [`ContainerSpec::pod_limits`].
+    pub pod_limits: Option<Limits>,
+}
+
+impl ResizeSpec {
+    /// Returns a resize that sets no limits for the pod as a whole.
+    pub fn new(pod: Uid, name: &str, limits: Limits) -> Self {
+        ResizeSpec { pod, name: name.into(), limits, pod_limits: None }
+    }
+}
+
 /// The private files in a [`VolumeContent::Files`] volume, and their owner. By default, no file is private.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(default)]

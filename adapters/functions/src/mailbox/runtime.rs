@@ -17,7 +17,7 @@ use std::time::Duration;
 use steersman_domain::inspection::{Inspection, Query};
 use steersman_domain::ports::{
     ContainerRecord, ContainerSpec, DiskCheck, DiskUsage, ExecOutput, ExitRecord, FullVolume, Headroom, HealthCheck,
-    HealthMonitor, Limits, LogQuery, LogStream, MachineReading, Messenger, MetricsSource, PodReading, PodStream,
+    HealthMonitor, LogQuery, LogStream, MachineReading, Messenger, MetricsSource, PodReading, PodStream, ResizeSpec,
     Runtime, RuntimeError, RuntimeEvent, RuntimeEvents, SandboxRecord, SandboxSpec, Statistics, StreamRequest,
     Unhealthy, VolumeContent,
 };
@@ -334,18 +334,8 @@ impl Runtime for MailboxRuntime {
         self.0.inner.resume_pod(pod).await
     }
 
-    async fn resize_container(&self, pod: &Uid, name: &str, limits: &Limits) -> Result<(), RuntimeError> {
-        self.0.inner.resize_container(pod, name, limits).await
-    }
-
-    async fn resize_container_with(
-        &self,
-        pod: &Uid,
-        name: &str,
-        limits: &Limits,
-        pod_limits: &Limits,
-    ) -> Result<(), RuntimeError> {
-        self.0.inner.resize_container_with(pod, name, limits, pod_limits).await
+    async fn resize_container(&self, spec: &ResizeSpec) -> Result<(), RuntimeError> {
+        self.0.inner.resize_container(spec).await
     }
 
     async fn stop_container(&self, pod: &Uid, name: &str, grace: Duration) -> Result<ExitRecord, RuntimeError> {

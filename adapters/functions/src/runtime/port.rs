@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::ports::{
     ContainerReading, ContainerRecord, ContainerSpec, ExecOutput, ExitRecord, HealthAction, HealthCheck, HealthMonitor,
-    Limits, LogQuery, LogStream, MetricsSource, PodReading, PodStream, Runtime, RuntimeError, RuntimeEvent,
+    LogQuery, LogStream, MetricsSource, PodReading, PodStream, ResizeSpec, Runtime, RuntimeError, RuntimeEvent,
     RuntimeEvents, SandboxRecord, SandboxSpec, StreamRequest, StreamTarget, Unhealthy, VolumeContent,
 };
 use steersman_domain::{Condition, Uid};
@@ -131,7 +131,7 @@ impl Runtime for TaskRuntime {
     }
 
     /// Functions have no limits to change.
-    async fn resize_container(&self, _: &Uid, _: &str, _: &Limits) -> Result<(), RuntimeError> {
+    async fn resize_container(&self, _: &ResizeSpec) -> Result<(), RuntimeError> {
         Ok(())
     }
 

@@ -2,7 +2,7 @@
 
 use crate::fixture::{Fixture, Pod, SpecExt as _};
 use std::path::{Path, PathBuf};
-use steersman_domain::ports::{Limits, LogQuery, Runtime};
+use steersman_domain::ports::{Limits, LogQuery, ResizeSpec, Runtime};
 
 /// Returns a world on a host where root can limit these resources.
 async fn fixture_with_limits(resources: &[&str]) -> Fixture {
@@ -105,6 +105,12 @@ fn limited(cpu_milli: i64, mebibytes: i64) -> Limits {
     Limits { cpu_request_milli: 10, cpu_limit_milli: cpu_milli, memory_limit_bytes: mebibytes << 20, pids_limit: 0 }
 }
 
+async fn resize(pod: &Pod<'_>, name: &str, limits: Limits, pod_limits: Option<Limits>) {
+    let mut spec = ResizeSpec::new(pod.uid.clone(), name, limits);
+    spec.pod_limits = pod_limits;
+    pod.fixture.runtime().resize_container(&spec).await.unwrap();
+}
+
 #[tokio::test]
 #[ignore = "needs root"]
 async fn the_limits_of_a_pod_rise_and_sink_with_those_of_its_containers() {
@@ -120,15 +126,15 @@ async fn the_limits_of_a_pod_rise_and_sink_with_those_of_its_containers() {
         runtime.start_container(&spec.with_pod_limits(limited(1000, 64))).await.unwrap();
         assert_eq!(enforced(), (1000, 64));
     }
-    runtime.resize_container_with(&pod.uid, "a", &limited(1500, 96), &limited(2000, 128)).await.unwrap();
+    resize(&pod, "a", limited(1500, 96), Some(limited(2000, 128))).await;
     assert_eq!(enforced(), (2000, 128));
     // Both shrink, one after the other.
-    runtime.resize_container_with(&pod.uid, "b", &limited(100, 16), &limited(200, 32)).await.unwrap();
+    resize(&pod, "b", limited(100, 16), Some(limited(200, 32))).await;
     assert_eq!(enforced(), (1600, 112));
-    runtime.resize_container_with(&pod.uid, "a", &limited(100, 16), &limited(200, 32)).await.unwrap();
+    resize(&pod, "a", limited(100, 16), Some(limited(200, 32))).await;
     assert_eq!(enforced(), (200, 32));
     // A caller that knows nothing of the pod's limits still gets those of the container.
-    runtime.resize_container(&pod.uid, "a", &limited(900, 48)).await.unwrap();
+    resize(&pod, "a", limited(900, 48), None).await;
     assert_eq!(enforced(), (1000, 64));
     runtime.stop_container(&pod.uid, "a", std::time::Duration::ZERO).await.unwrap();
     assert_eq!(enforced(), (200, 32));
@@ -148,7 +154,7 @@ async fn the_containers_of_a_pod_may_together_have_more_cpu_than_their_node() {
     }
     let runtime = fixture.runtime();
     runtime.start_container(&limited_to("b", 100).with_pod_limits(limited(700, 0))).await.unwrap();
-    runtime.resize_container_with(&pod.uid, "b", &limited(900, 0), &limited(1500, 0)).await.unwrap();
+    resize(&pod, "b", limited(900, 0), Some(limited(1500, 0))).await;
     runtime.start_container(&limited_to("c", 900).with_pod_limits(limited(2400, 0))).await.unwrap();
 }
 

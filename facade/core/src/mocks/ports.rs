@@ -145,8 +145,7 @@ forward! {
         disk_usage(pod: &Uid) -> Option<DiskUsage>;
         task_count(pod: &Uid) -> Option<u64>;
         memory_usage(pod: &Uid) -> Option<u64>;
-        resize_container(pod: &Uid, name: &str, limits: &Limits) -> Result<(), RuntimeError>;
-        resize_container_with(pod: &Uid, name: &str, limits: &Limits, pod_limits: &Limits) -> Result<(), RuntimeError>;
+        resize_container(spec: &ResizeSpec) -> Result<(), RuntimeError>;
         pause_pod(pod: &Uid, limit: Duration) -> Result<(), RuntimeError>;
         resume_pod(pod: &Uid) -> Result<bool, RuntimeError>;
         stop_container(pod: &Uid, name: &str, grace: Duration) -> Result<ExitRecord, RuntimeError>;

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 use steersman_domain::Uid;
-use steersman_domain::ports::{ContainerReading, ExitRecord, Limits, RuntimeError, RuntimeEvent, SandboxRecord};
+use steersman_domain::ports::{ContainerReading, ExitRecord, ResizeSpec, RuntimeError, RuntimeEvent, SandboxRecord};
 use tokio::sync::Notify;
 
 /// One pod.
@@ -242,17 +242,12 @@ impl Pod {
     }
 
     /// Changes the limits of a running container, and those of the pod.
-    pub(super) async fn resize(
-        self: &Arc<Self>,
-        inner: &Arc<Inner>,
-        name: &str,
-        limits: Limits,
-        pod_limits: Option<Limits>,
-    ) -> Result<(), RuntimeError> {
-        if self.container(name).is_some() {
+    pub(super) async fn resize(self: &Arc<Self>, inner: &Arc<Inner>, spec: &ResizeSpec) -> Result<(), RuntimeError> {
+        if self.container(&spec.name).is_some() {
             self.require(Feature::Resize)?;
         }
-        match self.request(inner, Request::Resize { name: name.into(), limits, pod_limits }).await? {
+        let request = Request::Resize { name: spec.name.clone(), limits: spec.limits, pod_limits: spec.pod_limits };
+        match self.request(inner, request).await? {
             Reply::Done => Ok(()),
             other => Err(unexpected(&other)),
         }

@@ -18,7 +18,7 @@ use steersman_domain::inspection::{Inspection, Query};
 use steersman_domain::pod_logs::RunId;
 use steersman_domain::ports::{
     ContainerRecord, ContainerSpec, DiskCheck, DiskUsage, ExecOutput, ExitRecord, Headroom, HealthAction, HealthCheck,
-    HealthMonitor, ImageStore, Limits, LogQuery, LogStream, MachineReading, MetricsSource, PodReading, PodStream,
+    HealthMonitor, ImageStore, LogQuery, LogStream, MachineReading, MetricsSource, PodReading, PodStream, ResizeSpec,
     Runtime, RuntimeError, RuntimeEvent, RuntimeEvents, SandboxRecord, SandboxSpec, Statistics, StreamRequest,
     StreamTarget, Unhealthy, VolumeContent,
 };
@@ -218,18 +218,8 @@ impl Runtime for ProcessRuntime {
         tokio::task::spawn_blocking(move || usage::pod_memory(&pod.sandbox.cgroups, pod.uid().as_str())).await.ok()?
     }
 
-    async fn resize_container(&self, pod: &Uid, name: &str, limits: &Limits) -> Result<(), RuntimeError> {
-        self.inner.pod(pod)?.resize(&self.inner, name, *limits, None).await
-    }
-
-    async fn resize_container_with(
-        &self,
-        pod: &Uid,
-        name: &str,
-        limits: &Limits,
-        pod_limits: &Limits,
-    ) -> Result<(), RuntimeError> {
-        self.inner.pod(pod)?.resize(&self.inner, name, *limits, Some(*pod_limits)).await
+    async fn resize_container(&self, spec: &ResizeSpec) -> Result<(), RuntimeError> {
+        self.inner.pod(&spec.pod)?.resize(&self.inner, spec).await
     }
 
     async fn pause_pod(&self, pod: &Uid, limit: Duration) -> Result<(), RuntimeError> {

@@ -13,7 +13,7 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use steersman_domain::ports::{
-    Clock, ContainerRecord, ContainerSpec, ExecOutput, ExitCause, ExitRecord, Limits, LogQuery, LogStream, Runtime,
+    Clock, ContainerRecord, ContainerSpec, ExecOutput, ExitCause, ExitRecord, LogQuery, LogStream, ResizeSpec, Runtime,
     RuntimeError, RuntimeEvent, RuntimeEvents, SandboxRecord, SandboxSpec, VolumeContent,
 };
 use steersman_domain::{Condition, NfsVolumeSource, Str, Uid};
@@ -337,8 +337,8 @@ impl Runtime for SimulatedRuntime {
         Ok(record)
     }
 
-    async fn resize_container(&self, pod: &Uid, name: &str, _: &Limits) -> Result<(), RuntimeError> {
-        self.running(pod, name).map(drop)
+    async fn resize_container(&self, spec: &ResizeSpec) -> Result<(), RuntimeError> {
+        self.running(&spec.pod, &spec.name).map(drop)
     }
 
     async fn pause_pod(&self, pod: &Uid, limit: Duration) -> Result<(), RuntimeError> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use steersman_application::pod::config::has_downward_files;
 use steersman_application::pod::{Enactment, Observation};
 use steersman_application::sandbox::pod_limits;
-use steersman_domain::ports::{Limits, RuntimeError};
+use steersman_domain::ports::{Limits, ResizeSpec, RuntimeError};
 use steersman_domain::{Pod, Time};
 
 /// Maximum wait for a runtime to change limits. The worker does nothing else meanwhile.
@@ -62,10 +62,11 @@ impl Worker {
 
     async fn change_limits(&mut self, container: &str, limits: &Limits) -> Result<(), RuntimeError> {
         let runtime = self.runtime().ok_or_else(|| RuntimeError::NotFound("the sandbox".into()))?;
-        let of_pod = pod_limits(&self.pod);
+        let mut spec = ResizeSpec::new(self.inbox.uid().clone(), container, *limits);
+        spec.pod_limits = Some(pod_limits(&self.pod));
         tokio::select! {
             biased;
-            outcome = guarded(runtime.resize_container_with(self.inbox.uid(), container, limits, &of_pod)) => outcome,
+            outcome = guarded(runtime.resize_container(&spec)) => outcome,
             () = self.core.clock.sleep(TIMEOUT) => Err(RuntimeError::Unavailable("the runtime is still busy".into())),
         }
     }
