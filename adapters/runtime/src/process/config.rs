@@ -77,8 +77,7 @@ pub struct NodeConfig {
     pub data_dir: Option<PathBuf>,
     /// The devices that containers can request. No other runtime of the host may offer them.
     pub devices: Vec<DeviceSetting>,
-    /// The archive that keeps the logs of removed pods. `None`: they are deleted with their pods.
-    #[doc(hidden)]
+    /// The archive that keeps the logs of removed pods. Without one, logs are deleted along with their pods.
     pub logs: Option<LogArchive>,
 }
 
