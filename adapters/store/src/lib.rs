@@ -16,6 +16,7 @@ mod lines;
 mod memory;
 mod migration_backup;
 mod migration_error;
+mod replaceable;
 mod repository;
 mod reserve;
 mod signal;
@@ -23,6 +24,7 @@ mod single_member;
 #[cfg(feature = "sql")]
 mod sql;
 mod state_file;
+mod store_lease;
 mod whole_file;
 
 pub use heartbeats::{HeartbeatStore, LeaseObserver};
@@ -31,6 +33,7 @@ pub use lines::JournalError;
 pub use memory::{InitialState, MemoryStore, Replica, ReplicaSnapshot, SnapshotReader};
 pub use migration_backup::save_before_migration;
 pub use migration_error::MigrationBackupError;
+pub use replaceable::ReplaceableStore;
 #[cfg(feature = "postgres")]
 pub use repository::postgres::PostgresRepository;
 pub use repository::write_through::WriteThroughStore;
@@ -42,4 +45,5 @@ pub use sql::DatabaseGroup;
 #[cfg(feature = "sql")]
 pub use sql::{SqlError, SqlStore};
 pub use state_file::{SavedObject, StateFile, StateFileError, StateText};
+pub use store_lease::StoreLease;
 pub use whole_file::write_whole;

@@ -7,9 +7,6 @@ mod builder;
 #[cfg(test)]
 mod hang_tests;
 pub(crate) mod host_ports;
-mod lease;
-#[cfg(feature = "replication")]
-mod migration;
 mod node_holders;
 mod nodes;
 mod registration;
@@ -41,6 +38,7 @@ use steersman_domain::Str;
 use steersman_domain::ports::{Consensus, Membership};
 use steersman_driver::api::Api;
 use steersman_driver::node_agent::Stop;
+use steersman_store::StoreLease;
 pub use storage_kind::{InvalidStorage, Storage};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -74,7 +72,7 @@ pub struct Cluster {
     stop_nodes: watch::Sender<Stop>,
     loops: Vec<JoinHandle<()>>,
     // Released last.
-    storage: lease::StoreLease,
+    storage: StoreLease,
     server: Server,
     loans: Loans,
 }

@@ -2,7 +2,6 @@
 
 #[cfg(feature = "postgres")]
 use super::Storage;
-use super::lease::StoreLease;
 use super::nodes::node_names;
 use super::server::{self, Server};
 use super::storage::check_repositories;
@@ -21,7 +20,7 @@ use steersman_driver::leadership::term_of;
 use steersman_driver::node_agent::Stop;
 use steersman_driver::supervision::Supervisor;
 use steersman_driver::usage_history;
-use steersman_store::{SingleMemberGroup, WriteThroughStore};
+use steersman_store::{SingleMemberGroup, StoreLease, WriteThroughStore};
 use steersman_system::{OsEntropy, SystemClock, TokioSpawner};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;

@@ -1,9 +1,6 @@
 //! The store of a cluster, and the opening of those that need no data directory.
 
 use super::host_ports::HostStore;
-use super::lease::StoreLease;
-#[cfg(feature = "replication")]
-use super::migration::ReplaceableStore;
 use super::storage_kind::Storage;
 use super::{ClusterBuilder, StartError};
 #[cfg(feature = "replication")]
@@ -15,7 +12,7 @@ use steersman_domain::ports::{Clock, Consensus, Member, Membership, Meter, Store
 use steersman_store::DatabaseGroup;
 #[cfg(any(feature = "sqlite", feature = "postgres"))]
 use steersman_store::SqlStore;
-use steersman_store::{InitialState, KeyRing, MemoryStore, WriteThroughStore};
+use steersman_store::{InitialState, KeyRing, MemoryStore, StoreLease, WriteThroughStore};
 use steersman_system::OsEntropy;
 
 /// The concrete store, for operations that the [`Store`] port lacks.
@@ -31,7 +28,7 @@ pub(super) enum ConcreteStore {
         not(any(feature = "sqlite", feature = "postgres")),
         allow(dead_code, reason = "only a move uses the store")
     )]
-    Raft(Arc<Group>, ReplaceableStore),
+    Raft(Arc<Group>, steersman_store::ReplaceableStore),
 }
 
 impl ConcreteStore {

@@ -5,8 +5,6 @@ use super::old_state::OldState;
 use super::storage::{self, Opener};
 use super::store_files;
 use super::{ClusterBuilder, DataDirLease, StartError, Storage};
-#[cfg(all(feature = "replication", any(feature = "sqlite", feature = "postgres")))]
-use crate::cluster::migration::ReplaceableStore;
 use crate::cluster::storage::{ConcreteStore, OpenStore};
 #[cfg(all(feature = "replication", any(feature = "sqlite", feature = "postgres")))]
 use crate::replication::Group;
@@ -150,7 +148,7 @@ impl CurrentStore {
     async fn replace_raft_store(
         &mut self,
         group: &Group,
-        store: &ReplaceableStore,
+        store: &steersman_store::ReplaceableStore,
         to: &ClusterBuilder,
         mark_moved: impl FnOnce() -> std::io::Result<()> + Send,
     ) -> Result<(), ClusterAdminError> {

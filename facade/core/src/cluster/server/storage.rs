@@ -14,8 +14,6 @@ use crate::cluster::storage::memory;
 use crate::cluster::storage::{ConcreteStore, is_replicated};
 use crate::cluster::storage::{OpenStore, attach, check_consensus, keys, open_elsewhere};
 #[cfg(feature = "replication")]
-use crate::cluster::{lease::StoreLease, migration::ReplaceableStore};
-#[cfg(feature = "replication")]
 use crate::replication;
 #[cfg(feature = "replication")]
 use std::path::Path;
@@ -34,7 +32,7 @@ use steersman_store::MemoryStore;
 use steersman_store::SqlStore;
 use steersman_store::{InitialState, KeyRing};
 #[cfg(feature = "replication")]
-use steersman_store::{Replica, SingleMemberGroup};
+use steersman_store::{ReplaceableStore, Replica, SingleMemberGroup, StoreLease};
 
 /// The server that opens a store.
 #[cfg_attr(
@@ -132,7 +130,7 @@ async fn open_replicated(
         std::fs::write(marker, "raft").map_err(StartError::Note)?;
     }
     let member = Arc::new(group.member().clone());
-    let store = ReplaceableStore::new((member.clone(), Some(Arc::new(member.view().clone()))));
+    let store = ReplaceableStore::new(member.clone(), Some(Arc::new(member.view().clone())));
     let closing = group.clone();
     let ending = store.clone();
     let end = async move {

@@ -1,7 +1,7 @@
 //! A store that can be replaced while it is in use. Writes wait during the replacement, and watches
 //! resume in the new store at the same revision.
 
-use super::lease::StoreLease;
+use crate::store_lease::StoreLease;
 use async_trait::async_trait;
 use parking_lot::{Mutex, RwLock};
 use std::future::Future;
@@ -13,10 +13,10 @@ use steersman_domain::{Key, Revision, Stored, Time};
 
 /// A [`Store`] that forwards to the current one. Clones share the same state.
 #[derive(Clone)]
-pub(super) struct ReplaceableStore(Arc<Inner>);
+pub struct ReplaceableStore(Arc<Inner>);
 
 /// A store and its metrics.
-pub(super) type MeteredStore = (Arc<dyn Store>, Option<Arc<dyn Meter>>);
+type MeteredStore = (Arc<dyn Store>, Option<Arc<dyn Meter>>);
 
 struct Inner {
     current: RwLock<MeteredStore>,
@@ -26,9 +26,16 @@ struct Inner {
     lease: Mutex<Option<StoreLease>>,
 }
 
+impl std::fmt::Debug for ReplaceableStore {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ReplaceableStore").finish_non_exhaustive()
+    }
+}
+
 impl ReplaceableStore {
-    pub(super) fn new(first: MeteredStore) -> Self {
-        let current = RwLock::new(first);
+    /// Wraps a store and its metrics.
+    pub fn new(store: Arc<dyn Store>, meter: Option<Arc<dyn Meter>>) -> Self {
+        let current = RwLock::new((store, meter));
         let gate = tokio::sync::RwLock::default();
         let lease = Mutex::default();
         ReplaceableStore(Arc::new(Inner { current, gate, lease }))
@@ -41,9 +48,8 @@ impl ReplaceableStore {
     /// Replaces the store with the one that `next` opens. Writes wait until it is open.
     ///
     /// # Errors
-    /// Those of `next`. The old store stays in use then.
-    #[cfg_attr(not(any(feature = "sqlite", feature = "postgres")), allow(dead_code, reason = "only a move uses it"))]
-    pub(super) async fn replace<E>(
+    /// Returns the error from `next`. In that case, the old store stays in use.
+    pub async fn replace<E>(
         &self,
         next: impl Future<Output = Result<(MeteredStore, StoreLease), E>> + Send,
     ) -> Result<(), E> {
@@ -54,8 +60,8 @@ impl ReplaceableStore {
         Ok(())
     }
 
-    /// Releases the resources of the replacement.
-    pub(super) async fn release(&self) {
+    /// Releases the replacement's resources. The caller is responsible for closing the first store.
+    pub async fn release(&self) {
         let lease = self.0.lease.lock().take();
         if let Some(mut lease) = lease {
             lease.release().await;
@@ -150,10 +156,10 @@ impl WatchStream for Watch {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{InitialState, Replica};
     use std::sync::atomic::{AtomicBool, Ordering};
     use steersman_domain::ports::Op;
     use steersman_domain::{ConfigMap, ObjectMeta, Resource as _};
-    use steersman_store::{InitialState, Replica};
 
     async fn put(store: &dyn Store, name: &str) -> Revision {
         let metadata = ObjectMeta { name: name.into(), namespace: "ns".into(), ..ObjectMeta::default() };
@@ -167,7 +173,7 @@ mod tests {
     #[tokio::test]
     async fn writes_wait_and_watches_resume() {
         let first = Replica::default();
-        let replaceable = ReplaceableStore::new((Arc::new(first.view().clone()), None));
+        let replaceable = ReplaceableStore::new(Arc::new(first.view().clone()), None);
         put(&replaceable, "a").await;
         let mut watch = replaceable.watch(Scope::default(), Revision(0)).await.expect("retained");
         assert_eq!(watch.next().await.expect("open").len(), 1);

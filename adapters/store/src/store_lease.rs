@@ -1,4 +1,4 @@
-//! Resources of an open store.
+//! The cleanup that closes an open store.
 
 use parking_lot::Mutex;
 use std::future::Future;
@@ -6,9 +6,9 @@ use std::pin::Pin;
 
 type Cleanup = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Resources to release at shutdown, in this order, so that the next start finds the store free.
+/// The resources of an open store. Release them at shutdown, so that the next start finds the store unlocked.
 #[derive(Default)]
-pub(super) struct StoreLease(Mutex<Vec<Cleanup>>);
+pub struct StoreLease(Mutex<Vec<Cleanup>>);
 
 impl std::fmt::Debug for StoreLease {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -17,7 +17,9 @@ impl std::fmt::Debug for StoreLease {
 }
 
 impl StoreLease {
-    pub(super) fn with(mut self, cleanup: impl Future<Output = ()> + Send + 'static) -> Self {
+    /// Adds a cleanup step, which runs before the ones that were added earlier.
+    #[must_use]
+    pub fn with(mut self, cleanup: impl Future<Output = ()> + Send + 'static) -> Self {
         self.cleanups().insert(0, Box::pin(cleanup));
         self
     }
@@ -27,7 +29,7 @@ impl StoreLease {
     }
 
     /// Releases the resources once all earlier writes are complete.
-    pub(super) async fn release(&mut self) {
+    pub async fn release(&mut self) {
         for cleanup in std::mem::take(self.cleanups()) {
             cleanup.await;
         }
@@ -35,7 +37,8 @@ impl StoreLease {
 }
 
 impl Drop for StoreLease {
-    /// The host program may still hold a reference to the API of a dropped cluster.
+    /// Cleans up in the background. Dropping the store is not enough, because the host program may still hold a
+    /// reference to it through a dropped cluster's API.
     fn drop(&mut self) {
         let cleanups = std::mem::take(self.cleanups());
         if let (false, Ok(runtime)) = (cleanups.is_empty(), tokio::runtime::Handle::try_current()) {
