@@ -4,9 +4,9 @@
 //! - in databases, each behind a feature
 //! - the state machine of a replicated log
 //!
-//! Also the shared parts: encryption keys for Secrets, the file format of a saved state, in-memory
-//! lease renewals on top of any store, consensus for a single server, repositories of pods and
-//! nodes, and writing through to such repositories on top of any store.
+//! The crate also contains what the stores share: Secret encryption, the saved state file and crash-safe restores.
+//! Three wrappers work with any store: one keeps lease renewals in memory, one writes through to pod and node
+//! repositories, and one replaces a store that is in use. The repositories and single-server consensus are here too.
 
 #![warn(missing_docs)]
 
@@ -16,6 +16,7 @@ mod lines;
 mod memory;
 mod migration_backup;
 mod migration_error;
+mod old_state;
 mod replaceable;
 mod repository;
 mod reserve;
@@ -33,6 +34,7 @@ pub use lines::JournalError;
 pub use memory::{InitialState, MemoryStore, Replica, ReplicaSnapshot, SnapshotReader};
 pub use migration_backup::save_before_migration;
 pub use migration_error::MigrationBackupError;
+pub use old_state::OldState;
 pub use replaceable::ReplaceableStore;
 #[cfg(feature = "postgres")]
 pub use repository::postgres::PostgresRepository;

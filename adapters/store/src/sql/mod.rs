@@ -211,31 +211,29 @@ impl SqlStore {
         Ok(store)
     }
 
-    /// Replaces the content of a PostgreSQL database and moves its old tables to `backup_schema`.
-    /// Returns whether there were any. Both happen in one transaction. The name must be a plain
-    /// identifier without an existing schema.
+    /// Replaces the content of a PostgreSQL database in one transaction. If the database had tables, they are moved to a
+    /// new schema, and its name is returned. The name includes `now`.
     ///
     /// # Errors
-    /// When a server uses the database, or did within the last 15 seconds, or a write fails. The
-    /// database stays unchanged.
+    /// Fails if a server has used the database within the last 15 seconds, or if a write fails. The database stays
+    /// unchanged.
     #[cfg(feature = "postgres")]
     pub async fn replace_postgres(
         url: &str,
         keys: KeyRing,
         initial: &InitialState,
-        backup_schema: &str,
-    ) -> Result<bool, SqlError> {
-        postgres::replace(url, keys, initial, backup_schema).await
+        now: Time,
+    ) -> Result<Option<String>, SqlError> {
+        postgres::replace(url, keys, initial, now).await
     }
 
-    /// Returns the schemas of a PostgreSQL database whose names begin with a text, such as those of replaced stores.
+    /// Returns the schemas that [`SqlStore::replace_postgres`] has created for old tables, sorted by name.
     ///
     /// # Errors
-    /// When the database is unreachable.
+    /// Fails if the database is unreachable.
     #[cfg(feature = "postgres")]
-    #[doc(hidden)]
-    pub async fn postgres_schemas(url: &str, prefix: &str) -> Result<Vec<String>, SqlError> {
-        postgres::schemas(url, prefix).await
+    pub async fn old_postgres_schemas(url: &str) -> Result<Vec<String>, SqlError> {
+        postgres::old_schemas(url).await
     }
 
     /// Checks that no process uses a SQLite file, whatever its content.

@@ -26,7 +26,7 @@ use crate::memory::{InitialState, TimedChange};
 use crate::migration_backup::save_before_migration;
 use async_trait::async_trait;
 pub use election::DatabaseGroup;
-pub(super) use replace::{replace, schemas};
+pub(super) use replace::{old_schemas, replace};
 use sqlx::postgres::{PgConnectOptions, PgConnection};
 use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _, Row as _};
 use steersman_domain::{Revision, Time};

@@ -7,6 +7,10 @@ use crate::keys::KeyRing;
 use crate::memory::InitialState;
 use crate::sql::{SqlError, SqlStore};
 use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _};
+use steersman_domain::Time;
+
+/// Name prefix of schemas with old tables, followed by the time.
+const OLD_SCHEMA_PREFIX: &str = "steersman_before_";
 
 /// Fails with `lock_not_available` if a server was present within the last 15 seconds.
 const CHECK_UNUSED: &str = "DO $$ BEGIN IF to_regclass('steersman_server') IS NOT NULL THEN IF EXISTS \
@@ -30,14 +34,14 @@ fn swap(new: &str, backup: &str) -> String {
     )
 }
 
-/// Replaces the content of a database. Returns whether there were old tables, which are in the schema
-/// `backup` then.
+/// Replaces the content of a database. Returns the schema that now holds the old tables, if there were any.
 pub(in crate::sql) async fn replace(
     url: &str,
     keys: KeyRing,
     initial: &InitialState,
-    backup: &str,
-) -> Result<bool, SqlError> {
+    now: Time,
+) -> Result<Option<String>, SqlError> {
+    let backup = format!("{OLD_SCHEMA_PREFIX}{}", now.to_string().replace(['-', ':'], "").to_lowercase());
     let (options, location) = parse_url(url)?;
     let map_error = |error: sqlx::Error| location.map_error(&error);
     let mut connection = options.connect().await.map_err(map_error)?;
@@ -58,20 +62,20 @@ pub(in crate::sql) async fn replace(
             return Err(error);
         }
     }
-    connection.execute(sqlx::raw_sql(AssertSqlSafe(swap(&new, backup)))).await.map_err(map_error)?;
-    let had_tables = sqlx::query_scalar("SELECT to_regnamespace($1) IS NOT NULL").bind(backup);
+    connection.execute(sqlx::raw_sql(AssertSqlSafe(swap(&new, &backup)))).await.map_err(map_error)?;
+    let had_tables = sqlx::query_scalar("SELECT to_regnamespace($1) IS NOT NULL").bind(backup.as_str());
     let had_tables: bool = had_tables.fetch_one(&mut connection).await.map_err(map_error)?;
     connection.close().await.map_err(map_error)?;
-    Ok(had_tables)
+    Ok(had_tables.then_some(backup))
 }
 
-/// Returns the names of the schemas that begin with a text, in order.
-pub(in crate::sql) async fn schemas(url: &str, prefix: &str) -> Result<Vec<String>, SqlError> {
+/// Returns the schemas that hold old tables, sorted by name.
+pub(in crate::sql) async fn old_schemas(url: &str) -> Result<Vec<String>, SqlError> {
     let (options, location) = parse_url(url)?;
     let map_error = |error: sqlx::Error| location.map_error(&error);
     let mut connection = options.connect().await.map_err(map_error)?;
     let query = sqlx::query_scalar("SELECT nspname::text FROM pg_namespace WHERE starts_with(nspname, $1) ORDER BY 1");
-    let names = query.bind(prefix).fetch_all(&mut connection).await.map_err(map_error)?;
+    let names = query.bind(OLD_SCHEMA_PREFIX).fetch_all(&mut connection).await.map_err(map_error)?;
     connection.close().await.map_err(map_error)?;
     Ok(names)
 }

@@ -1,7 +1,6 @@
 //! Backs up, restores and migrates all of a cluster's objects. Objects are saved to a single file that an empty cluster
 //! can start from, and a cluster can move to another store.
 
-use super::old_state::OldState;
 use super::storage::{self, Opener};
 use super::store_files;
 use super::{ClusterBuilder, DataDirLease, StartError, Storage};
@@ -277,7 +276,7 @@ impl ClusterBuilder {
         let keys = crate::cluster::storage::keys(&self).ok_or(StartError::NoPlace)??;
         #[cfg(any(feature = "postgres", feature = "replication"))]
         let state = &super::shared_config::without_shared_config(state);
-        OldState::ensure_finished(&self)?;
+        store_files::ensure_restore_finished(&self)?;
         let initial = state.beginning(&keys)?;
         let services = service_address(state, &keys);
         let data_dir = self.data_dir.as_deref().map(|path| DataDirLease::open(path, services)).transpose()?;

@@ -1,9 +1,8 @@
 //! Joins the operations on backups to their adapters, and starts their tasks.
 
 use super::cluster_settings::Settings;
-use super::old_state;
 use super::repository_task::{RepositoryTask, States};
-use super::{Cluster, ClusterBuilder, StartError};
+use super::{Cluster, ClusterBuilder, StartError, store_files};
 use crate::core::Core;
 use crate::{BackupFolder, Backups};
 use std::sync::Arc;
@@ -80,7 +79,7 @@ impl BackupTasks {
             let server = self.server.clone();
             cluster.loops.push(spawn(core.supervised("bind-mounts", move |_| record_bind_mounts(server.clone()))));
             let options = options.clone();
-            let task = report_kept_aside(self.server, move || old_state::kept_aside(options.clone()));
+            let task = report_kept_aside(self.server, move || store_files::kept_aside(options.clone()));
             cluster.loops.push(spawn(core.supervisor.once("kept-aside", Box::pin(task))));
         }
         Ok(())

@@ -13,7 +13,6 @@ mod former_nodes;
 mod kubeconfig;
 mod listener;
 mod nodes;
-mod old_state;
 mod options;
 mod repository_task;
 mod restore;

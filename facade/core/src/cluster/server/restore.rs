@@ -1,10 +1,7 @@
 //! Restores a stopped cluster from a saved state.
 
 use super::backup::service_address;
-#[cfg(feature = "postgres")]
-use super::old_state::OLD_SCHEMA_PREFIX;
-use super::old_state::OldState;
-use super::{ClusterBuilder, DataDirLease, StartError, Storage, storage};
+use super::{ClusterBuilder, DataDirLease, StartError, Storage, storage, store_files};
 use crate::DataDirError;
 #[cfg(feature = "replication")]
 use crate::replication;
@@ -72,19 +69,18 @@ impl ClusterBuilder {
             self.data_dir.as_deref().map(|path| DataDirLease::open_any_version(path, services)).transpose()?;
         #[cfg(feature = "postgres")]
         if let Storage::Postgres(url) = &self.storage {
-            let old = format!("{OLD_SCHEMA_PREFIX}{}", now.to_string().replace(['-', ':'], "").to_lowercase());
-            let former = steersman_store::SqlStore::replace_postgres(url, keys, &initial, &old).await?;
+            let former = steersman_store::SqlStore::replace_postgres(url, keys, &initial, now).await?;
             if is_other {
                 discard_pending_volumes(data_dir.as_ref())?;
             }
-            return Ok(Restored { former: former.then(|| format!("schema {old}")), others: Vec::new() });
+            return Ok(Restored { former: former.map(|name| format!("schema {name}")), others: Vec::new() });
         }
         #[cfg(feature = "sqlite")]
         if let Storage::Sqlite(path) = &self.storage {
             steersman_store::SqlStore::sqlite_is_free(path).await?;
         }
         let others = self.other_servers(&keys).await;
-        let Some(old) = OldState::move_aside(&self, now)? else { return Err(StartError::NoPlace) };
+        let old = store_files::move_aside(&self, now)?;
         if let Err(error) = self.initialize(data_dir.as_ref(), initial).await {
             old.undo()?;
             return Err(error);

@@ -1,10 +1,9 @@
 //! Opens the store of a server, which may be in its data directory.
 
 use super::endpoint::ShowWait;
-use super::old_state::OldState;
 #[cfg(feature = "replication")]
 use super::store_files::marker_beside;
-use super::store_files::{JOURNAL, SQLITE_FILE, marker_path};
+use super::store_files::{JOURNAL, SQLITE_FILE, ensure_restore_finished, marker_path};
 use super::{ClusterBuilder, DataDirLease, StartError, Storage};
 #[cfg(feature = "sqlite")]
 use crate::cluster::storage::database;
@@ -51,7 +50,7 @@ pub(super) struct Opener {
 
 /// Rejects a store that does not exist, which opening it would create.
 pub(super) fn ensure_exists(options: &ClusterBuilder) -> Result<(), StartError> {
-    OldState::ensure_finished(options)?;
+    ensure_restore_finished(options)?;
     let (location, files) = match (&options.storage, &options.data_dir) {
         #[cfg(feature = "replication")]
         (Storage::DataDir | Storage::Raft, Some(path)) if replication::has_files(path) => return Ok(()),
@@ -75,7 +74,7 @@ pub(super) async fn open(
     data_dir: Option<&DataDirLease>,
     opener: Opener,
 ) -> Result<OpenStore, StartError> {
-    OldState::ensure_finished(options)?;
+    ensure_restore_finished(options)?;
     if let Some(location) = marker_path(options).and_then(|marker| std::fs::read_to_string(marker).ok()) {
         return Err(StartError::Moved(location));
     }

@@ -1,29 +1,24 @@
-//! Moves the files of a store aside while a restore replaces them.
+//! Moves a store's files aside while a restore replaces them.
 //!
-//! A marker file records the phase. While it exists no server starts, and the next restore
-//! continues from there:
+//! A marker file records the phase. While the marker exists, no server starts, and the next restore continues from that
+//! phase:
 //!
-//! 1. `moving`: the files here are the old state; some may be aside already.
-//! 2. `loading`: the old state is aside; the files here are an incomplete new state.
+//! 1. `moving`: the store's files are the old state, and some may already have been moved aside.
+//! 2. `loading`: the old state has been moved aside, and the store's files are an incomplete new state.
 //!
 //! The marker is removed when the new state is complete.
 
-use super::store_files::{JOURNAL, SQLITE_FILE};
-use super::{ClusterBuilder, StartError, Storage};
+use crate::whole_file::write_whole;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use steersman_domain::Time;
 use steersman_domain::ports::ClusterAdminError;
-use steersman_store::write_whole;
 
 /// File name of the marker.
 const MARKER: &str = "restore.unfinished";
 /// Name prefix of directories with old states, followed by the time.
 const OLD_STATE_PREFIX: &str = "before-restore-";
-/// The same for the schemas of PostgreSQL.
-#[cfg(feature = "postgres")]
-pub(super) const OLD_SCHEMA_PREFIX: &str = "steersman_before_";
 
 /// Phase of a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,48 +27,13 @@ enum Phase {
     Loading,
 }
 
-/// Files of a store that a restore replaces.
+/// The state that a running restore has moved aside. Call [`OldState::finish`] or [`OldState::undo`] to end the restore.
+/// Dropping this value has the same effect as a crash.
 #[derive(Debug)]
-pub(super) struct OldState {
+pub struct OldState {
     dir: PathBuf,
     files: Vec<String>,
     former: PathBuf,
-}
-
-/// Returns the directory of a store and its possible file names; `None` if it has no files.
-fn files(options: &ClusterBuilder) -> Option<(PathBuf, Vec<String>)> {
-    let database = |name: &str| ["", "-wal", "-shm", ".moved"].map(|suffix| format!("{name}{suffix}"));
-    match (&options.storage, &options.data_dir) {
-        #[cfg(feature = "sqlite")]
-        (Storage::Sqlite(path), _) => {
-            let name = path.file_name()?.to_string_lossy();
-            let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-            Some((dir.to_owned(), database(&name).into()))
-        }
-        #[cfg(feature = "postgres")]
-        (Storage::Postgres(_), _) => None,
-        (Storage::Memory, _) | (_, None) => None,
-        // `peers` has the CA of the servers. With a new one, servers that still have the old state
-        // cannot replicate it to the restored server.
-        (_, Some(dir)) => {
-            let group = ["raft", "raft.new", "raft.moved", "member.json", "peers", JOURNAL].map(str::to_owned);
-            Some((dir.clone(), group.into_iter().chain(database(SQLITE_FILE)).collect()))
-        }
-    }
-}
-
-/// Returns the places of the old states that restores have left, in order.
-pub(super) async fn kept_aside(options: ClusterBuilder) -> Vec<String> {
-    #[cfg(feature = "postgres")]
-    if let Storage::Postgres(url) = &options.storage {
-        let schemas = steersman_store::SqlStore::postgres_schemas(url, OLD_SCHEMA_PREFIX).await.unwrap_or_default();
-        return schemas.into_iter().map(|name| format!("the schema {name}")).collect();
-    }
-    let entries = files(&options).and_then(|(dir, _)| fs::read_dir(dir).ok()).into_iter().flatten().flatten();
-    let old = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(OLD_STATE_PREFIX));
-    let mut places: Vec<String> = old.map(|entry| entry.path().display().to_string()).collect();
-    places.sort();
-    places
 }
 
 fn read_marker(dir: &Path) -> io::Result<Option<(Phase, PathBuf)>> {
@@ -107,25 +67,34 @@ fn remove(path: &Path) -> io::Result<()> {
 }
 
 impl OldState {
-    /// Returns an error if a restore was interrupted.
-    pub(super) fn ensure_finished(options: &ClusterBuilder) -> Result<(), StartError> {
-        let Some((dir, _)) = files(options).filter(|_| options.store.is_none()) else { return Ok(()) };
-        match read_marker(&dir) {
+    /// Checks that no restore into `dir` was interrupted.
+    ///
+    /// # Errors
+    /// Fails if one was, or if the marker cannot be read.
+    pub fn ensure_finished(dir: &Path) -> Result<(), ClusterAdminError> {
+        match read_marker(dir) {
             Ok(None) => Ok(()),
-            Ok(Some((_, former))) => Err(interrupted(&dir, &former)),
-            Err(source) => Err(move_failed(&dir, &source)),
+            Ok(Some((_, former))) => Err(interrupted(dir, &former)),
+            Err(source) => Err(move_failed(dir, &source)),
         }
     }
 
-    /// Moves the files of a store aside, or continues an interrupted restore. The caller must have
-    /// exclusive access to the store.
+    /// Returns the old states that restores have left in `dir`, sorted by name.
+    pub fn list(dir: &Path) -> Vec<PathBuf> {
+        let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+        let old = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(OLD_STATE_PREFIX));
+        let mut paths: Vec<PathBuf> = old.map(|entry| entry.path()).collect();
+        paths.sort();
+        paths
+    }
+
+    /// Moves the named files in `dir` aside, or continues an interrupted restore. Missing files are skipped. The caller
+    /// must have exclusive access to the store.
     ///
     /// # Errors
-    /// When a file cannot be moved. Then all files are moved back, or the marker stays.
-    pub(super) fn move_aside(options: &ClusterBuilder, now: Time) -> Result<Option<Self>, StartError> {
-        let Some((dir, files)) = files(options) else { return Ok(None) };
-        let moved = Self::move_aside_in(&dir, files, now);
-        moved.map(Some).map_err(|source| move_failed(&dir, &source))
+    /// Fails if a file cannot be moved. In that case, either all files are moved back or the marker stays.
+    pub fn move_aside(dir: &Path, files: Vec<String>, now: Time) -> Result<Self, ClusterAdminError> {
+        Self::move_aside_in(dir, files, now).map_err(|source| move_failed(dir, &source))
     }
 
     fn move_aside_in(dir: &Path, files: Vec<String>, now: Time) -> io::Result<Self> {
@@ -176,8 +145,8 @@ impl OldState {
     /// Moves the old state back after a failed restore.
     ///
     /// # Errors
-    /// When a file cannot be moved. The marker stays then.
-    pub(super) fn undo(self) -> Result<(), StartError> {
+    /// Fails if a file cannot be moved. In that case, the marker stays.
+    pub fn undo(self) -> Result<(), ClusterAdminError> {
         let undone = self.discard().and_then(|()| self.write_marker(Phase::Moving)).and_then(|()| self.move_back());
         undone.map_err(|source| move_failed(&self.dir, &source))
     }
@@ -185,8 +154,8 @@ impl OldState {
     /// Completes the restore. Returns the directory with the old state, if there was one.
     ///
     /// # Errors
-    /// When the marker cannot be removed.
-    pub(super) fn finish(self) -> Result<Option<PathBuf>, StartError> {
+    /// Fails if the marker cannot be removed.
+    pub fn finish(self) -> Result<Option<PathBuf>, ClusterAdminError> {
         // Succeeds only for an empty directory.
         let is_empty = fs::remove_dir(&self.former).is_ok();
         let finished = remove(&self.dir.join(MARKER)).and_then(|()| File::open(&self.dir)?.sync_all());
@@ -195,17 +164,16 @@ impl OldState {
     }
 }
 
-fn interrupted(dir: &Path, former: &Path) -> StartError {
+fn interrupted(dir: &Path, former: &Path) -> ClusterAdminError {
     let dir = dir.display();
     let former = former.display();
-    StartError::from(ClusterAdminError::Refused(format!(
+    ClusterAdminError::Refused(format!(
         "a restore into {dir} was interrupted: run `steer backup restore` again; the previous state is kept in {former}"
-    )))
+    ))
 }
 
-fn move_failed(dir: &Path, error: &io::Error) -> StartError {
+fn move_failed(dir: &Path, error: &io::Error) -> ClusterAdminError {
     ClusterAdminError::Unavailable(format!("failed to move aside the previous state in {}: {error}", dir.display()))
-        .into()
 }
 
 #[cfg(test)]
@@ -248,6 +216,7 @@ mod tests {
         assert_eq!(files_in(home.path()), [pairs(&["a", "c"], "new"), pairs(&["other"], "old")].concat());
         let second = take(home.path()).expect("moved").finish().expect("done").expect("there was one");
         assert!(second.ends_with("before-restore-20231114T221320Z-2"), "{}", second.display());
+        assert_eq!(OldState::list(home.path()), [former, second]);
         let empty = tempfile::tempdir().expect("a folder");
         assert_eq!(take(empty.path()).expect("nothing to move").finish().expect("done"), None);
         assert_eq!(fs::read_dir(empty.path()).expect("a folder").count(), 0);
@@ -262,6 +231,14 @@ mod tests {
         old.undo().expect("given back");
         assert_eq!(files_in(home.path()), pairs(&["a", "b"], "old"));
         assert_eq!(fs::read_dir(home.path()).expect("a folder").count(), 2, "the folder aside is gone");
+    }
+
+    #[test]
+    fn a_missing_directory_has_no_restores() {
+        let home = tempfile::tempdir().expect("a folder");
+        let missing = home.path().join("missing");
+        assert!(OldState::list(&missing).is_empty());
+        OldState::ensure_finished(&missing).expect("a server can start");
     }
 
     /// Simulates a crash after each step.
@@ -293,15 +270,14 @@ mod tests {
             let home = tempfile::tempdir().expect("a folder");
             put(home.path(), &["a", "b"], "old");
             crash(home.path());
-            let options = ClusterBuilder::new().data_dir(home.path());
-            let refused = OldState::ensure_finished(&options).expect_err("no server starts").to_string();
+            let refused = OldState::ensure_finished(home.path()).expect_err("no server starts").to_string();
             assert!(refused.contains("run `steer backup restore` again") && refused.contains(&former), "{refused}");
             let old = take(home.path()).expect("it goes on");
             assert_eq!(files_in(home.path()).len(), 1, "the marker alone");
             put(home.path(), &["a"], "new");
             let kept = old.finish().expect("done").expect("there was a state");
             assert_eq!((files_in(&kept), files_in(home.path())), (pairs(&["a", "b"], "old"), pairs(&["a"], "new")));
-            OldState::ensure_finished(&options).expect("a server can start");
+            OldState::ensure_finished(home.path()).expect("a server can start");
         }
     }
 }
