@@ -94,9 +94,3 @@ impl GroupError {
         )))
     }
 }
-
-impl From<steersman_store::MigrationBackupError> for GroupError {
-    fn from(error: steersman_store::MigrationBackupError) -> Self {
-        Self::Io { path: error.path.clone(), source: std::io::Error::other(error) }
-    }
-}

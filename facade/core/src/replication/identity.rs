@@ -2,7 +2,7 @@
 //! directory.
 
 use super::GroupError;
-use super::formats::FORMAT;
+use super::stored_formats::{self, FORMAT};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 use steersman_http::auth::pki::{PkiError, write_private};
@@ -13,12 +13,6 @@ pub(super) const MEMBER_FILE: &str = "member.json";
 /// Member ID of the first server. The others use the revision of their join token, which is always
 /// greater.
 pub(super) const FIRST_MEMBER_ID: MemberId = 1;
-/// The part of the file that every release can read. A file without a format has version 1.
-#[derive(Deserialize)]
-struct FormatHeader {
-    #[serde(default)]
-    format: u32,
-}
 
 /// The identity of this server in the Raft cluster.
 #[derive(Debug, Serialize, Deserialize)]
@@ -39,44 +33,17 @@ impl Identity {
     /// Reads the file. Returns `None` if the directory has none.
     ///
     /// # Errors
-    /// When a newer release wrote it, or it is unreadable. Do not open any other file of the member
-    /// then.
+    /// Fails if a newer release wrote the file, or if it is unreadable. In that case, do not open the member's other files.
     pub(super) fn read(directory: &Path) -> Result<Option<Self>, GroupError> {
-        Self::read_up_to(directory, FORMAT)
-    }
-
-    /// As [`Identity::read`], for a release that supports formats up to `known`.
-    pub(super) fn read_up_to(directory: &Path, known: u32) -> Result<Option<Self>, GroupError> {
         let path = directory.join(MEMBER_FILE);
         let text = match std::fs::read_to_string(&path) {
             Ok(text) => text,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             Err(source) => return Err(GroupError::Io { path, source }),
         };
-        // The format is checked first: the rest may have a different structure.
-        if let Ok(FormatHeader { format }) = serde_json::from_str(&text)
-            && format > known
-        {
-            return Err(GroupError::Newer { path: directory.to_owned(), found: format, known });
-        }
+        // Check the format first, because a newer file may have a different structure.
+        stored_formats::check(directory, &text)?;
         serde_json::from_str(&text).map(Some).map_err(|_| GroupError::Unreadable { path })
-    }
-
-    /// Returns the format of the data directory.
-    pub(super) fn format(&self) -> u32 {
-        // The first releases wrote none.
-        self.format.max(1)
-    }
-
-    /// Writes the format of a migrated data directory.
-    ///
-    /// # Errors
-    /// When the file cannot be read or written.
-    pub(super) fn write_format(directory: &Path, format: u32) -> Result<(), GroupError> {
-        let Some(identity) = Self::read_up_to(directory, format)? else { return Ok(()) };
-        let saved = Identity { format, ..identity }.save(directory);
-        saved
-            .map_err(|error| GroupError::Io { path: directory.join(MEMBER_FILE), source: std::io::Error::other(error) })
     }
 
     pub(super) fn save(&self, directory: &Path) -> Result<(), PkiError> {

@@ -2,12 +2,12 @@
 //! server. It bootstraps a new Raft cluster, joins the one of a token, or resumes its former
 //! membership.
 
-mod formats;
 mod identity;
 mod membership;
 mod partitions;
 mod promotion;
 mod raft_handler;
+mod stored_formats;
 mod waiting;
 
 use crate::error::{GroupError, StartError};
@@ -120,7 +120,6 @@ pub(crate) async fn open(
     load_initial: impl AsyncFnOnce() -> Result<Option<(InitialState, u64)>, StartError>,
 ) -> Result<Group, StartError> {
     let GroupConfig { path, keys, local, clock, router, partitions, timing, hints, show_wait } = config;
-    formats::migrate(path, &keys).await?;
     let identity = match Identity::read(path)? {
         Some(identity) if identity.servers.is_empty() && !path.join(RAFT_DIR).exists() => {
             return Err(GroupError::Lost { path: path.to_owned() }.into());
@@ -209,7 +208,6 @@ pub(crate) async fn bootstrap_from(
 
 /// Reads the content of a stopped member, and the names of the other servers.
 pub(crate) async fn read(path: &Path, keys: &KeyRing) -> Result<(InitialState, Vec<String>), GroupError> {
-    formats::migrate(path, keys).await?;
     let id = Identity::read(path)?.map_or(FIRST_MEMBER_ID, |identity| identity.id);
     let dir = path.join(RAFT_DIR);
     let disk = Arc::new(LocalDisk::open(&dir).map_err(|source| GroupError::Io { path: dir, source })?);
