@@ -6,6 +6,9 @@
 //! applies it to an in-memory store, which checks the preconditions and serves all reads and watches.
 //! Only then is the write acknowledged. Snapshots replace the beginning of the log.
 //!
+//! A real server uses `Group` (feature `tls`), which runs a member in a data directory and implements the `Membership`
+//! port.
+//!
 //! Disk, network and clock are ports: messages travel over mutual TLS (feature `tls`) or the host's own
 //! [`Peers`], and simulations cut the power of a disk in memory. To add a message, add it in `rpc` in a
 //! way that members of earlier releases survive, since they share a group during an update.
@@ -16,6 +19,8 @@ pub(crate) mod bootstrap;
 mod command;
 mod disk;
 mod frames;
+#[cfg(feature = "tls")]
+mod group;
 mod host;
 mod log;
 mod member;
@@ -29,6 +34,10 @@ mod tests;
 mod types;
 
 pub use crate::bootstrap::{create_single_member, read};
+#[cfg(feature = "tls")]
+pub use crate::group::{
+    Group, GroupConfig, GroupError, Listen, Partitions, PeerListener, ShowWait, member_dir, promote_learners,
+};
 pub use crate::rpc::errors::Unreachable;
 pub use crate::rpc::network::{NoPeers, Peers};
 pub use crate::rpc::payloads::{GroupRole, GroupStatus, MemberStatus};

@@ -6,8 +6,6 @@ pub use crate::cluster::server::Restored;
 pub use crate::cluster::server::Servers;
 pub use crate::cluster::tls_san::{InvalidTlsSan, TlsSan};
 pub use crate::data_dir::DataDirError;
-#[cfg(feature = "replication")]
-pub use crate::error::GroupError;
 pub use crate::nodes::leftovers::{Leftovers, LeftoversError};
 pub use crate::nodes::remote::{JoinError, JoinedNode, NodeOptions, NodeSettings};
 pub use steersman_application::sandbox::{AllowedSysctl, InvalidSysctl};
@@ -16,6 +14,8 @@ pub use steersman_data_path::{NetworkSettings, PathError};
 pub use steersman_domain::backups::{BackupRetention, InvalidBackupRetention};
 pub use steersman_domain::pod_logs::LogRetention;
 pub use steersman_gateway::acme::AcmeSettings;
+#[cfg(feature = "replication")]
+pub use steersman_raft::GroupError;
 pub use steersman_runtime::{DeviceSetting, ImageSettings, InvalidDeviceSetting, LocalImages, RegistryMirror};
 
 /// Turns this process into a shim if it was started as one. If your clusters run processes or containers, call this at

@@ -36,5 +36,5 @@ pub(crate) struct ServerOptions {
     #[cfg(feature = "replication")]
     pub(super) join: Option<(String, Option<JoinToken>)>,
     #[cfg(feature = "replication")]
-    pub(super) partitions: Option<crate::replication::Partitions>,
+    pub(super) partitions: Option<steersman_raft::Partitions>,
 }

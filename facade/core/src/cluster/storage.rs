@@ -3,8 +3,6 @@
 use super::host_ports::HostStore;
 use super::storage_kind::Storage;
 use super::{ClusterBuilder, StartError};
-#[cfg(feature = "replication")]
-use crate::replication::{self, Group};
 use std::sync::Arc;
 use steersman_application::client::ApiError;
 use steersman_domain::ports::{Clock, Consensus, Member, Membership, Meter, Store};
@@ -28,7 +26,7 @@ pub(super) enum ConcreteStore {
         not(any(feature = "sqlite", feature = "postgres")),
         allow(dead_code, reason = "only a move uses the store")
     )]
-    Raft(Arc<Group>, steersman_store::ReplaceableStore),
+    Raft(Arc<steersman_raft::Group>, steersman_store::ReplaceableStore),
 }
 
 impl ConcreteStore {
@@ -230,7 +228,7 @@ pub(super) fn check_consensus(options: &ClusterBuilder) -> Result<(), StartError
 pub(super) fn is_replicated(options: &ClusterBuilder) -> bool {
     #[cfg(feature = "replication")]
     {
-        let has_group = || options.data_dir.as_deref().is_some_and(replication::has_files);
+        let has_group = || options.data_dir.as_deref().is_some_and(steersman_raft::member_dir::has_files);
         let wanted = options.storage == Storage::Raft || options.storage == Storage::DataDir && has_group();
         options.store.is_none() && wanted
     }

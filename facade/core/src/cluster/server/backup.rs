@@ -5,8 +5,6 @@ use super::storage::{self, Opener};
 use super::store_files;
 use super::{ClusterBuilder, DataDirLease, StartError, Storage};
 use crate::cluster::storage::{ConcreteStore, OpenStore};
-#[cfg(all(feature = "replication", any(feature = "sqlite", feature = "postgres")))]
-use crate::replication::Group;
 use async_trait::async_trait;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -146,7 +144,7 @@ impl CurrentStore {
     #[cfg(feature = "replication")]
     async fn replace_raft_store(
         &mut self,
-        group: &Group,
+        group: &steersman_raft::Group,
         store: &steersman_store::ReplaceableStore,
         to: &ClusterBuilder,
         mark_moved: impl FnOnce() -> std::io::Result<()> + Send,

@@ -18,7 +18,7 @@ impl DataDirLease {
         let dir = DataDir::open(path)?;
         // Checked before anything in the directory changes.
         #[cfg(feature = "replication")]
-        crate::replication::check_format(path)?;
+        steersman_raft::member_dir::check_format(path)?;
         Self::with_addresses(dir, services)
     }
 

@@ -3,11 +3,11 @@
 use super::backup::service_address;
 use super::{ClusterBuilder, DataDirLease, StartError, Storage, storage, store_files};
 use crate::DataDirError;
-#[cfg(feature = "replication")]
-use crate::replication;
 use steersman_application::cluster_settings::Setting;
 use steersman_backup::DiskQueue;
 use steersman_domain::Time;
+#[cfg(feature = "replication")]
+use steersman_raft::member_dir;
 use steersman_store::{InitialState, KeyRing, StateFile};
 
 /// Result of a restore.
@@ -103,9 +103,9 @@ impl ClusterBuilder {
         if let Some(path) = self
             .data_dir
             .as_deref()
-            .filter(|path| crate::cluster::storage::is_replicated(self) && replication::has_files(path))
+            .filter(|path| crate::cluster::storage::is_replicated(self) && member_dir::has_files(path))
         {
-            return replication::other_server_names(path, keys).await;
+            return member_dir::other_server_names(path, keys).await;
         }
         let _unused = keys;
         Vec::new()

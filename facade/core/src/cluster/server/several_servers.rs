@@ -1,12 +1,12 @@
 //! Runs a multi-server cluster in one process, for server failure tests and demos.
 
 use super::{Cluster, ClusterBuilder, Storage};
-use crate::error::{GroupError, StartError};
-use crate::replication::Partitions;
+use crate::error::StartError;
 use crate::{Handle, ServersBuilder};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
+use steersman_raft::{GroupError, Partitions};
 
 /// Lifetime of a join token. The next server uses it at once.
 const JOIN_TOKEN_LIFETIME: Duration = Duration::from_secs(600);

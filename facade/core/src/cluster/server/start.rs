@@ -24,7 +24,7 @@ use crate::core::{Authorities, Core, CorePorts};
 use crate::nodes::machine;
 use crate::nodes::provisioned::ProvisionedNodes;
 #[cfg(feature = "replication")]
-use crate::replication::{self, promote_learners};
+use crate::replication;
 use crate::servers::{ConditionReporter, LeaderMeter, PeerLinks};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -209,8 +209,9 @@ fn schedule_renewals(
     #[cfg(feature = "replication")]
     if let ConcreteStore::Raft(group, _) = backend {
         let group = group.clone();
-        let first = group.renew_certificate()?;
-        certificates.add("member", &first, move || group.renew_certificate().map_err(|error| error.to_string()));
+        let first = replication::renew_certificate(&group)?;
+        certificates
+            .add("member", &first, move || replication::renew_certificate(&group).map_err(|error| error.to_string()));
     }
     #[cfg(not(feature = "replication"))]
     let _no_group = backend;
@@ -294,7 +295,7 @@ fn spawn_loops(
     // Only servers of a Raft cluster have votes.
     #[cfg(feature = "replication")]
     if let Some(group) = membership {
-        let promotions = promote_learners(group.clone(), core.consensus.clone(), core.clock.clone());
+        let promotions = steersman_raft::promote_learners(group.clone(), core.consensus.clone(), core.clock.clone());
         loops.push(spawn(core.supervisor.once("promotions", Box::pin(promotions))));
         loops.push(spawn(async move {
             group.dismissed().await;

@@ -2,10 +2,10 @@
 //! moved.
 
 use super::{ClusterBuilder, StartError, Storage};
-#[cfg(feature = "replication")]
-use crate::replication;
 use std::path::PathBuf;
 use steersman_domain::Time;
+#[cfg(feature = "replication")]
+use steersman_raft::member_dir;
 use steersman_store::OldState;
 
 /// Name of the SQLite file in the data directory.
@@ -65,7 +65,7 @@ pub(super) async fn kept_aside(options: ClusterBuilder) -> Vec<String> {
 pub(super) fn marker_path(options: &ClusterBuilder) -> Option<PathBuf> {
     let store = match (&options.storage, &options.data_dir) {
         #[cfg(feature = "replication")]
-        (Storage::DataDir | Storage::Raft, Some(path)) if replication::has_files(path) => path.join("raft"),
+        (Storage::DataDir | Storage::Raft, Some(path)) if member_dir::has_files(path) => path.join("raft"),
         #[cfg(feature = "replication")]
         (Storage::Raft, Some(path)) => path.join(SQLITE_FILE),
         (Storage::DataDir, Some(path)) => path.join(SQLITE_FILE),

@@ -37,7 +37,7 @@ fn next_promotion(status: &GroupStatus) -> Option<&ServerStatus> {
 }
 
 /// Promotes learners while this server is the leader and the future is polled.
-pub(crate) async fn promote_learners(group: Arc<dyn Membership>, consensus: Arc<dyn Consensus>, clock: Arc<dyn Clock>) {
+pub async fn promote_learners(group: Arc<dyn Membership>, consensus: Arc<dyn Consensus>, clock: Arc<dyn Clock>) {
     loop {
         let known = consensus.leadership();
         if !known.is_self {

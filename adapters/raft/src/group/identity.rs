@@ -1,12 +1,13 @@
 //! The file that identifies this server in its Raft cluster, and records the format of the data
 //! directory.
 
-use super::GroupError;
+use super::error::GroupError;
 use super::stored_formats::{self, FORMAT};
+use crate::types::MemberId;
 use serde::{Deserialize, Serialize};
+use std::io::Write as _;
 use std::path::Path;
-use steersman_http::auth::pki::{PkiError, write_private};
-use steersman_raft::MemberId;
+use steersman_store::write_whole;
 
 /// Name of the file in the data directory.
 pub(super) const MEMBER_FILE: &str = "member.json";
@@ -46,8 +47,10 @@ impl Identity {
         serde_json::from_str(&text).map(Some).map_err(|_| GroupError::Unreadable { path })
     }
 
-    pub(super) fn save(&self, directory: &Path) -> Result<(), PkiError> {
-        write_private(&directory.join(MEMBER_FILE), &serde_json::to_string(self).expect("strings always serialize"))
+    pub(super) fn save(&self, directory: &Path) -> Result<(), GroupError> {
+        let path = directory.join(MEMBER_FILE);
+        let text = serde_json::to_string(self).expect("strings always serialize");
+        write_whole(&path, |file| file.write_all(text.as_bytes())).map_err(|source| GroupError::Io { path, source })
     }
 }
 

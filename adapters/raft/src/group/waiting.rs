@@ -1,12 +1,13 @@
-//! The start of a server that has to wait for the others: it looks for them, and says whom it waits for.
+//! Waits for the other servers at startup. While it waits, the server searches for them and reports which are missing.
 
-use crate::error::GroupError;
+use super::error::GroupError;
+use crate::member::{Member, MemberError};
+use crate::types::{MemberId, Peer};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::Str;
 use steersman_domain::ports::{Clock, Consensus as _, Store as _};
-use steersman_raft::{Member, MemberError, MemberId, Peer};
 
 /// Interval between checks whether the server has caught up.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -15,10 +16,10 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(2);
 /// Interval between equal log lines.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Takes the reason why the API is not served yet, and `None` when the wait is over.
-pub(crate) type ShowWait = Arc<dyn Fn(Option<&str>) + Send + Sync>;
+/// A callback that receives the reason why the server is not ready yet, and `None` when the wait is over.
+pub type ShowWait = Arc<dyn Fn(Option<&str>) + Send + Sync>;
 
-/// The surroundings of a wait.
+/// A member that is waiting for the other servers.
 pub(super) struct Wait<'a> {
     pub(super) member: &'a Member,
     pub(super) clock: &'a dyn Clock,
@@ -27,7 +28,7 @@ pub(super) struct Wait<'a> {
     pub(super) show: Option<ShowWait>,
 }
 
-/// Returns the words for voters that do not answer.
+/// Returns the message about voters that do not respond.
 fn absence(silent: &BTreeMap<MemberId, Peer>) -> String {
     let servers: Vec<String> = silent.values().map(|peer| format!("{} at {}", peer.name, peer.address)).collect();
     format!(

@@ -1,8 +1,7 @@
 //! Errors from a server that replicates its store with Raft.
 
+use crate::member::MemberError;
 use std::path::PathBuf;
-use steersman_http::ClientError;
-use steersman_raft::MemberError;
 
 /// An error that prevents a server from taking part in its Raft cluster. Nothing is left running.
 #[derive(Debug, thiserror::Error)]
@@ -16,7 +15,7 @@ pub enum GroupError {
         /// The address of that server.
         server: String,
         /// The error that the request failed with.
-        source: ClientError,
+        source: Box<dyn std::error::Error + Send + Sync>,
     },
     /// No token was given, and there is no saved state from an earlier join.
     #[error("joining needs a token: run `steer cluster add` on a running server")]
@@ -86,7 +85,7 @@ pub enum GroupError {
 
 impl GroupError {
     /// Returns the error of a server whose cluster was restored from a state older than its own.
-    pub(crate) fn replaced(reason: String) -> Self {
+    pub fn replaced(reason: String) -> Self {
         GroupError::Member(MemberError::Impossible(format!(
             "{reason}. This server's data is unchanged, and you can export it for comparison with `steer state save \
                 --data-dir`. To return, the server must join again with an empty directory and a token (`steer cluster \

@@ -1,23 +1,22 @@
 //! The [`Membership`] port of this server. It refuses changes that would reduce the fault tolerance
 //! of the Raft cluster.
 
+use super::error::GroupError;
+use super::listener::PeerListener;
+use super::member_dir::{PEERS_DIR, SHARED_FILES};
 use super::promotion::{has_caught_up, is_healthy};
-use super::raft_handler::RaftHandler;
 use super::waiting::POLL_INTERVAL;
-use super::{GroupError, PEERS_DIR, issue_certificate};
-use crate::error::StartError;
+use crate::member::{Member, MemberError};
+use crate::rpc::payloads::{GroupRole, MemberStatus};
+use crate::rpc::tls::{PeerKeys, TlsPeers};
+use crate::types::MemberId;
 use async_trait::async_trait;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::ports::{self, GroupStatus, JoinBundle, Membership, MembershipError, ServerRole, ServerStatus};
-use steersman_raft::{GroupRole, Member, MemberError, MemberId, TlsPeers};
 use steersman_store::KeyRing;
-
-/// Secret files that all servers share: the CA of the API, the CA of the servers, and the
-/// encryption keys of Secrets.
-pub(super) const SHARED_FILES: [&str; 5] = ["ca.crt", "ca.key", "peers/ca.crt", "peers/ca.key", KeyRing::FILE];
 
 /// Time that a leader waits at shutdown for another server to take over.
 const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -29,11 +28,11 @@ const MAX_SILENCE: Duration = Duration::from_millis(500);
 
 /// This server as a member of its Raft cluster. Clones share the same state.
 #[derive(Clone)]
-pub(crate) struct Group {
+pub struct Group {
     member: Member,
     path: PathBuf,
     keys: KeyRing,
-    handler: Arc<RaftHandler>,
+    listener: Arc<PeerListener>,
     /// Connections to the other servers.
     transport: Arc<TlsPeers>,
     /// Set when this server has left the cluster; holds the reason, or `None` if it was removed.
@@ -56,7 +55,7 @@ fn to_membership_error(error: MemberError) -> MembershipError {
 /// The time within which the agents of a single server learn the address of another one.
 const AGENTS_LEARN_WITHIN: Duration = Duration::from_secs(7);
 
-/// Like [`to_membership_error`], with the names of the servers in place of their numbers.
+/// Like [`to_membership_error`], but replaces member IDs with server names.
 fn with_names(error: MemberError, status: &GroupStatus) -> MembershipError {
     let rename = |mut text: String| {
         for server in &status.servers {
@@ -83,36 +82,41 @@ impl Group {
         member: Member,
         path: PathBuf,
         keys: KeyRing,
-        handler: Arc<RaftHandler>,
+        listener: Arc<PeerListener>,
         transport: Arc<TlsPeers>,
     ) -> Self {
-        Group { member, path, keys, handler, transport, departure: Arc::default() }
+        Group { member, path, keys, listener, transport, departure: Arc::default() }
     }
 
-    /// Issues a new certificate, presents it to the other servers from now on, and returns it
-    /// (PEM).
-    pub(crate) fn renew_certificate(&self) -> Result<String, StartError> {
-        let peer_keys = issue_certificate(&self.path, self.member.id())?;
+    /// Presents these keys to the other servers from now on.
+    ///
+    /// # Errors
+    /// Fails if the keys are invalid.
+    pub fn renew_keys(&self, peer_keys: &PeerKeys) -> Result<(), GroupError> {
         let unusable = |source| GroupError::Io { path: self.path.join(PEERS_DIR), source };
-        self.handler.renew(&peer_keys).map_err(unusable)?;
-        self.transport.renew(&peer_keys).map_err(unusable)?;
-        Ok(peer_keys.certificate)
+        self.listener.renew(peer_keys).map_err(unusable)?;
+        self.transport.renew(peer_keys).map_err(unusable)
     }
 
-    pub(crate) fn member(&self) -> &Member {
+    /// Returns the data directory.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns the Raft member, which is also the store.
+    pub fn member(&self) -> &Member {
         &self.member
     }
 
     /// Stops the Raft member.
-    pub(crate) async fn close(&self) {
-        self.handler.set_closed(true);
+    pub async fn close(&self) {
+        self.listener.set_closed(true);
         self.member.close().await;
     }
 
     /// Rejects servers that join or reconnect, because the objects are in another store.
-    #[cfg_attr(not(any(feature = "sqlite", feature = "postgres")), allow(dead_code, reason = "only a move uses it"))]
-    pub(crate) fn reject_joins(&self, reject: bool) {
-        self.handler.set_closed(reject);
+    pub fn reject_joins(&self, reject: bool) {
+        self.listener.set_closed(reject);
     }
 
     /// Lets the only voter hand over to a learner. Both vote until the former one is removed.
@@ -191,7 +195,7 @@ fn promotion_objection(status: &GroupStatus, id: MemberId) -> Option<String> {
 impl Membership for Group {
     async fn status(&self) -> GroupStatus {
         let status = self.member.status().await;
-        let server = |server: steersman_raft::MemberStatus| ServerStatus {
+        let server = |server: MemberStatus| ServerStatus {
             id: server.id,
             member: ports::Member { name: server.peer.name, address: server.peer.address },
             role: match server.role {
@@ -217,7 +221,7 @@ impl Membership for Group {
     }
 
     async fn inheritance(&self) -> Result<JoinBundle, MembershipError> {
-        if self.handler.is_closed() {
+        if self.listener.is_closed() {
             return Err(MembershipError::Refused("the objects of this cluster were moved to another store".into()));
         }
         let read = |name: &str| {

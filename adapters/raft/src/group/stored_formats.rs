@@ -3,7 +3,7 @@
 //! Every release so far writes format 1, so there is nothing to migrate. Raise the version for any change that older
 //! releases would misread or damage, and save a copy of the objects before you convert a directory.
 
-use super::GroupError;
+use super::error::GroupError;
 use serde::Deserialize;
 use std::path::Path;
 

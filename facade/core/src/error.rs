@@ -1,12 +1,7 @@
 //! Cluster startup errors. Each message says how to fix the problem.
 
-#[cfg(feature = "replication")]
-mod group;
-
 #[cfg(feature = "server")]
 use crate::data_dir::DataDirError;
-#[cfg(feature = "replication")]
-pub use group::GroupError;
 use std::net::SocketAddr;
 use std::{fmt, io};
 use steersman_application::client::ApiError;
@@ -79,7 +74,7 @@ pub enum StartError {
     /// This server cannot take part in its Raft cluster.
     #[cfg(feature = "replication")]
     #[error(transparent)]
-    Group(#[from] GroupError),
+    Group(#[from] steersman_raft::GroupError),
     /// Keys or certificates cannot be created or read.
     #[cfg(feature = "server")]
     #[error("keys and certificates: {0}")]

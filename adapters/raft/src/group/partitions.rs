@@ -1,21 +1,25 @@
 //! Connections between the servers of one process, with simulated network partitions.
 
+use crate::rpc::errors::Unreachable;
+use crate::rpc::network::Peers;
+use crate::types::{MemberId, Peer};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use steersman_domain::Str;
-use steersman_raft::{MemberId, Peer, Peers, Unreachable};
 
 /// The servers that are cut off. Clones share the same state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Partitions(Arc<Mutex<BTreeSet<Str>>>);
+pub struct Partitions(Arc<Mutex<BTreeSet<Str>>>);
 
 impl Partitions {
-    pub(crate) fn cut_off(&self, names: BTreeSet<Str>) {
+    /// Cuts these servers off from the rest, replacing any earlier partition.
+    pub fn cut_off(&self, names: BTreeSet<Str>) {
         *self.0.lock() = names;
     }
 
-    pub(crate) fn is_partitioned(&self, one: &Str, other: &Str) -> bool {
+    /// Returns whether two servers are on different sides of the partition.
+    pub fn is_partitioned(&self, one: &Str, other: &Str) -> bool {
         let isolated = self.0.lock();
         isolated.contains(one) != isolated.contains(other)
     }

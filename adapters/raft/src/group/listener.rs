@@ -1,27 +1,28 @@
-//! Raft connections on the port of the API. Other servers select this handler by TLS server name
-//! (SNI) and authenticate with a client certificate.
+//! Serves Raft connections that arrive on a port shared with the API. Other servers select this listener by TLS server
+//! name (SNI), and authenticate with a client certificate.
 
+use crate::member::Member;
+use crate::rpc::tls::{PeerKeys, serve_connection};
 use parking_lot::Mutex;
 use rustls::ServerConfig;
 use std::io;
 use std::sync::Arc;
-use steersman_http::serve;
-use steersman_raft::{Member, PeerKeys, serve_connection};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::server::TlsStream;
 
-/// The handler that connects incoming streams to the Raft member.
-pub(super) struct RaftHandler {
+/// Passes incoming connections to the Raft member.
+#[derive(Debug)]
+pub struct PeerListener {
     member: Member,
     tls: Mutex<Arc<ServerConfig>>,
     closed: watch::Sender<bool>,
 }
 
-impl RaftHandler {
+impl PeerListener {
     pub(super) fn new(member: Member, keys: &PeerKeys) -> io::Result<Self> {
         let tls = Mutex::new(Arc::new(keys.server_config()?));
-        Ok(RaftHandler { member, tls, closed: watch::Sender::new(false) })
+        Ok(PeerListener { member, tls, closed: watch::Sender::new(false) })
     }
 
     /// Uses other keys for new connections.
@@ -38,19 +39,14 @@ impl RaftHandler {
     pub(super) fn is_closed(&self) -> bool {
         *self.closed.borrow()
     }
-}
 
-#[async_trait::async_trait]
-impl serve::SniHandler for RaftHandler {
-    fn is_called(&self, name: &str) -> bool {
-        PeerKeys::is_name(name)
-    }
-
-    fn tls(&self) -> Arc<ServerConfig> {
+    /// Returns the TLS configuration for the next connection. It accepts only members.
+    pub fn tls(&self) -> Arc<ServerConfig> {
         self.tls.lock().clone()
     }
 
-    async fn talk(&self, stream: TlsStream<TcpStream>) {
+    /// Serves a connection until either side closes it.
+    pub async fn serve(&self, stream: TlsStream<TcpStream>) {
         let mut closed = self.closed.subscribe();
         tokio::select! {
             biased;
