@@ -32,8 +32,6 @@ pub use heartbeats::{HeartbeatStore, LeaseObserver};
 pub use keys::{KeyError, KeyRing};
 pub use lines::JournalError;
 pub use memory::{InitialState, MemoryStore, Replica, ReplicaSnapshot, SnapshotReader};
-pub use migration_backup::save_before_migration;
-pub use migration_error::MigrationBackupError;
 pub use old_state::OldState;
 pub use replaceable::ReplaceableStore;
 #[cfg(feature = "postgres")]

@@ -5,6 +5,7 @@ mod syncer;
 
 pub(crate) use self::syncer::Syncer;
 use crate::keys::KeyError;
+use crate::migration_error::MigrationBackupError;
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt};
@@ -60,8 +61,8 @@ pub enum JournalError {
     Keys(#[from] KeyError),
 }
 
-impl From<crate::MigrationBackupError> for JournalError {
-    fn from(error: crate::MigrationBackupError) -> Self {
+impl From<MigrationBackupError> for JournalError {
+    fn from(error: MigrationBackupError) -> Self {
         Self::Io { path: error.path.clone(), source: io::Error::other(error) }
     }
 }

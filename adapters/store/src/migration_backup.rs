@@ -1,8 +1,7 @@
 //! Saved states of stores in an older format, written before a migration. The version that wrote
 //! the store can load them again.
 //!
-//! A migration calls [`save_before_migration`] before it commits. The database stores do so for every step
-//! that is added to their lists, in the transaction of these steps.
+//! Each store's `stored_formats` module calls [`save_before_migration`] before it commits a migration.
 
 use crate::keys::KeyRing;
 use crate::memory::{InitialState, State};
@@ -17,8 +16,8 @@ use steersman_domain::ports::ListPage;
 /// back.
 ///
 /// # Errors
-/// When the copy cannot be written. The migration must not go on then.
-pub fn save_before_migration(
+/// Fails if the copy cannot be written. In that case, the migration must not continue.
+pub(crate) fn save_before_migration(
     initial: &InitialState,
     keys: &KeyRing,
     store: &Path,

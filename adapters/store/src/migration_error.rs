@@ -9,11 +9,11 @@ use std::path::PathBuf;
     "the store uses the older format {format} and must be backed up before it is migrated, but writing {path} failed: \
      {source}"
 )]
-pub struct MigrationBackupError {
+pub(crate) struct MigrationBackupError {
     /// Format of the store.
-    pub format: u32,
+    pub(crate) format: u32,
     /// Path of the copy.
-    pub path: PathBuf,
+    pub(crate) path: PathBuf,
     /// System error.
-    pub source: io::Error,
+    pub(crate) source: io::Error,
 }

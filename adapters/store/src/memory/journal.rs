@@ -2,37 +2,21 @@
 //! it is acknowledged. A journal that has grown long is rewritten to start with a snapshot of all
 //! objects. Secrets are encrypted.
 
-use super::InitialState;
 use super::current_state::CurrentState;
 use super::entry::{DecodeError, Entry, write_entry};
 use super::state::State;
+use super::stored_formats::{FORMAT, Header, save_if_outdated};
 use crate::keys::KeyRing;
 use crate::lines::{JournalError, LineFile, Reader, Syncer};
-use crate::migration_backup::save_before_migration;
 use serde::Deserialize;
 use std::path::Path;
 use std::sync::Arc;
 use steersman_domain::ports::{Committed, Op, Precondition, RequestId, StoreError, Txn};
 use steersman_domain::{Key, Object, Revision, Stored, Time};
 
-/// Version of the file format. In version 1, Secrets are in plain text.
-const FORMAT: u32 = 2;
-
 /// Minimum length in bytes before a journal is rewritten as a snapshot. It must also be four times
 /// as long as its last snapshot.
 const MIN_REWRITE_BYTES: u64 = 16 << 20;
-
-/// First line of the file.
-#[derive(Deserialize)]
-struct Header {
-    format: u32,
-    revision: u64,
-    term: u64,
-    /// Microseconds since the Unix epoch.
-    time: i64,
-    /// Number of following lines with one object each.
-    objects: usize,
-}
 
 /// A transaction, or a new term.
 #[derive(Deserialize)]
@@ -62,12 +46,8 @@ pub(super) struct Journal {
 impl Journal {
     /// Opens or creates the file and returns the state that it contains.
     pub(super) fn open(path: &Path, keys: KeyRing) -> Result<(Self, State), JournalError> {
-        // Format 1, with Secrets in plain text.
-        let is_old_format = is_plain(path);
         let (lines, state) = LineFile::open(path, |lines| read_state(lines, &keys))?;
-        if is_old_format {
-            save_before_migration(&InitialState(state.clone()), &keys, path, FORMAT - 1)?;
-        }
+        save_if_outdated(path, &state, &keys)?;
         Ok((Self::rewritten(lines, keys, &state)?, state))
     }
 
@@ -216,14 +196,6 @@ fn decode(lines: &Reader<'_>, keys: &KeyRing, entry: &Entry) -> Result<(Key, Opt
         DecodeError::Invalid(reason) => lines.damaged(reason),
         DecodeError::Sealed(error) => error.into(),
     })
-}
-
-/// Returns whether a file is a journal with Secrets in plain text.
-pub(crate) fn is_plain(path: &Path) -> bool {
-    let Ok(file) = std::fs::File::open(path) else { return false };
-    let mut first = String::new();
-    let read = std::io::BufRead::read_line(&mut std::io::BufReader::new(file), &mut first);
-    read.is_ok() && serde_json::from_str::<Header>(&first).is_ok_and(|header| header.format < FORMAT)
 }
 
 #[cfg(test)]

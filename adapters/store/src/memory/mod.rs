@@ -19,17 +19,18 @@ mod requests;
 mod restore;
 mod snapshot_reader;
 mod state;
+mod stored_formats;
 mod watch;
 
 pub(crate) use self::current_state::CurrentState;
 #[cfg(feature = "sql")]
 pub(crate) use self::current_state::TimedChange;
 use self::journal::Journal;
-#[cfg(feature = "sqlite")]
-pub(crate) use self::journal::is_plain;
 pub use self::replica::{Replica, ReplicaSnapshot};
 pub use self::snapshot_reader::SnapshotReader;
 pub(crate) use self::state::State;
+#[cfg(feature = "sqlite")]
+pub(crate) use self::stored_formats::has_plain_secrets;
 use crate::keys::KeyRing;
 use crate::lines::{JournalError, Syncer};
 use crate::signal::Signal;

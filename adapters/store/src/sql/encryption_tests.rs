@@ -52,7 +52,7 @@ impl Fixture {
         fs::remove_file(self.file()).expect("there");
         let mut raw = self::raw(&self.file()).await;
         let first = "PRAGMA journal_mode = wal; PRAGMA application_id = 1400137074; PRAGMA user_version = 1;";
-        raw.execute(sqlx::raw_sql(AssertSqlSafe(format!("{first}{}", include_str!("sqlite/1.sql")))))
+        raw.execute(sqlx::raw_sql(AssertSqlSafe(format!("{first}{}", include_str!("sqlite/stored_formats/1.sql")))))
             .await
             .expect("writable");
         for (revision, time, kind, namespace, name, written) in rows {

@@ -27,6 +27,7 @@ use self::writer::{Writer, WriterMetrics, WriterRequest, WriterState};
 use crate::keys::{KeyError, KeyRing};
 use crate::lines::JournalError;
 use crate::memory::{InitialState, MemoryStore};
+use crate::migration_error::MigrationBackupError;
 use async_trait::async_trait;
 use std::io;
 #[cfg(feature = "sqlite")]
@@ -109,8 +110,8 @@ pub enum SqlError {
     Keys(#[from] KeyError),
 }
 
-impl From<crate::MigrationBackupError> for SqlError {
-    fn from(error: crate::MigrationBackupError) -> Self {
+impl From<MigrationBackupError> for SqlError {
+    fn from(error: MigrationBackupError) -> Self {
         Self::Unavailable { place: "for its migration".into(), what: error.to_string() }
     }
 }
@@ -168,20 +169,7 @@ impl SqlStore {
     /// then stay unchanged.
     #[cfg(feature = "sqlite")]
     pub async fn sqlite_after(path: &Path, journal: &Path, keys: KeyRing) -> Result<Self, SqlError> {
-        let backup = journal.with_extension("before-sqlite");
-        if crate::memory::is_plain(&backup) {
-            // Opening the journal rewrites it with encrypted Secrets.
-            MemoryStore::open_with(&backup, keys.clone())?;
-        }
-        let (mut log, mut loaded) = sqlite::open(path, keys.clone()).await?;
-        if journal.exists() && loaded.revision() == Revision(0) {
-            let before = crate::memory::State::restored(MemoryStore::open_with(journal, keys)?.current_state());
-            loaded = import::import_state(&mut log, &loaded, &before).await?;
-            std::fs::rename(journal, &backup).map_err(|error| SqlError::Unavailable {
-                place: backup.display().to_string(),
-                what: error.to_string(),
-            })?;
-        }
+        let (log, loaded) = sqlite::open_and_import(path, journal, keys).await?;
         Ok(Self::start(log, loaded))
     }
 

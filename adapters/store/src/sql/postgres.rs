@@ -12,34 +12,26 @@ mod key_rotation;
 mod replace;
 mod rows;
 mod session;
+mod stored_formats;
 mod url;
 
 use self::key_rotation::{reencrypt_all, swap_active_key};
 use self::rows::{Columns, Tail, decode_row, fetch_page, fetch_tail};
 use self::session::{Location, Session, with_timeout};
+use self::stored_formats::migrate_schema;
 use self::url::parse_url;
 use super::SqlError;
 use super::load::{LoadedState, Reader};
 use super::log::{EncodedObjects, Log, LogError, LogUpdate, signed};
 use crate::keys::KeyRing;
-use crate::memory::{InitialState, TimedChange};
-use crate::migration_backup::save_before_migration;
+use crate::memory::TimedChange;
 use async_trait::async_trait;
 pub use election::DatabaseGroup;
 pub(super) use replace::{old_schemas, replace};
 use sqlx::postgres::{PgConnectOptions, PgConnection};
-use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _, Row as _};
+use sqlx::{ConnectOptions as _, Connection as _, Executor as _, Row as _};
 use steersman_domain::{Revision, Time};
 use tokio::sync::oneshot;
-
-/// Schema migrations. The head of the log has the number of applied ones.
-const MIGRATIONS: &[&str] = &[
-    include_str!("postgres/1.sql"),
-    include_str!("postgres/2.sql"),
-    include_str!("postgres/3.sql"),
-    include_str!("postgres/4.sql"),
-    include_str!("postgres/5.sql"),
-];
 
 /// Creates the schema in the URL if it is missing. Another server may create the schema at the same time, and only a new
 /// transaction is certain to see it.
@@ -167,44 +159,6 @@ async fn is_sealed(connection: &mut PgConnection, location: &Location, keys: &Ke
         keys.activate(&sealed_by)?;
     }
     Ok(!sealed_by.is_empty())
-}
-
-/// Applies the missing schema migrations in one transaction. Before it commits, the content of an
-/// older format is saved beside the keys.
-async fn migrate_schema(connection: &mut PgConnection, location: &Location, keys: &KeyRing) -> Result<(), SqlError> {
-    let map_error = |error: sqlx::Error| location.map_error(&error);
-    let exists = sqlx::query_scalar("SELECT to_regclass('steersman_head') IS NOT NULL");
-    let format: i64 = match exists.fetch_one(&mut *connection).await.map_err(map_error)? {
-        false => 0,
-        true => {
-            let format = sqlx::query_scalar("SELECT format FROM steersman_head").fetch_one(&mut *connection);
-            format.await.map_err(map_error)?
-        }
-    };
-    let known = MIGRATIONS.len() as i64;
-    if format > known {
-        return Err(SqlError::Newer { place: location.0.clone(), found: format, known });
-    }
-    if format == known {
-        return Ok(());
-    }
-    let mut transaction = connection.begin().await.map_err(map_error)?;
-    let former = u32::try_from(format).ok().filter(|former| *former > 0);
-    if former.is_some() {
-        // Servers of an older version may still write.
-        let lock = sqlx::raw_sql("LOCK TABLE steersman_head IN EXCLUSIVE MODE");
-        transaction.execute(lock).await.map_err(map_error)?;
-    }
-    for (step, number) in MIGRATIONS.iter().zip(1..).skip(usize::try_from(format).unwrap_or_default()) {
-        let sql = format!("{step}; UPDATE steersman_head SET format = {number};");
-        transaction.execute(sqlx::raw_sql(AssertSqlSafe(sql))).await.map_err(map_error)?;
-    }
-    if let Some(former) = former {
-        is_sealed(&mut transaction, location, keys).await?;
-        let loaded = read_rows(&mut transaction, location, keys).await?;
-        save_before_migration(&InitialState(loaded.state), keys, &keys.path().with_file_name("postgres"), former)?;
-    }
-    transaction.commit().await.map_err(map_error)
 }
 
 /// Reads the whole log at one moment.

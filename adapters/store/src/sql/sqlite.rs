@@ -4,6 +4,7 @@
 
 mod error;
 mod startup;
+mod stored_formats;
 
 use super::SqlError;
 use super::import::ImportLog;
@@ -16,7 +17,7 @@ use async_trait::async_trait;
 use error::{Code, Location, code, database_message};
 use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection, SqliteLockingMode};
 use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _};
-use startup::{detect_format, migrate_schema, read, sealed_by};
+use startup::{read, sealed_by};
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
@@ -24,6 +25,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::ports::Change;
 use steersman_domain::{Revision, Time};
+pub(super) use stored_formats::journal::open_and_import;
+use stored_formats::{detect_format, migrate_schema};
 
 /// Timeout for a file that another process is just closing.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(1);

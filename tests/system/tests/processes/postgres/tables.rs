@@ -16,7 +16,7 @@ const CANARY: &str = "Y2FuYXJ5LWluLWEtY29hbC1taW5l";
 
 /// Returns the migration steps, oldest first.
 fn migrations() -> Vec<String> {
-    let step = |number: usize| root().join(format!("adapters/store/src/sql/postgres/{number}.sql"));
+    let step = |number: usize| root().join(format!("adapters/store/src/sql/postgres/stored_formats/{number}.sql"));
     (1..).map_while(|number| std::fs::read_to_string(step(number)).ok()).collect()
 }
 
