@@ -22,7 +22,6 @@ macro_rules! kinds {
         };)*
 
         /// Each kind's group, name, plural and scope, for use in constants.
-        #[doc(hidden)]
         pub const NAMES: &[(&str, &str, &str, bool)] = &[$(($group, $kind, $plural, $namespaced)),*];
 
         /// All built-in dynamic kinds.
@@ -88,7 +87,6 @@ pub fn of(key: &Key) -> Option<&'static DynamicKind> {
 }
 
 /// Returns the `apiVersion` in which clients read a built-in kind, whether it has a Rust type or not.
-#[doc(hidden)]
 pub fn api_version(key: &Key) -> Option<Str> {
     match of(key) {
         None => (!key.is_dynamic()).then(|| Str::new_static(key.kind.info().api_version)),
