@@ -140,7 +140,7 @@ async fn init(flags: RepositoryFlags) -> anyhow::Result<()> {
 fn write_key(path: &Path) -> anyhow::Result<()> {
     let mut bytes = [0_u8; 32];
     getrandom::fill(&mut bytes).map_err(|error| anyhow!("failed to generate random bytes: {error}"))?;
-    let key = bytes.map(|byte| format!("{byte:02x}")).concat();
+    let key = hex::encode(bytes);
     Ok(write_whole(path, |file| writeln!(file, "{key}"))?)
 }
 
