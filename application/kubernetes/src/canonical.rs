@@ -3,9 +3,12 @@
 //! absence, and canonical quantities. Otherwise a change of notation would count as a change of a
 //! pod template and replace all its pods.
 
+mod stored_formats;
+
 use crate::schema::{Base, Field, Shape, TypeId, schema};
-use serde_json::{Map, Value};
+use serde_json::Value;
 use steersman_domain::Quantity;
+pub(crate) use stored_formats::restore;
 
 /// Active fields that the domain types keep as raw JSON.
 const UNTYPED_FIELDS: [&str; 18] = [
@@ -86,39 +89,6 @@ fn is_omittable(field: &Field, value: &Value, is_typed: bool) -> bool {
         // meaning.
         Value::Object(map) => map.is_empty() && field.shape == Shape::Map,
         Value::Bool(true) => false,
-    }
-}
-
-/// Restores the stored notation of every value in `new` that equals the `canonical` form of the
-/// stored one.
-pub(crate) fn restore(stored: &Value, canonical: &Value, new: &mut Value) {
-    if canonical == new {
-        new.clone_from(stored);
-        return;
-    }
-    match (stored, canonical, new) {
-        (Value::Object(stored), Value::Object(canonical), Value::Object(new)) => restore_fields(stored, canonical, new),
-        (Value::Array(stored), Value::Array(canonical), Value::Array(new)) => {
-            for ((stored, canonical), new) in stored.iter().zip(canonical).zip(new) {
-                restore(stored, canonical, new);
-            }
-        }
-        _ => {}
-    }
-}
-
-fn restore_fields(stored: &Map<String, Value>, canonical: &Map<String, Value>, new: &mut Map<String, Value>) {
-    // Earlier releases did not repeat `serviceAccountName` here. Adding it would change an immutable spec.
-    const ALIAS: &str = "serviceAccount";
-    if !stored.contains_key(ALIAS) && canonical.get(ALIAS) == new.get(ALIAS) {
-        new.remove(ALIAS);
-    }
-    for (name, value) in stored {
-        match (canonical.get(name), new.get_mut(name)) {
-            (Some(canonical), Some(new)) => restore(value, canonical, new),
-            (None, None) => drop(new.insert(name.clone(), value.clone())),
-            _ => {}
-        }
     }
 }
 
