@@ -34,7 +34,7 @@ impl Identity {
     /// Reads the file. Returns `None` if the directory has none.
     ///
     /// # Errors
-    /// Fails if a newer release wrote the file, or if it is unreadable. In that case, do not open the member's other files.
+    /// Fails if a newer release wrote the file, or if it is unreadable. In that case, do not open any other file.
     pub(super) fn read(directory: &Path) -> Result<Option<Self>, GroupError> {
         let path = directory.join(MEMBER_FILE);
         let text = match std::fs::read_to_string(&path) {

@@ -1,4 +1,4 @@
-//! The data directory's format version. It is recorded in `member.json`, and covers that file, the log and the snapshots.
+//! The data directory's format version. `member.json` records it, and it covers that file, the log and the snapshots.
 //!
 //! Every release so far writes format 1, so there is nothing to migrate. Raise the version for any change that older
 //! releases would misread or damage, and save a copy of the objects before you convert a directory.

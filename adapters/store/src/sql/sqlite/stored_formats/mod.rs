@@ -20,8 +20,8 @@ const APPLICATION_ID: i64 = 0x5374_6572;
 const MIGRATIONS: &[&str] =
     &[include_str!("1.sql"), include_str!("2.sql"), include_str!("3.sql"), include_str!("4.sql")];
 
-/// Returns the file's format, or 0 if it is empty. Call this before writing anything, because it rejects newer formats and
-/// other programs' databases.
+/// Returns the file's format, or 0 if it is empty. Call this before writing anything, because it rejects newer formats
+/// and other programs' databases.
 pub(super) async fn detect_format(connection: &mut SqliteConnection, location: &Location) -> Result<i64, SqlError> {
     let sql = "SELECT (SELECT count(*) FROM sqlite_schema), application_id, user_version \
                FROM pragma_application_id, pragma_user_version";
