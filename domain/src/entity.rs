@@ -3,8 +3,12 @@
 //! An entity is a struct with typed known fields, plus unknown fields kept as raw JSON so that clients' objects are
 //! preserved in full. The macro does not define any semantics or defaults.
 
+mod preserved;
+
 use crate::Str;
-use serde::de::{Deserialize, Deserializer, Error, Visitor};
+pub use preserved::Preserved;
+pub(crate) use preserved::{is_in_name_order, serialize_in_name_order};
+use serde::de::{Deserialize, DeserializeOwned, Deserializer, Error, Visitor};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::fmt;
@@ -54,17 +58,9 @@ impl Extra {
         }
     }
 
-    /// Parses a field, or returns the default value if the field is absent or has another type. Nulls are dropped from
-    /// lists, because an empty list item in YAML becomes a null.
-    pub(crate) fn parse<T: Default + serde::de::DeserializeOwned>(&self, field: &str) -> T {
-        let without_nulls = |json: &str| {
-            let items: Vec<Option<serde_json::Value>> = serde_json::from_str(json).ok()?;
-            serde_json::from_slice(items.into_iter().flatten().collect::<serde_json::Value>().to_string().as_bytes())
-                .ok()
-        };
-        self.get(field)
-            .and_then(|json| serde_json::from_slice(json.as_bytes()).ok().or_else(|| without_nulls(json)))
-            .unwrap_or_default()
+    /// Parses a field, or returns the default value if the field is absent or has another type.
+    pub(crate) fn parse<T: Default + DeserializeOwned>(&self, field: &str) -> T {
+        self.get(field).and_then(|json| parse_field(json).ok()).unwrap_or_default()
     }
 
     /// Replaces a field with an exact copy of the same field from another entity.
@@ -91,6 +87,15 @@ impl fmt::Debug for Extra {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.iter()).finish()
     }
+}
+
+/// Parses a field's JSON. Nulls are dropped from a list, because an empty list item in YAML becomes a null.
+fn parse_field<T: DeserializeOwned>(json: &str) -> serde_json::Result<T> {
+    serde_json::from_slice(json.as_bytes()).or_else(|error| {
+        let Ok(items) = serde_json::from_str::<Vec<Option<serde_json::Value>>>(json) else { return Err(error) };
+        let items: serde_json::Value = items.into_iter().flatten().collect();
+        serde_json::from_slice(items.to_string().as_bytes())
+    })
 }
 
 /// Removes white space outside strings to save memory.
@@ -196,21 +201,51 @@ impl<'de> Deserialize<'de> for FieldName<'de> {
 /// Add `[Kind::X]` after the struct name for a top-level object. Such an object writes `apiVersion` and `kind` when it
 /// is serialized, and skips them when it is deserialized. A `null` field gets its default value, and unknown fields are
 /// stored in `extra`.
+///
+/// An optional `preserved { … }` block after the struct declares [`Preserved`] fields, in the order of their wire names.
+/// Add a field there if any release has stored it in `extra`, so that the entity's JSON stays the same.
 macro_rules! entity {
     ($($(#[$m:meta])* pub struct $name:ident $([$kind:expr])? {
         $($(#[$fm:meta])* $field:ident : $ty:ty = $wire:literal),* $(,)?
-    })*) => {$(
+    } $(preserved {
+        $($(#[$pm:meta])* $pfield:ident : $pty:ty = $pwire:literal,)*
+    })?)*) => {$(
         $(#[$m])*
         #[derive(Clone, Debug, Default, PartialEq)]
         pub struct $name {
             $(#[doc = concat!("`", $wire, "`, as Kubernetes has it.\n\n")] $(#[$fm])* pub $field: $ty,)*
+            $($(
+                #[doc = concat!("`", $pwire, "`, as Kubernetes has it.\n\n")]
+                $(#[$pm])*
+                pub $pfield: $crate::entity::Preserved<$pty>,
+            )*)?
             /// Unknown fields, which are preserved but not interpreted.
             pub extra: $crate::entity::Extra,
         }
 
+        $(
+            const _: () = assert!(
+                $crate::entity::is_in_name_order(&[$($pwire),*]),
+                "sort the preserved fields by wire name, with upper case before lower case"
+            );
+
+            impl $name {
+                /// Returns the wire name of each preserved field whose value would be ignored, and the reason.
+                pub(crate) fn invalid_fields(&self) -> Vec<(&'static str, String)> {
+                    let mut found = Vec::new();
+                    $(if let Some(problem) = self.$pfield.problem($pwire, &self.extra) {
+                        found.push(($pwire, problem));
+                    })*
+                    found
+                }
+            }
+        )?
+
         impl $crate::entity::Omit for $name {
             fn omit(&self) -> bool {
-                $($crate::entity::Omit::omit(&self.$field) &&)* self.extra.is_empty()
+                $($crate::entity::Omit::omit(&self.$field) &&)*
+                $($($crate::entity::Omit::omit(&self.$pfield) &&)*)?
+                self.extra.is_empty()
             }
         }
 
@@ -225,9 +260,9 @@ macro_rules! entity {
                 $(if !$crate::entity::Omit::omit(&self.$field) {
                     map.serialize_entry($wire, &self.$field)?;
                 })*
-                for (name, raw) in self.extra.entries() {
-                    map.serialize_entry(name.as_str(), raw)?;
-                }
+                let preserved: &[(&str, Option<&serde_json::value::RawValue>)] =
+                    &[$($(($pwire, self.$pfield.raw()),)*)?];
+                $crate::entity::serialize_in_name_order(&mut map, preserved, &self.extra)?;
                 map.end()
             }
         }
@@ -249,6 +284,9 @@ macro_rules! entity {
                                     value.$field = map.next_value::<Option<$ty>>()
                                         .map_err(|e| $crate::entity::within($wire, e))?.unwrap_or_default();
                                 })*
+                                $($($pwire => {
+                                    value.$pfield = map.next_value()?;
+                                })*)?
                                 $("apiVersion" | "kind" if { let _ = $kind; true } => {
                                     map.next_value::<serde::de::IgnoredAny>()?;
                                 })?

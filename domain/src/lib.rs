@@ -76,7 +76,7 @@ pub use address_range::AddressRange;
 pub use backoff::Backoff;
 pub use cidr::Cidr;
 pub use docker_config::DockerConfig;
-pub use entity::Extra;
+pub use entity::{Extra, Preserved};
 pub use image_reference::{
     DEFAULT_REGISTRY, DEFAULT_TAG, ImageReference, InvalidImageName, canonical_registry, is_digest,
 };

@@ -15,6 +15,7 @@ mod config;
 mod container;
 mod dns;
 mod ephemeral;
+mod field_types;
 mod meta;
 mod misc;
 mod node;
@@ -275,6 +276,7 @@ pub fn validate_resize_in(version: KubernetesVersion, new: &crate::Pod, old: &cr
 
 fn validate_object(object: &Object, errors: &mut Errors) {
     meta::check(&object.key(), object.meta(), errors);
+    errors.ratcheting(|errors| field_types::check(object, errors));
     match object {
         Object::Pod(pod) => pod::check(pod, errors),
         Object::Deployment(deployment) => workload::deployment(deployment, errors),

@@ -19,8 +19,7 @@ use crate::client::{Part, Write};
 use crate::gateway::{ADDRESSES, SERVICE_LABEL};
 use crate::network::services::{
     ANNOUNCED, BALANCER_SETTINGS, BalancerSettings, EXTERNAL_IPS_SERVED, FURTHER_ADDRESSES, PENDING,
-    annotation_problem, announced_addresses, balancer_addresses, has_ingress_points, pool_address,
-    set_balancer_addresses, waiting,
+    annotation_problem, announced_addresses, balancer_addresses, pool_address, waiting,
 };
 use crate::snapshot::Snapshot;
 use hosts::{Hosts, Member};
@@ -222,7 +221,7 @@ fn leave_to_others(service: &Service, hosts: &Hosts, ports: &Ports<'_>) -> Resul
     let has_node_addresses = announced_addresses(service).is_empty()
         && balancer_addresses(service).iter().any(|address| hosts.known.contains_key(address));
     let is_ours = has_node_addresses || pool_address(service).is_some();
-    if service.is_balanced_by_hosts() && (is_ours || !has_ingress_points(service)) {
+    if service.is_balanced_by_hosts() && (is_ours || service.ingress_points().is_empty()) {
         return Err(Obstacle { reason: "LoadBalancerDisabled", message: DISABLED.into() });
     }
     ports.check_external(service).map(|()| Assignment::Foreign)
@@ -264,12 +263,12 @@ fn set_addresses(service: &mut Service, assignment: &Assignment, now: Time) {
     service.status.conditions.retain(|condition| condition.kind != ANNOUNCED);
     match assignment {
         Assignment::Pool(address) => {
-            set_balancer_addresses(service, &[IpAddr::V4(*address)], "VIP");
+            service.set_ingress_addresses(&[IpAddr::V4(*address)], "VIP");
             service.status.conditions.push(waiting(*address, now.truncated()));
         }
         // With a `loadBalancerClass`, the addresses are those of another implementation.
         Assignment::Nodes(addresses) if service.is_balanced_by_hosts() && balancer_addresses(service) != *addresses => {
-            set_balancer_addresses(service, addresses, "Proxy");
+            service.set_ingress_addresses(addresses, "Proxy");
         }
         Assignment::Nodes(_) | Assignment::Foreign => {}
     }

@@ -91,11 +91,6 @@ impl PodSpec {
         found
     }
 
-    /// Returns the condition types in `readinessGates`.
-    pub fn readiness_gates(&self) -> Vec<Str> {
-        self.readiness_gate_entries().into_iter().map(|gate| gate.condition_type).collect()
-    }
-
     /// Returns `os.name`; empty if it is not set.
     pub fn os_name(&self) -> Str {
         self.os().name

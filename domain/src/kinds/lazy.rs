@@ -20,7 +20,6 @@ pub(crate) struct Entry {
     pub(crate) name: Str,
     pub(crate) value: Str,
     pub(crate) r#type: Str,
-    pub(crate) condition_type: Str,
 }
 
 macro_rules! lazy {
@@ -48,7 +47,6 @@ lazy! {
         pub automount_service_account_token: Option<bool> = "automountServiceAccountToken",
         pub ephemeral_containers: Vec<Shared<Container>> = "ephemeralContainers",
         pub(crate) pull_secret_entries: Vec<Entry> = "imagePullSecrets",
-        pub(crate) readiness_gate_entries: Vec<Entry> = "readinessGates",
         pub(crate) os: Entry = "os",
         pub(crate) hostname_override: Option<Str> = "hostnameOverride",
     }

@@ -4,8 +4,8 @@ use crate::entity::{Omit, entity};
 use crate::ledger::Resources;
 use crate::selector::Selector;
 use crate::{
-    Affinity, Condition, HostAlias, HttpHeader, IntOrString, Kind, Map, ObjectMeta, PodDnsConfig, PodStatus, Probe,
-    Protocol, Quantity, Shared, Str, Time, Toleration, TopologySpreadConstraint, Volume, meta,
+    Affinity, Condition, HostAlias, HttpHeader, IntOrString, Kind, Map, ObjectMeta, PodDnsConfig, PodReadinessGate,
+    PodStatus, Probe, Protocol, Quantity, Shared, Str, Time, Toleration, TopologySpreadConstraint, Volume, meta,
 };
 use serde::{Deserialize, Serialize};
 
@@ -63,6 +63,9 @@ entity! {
         scheduling_gates: Vec<PodSchedulingGate> = "schedulingGates",
         /// Whether the environment contains service addresses. Defaults to true.
         enable_service_links: Option<bool> = "enableServiceLinks",
+    } preserved {
+        /// Conditions that must be true, in addition to the containers' readiness, before the pod is ready.
+        readiness_gates: Vec<PodReadinessGate> = "readinessGates",
     }
 
     /// A gate that delays scheduling until its owner removes it.

@@ -2,12 +2,10 @@
 
 use crate::entity::{Omit, entity};
 use crate::network_policy::{AddressSet, parse_cidr};
-use crate::{Condition, IntOrString, Kind, Map, ObjectMeta, ObjectReference, Str};
+use crate::{Condition, IntOrString, Kind, LoadBalancerStatus, Map, ObjectMeta, ObjectReference, Str};
 use serde::{Deserialize, Serialize};
-use serde_json::value::to_raw_value;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::fmt;
-use std::net::Ipv4Addr;
 
 /// A transport protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -91,6 +89,8 @@ entity! {
     /// The observed state of a Service.
     pub struct ServiceStatus {
         conditions: Vec<Condition> = "conditions",
+    } preserved {
+        load_balancer: LoadBalancerStatus = "loadBalancer",
     }
 
     /// Endpoints of a service, at most 100 per slice.
@@ -208,26 +208,6 @@ impl Service {
     /// Returns a spec field that the struct does not model, or null if it is absent.
     pub fn spec_field(&self, name: &str) -> Value {
         self.spec.extra.parse(name)
-    }
-
-    /// Returns the IPv4 addresses in `status.loadBalancer.ingress`.
-    pub fn ingress_addresses(&self) -> Vec<Ipv4Addr> {
-        let status: Value = self.status.extra.parse("loadBalancer");
-        status["ingress"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(|point| point["ip"].as_str()?.parse().ok())
-            .collect()
-    }
-
-    /// Replaces `status.loadBalancer.ingress`.
-    pub fn set_ingress_addresses(&mut self, addresses: &[Ipv4Addr]) {
-        let points: Vec<Value> = addresses.iter().map(|ip| json!({"ip": ip.to_string(), "ipMode": "Proxy"})).collect();
-        match to_raw_value(&json!({"ingress": points})) {
-            Ok(status) if !addresses.is_empty() => self.status.extra.insert("loadBalancer", status),
-            _ => self.status.extra.remove("loadBalancer"),
-        }
     }
 
     /// Returns whether the service is headless.

@@ -5,6 +5,7 @@ use crate::Kind;
 use serde_json::{Value, json};
 
 mod certificates;
+mod field_types;
 mod migrations;
 mod quotas;
 mod storage;

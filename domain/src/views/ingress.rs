@@ -1,7 +1,7 @@
 //! Ingresses and IngressClasses.
 
-use super::decode::{Verbatim, decode_text, if_object, if_valid};
-use crate::{Service, Str};
+use super::decode::{Verbatim, if_object, if_valid};
+use crate::Str;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -118,7 +118,7 @@ pub struct StoredIngressStatus {
     pub load_balancer: StoredLoadBalancer,
 }
 
-/// The `status.loadBalancer` of an Ingress or a Service.
+/// The `status.loadBalancer` of an Ingress.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct StoredLoadBalancer {
@@ -128,10 +128,6 @@ pub struct StoredLoadBalancer {
 }
 
 impl StoredLoadBalancer {
-    pub fn of(service: &Service) -> Self {
-        service.status.extra.get("loadBalancer").map(decode_text).unwrap_or_default()
-    }
-
     pub fn has_address(&self) -> bool {
         !self.ingress[0].is_null()
     }
@@ -141,6 +137,7 @@ impl StoredLoadBalancer {
 mod tests {
     use super::*;
     use crate::IntOrString;
+    use crate::views::decode_text;
 
     #[test]
     fn absent_null_and_unknown_fields_leave_the_others_intact() {

@@ -17,9 +17,9 @@ pub use steersman_domain::time::InvalidTime;
 pub use steersman_domain::validate::{FieldError, FieldErrorKind};
 pub use steersman_domain::{
     Condition, Extra, ImageReference, InvalidImageName, Key, Kind, KindId, KindNames, LabelSelector,
-    LabelSelectorRequirement, Map, MetricReport, MicroTime, Object, ObjectMeta, OwnerReference, Quantity, ReportError,
-    ReportedMetrics, ReportedValue, Resource, Revision, Series, Shared, Stored, StoredKey, Str, Time, Uid, ports,
-    repository, selector,
+    LabelSelectorRequirement, Map, MetricReport, MicroTime, Object, ObjectMeta, OwnerReference, Preserved, Quantity,
+    ReportError, ReportedMetrics, ReportedValue, Resource, Revision, Series, Shared, Stored, StoredKey, Str, Time, Uid,
+    ports, repository, selector,
 };
 
 /// The rules and records of self-healing.

@@ -7,7 +7,6 @@ use crate::client::{Part, Write};
 use crate::controllers::{Moment, Outcome, Reconciler};
 use crate::releases::{Phase, RELEASE, Reference, Release, SITE_CHECKED, WRITTEN_BY};
 use crate::snapshot::Snapshot;
-use serde_json::{Value, json};
 use std::sync::Arc;
 use steersman_domain::meta::{condition, set_condition};
 use steersman_domain::ports::Change;
@@ -41,15 +40,12 @@ fn is_gated(owner: &ObjectMeta, kind: Kind, workload: &str, snapshot: &Snapshot)
 
 /// Adds the gate to a pod that is about to be created.
 pub(crate) fn add(pod: &mut Pod) {
-    let mut gates = pod.spec.readiness_gates();
-    gates.push(SITE_CHECKED.into());
-    let gates = Vec::<Value>::from_iter(gates.iter().map(|gate| json!({"conditionType": gate})));
-    pod.spec.extra.insert("readinessGates", serde_json::value::to_raw_value(&gates).expect("this is JSON"));
+    pod.spec.add_readiness_gate(SITE_CHECKED);
 }
 
 /// Returns whether a pod has the gate, and has not passed it.
 pub(super) fn is_closed(pod: &Pod) -> bool {
-    pod.spec.extra.get("readinessGates").is_some_and(|gates| gates.contains(SITE_CHECKED))
+    pod.spec.has_readiness_gate(SITE_CHECKED)
         && !condition(&pod.status.conditions, SITE_CHECKED).is_some_and(Condition::is_true)
 }
 

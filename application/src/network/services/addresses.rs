@@ -1,11 +1,7 @@
 //! The addresses at which hosts serve Services to other machines, of both IP versions.
 
-use serde::Deserialize;
-use serde_json::value::to_raw_value;
-use serde_json::{Value, json};
 use std::net::{IpAddr, Ipv4Addr};
 use steersman_domain::meta::condition;
-use steersman_domain::views::decode;
 use steersman_domain::{Condition, Node, Service};
 
 /// On a node: a comma-separated list of addresses on which it serves load balancers, in addition to its `InternalIP`.
@@ -57,34 +53,9 @@ pub(crate) fn annotation_problem(node: &Node) -> Option<String> {
     ))
 }
 
-/// An entry of `status.loadBalancer.ingress`.
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct IngressPoint {
-    ip: String,
-    ip_mode: String,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct BalancerStatus {
-    ingress: Vec<IngressPoint>,
-}
-
-fn ingress_points(service: &Service) -> Vec<IngressPoint> {
-    let text = service.status.extra.get("loadBalancer").unwrap_or("null");
-    let status: Value = serde_json::from_str(text).unwrap_or_default();
-    decode::<BalancerStatus>(&status).ingress
-}
-
-/// Returns whether a load balancer has given the Service an address or a hostname.
-pub(crate) fn has_ingress_points(service: &Service) -> bool {
-    !ingress_points(service).is_empty()
-}
-
 /// Returns the addresses in `status.loadBalancer.ingress`.
 pub fn balancer_addresses(service: &Service) -> Vec<IpAddr> {
-    ingress_points(service).iter().filter_map(|point| point.ip.parse().ok()).collect()
+    service.ingress_points().iter().filter_map(|point| point.ip.parse().ok()).collect()
 }
 
 /// Returns the addresses whose packets reach the nodes with their destination unchanged (`ipMode: VIP`). Controllers such
@@ -93,7 +64,7 @@ pub fn announced_addresses(service: &Service) -> Vec<Ipv4Addr> {
     if !service.is_load_balancer() {
         return Vec::new();
     }
-    let announced = ingress_points(service).into_iter().filter(|point| point.ip_mode != "Proxy");
+    let announced = service.ingress_points().iter().filter(|point| point.ip_mode != "Proxy");
     announced
         .filter_map(|point| match parse(&point.ip)? {
             IpAddr::V4(address) => Some(address),
@@ -116,15 +87,6 @@ pub fn intercepted_addresses(service: &Service) -> Vec<Ipv4Addr> {
     addresses
 }
 
-/// Replaces `status.loadBalancer.ingress`. `mode` is the `ipMode` of each entry.
-pub(crate) fn set_balancer_addresses(service: &mut Service, addresses: &[IpAddr], mode: &str) {
-    let points: Vec<Value> = addresses.iter().map(|ip| json!({"ip": ip.to_string(), "ipMode": mode})).collect();
-    match to_raw_value(&json!({"ingress": points})) {
-        Ok(status) if !addresses.is_empty() => service.status.extra.insert("loadBalancer", status),
-        _ => service.status.extra.remove("loadBalancer"),
-    }
-}
-
 /// Returns whether the `externalIPs` of a Service must not be served, since they name a port of the gateway.
 pub fn yields_to_gateway(service: &Service) -> bool {
     condition(&service.status.conditions, PENDING).is_some_and(|pending| pending.reason == PORT_OF_GATEWAY)
@@ -133,6 +95,7 @@ pub fn yields_to_gateway(service: &Service) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     fn node(list: &str) -> Node {
         serde_json::from_value(json!({"metadata": {"annotations": {FURTHER_ADDRESSES: list}}})).unwrap()

@@ -6,9 +6,7 @@ mod balancer_settings;
 pub mod election;
 mod size;
 
-pub(crate) use addresses::{
-    EXTERNAL_IPS_SERVED, PENDING, PORT_OF_GATEWAY, annotation_problem, has_ingress_points, set_balancer_addresses,
-};
+pub(crate) use addresses::{EXTERNAL_IPS_SERVED, PENDING, PORT_OF_GATEWAY, annotation_problem};
 pub use addresses::{
     FURTHER_ADDRESSES, announced_addresses, balancer_addresses, further_addresses, intercepted_addresses,
     yields_to_gateway,

@@ -10,7 +10,6 @@ use crate::finding::{Finding, Severity, named};
 use crate::view::{GRACE, LONG_GRACE, View};
 use steersman_application::network::services::ANNOUNCED;
 use steersman_domain::meta::condition;
-use steersman_domain::views::ingress::StoredLoadBalancer;
 use steersman_domain::{Condition, EndpointSlice, Key, Kind, Object, Resource as _, Service};
 use steersman_kubernetes::k4s::POD_NAMES;
 
@@ -151,7 +150,7 @@ fn unexposed(view: &View<'_>, service: &Service) -> Option<Finding> {
         let finding = Finding::error(&key, &obstacle.reason, cause).since(obstacle.last_transition_time);
         return Some(finding.remedy(format!("To resolve it, {remedy}.")).suspect(&key));
     }
-    if !service.is_load_balancer() || StoredLoadBalancer::of(service).has_address() {
+    if !service.is_load_balancer() || !service.ingress_points().is_empty() {
         return None;
     }
     let since = service.metadata.creation_timestamp;

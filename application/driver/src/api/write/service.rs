@@ -108,7 +108,7 @@ fn drop_fields_of_old_type(new: &mut Service, old: &Service) {
     let mut fields = Vec::new();
     if old.is_load_balancer() && !new.is_load_balancer() {
         fields.extend(["allocateLoadBalancerNodePorts", "loadBalancerClass"]);
-        new.set_ingress_addresses(&[]);
+        new.status.load_balancer.clear();
     }
     if old.external_name().is_none() && new.external_name().is_some() {
         fields.extend(["ipFamilies", "ipFamilyPolicy", "internalTrafficPolicy"]);
