@@ -63,15 +63,6 @@ impl Extra {
         self.get(field).and_then(|json| parse_field(json).ok()).unwrap_or_default()
     }
 
-    /// Replaces a field with an exact copy of the same field from another entity.
-    #[doc(hidden)]
-    pub fn copy_from(&mut self, from: &Extra, field: &str) {
-        match from.entries().find(|(name, _)| *name == field) {
-            Some((_, raw)) => self.insert(field, raw.to_owned()),
-            None => self.remove(field),
-        }
-    }
-
     pub(crate) fn entries(&self) -> impl Iterator<Item = (&Str, &RawValue)> {
         self.0.iter().flat_map(|list| list.iter()).map(|(name, raw)| (name, &**raw))
     }

@@ -8,7 +8,7 @@
 //! kube-apiserver. A [`ports::Store`] saves the pod as a [`Stored`] object, and its node's [`ledger`] accounts for its
 //! resource requests in the same transaction.
 //!
-//! To act on another field, declare an accessor for it in `kinds/lazy.rs`. When you add a port, also add a mock in
+//! To act on another field, declare it as a [`Preserved`] field of its entity. When you add a port, also add a mock in
 //! `ports/mocks.rs` and a conformance suite in `testing`.
 
 #![warn(missing_docs)]

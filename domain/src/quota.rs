@@ -130,7 +130,7 @@ fn add_service_usage(service: &Service, used: &mut Amounts) {
     let node_ports = |all: bool| spec.ports.iter().filter(|port| all || port.node_port != 0).count();
     let ports = match spec.kind.as_str() {
         "NodePort" => node_ports(true),
-        "LoadBalancer" => node_ports(spec.allocate_load_balancer_node_ports() != Some(false)),
+        "LoadBalancer" => node_ports(spec.allocate_load_balancer_node_ports.get() != Some(&false)),
         _ => 0,
     };
     used.put("services.nodeports", Amount::units(i64::try_from(ports).unwrap_or(i64::MAX)));
@@ -150,7 +150,7 @@ fn add_claim_usage(claim: &PersistentVolumeClaim, used: &mut Amounts) {
 /// Returns a claim's VolumeAttributesClass. Steersman only uses the class for quotas, and leaves acting on it to other
 /// controllers.
 fn attributes_class(claim: &PersistentVolumeClaim) -> Str {
-    claim.spec.volume_attributes_class_name()
+    claim.spec.volume_attributes_class_name.get().cloned().unwrap_or_default()
 }
 
 fn class_of(pod: &Pod) -> PodClass {

@@ -97,10 +97,10 @@ impl InvalidRestriction {
     }
 }
 
-/// A `seccompProfile` or an `appArmorProfile`.
+/// An `appArmorProfile`.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct ProfileChoice {
+struct AppArmorProfile {
     r#type: Str,
     localhost_profile: Str,
 }
@@ -122,8 +122,8 @@ impl Restrictions {
     pub fn of(pod: &Pod, container: &Container) -> Result<Self, InvalidRestriction> {
         let spec = &pod.spec;
         let annotated = Self::of_annotations(&pod.metadata)?;
-        let limits = spec.resources().limits;
-        let is_limited = |resource: &str| limits.get(resource).is_some_and(|limit| limit.milli() > 0);
+        let limit_of = |resource: &str| spec.resources.get()?.limits.get(resource);
+        let is_limited = |resource: &str| limit_of(resource).is_some_and(|limit| limit.milli() > 0);
         let label: SeLinuxOptions = security_field(spec, container, "seLinuxOptions").unwrap_or_default();
         let is_project = pod.metadata.labels.contains_key(compose::PROJECT_LABEL);
         Ok(Restrictions {
@@ -131,7 +131,7 @@ impl Restrictions {
             limits_pod_memory: is_limited("memory"),
             mounts: mounts::of_container(spec, container, &annotated.mounts, is_project)?,
             seccomp: selected_seccomp(spec, container, annotated.seccomp)?,
-            needs_user_namespace: spec.host_users() == Some(false),
+            needs_user_namespace: spec.host_users.get() == Some(&false),
             app_armor_profile: app_armor_profile(&pod.metadata, spec, container),
             needs_selinux_label: label != SeLinuxOptions::default() && !is_unconfined_selinux_type(&label.r#type),
             ..annotated
@@ -209,7 +209,7 @@ pub fn is_unconfined_selinux_type(name: &str) -> bool {
 
 /// Returns the name of the AppArmor profile that a container expects on its node, if it expects one.
 pub fn app_armor_profile(metadata: &ObjectMeta, spec: &PodSpec, container: &Container) -> Option<Str> {
-    let localhost = |choice: ProfileChoice| (choice.r#type == "Localhost").then_some(choice.localhost_profile);
+    let localhost = |choice: AppArmorProfile| (choice.r#type == "Localhost").then_some(choice.localhost_profile);
     // As in Kubernetes, the container's field overrides the annotation, and the annotation overrides the pod's field.
     let has_own = container.security_context.as_ref().is_some_and(|it| it.extra.get("appArmorProfile").is_some());
     let is_for_container = |key: &Str| key.strip_prefix(APP_ARMOR_PREFIX) == Some(container.name.as_str());
@@ -230,15 +230,10 @@ fn selected_seccomp(
     container: &Container,
     annotated: Option<SeccompSource>,
 ) -> Result<Option<SeccompSource>, InvalidRestriction> {
-    let choices = [
-        container.security_context.as_ref().map(|context| &context.extra),
-        spec.security_context.as_ref().map(|context| &context.extra),
-    ];
-    let mut choices = choices.into_iter().flatten().map(|fields| fields.parse::<ProfileChoice>("seccompProfile"));
-    let choice = choices.find(|choice| !choice.r#type.is_empty()).unwrap_or_default();
-    let name = choice.localhost_profile;
-    match choice.r#type.as_str() {
-        "" | "RuntimeDefault" | "Unconfined" => Ok(None),
+    let Some(profile) = spec.seccomp_profile(container) else { return Ok(None) };
+    let name = profile.localhost_profile.clone().unwrap_or_default();
+    match profile.kind.as_str() {
+        "RuntimeDefault" | "Unconfined" => Ok(None),
         "Localhost" if name == SECCOMP_PROFILE => match annotated {
             Some(source) => Ok(Some(source)),
             None => Err(InvalidRestriction::new(SECCOMP_PROFILE, "must be set, because seccompProfile refers to it")),

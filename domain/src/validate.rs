@@ -265,10 +265,14 @@ pub fn validate_resize(new: &crate::Pod, old: &crate::Pod) -> Vec<FieldError> {
 
 /// Like [`validate_resize`], but for a specific Kubernetes version.
 pub fn validate_resize_in(version: KubernetesVersion, new: &crate::Pod, old: &crate::Pod) -> Vec<FieldError> {
-    let mut tolerated = Errors::of(version);
-    pod::check(old, &mut tolerated);
-    let mut errors = Errors::of(version);
-    pod::check(new, &mut errors);
+    let check = |pod: &crate::Pod| {
+        let mut errors = Errors::of(version);
+        errors.ratcheting(|errors| field_types::pod_spec(&pod.spec, &Path::root().field("spec"), errors));
+        pod::check(pod, &mut errors);
+        errors
+    };
+    let tolerated = check(old);
+    let mut errors = check(new);
     resize::update(new, old, &mut errors);
     errors.strict.extend(errors.ratcheting.into_iter().filter(|error| !tolerated.ratcheting.contains(error)));
     errors.strict

@@ -80,8 +80,8 @@ pub fn missing_fields(gvk: Gvk<'_>, object: &Value) -> Vec<String> {
     missing
 }
 
-/// Enum fields that the domain types keep as raw JSON, or cannot read with an unknown value. For
-/// other active fields, the domain types validate the values.
+/// Enum fields whose values the domain does not validate, or cannot decode if they are unknown. The domain validates
+/// the values of all other active fields.
 const ENUM_FIELDS: [&str; 5] = ["imagePullPolicy", "mountPropagation", "protocol", "pullPolicy", "restartPolicy"];
 
 /// Returns strings that are not among the allowed values of their field, such as `protocol: tcp`,

@@ -1,7 +1,7 @@
 //! Namespaces and the configuration that pods read: ConfigMap, Secret, ServiceAccount, RuntimeClass.
 
 use crate::entity::entity;
-use crate::{Condition, Kind, Map, ObjectMeta, Quantity, Str};
+use crate::{Condition, Kind, Map, ObjectMeta, ObjectName, Quantity, Str};
 
 entity! {
     /// A namespace. Once deleted, it remains until all its objects are gone.
@@ -45,6 +45,11 @@ entity! {
     /// An identity for pods.
     pub struct ServiceAccount[Kind::ServiceAccount] {
         metadata: ObjectMeta = "metadata",
+    } preserved {
+        /// Whether the account's pods get its token, unless they say otherwise. Defaults to true.
+        automount_service_account_token: bool = "automountServiceAccountToken",
+        /// The pull Secrets for pods that have none of their own.
+        image_pull_secrets: Vec<ObjectName> = "imagePullSecrets",
     }
 
     /// Selects a runtime by `handler`: `task`, `process`, `container` or `simulated`.

@@ -1,21 +1,23 @@
 //! The object that a new claim is populated from.
 
 use crate::{PersistentVolumeClaimSpec, Str};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// A claim's `dataSource` or `dataSourceRef`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct DataSource {
     /// Absent or empty for the core group.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub api_group: Option<Str>,
     /// The kind of the object.
     pub kind: Str,
     /// The name of the object.
     pub name: Str,
     /// The source's namespace. Unset or empty means the claim's own namespace.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub namespace: Option<Str>,
 }
 
@@ -47,6 +49,6 @@ impl fmt::Display for DataSource {
 impl PersistentVolumeClaimSpec {
     /// Returns the object that the volume must be populated from, or `None` if it starts out empty.
     pub fn source(&self) -> Option<DataSource> {
-        self.data_source_ref().or_else(|| self.data_source())
+        self.data_source_ref.get().or(self.data_source.get()).cloned()
     }
 }

@@ -37,9 +37,9 @@ impl Pod {
     /// Returns `hostnameOverride` if it is valid. A stored pod may have a value that was never validated.
     fn overridden_hostname(&self) -> Option<Str> {
         let spec = &self.spec;
-        let name = spec.hostname_override()?;
+        let name = spec.hostname_override.get()?;
         let is_allowed = spec.set_hostname_as_fqdn != Some(true) && !spec.host_network();
-        (is_allowed && names::subdomain(&name).is_ok()).then_some(name)
+        (is_allowed && names::subdomain(name).is_ok()).then(|| name.clone())
     }
 
     /// Returns the pod's host name, truncated to the maximum length. Uses `hostnameOverride`, then `hostname`, then the

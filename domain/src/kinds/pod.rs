@@ -4,8 +4,9 @@ use crate::entity::{Omit, entity};
 use crate::ledger::Resources;
 use crate::selector::Selector;
 use crate::{
-    Affinity, Condition, HostAlias, HttpHeader, IntOrString, Kind, Map, ObjectMeta, PodDnsConfig, PodReadinessGate,
-    PodStatus, Probe, Protocol, Quantity, Shared, Str, Time, Toleration, TopologySpreadConstraint, Volume, meta,
+    Affinity, Condition, HostAlias, HttpHeader, IntOrString, Kind, Map, ObjectMeta, PodDnsConfig, PodOs,
+    PodReadinessGate, PodStatus, Probe, Protocol, Quantity, ResizePolicy, RestartRule, SeccompProfile, Shared, Str,
+    Sysctl, Time, Toleration, TopologySpreadConstraint, Volume, meta,
 };
 use serde::{Deserialize, Serialize};
 
@@ -64,8 +65,23 @@ entity! {
         /// Whether the environment contains service addresses. Defaults to true.
         enable_service_links: Option<bool> = "enableServiceLinks",
     } preserved {
+        /// Whether containers get the service account's token. Defaults to the account's setting.
+        automount_service_account_token: bool = "automountServiceAccountToken",
+        /// Containers that were added to the running pod for debugging.
+        ephemeral_containers: Vec<Shared<Container>> = "ephemeralContainers",
+        host_ipc: bool = "hostIPC",
+        host_network: bool = "hostNetwork",
+        host_pid: bool = "hostPID",
+        /// `false` requests a user namespace. Defaults to true.
+        host_users: bool = "hostUsers",
+        hostname_override: Str = "hostnameOverride",
+        image_pull_secrets: Vec<ObjectName> = "imagePullSecrets",
+        os: PodOs = "os",
         /// Conditions that must be true, in addition to the containers' readiness, before the pod is ready.
         readiness_gates: Vec<PodReadinessGate> = "readinessGates",
+        /// Resources for all containers together.
+        resources: ResourceRequirements = "resources",
+        share_process_namespace: bool = "shareProcessNamespace",
     }
 
     /// A gate that delays scheduling until its owner removes it.
@@ -100,6 +116,16 @@ entity! {
         termination_message_path: Str = "terminationMessagePath",
         /// `FallbackToLogsOnError` uses the end of the log if the file is empty.
         termination_message_policy: Str = "terminationMessagePolicy",
+    } preserved {
+        /// `Always`, `IfNotPresent` or `Never`. See [`Container::pull_policy`] for the default.
+        image_pull_policy: Str = "imagePullPolicy",
+        resize_policy: Vec<ResizePolicy> = "resizePolicy",
+        restart_policy_rules: Vec<RestartRule> = "restartPolicyRules",
+        stdin: bool = "stdin",
+        stdin_once: bool = "stdinOnce",
+        /// For ephemeral containers only: the container whose processes this one can see.
+        target_container_name: Str = "targetContainerName",
+        tty: bool = "tty",
     }
 
     /// A port that a container listens on.
@@ -172,6 +198,15 @@ entity! {
         mount_path: Str = "mountPath",
         sub_path: Str = "subPath",
         read_only: bool = "readOnly",
+    } preserved {
+        /// Any of `noexec`, `nosuid` and `nodev`.
+        bind_mount_options: Vec<Str> = "bindMountOptions",
+        /// `None` (the default), `HostToContainer` or `Bidirectional`.
+        mount_propagation: Str = "mountPropagation",
+        /// `Disabled`, `IfPossible` or `Enabled`.
+        recursive_read_only: Str = "recursiveReadOnly",
+        /// Like `subPath`, but `$(NAME)` refers to the container's environment variables.
+        sub_path_expr: Str = "subPathExpr",
     }
 
     /// Lifecycle hooks of a container.
@@ -213,6 +248,11 @@ entity! {
         run_as_non_root: Option<bool> = "runAsNonRoot",
         supplemental_groups: Vec<i64> = "supplementalGroups",
         fs_group: Option<i64> = "fsGroup",
+    } preserved {
+        seccomp_profile: SeccompProfile = "seccompProfile",
+        /// `Merge` (the default) adds the groups from the image, and `Strict` does not.
+        supplemental_groups_policy: Str = "supplementalGroupsPolicy",
+        sysctls: Vec<Sysctl> = "sysctls",
     }
 
     /// The user, group and security restrictions for one container. These override the pod's settings.
@@ -224,6 +264,8 @@ entity! {
         run_as_non_root: Option<bool> = "runAsNonRoot",
         read_only_root_filesystem: Option<bool> = "readOnlyRootFilesystem",
         allow_privilege_escalation: Option<bool> = "allowPrivilegeEscalation",
+    } preserved {
+        seccomp_profile: SeccompProfile = "seccompProfile",
     }
 
     /// Capabilities to add and to drop, without the `CAP_` prefix.

@@ -1,7 +1,7 @@
 //! Observed state of pods and containers, and the pod phases.
 
 use crate::entity::{Omit, entity};
-use crate::{AlwaysI32, Condition, Str, Time};
+use crate::{AlwaysI32, Condition, Map, Quantity, ResourceRequirements, Str, Time};
 use serde::{Deserialize, Serialize};
 
 entity! {
@@ -21,6 +21,8 @@ entity! {
         container_statuses: Vec<ContainerStatus> = "containerStatuses",
         qos_class: Str = "qosClass",
         nominated_node_name: Str = "nominatedNodeName",
+    } preserved {
+        ephemeral_container_statuses: Vec<ContainerStatus> = "ephemeralContainerStatuses",
     }
 
     /// An address of a pod.
@@ -39,6 +41,11 @@ entity! {
         image_id: AlwaysStr = "imageID",
         container_id: Str = "containerID",
         started: Option<bool> = "started",
+    } preserved {
+        /// The requests that the node has allocated to the container.
+        allocated_resources: Map<Quantity> = "allocatedResources",
+        /// The resources that the container is running with.
+        resources: ResourceRequirements = "resources",
     }
 
     /// State of a container: waiting, running or terminated.

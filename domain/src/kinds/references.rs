@@ -48,7 +48,7 @@ impl Pod {
         let namespace = &self.metadata.namespace;
         let mut keys = self.volume_references();
         let ephemeral = self.spec.ephemeral_containers();
-        for container in self.spec.init_containers.iter().chain(&self.spec.containers).chain(&ephemeral) {
+        for container in self.spec.init_containers.iter().chain(&self.spec.containers).chain(ephemeral) {
             keys.extend(container.env_references(namespace));
         }
         for source in self.spec.volumes.iter().filter_map(|volume| CsiSource::inline(self, volume)) {

@@ -2,9 +2,8 @@
 //! node has allocated, and those it is actually running with.
 
 use crate::ledger::Resources;
-use crate::{Container, ContainerStatus, Map, Pod, Quantity, ResourceRequirements, Str, meta};
-use serde::Deserialize;
-use serde_json::value::to_raw_value;
+use crate::{Container, ContainerStatus, Map, Pod, Preserved, Quantity, ResourceRequirements, Str, meta};
+use serde::{Deserialize, Serialize};
 
 /// The condition on a pod whose node has not allocated the desired resources.
 pub const RESIZE_PENDING: &str = "PodResizePending";
@@ -16,11 +15,13 @@ pub const RESIZE_IN_PROGRESS: &str = "PodResizeInProgress";
 pub const RESIZABLE: [&str; 2] = ["cpu", "memory"];
 
 /// An entry of `resizePolicy`.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct ResizePolicy {
-    pub(crate) resource_name: Str,
-    pub(crate) restart_policy: Str,
+pub struct ResizePolicy {
+    /// `cpu` or `memory`.
+    pub resource_name: Str,
+    /// `NotRequired` or `RestartContainer`.
+    pub restart_policy: Str,
 }
 
 impl Container {
@@ -30,25 +31,24 @@ impl Container {
         let differs = |name: &str| {
             now.requests.get(name) != before.requests.get(name) || now.limits.get(name) != before.limits.get(name)
         };
-        self.resize_policy().iter().any(|p| p.restart_policy == "RestartContainer" && differs(&p.resource_name))
+        let policies = self.resize_policy.as_slice();
+        policies.iter().any(|policy| policy.restart_policy == "RestartContainer" && differs(&policy.resource_name))
     }
 
     /// Replaces the resources and `resizePolicy` with those from another container.
     pub fn copy_resources(&mut self, from: &Container) {
         self.resources = from.resources.clone();
-        self.extra.copy_from(&from.extra, "resizePolicy");
+        self.resize_policy = from.resize_policy.clone();
     }
 }
 
 impl ContainerStatus {
     /// Sets the allocated requests, and the resources that the container runs with.
     pub fn set_resources(&mut self, allocated: &Map<Quantity>, enacted: &ResourceRequirements) {
-        if let Some(Ok(raw)) = (!allocated.is_empty()).then(|| to_raw_value(allocated)) {
-            self.extra.insert("allocatedResources", raw);
+        if !allocated.is_empty() {
+            self.allocated_resources = Preserved::new(allocated.clone());
         }
-        if let Ok(raw) = to_raw_value(enacted) {
-            self.extra.insert("resources", raw);
-        }
+        self.resources = Preserved::new(enacted.clone());
     }
 }
 
@@ -68,9 +68,11 @@ impl Pod {
         let Some(status) = self.may_be_resizing().then(|| self.status.container(&container.name)).flatten() else {
             return desired;
         };
-        let Some(enacted) = status.resources() else { return desired };
-        let mut held = Resources::of_container(&Container { resources: enacted, ..Container::default() });
-        held.max_with(&Resources::of_list(&status.allocated_resources()));
+        let Some(enacted) = status.resources.get() else { return desired };
+        let mut held = Resources::of_container(&Container { resources: enacted.clone(), ..Container::default() });
+        if let Some(allocated) = status.allocated_resources.get() {
+            held.max_with(&Resources::of_list(allocated));
+        }
         if meta::condition(&self.status.conditions, RESIZE_PENDING).is_none_or(|c| c.reason != RESIZE_INFEASIBLE) {
             held.max_with(&desired);
         }

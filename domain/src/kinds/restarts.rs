@@ -1,23 +1,27 @@
 //! Per-container restart policy and rules, which take precedence over the pod's policy.
 
 use crate::{Container, Str};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 /// An entry of `restartPolicyRules`.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct RestartRule {
-    pub(crate) action: Str,
-    pub(crate) exit_codes: Option<ExitCodes>,
+pub struct RestartRule {
+    /// `Restart` or `RestartAllContainers`.
+    pub action: Str,
+    /// The exit codes that trigger the action.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exit_codes: Option<ExitCodes>,
 }
 
 /// The exit codes to which a rule applies.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct ExitCodes {
+pub struct ExitCodes {
     /// `In` or `NotIn`.
-    pub(crate) operator: Str,
-    pub(crate) values: Vec<i32>,
+    pub operator: Str,
+    /// The exit codes to compare with.
+    pub values: Vec<i32>,
 }
 
 impl RestartRule {
@@ -46,6 +50,6 @@ impl Container {
             _ => false,
         };
         // Every rule action restarts this container, so it doesn't matter which action the rule has.
-        Some(by_policy || self.restart_rules().iter().any(|rule| rule.matches(exit_code)))
+        Some(by_policy || self.restart_policy_rules.as_slice().iter().any(|rule| rule.matches(exit_code)))
     }
 }

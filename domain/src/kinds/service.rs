@@ -59,6 +59,18 @@ entity! {
         session_affinity: Str = "sessionAffinity",
         session_affinity_config: Option<SessionAffinityConfig> = "sessionAffinityConfig",
         publish_not_ready_addresses: bool = "publishNotReadyAddresses",
+    } preserved {
+        /// Whether a `LoadBalancer` service gets node ports. Defaults to true.
+        allocate_load_balancer_node_ports: bool = "allocateLoadBalancerNodePorts",
+        external_ips: Vec<Str> = "externalIPs",
+        external_name: Str = "externalName",
+        /// `Cluster` (the default) or `Local`.
+        external_traffic_policy: Str = "externalTrafficPolicy",
+        health_check_node_port: i32 = "healthCheckNodePort",
+        /// `Cluster` (the default) or `Local`.
+        internal_traffic_policy: Str = "internalTrafficPolicy",
+        load_balancer_class: Str = "loadBalancerClass",
+        load_balancer_source_ranges: Vec<Str> = "loadBalancerSourceRanges",
     }
 
     /// The settings of session affinity.
@@ -150,6 +162,18 @@ entity! {
     }
 }
 
+impl ServiceSpec {
+    /// Returns `externalIPs`, which is empty by default.
+    pub fn external_ips(&self) -> &[Str] {
+        self.external_ips.as_slice()
+    }
+
+    /// Returns `healthCheckNodePort`, or 0 if there is none.
+    pub fn health_check_node_port(&self) -> i32 {
+        self.health_check_node_port.get().copied().unwrap_or(0)
+    }
+}
+
 impl Service {
     /// Returns whether this is a `NodePort` service.
     pub fn is_node_port(&self) -> bool {
@@ -169,17 +193,17 @@ impl Service {
     /// Returns whether the hosts act as the service's load balancer. A service with a `loadBalancerClass` belongs to
     /// another implementation.
     pub fn is_balanced_by_hosts(&self) -> bool {
-        self.is_load_balancer() && self.spec.load_balancer_class().is_none()
+        self.is_load_balancer() && self.spec.load_balancer_class.get().is_none()
     }
 
     /// Returns whether clients in the cluster reach only the endpoints on their own node.
     pub fn is_local_internally(&self) -> bool {
-        self.spec.internal_traffic_policy() == "Local"
+        self.spec.internal_traffic_policy.as_str() == "Local"
     }
 
     /// Returns whether outside clients reach only the endpoints on the node that they connect to.
     pub fn is_local_externally(&self) -> bool {
-        self.spec.external_traffic_policy() == "Local"
+        self.spec.external_traffic_policy.as_str() == "Local"
     }
 
     /// Returns whether the service has a port on which each node reports whether it has endpoints.
@@ -191,7 +215,7 @@ impl Service {
     /// annotation.
     #[doc(hidden)]
     pub fn admitted_clients(&self) -> AddressSet {
-        let field = self.spec.load_balancer_source_ranges();
+        let field = self.spec.load_balancer_source_ranges.as_slice();
         match self.metadata.annotations.get("service.beta.kubernetes.io/load-balancer-source-ranges") {
             _ if !field.is_empty() => field.iter().filter_map(|range| parse_cidr(range)).collect(),
             Some(ranges) if !ranges.trim().is_empty() => ranges.split(',').filter_map(parse_cidr).collect(),
@@ -201,8 +225,8 @@ impl Service {
 
     /// Returns an `ExternalName` service's target, without the trailing dot.
     pub fn external_name(&self) -> Option<String> {
-        let name = (self.spec.kind == "ExternalName").then(|| self.spec.external_name())?;
-        Some(name.strip_suffix('.').unwrap_or(&name).into())
+        let name = (self.spec.kind == "ExternalName").then(|| self.spec.external_name.as_str())?;
+        Some(name.strip_suffix('.').unwrap_or(name).into())
     }
 
     /// Returns a spec field that the struct does not model, or null if it is absent.

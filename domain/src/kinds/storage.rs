@@ -2,8 +2,8 @@
 
 use crate::entity::entity;
 use crate::{
-    Condition, HostPathVolumeSource, Kind, LabelSelector, LabelSelectorRequirement, Map, NodeSelector, ObjectMeta,
-    ObjectReference, Quantity, Str, Time,
+    Condition, DataSource, HostPathVolumeSource, Kind, LabelSelector, LabelSelectorRequirement, Map, NfsVolumeSource,
+    NodeSelector, ObjectMeta, ObjectReference, Quantity, Str, Time,
 };
 
 /// The finalizer that keeps a claim while a pod uses it.
@@ -48,6 +48,9 @@ entity! {
         volume_mode: Str = "volumeMode",
         /// The nodes that can access the volume. If unset, all nodes can.
         node_affinity: Option<VolumeNodeAffinity> = "nodeAffinity",
+    } preserved {
+        mount_options: Vec<Str> = "mountOptions",
+        nfs: NfsVolumeSource = "nfs",
     }
 
     /// A directory on a node.
@@ -88,6 +91,10 @@ entity! {
         storage_class_name: Option<Str> = "storageClassName",
         /// `Filesystem` (the default) or `Block`.
         volume_mode: Str = "volumeMode",
+    } preserved {
+        data_source: DataSource = "dataSource",
+        data_source_ref: DataSource = "dataSourceRef",
+        volume_attributes_class_name: Str = "volumeAttributesClassName",
     }
 
     /// Requested size of a claim.
@@ -133,6 +140,9 @@ entity! {
         volume_binding_mode: Str = "volumeBindingMode",
         /// Node labels that restrict where volumes are created. If empty, there is no restriction.
         allowed_topologies: Vec<TopologySelectorTerm> = "allowedTopologies",
+    } preserved {
+        /// The mount options of the volumes that are created for this class.
+        mount_options: Vec<Str> = "mountOptions",
     }
 
     /// Labels that a node must all have.

@@ -2,8 +2,8 @@
 
 use crate::entity::entity;
 use crate::{
-    EphemeralVolumeSource, ObjectFieldSelector, PersistentVolumeClaim, PersistentVolumeClaimVolumeSource, Pod,
-    Quantity, ResourceFieldSelector, Shared, Str,
+    EphemeralVolumeSource, ImageVolumeSource, NfsVolumeSource, ObjectFieldSelector, PersistentVolumeClaim,
+    PersistentVolumeClaimVolumeSource, Pod, Quantity, ResourceFieldSelector, Shared, Str,
 };
 
 entity! {
@@ -19,6 +19,9 @@ entity! {
         ephemeral: Option<EphemeralVolumeSource> = "ephemeral",
         projected: Option<Shared<ProjectedVolumeSource>> = "projected",
         downward_api: Option<Shared<DownwardApiVolumeSource>> = "downwardAPI",
+    } preserved {
+        image: ImageVolumeSource = "image",
+        nfs: NfsVolumeSource = "nfs",
     }
 
     /// An empty directory that lives as long as the pod.

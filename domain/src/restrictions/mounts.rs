@@ -112,13 +112,13 @@ pub(super) fn of_container(
     for mount in &container.volume_mounts {
         let volume = spec.volumes.iter().find(|volume| volume.name == mount.name);
         let mut options = annotated.get(&mount.mount_path).copied().unwrap_or_default();
-        if !mount.bind_mount_options().iter().all(|option| options.set_flag(option)) {
+        if !mount.bind_mount_options.as_slice().iter().all(|option| options.set_flag(option)) {
             return Err(InvalidRestriction::new("bindMountOptions", "may list only noexec, nosuid and nodev"));
         }
         let empty_dir = volume.and_then(|volume| volume.empty_dir.as_ref());
         options.mode = options.mode.or_else(|| empty_dir?.extra.parse("mode"));
         let is_bind_mount = is_project && volume.is_some_and(|volume| volume.host_path.is_some());
-        options.recursive_read_only = match mount.recursive_read_only().as_str() {
+        options.recursive_read_only = match mount.recursive_read_only.as_str() {
             // Docker makes a read-only bind mount recursively read-only by default.
             "" if is_bind_mount && mount.read_only => RecursiveReadOnly::IfPossible,
             "" | "Disabled" => RecursiveReadOnly::Disabled,

@@ -3,7 +3,7 @@
 
 use crate::certificates::{CertificateProjection, GENERATED_KEY_TYPES};
 use crate::restrictions::app_armor_profile;
-use crate::{Container, Extra, KubernetesVersion, LOCAL_PROVISIONER, Map, Object, ObjectMeta, PodSpec, Quantity, Str};
+use crate::{Container, KubernetesVersion, LOCAL_PROVISIONER, Map, Object, ObjectMeta, PodSpec, Quantity, Str};
 use std::collections::BTreeMap;
 
 /// Returns an object's likely mistakes and their paths. Usually empty.
@@ -11,12 +11,12 @@ pub fn advice(object: &Object) -> Vec<String> {
     if let Object::StorageClass(class) = object
         && class.provisioner == LOCAL_PROVISIONER
     {
-        return Vec::from_iter(unused_mount_options(&class.extra, "mountOptions"));
+        return Vec::from_iter(unused_mount_options(class.mount_options.as_slice(), "mountOptions"));
     }
     if let Object::PersistentVolume(volume) = object
         && (volume.spec.local.is_some() || volume.spec.host_path.is_some())
     {
-        return Vec::from_iter(unused_mount_options(&volume.spec.extra, "spec.mountOptions"));
+        return Vec::from_iter(unused_mount_options(volume.spec.mount_options.as_slice(), "spec.mountOptions"));
     }
     if let Object::ConfigMap(map) = object
         && map.metadata.namespace == "kube-system"
@@ -40,7 +40,7 @@ pub fn advice(object: &Object) -> Vec<String> {
 
 /// Warns about restrictions that no node can enforce, and about pod-level requests, which have no effect.
 fn check_restrictions(spec: &PodSpec, path: &str, found: &mut Vec<String>) {
-    if spec.host_users() == Some(false) {
+    if spec.host_users.get() == Some(&false) {
         found
             .push(format!("{path}.hostUsers: user namespaces are not supported, so the pod will not start: remove it"));
     }
@@ -51,7 +51,7 @@ fn check_restrictions(spec: &PodSpec, path: &str, found: &mut Vec<String>) {
              appArmorProfile.type to RuntimeDefault"
         ));
     }
-    if !spec.resources().requests.is_empty() {
+    if spec.resources.get().is_some_and(|resources| !resources.requests.is_empty()) {
         found.push(format!(
             "{path}.resources.requests is stored but has no effect in Steersman: set requests on the containers"
         ));
@@ -60,8 +60,7 @@ fn check_restrictions(spec: &PodSpec, path: &str, found: &mut Vec<String>) {
 
 /// Warns that `mountOptions` have no effect on a directory volume, since a user may be relying on an option such as
 /// `noexec`.
-fn unused_mount_options(fields: &Extra, path: &str) -> Option<String> {
-    let options: Vec<Str> = fields.parse("mountOptions");
+fn unused_mount_options(options: &[Str], path: &str) -> Option<String> {
     (!options.is_empty()).then(|| format!("{path} cannot be applied: only nfs and csi volumes use mount options"))
 }
 
@@ -95,7 +94,7 @@ pub fn deprecations(version: KubernetesVersion, object: &Object) -> Vec<String> 
 }
 
 fn check_container(container: &Container, path: &str, found: &mut Vec<String>) {
-    for (at, rule) in container.restart_rules().iter().enumerate() {
+    for (at, rule) in container.restart_policy_rules.as_slice().iter().enumerate() {
         if rule.action == "RestartAllContainers" {
             found.push(format!(
                 "{path}.restartPolicyRules[{at}]: RestartAllContainers is not fully supported: it \

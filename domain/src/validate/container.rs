@@ -258,7 +258,7 @@ fn propagation(container: &Container, path: &Path<'_>, errors: &mut Errors) {
         return;
     }
     for mount in &container.volume_mounts {
-        if mount.mount_propagation().as_deref() == Some("Bidirectional") {
+        if mount.mount_propagation.as_str() == "Bidirectional" {
             let detail = "Bidirectional mount propagation is available only to privileged containers";
             errors.ratcheting(|errors| errors.forbidden(&path.field("mountPropagation"), detail));
         }

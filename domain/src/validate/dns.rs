@@ -75,7 +75,7 @@ pub(super) fn check(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
 }
 
 fn hostname_override(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
-    let Some(name) = spec.hostname_override() else { return };
+    let Some(name) = spec.hostname_override.get() else { return };
     if spec.set_hostname_as_fqdn == Some(true) {
         errors.forbidden(path, "may not be specified when setHostnameAsFQDN is true");
     }
@@ -85,7 +85,7 @@ fn hostname_override(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
     if name.len() > MAX_HOST_NAME_BYTES {
         errors.too_long(path, MAX_HOST_NAME_BYTES);
     }
-    errors.check_name(path, &name, names::subdomain(&name));
+    errors.check_name(path, name, names::subdomain(name));
 }
 
 /// Checks a search domain. It is a subdomain whose labels may contain underscores but not end with one, as in

@@ -1,6 +1,8 @@
 //! Validation of ephemeral containers, which are added to existing pods and never change.
 
+use super::FieldErrorKind;
 use super::container::{self, PodContext};
+use super::field_types;
 use super::path::{Errors, Path};
 use crate::{Container, Pod, ResourceRequirements};
 
@@ -18,6 +20,9 @@ pub(super) fn update(new: &Pod, old: &Pod, errors: &mut Errors) {
     let root = Path::root();
     let spec = root.field("spec");
     let list = spec.field("ephemeralContainers");
+    if let Some(error) = new.spec.ephemeral_containers.type_error() {
+        return errors.push(FieldErrorKind::Invalid, &list, error);
+    }
     let containers = new.spec.ephemeral_containers();
     let regular = || new.spec.containers.iter().chain(&new.spec.init_containers).map(|c| c.name.as_str());
     let volumes = new.spec.volumes.iter().map(|volume| volume.name.as_str()).collect();
@@ -25,15 +30,16 @@ pub(super) fn update(new: &Pod, old: &Pod, errors: &mut Errors) {
     for (at, c) in containers.iter().enumerate() {
         let path = list.index(at);
         container::check(c, false, &mut context, &path, errors);
-        let target = c.target_container();
-        if !target.is_empty() && !regular().any(|name| *name == *target) {
-            errors.not_found(&path.field("targetContainerName"), target.as_str());
+        field_types::container(c, &path, errors);
+        let target = c.target_container_name.as_str();
+        if !target.is_empty() && !regular().any(|name| name == target) {
+            errors.not_found(&path.field("targetContainerName"), target);
         }
         forbidden_fields(c, &path, errors);
     }
     for before in old.spec.ephemeral_containers() {
         let change = match containers.iter().find(|c| c.name == before.name) {
-            Some(same) if *same == before => continue,
+            Some(same) if same == before => continue,
             Some(_) => "changed",
             None => "removed",
         };

@@ -129,7 +129,7 @@ fn node_demands(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
 /// or slashes.
 fn sysctls(context: &PodSecurityContext, path: &Path<'_>, errors: &mut Errors) {
     let inner = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit();
-    for (at, parameter) in context.sysctls().iter().enumerate() {
+    for (at, parameter) in context.sysctls.as_slice().iter().enumerate() {
         let name = parameter.name.as_str();
         let is_valid = |part: &str| {
             let ends = [part.bytes().next(), part.bytes().next_back()];
@@ -168,6 +168,8 @@ fn volumes<'a>(volumes: &'a [Shared<Volume>], pod_context: &mut PodContext<'a>, 
             volume.ephemeral.is_some(),
             volume.projected.is_some(),
             volume.downward_api.is_some(),
+            volume.image.is_set(),
+            volume.nfs.is_set(),
         ];
         match typed.iter().filter(|s| **s).count() + volume.extra.iter().count() {
             0 => errors.required(&path, "must specify a volume type"),
@@ -226,7 +228,7 @@ fn source(volume: &Volume, path: &Path<'_>, errors: &mut Errors) {
             Some(template) => storage::claim_spec(&template.spec, &path.field("spec"), errors),
         }
     }
-    if volume.image().is_some_and(|image| image.reference.is_empty()) {
+    if volume.image.get().is_some_and(|image| image.reference.is_empty()) {
         errors.ratcheting(|errors| errors.required(&path.field("image").field("reference"), ""));
     }
     if let Some(host) = &volume.host_path {

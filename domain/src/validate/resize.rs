@@ -27,7 +27,7 @@ pub(super) fn policies(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
 }
 
 fn policy(container: &Container, restarts: RestartPolicy, path: &Path<'_>, errors: &mut Errors) {
-    let entries = container.resize_policy();
+    let entries = container.resize_policy.as_slice();
     for (at, entry) in entries.iter().enumerate() {
         if entries[..at].iter().any(|earlier| earlier.resource_name == entry.resource_name) {
             errors.duplicate(&path.index(at), entry.resource_name.as_str());
@@ -51,7 +51,7 @@ fn policy(container: &Container, restarts: RestartPolicy, path: &Path<'_>, error
 /// Rejects `RestartContainer` on a regular init container, which runs to completion and cannot be restarted for a
 /// resize.
 fn init_policy(container: &Container, path: &Path<'_>, errors: &mut Errors) {
-    for (at, entry) in container.resize_policy().iter().enumerate() {
+    for (at, entry) in container.resize_policy.as_slice().iter().enumerate() {
         if entry.restart_policy == "RestartContainer" {
             let detail = "must not be set to 'RestartContainer' for non-sidecar initContainers";
             errors.invalid(&path.index(at).field("restartPolicy"), entry.restart_policy.as_str(), detail);
@@ -63,14 +63,14 @@ fn init_policy(container: &Container, path: &Path<'_>, errors: &mut Errors) {
 pub(super) fn update(new: &Pod, old: &Pod, errors: &mut Errors) {
     let root = Path::root();
     let spec = root.field("spec");
-    if old.spec.extra.get("resources").is_some_and(|json| json != "{}") {
+    if old.spec.resources.json().is_some_and(|json| json != "{}") {
         return errors.forbidden(&spec, "pods with pod-level resources cannot be resized");
     }
     if new.qos_class() != old.qos_class() {
         errors.invalid(&spec, old.qos_class(), "Pod QOS Class may not change as a result of resizing");
     }
     let running = old.status.container_statuses.iter().find(|status| status.state.running.is_some());
-    if running.is_some_and(|status| status.resources().is_none()) {
+    if running.is_some_and(|status| status.resources.get().is_none()) {
         errors.forbidden(&spec, "Pod running on node without support for resize: update steer on that node");
     }
     let requests = new.desired_requests();

@@ -37,7 +37,7 @@ fn policy(value: &str, is_init: bool, path: &Path<'_>, errors: &mut Errors) {
 }
 
 fn rules(container: &Container, is_init: bool, path: &Path<'_>, errors: &mut Errors) {
-    let rules = container.restart_rules();
+    let rules = container.restart_policy_rules.as_slice();
     if rules.is_empty() {
         return;
     }

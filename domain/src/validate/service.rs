@@ -75,8 +75,8 @@ fn family_policy(service: &Service, path: &Path<'_>, errors: &mut Errors) {
 fn traffic_policies(service: &Service, path: &Path<'_>, errors: &mut Errors) {
     let spec = &service.spec;
     let policies = [
-        ("externalTrafficPolicy", spec.external_traffic_policy()),
-        ("internalTrafficPolicy", spec.internal_traffic_policy()),
+        ("externalTrafficPolicy", spec.external_traffic_policy.as_str()),
+        ("internalTrafficPolicy", spec.internal_traffic_policy.as_str()),
     ];
     for (field, policy) in policies.iter().filter(|(_, policy)| !policy.is_empty()) {
         errors.one_of(&path.field(field), policy, &["Cluster", "Local"]);
@@ -96,11 +96,11 @@ pub(super) fn update(new: &Service, old: &Service, errors: &mut Errors) {
     if has_port && new.needs_health_check_port() && new.spec.health_check_node_port() != port {
         errors.forbidden(&Path::root().field("spec").field("healthCheckNodePort"), "field is immutable");
     }
-    let class = new.spec.load_balancer_class();
-    if new.is_load_balancer() && old.is_load_balancer() && class != old.spec.load_balancer_class() {
+    let class = new.spec.load_balancer_class.get();
+    if new.is_load_balancer() && old.is_load_balancer() && class != old.spec.load_balancer_class.get() {
         errors.invalid(
             &Path::root().field("spec").field("loadBalancerClass"),
-            class.as_deref(),
+            class.map(Str::as_str),
             "may not change once set",
         );
     }
@@ -122,10 +122,10 @@ fn alias(service: &Service, name: &str, path: &Path<'_>, errors: &mut Errors) {
 }
 
 fn load_balancer(service: &Service, path: &Path<'_>, errors: &mut Errors) {
-    if let Some(class) = &service.spec.load_balancer_class() {
+    if let Some(class) = service.spec.load_balancer_class.get() {
         errors.check_name(&path.field("loadBalancerClass"), class, names::qualified_name(class));
     }
-    for (at, range) in service.spec.load_balancer_source_ranges().iter().enumerate() {
+    for (at, range) in service.spec.load_balancer_source_ranges.as_slice().iter().enumerate() {
         let checked = super::builtin::cidr(range.trim());
         errors.check_name(&path.field("LoadBalancerSourceRanges").index(at), range, checked);
     }

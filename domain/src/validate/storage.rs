@@ -43,13 +43,14 @@ pub(super) fn volume(volume: &PersistentVolume, errors: &mut Errors) {
     }
 }
 
-/// The fields in a volume spec's `extra` that are not volume sources.
-const NO_SOURCES: &[&str] = &["mountOptions", "volumeAttributesClassName"];
+/// The only field in a volume spec's `extra` that is not a volume source.
+const ATTRIBUTES_CLASS: &str = "volumeAttributesClassName";
 
 fn source(volume: &PersistentVolume, path: &Path<'_>, errors: &mut Errors) {
     let spec = &volume.spec;
-    let carried = spec.extra.iter().filter(|(name, _)| !NO_SOURCES.contains(name)).count();
-    match usize::from(spec.host_path.is_some()) + usize::from(spec.local.is_some()) + carried {
+    let carried = spec.extra.iter().filter(|(name, _)| *name != ATTRIBUTES_CLASS).count();
+    let typed = [spec.host_path.is_some(), spec.local.is_some(), spec.nfs.is_set()];
+    match typed.iter().filter(|is_set| **is_set).count() + carried {
         0 => errors.required(path, "must specify a volume type: local, or hostPath"),
         1 => {}
         _ => errors.forbidden(path, "may not specify more than 1 volume type"),
@@ -79,8 +80,8 @@ pub(super) fn update_volume(new: &PersistentVolume, old: &PersistentVolume, erro
     let path = root.field("spec");
     let sources = |spec: &crate::PersistentVolumeSpec| {
         let mut carried = spec.extra.clone();
-        NO_SOURCES.iter().for_each(|field| carried.remove(field));
-        (spec.host_path.clone(), spec.local.clone(), carried)
+        carried.remove(ATTRIBUTES_CLASS);
+        (spec.host_path.clone(), spec.local.clone(), spec.nfs.clone(), carried)
     };
     if sources(new) != sources(old) && !may_move {
         errors.forbidden(&path, IMMUTABLE_SOURCE);
@@ -141,7 +142,7 @@ pub(super) fn claim_spec(spec: &PersistentVolumeClaimSpec, path: &Path<'_>, erro
     if !spec.volume_name.is_empty() {
         errors.check_name(&path.field("volumeName"), &spec.volume_name, names::subdomain(&spec.volume_name));
     }
-    if let (Some(one), Some(other)) = (spec.data_source(), spec.data_source_ref())
+    if let (Some(one), Some(other)) = (spec.data_source.get(), spec.data_source_ref.get())
         && (one.group() != other.group() || one.kind != other.kind || one.name != other.name)
     {
         errors.ratcheting(|errors| errors.invalid(path, "dataSource", "must match dataSourceRef"));
@@ -162,7 +163,7 @@ pub(super) fn update_claim(new: &PersistentVolumeClaim, old: &PersistentVolumeCl
     }
     if is_bound {
         as_new.resources = new.spec.resources.clone();
-        as_new.extra.copy_from(&new.spec.extra, "volumeAttributesClassName");
+        as_new.volume_attributes_class_name = new.spec.volume_attributes_class_name.clone();
     }
     if as_new != new.spec {
         let detail = "spec is immutable after creation except resources.requests of bound claims: delete and recreate \

@@ -73,15 +73,4 @@ mod tests {
             assert_eq!(names, Some((&*stored.plural, stored.namespaced)), "{}", stored.kind);
         }
     }
-
-    #[test]
-    fn every_accessor_of_the_domain_reads_a_field_of_kubernetes() {
-        let schema = crate::schema::schema();
-        for (entity, field) in steersman_domain::LAZY_FIELDS {
-            // The domain has one type for all containers.
-            let entity = if *entity == "Container" { "EphemeralContainer" } else { entity };
-            let found = schema.get(schema.named(&format!("core.v1.{entity}")).expect(entity)).field(field);
-            assert!(found.is_some(), "{entity}.{field}");
-        }
-    }
 }

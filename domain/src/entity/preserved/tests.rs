@@ -1,5 +1,9 @@
 use super::*;
-use crate::{PodReadinessGate, PodSpec};
+use crate::{
+    Container, ContainerStatus, ImageVolumeSource, NfsVolumeSource, PersistentVolumeClaimSpec, PersistentVolumeSpec,
+    PodReadinessGate, PodSecurityContext, PodSpec, PodStatus, PullPolicy, SeccompProfile, SecurityContext,
+    ServiceAccount, ServiceSpec, ServiceStatus, StorageClass, Sysctl, Volume, VolumeMount,
+};
 
 fn spec(json: &str) -> PodSpec {
     serde_json::from_str(json).unwrap()
@@ -87,4 +91,71 @@ fn names_are_compared_byte_by_byte() {
     for names in [["stdinOnce", "stdin"], ["tty", "tty"], ["hostUsers", "hostPID"], ["hostname", "hostPID"]] {
         assert!(!is_in_name_order(&names), "{names:?}");
     }
+}
+
+/// Checks that each field is decoded into the struct, and is written back as it would be from `extra`: unchanged,
+/// after the ordinary fields, and in name order.
+#[track_caller]
+fn assert_preserved<T: Default + Serialize + DeserializeOwned>(names: &str, extra_of: fn(&T) -> &Extra) {
+    const UNKNOWN: [&str; 4] = ["A", "hostO", "n", "zz"];
+    let empty = encoded(&T::default());
+    let always = empty.strip_suffix('}').unwrap();
+    let separator = if always == "{" { "" } else { "," };
+    let mut names: Vec<&str> = names.split_whitespace().chain(UNKNOWN).collect();
+    names.sort_unstable();
+    for value in ["true", "false", "0", r#""""#, r#""a""#, "[]", "[null]", "{}", r#"{"limits":{"z":1e3,"cpu":"0.50"}}"#]
+    {
+        let mut fields: Vec<String> = names.iter().map(|name| format!(r#""{name}":{value}"#)).collect();
+        let stored = format!("{always}{separator}{}}}", fields.join(","));
+        fields.reverse();
+        let decoded: T = serde_json::from_str(&format!("{{{}}}", fields.join(", "))).unwrap();
+        assert_eq!(encoded(&decoded), stored);
+        assert_eq!(Vec::from_iter(extra_of(&decoded).iter().map(|(name, _)| name)), UNKNOWN);
+    }
+}
+
+#[test]
+fn the_fields_of_pods_keep_their_stored_bytes() {
+    assert_preserved::<PodSpec>(
+        "hostNetwork hostIPC hostPID hostUsers resources shareProcessNamespace automountServiceAccountToken \
+         ephemeralContainers imagePullSecrets readinessGates os hostnameOverride",
+        |it| &it.extra,
+    );
+    assert_preserved::<Container>(
+        "targetContainerName imagePullPolicy resizePolicy restartPolicyRules stdin stdinOnce tty",
+        |it| &it.extra,
+    );
+    assert_preserved::<PodSecurityContext>("sysctls supplementalGroupsPolicy seccompProfile", |it| &it.extra);
+    assert_preserved::<SecurityContext>("seccompProfile", |it| &it.extra);
+    assert_preserved::<Volume>("image nfs", |it| &it.extra);
+    assert_preserved::<VolumeMount>("subPathExpr mountPropagation recursiveReadOnly bindMountOptions", |it| &it.extra);
+    assert_preserved::<PodStatus>("ephemeralContainerStatuses", |it| &it.extra);
+    assert_preserved::<ContainerStatus>("resources allocatedResources", |it| &it.extra);
+}
+
+#[test]
+fn the_fields_of_other_kinds_keep_their_stored_bytes() {
+    assert_preserved::<ServiceSpec>(
+        "allocateLoadBalancerNodePorts externalIPs loadBalancerClass loadBalancerSourceRanges healthCheckNodePort \
+         externalName externalTrafficPolicy internalTrafficPolicy",
+        |it| &it.extra,
+    );
+    assert_preserved::<ServiceStatus>("loadBalancer", |it| &it.extra);
+    assert_preserved::<ServiceAccount>("automountServiceAccountToken imagePullSecrets", |it| &it.extra);
+    assert_preserved::<PersistentVolumeSpec>("nfs mountOptions", |it| &it.extra);
+    assert_preserved::<PersistentVolumeClaimSpec>("volumeAttributesClassName dataSource dataSourceRef", |it| &it.extra);
+    assert_preserved::<StorageClass>("mountOptions", |it| &it.extra);
+}
+
+/// Compose projects are built from these types, so an added or omitted member would replace their pods.
+#[test]
+fn new_values_have_only_the_members_that_were_set() {
+    assert_eq!(encoded(&NfsVolumeSource::new("s", "")), r#"{"path":"","server":"s"}"#);
+    let image = ImageVolumeSource::new("i", PullPolicy::IfNotPresent);
+    assert_eq!(encoded(&image), r#"{"pullPolicy":"IfNotPresent","reference":"i"}"#);
+    assert_eq!(encoded(&Sysctl { name: "a".into(), value: "".into() }), r#"{"name":"a","value":""}"#);
+    assert_eq!(
+        encoded(&SeccompProfile { kind: "Unconfined".into(), localhost_profile: None }),
+        r#"{"type":"Unconfined"}"#
+    );
 }
