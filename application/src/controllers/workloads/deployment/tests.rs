@@ -471,3 +471,12 @@ proptest! {
         prop_assert_eq!(run(allowance), run(usize::MAX));
     }
 }
+
+/// The template and its hash come from the Raft log in `tests/released/data/83577051`.
+#[test]
+fn a_stored_template_keeps_its_bytes_and_its_hash() {
+    let stored = include_str!("stored_template.json").trim_end();
+    let template: PodTemplateSpec = serde_json::from_str(stored).unwrap();
+    assert_eq!(serde_json::to_string(&template).unwrap(), stored);
+    assert_eq!(revision::hash(&template, None), "74c7fbdcfd");
+}
