@@ -1,7 +1,6 @@
 //! The Secrets that a service account allows its pods to use.
 
-use serde::Deserialize;
-use steersman_domain::{Container, IMAGE_PULL_SECRETS, Kind, Pod, ServiceAccount, Str};
+use steersman_domain::{Container, IMAGE_PULL_SECRETS, Kind, ObjectName, Pod, ServiceAccount, Str};
 
 /// The annotation with which an account limits its pods to the Secrets that it lists.
 const ENFORCE: &str = "kubernetes.io/enforce-mountable-secrets";
@@ -13,12 +12,6 @@ pub struct UnlistedSecret {
     account: Str,
     secret: Str,
     list: &'static str,
-}
-
-#[derive(Deserialize)]
-struct Reference {
-    #[serde(default)]
-    name: Str,
 }
 
 /// The part of a pod to check.
@@ -51,9 +44,12 @@ pub fn check(pod: &Pod, checked: Checked, account: &ServiceAccount) -> Result<()
         }
         Checked::EphemeralContainers => used.extend(spec.ephemeral_containers().iter().flat_map(|it| secrets_of(it))),
     }
-    for (list, secrets) in [("secrets", used), (IMAGE_PULL_SECRETS, pull_secrets)] {
-        let listed: Vec<Reference> =
-            account.extra.get(list).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
+    let mountable: Vec<ObjectName> =
+        account.extra.get("secrets").and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
+    for (list, listed, secrets) in [
+        ("secrets", mountable.as_slice(), used),
+        (IMAGE_PULL_SECRETS, account.image_pull_secrets.as_slice(), pull_secrets),
+    ] {
         if let Some(secret) = secrets.into_iter().find(|secret| listed.iter().all(|it| it.name != *secret)) {
             return Err(UnlistedSecret { account: account.metadata.name.clone(), secret, list });
         }

@@ -126,7 +126,7 @@ pub(crate) fn exposure(
 fn claims(service: &Service) -> BTreeMap<IpAddr, Claim> {
     let mut claims = BTreeMap::new();
     if !yields_to_gateway(service) {
-        let external = service.spec.external_ips().into_iter().filter_map(|ip| ip.parse::<IpAddr>().ok());
+        let external = service.spec.external_ips().iter().filter_map(|ip| ip.parse::<IpAddr>().ok());
         claims.extend(external.map(|address| (address.to_canonical(), Claim::ExternalIp)));
     }
     if service.is_balanced_by_hosts() {
@@ -136,7 +136,7 @@ fn claims(service: &Service) -> BTreeMap<IpAddr, Claim> {
 }
 
 fn clients(service: &Service) -> Clients {
-    let field = service.spec.load_balancer_source_ranges();
+    let field = service.spec.load_balancer_source_ranges.as_slice();
     let ranges: Vec<&str> = match service.metadata.annotations.get(SOURCE_RANGES) {
         _ if !field.is_empty() => field.iter().map(|range| range.as_str()).collect(),
         Some(list) if !list.trim().is_empty() => list.split(',').collect(),

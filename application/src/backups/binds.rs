@@ -43,7 +43,7 @@ fn outside(spec: &PodSpec, volume: &Volume) -> Option<Outside> {
         Some(host) if !may_hold_data(host) => return None,
         Some(host) => (normal(&host.path), false),
         None => {
-            let export = volume.nfs().filter(|export| !export.read_only)?;
+            let export = volume.nfs.get().filter(|export| !export.read_only)?;
             (format!("{}:{}", export.server, export.path), true)
         }
     };

@@ -31,7 +31,7 @@ pub fn csi_volume(pod: &Pod, volume: &Volume, sources: &Sources, node: &Str) -> 
 /// Checks that the containers of a pod use a block volume only as a device, and any other volume only as a mount.
 pub fn check_volume_mode(pod: &Pod, volume: &Str, is_block: bool) -> Result<(), ConfigError> {
     let ephemeral = pod.spec.ephemeral_containers();
-    for container in pod.spec.init_containers.iter().chain(&pod.spec.containers).chain(&ephemeral) {
+    for container in pod.spec.init_containers.iter().chain(&pod.spec.containers).chain(ephemeral) {
         let name = &container.name;
         if is_block && container.volume_mounts.iter().any(|mount| mount.name == *volume) {
             return Err(ConfigError(format!(

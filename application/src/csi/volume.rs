@@ -3,7 +3,7 @@
 use super::names;
 use std::path::PathBuf;
 use std::sync::Arc;
-use steersman_domain::csi::{AccessMode, Capability, CsiSource, Driver, DriverSpec, MountRequest, Publication, field};
+use steersman_domain::csi::{AccessMode, Capability, CsiSource, Driver, DriverSpec, MountRequest, Publication};
 use steersman_domain::ports::VolumeContent;
 use steersman_domain::{Map, PersistentVolume, PersistentVolumeClaim, Pod, Str};
 
@@ -87,7 +87,7 @@ impl CsiVolume {
         MountRequest {
             is_block: self.is_block(),
             fs_type: self.source.fs_type.clone(),
-            mount_flags: spec.map(|spec| field(&spec.extra, "mountOptions")).unwrap_or_default(),
+            mount_flags: spec.map(|spec| spec.mount_options.as_slice().to_vec()).unwrap_or_default(),
             group: if driver.has(Capability::MountGroup) { fs_group(pod) } else { None },
             mode,
             read_only: self.source.read_only,

@@ -114,7 +114,7 @@ pub fn uses_image(pod: &Pod, image: &ImageReference) -> bool {
     }
     let ephemeral = spec.ephemeral_containers();
     let mut names = Vec::new();
-    for container in spec.init_containers.iter().chain(&spec.containers).chain(&ephemeral) {
+    for container in spec.init_containers.iter().chain(&spec.containers).chain(ephemeral) {
         names.push(container.image.clone());
         names.extend(spec.image_volumes(container).into_iter().map(|(_, source)| source.reference));
     }

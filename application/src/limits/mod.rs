@@ -123,7 +123,7 @@ impl ExceededLimits {
             Object::HorizontalPodAutoscaler(scaler) => this.check_autoscaler(scaler),
             Object::PodDisruptionBudget(budget) => this.check_selector("spec.", budget.spec.selector.as_ref()),
             Object::ServiceAccount(account) => {
-                let bytes = account.extra.get(IMAGE_PULL_SECRETS).map_or(0, str::len);
+                let bytes = account.image_pull_secrets.json().map_or(0, str::len);
                 this.check("", IMAGE_PULL_SECRETS, bytes, &PULL_SECRETS);
             }
             other => {

@@ -4,9 +4,7 @@ use super::{ExceededLimits, Limit, PULL_SECRETS};
 use serde::Serialize;
 use std::io;
 use steersman_domain::certificates::CERTIFICATE_SOURCE;
-use steersman_domain::{
-    IMAGE_PULL_SECRETS, JobSpec, LabelSelector, ObjectMeta, PodAffinityTerm, PodSpec, PodTemplateSpec, StatefulSet,
-};
+use steersman_domain::{JobSpec, LabelSelector, ObjectMeta, PodAffinityTerm, PodSpec, PodTemplateSpec, StatefulSet};
 
 /// Each change of a container writes the status of all containers.
 const CONTAINERS: Limit = Limit { max: 250, unit: "containers", remedy: "Split the pod" };
@@ -63,7 +61,7 @@ impl ExceededLimits {
         let groups = spec.security_context.as_ref().map_or(0, |context| context.supplemental_groups.len());
         self.check(prefix, "spec.securityContext.supplementalGroups", groups, &GROUPS);
         self.check(prefix, "spec", count_terms(spec), &TERMS);
-        let pull_secrets = spec.extra.get(IMAGE_PULL_SECRETS).map_or(0, str::len);
+        let pull_secrets = spec.image_pull_secrets.json().map_or(0, str::len);
         self.check(prefix, "spec.imagePullSecrets", pull_secrets, &PULL_SECRETS);
     }
 
@@ -73,7 +71,7 @@ impl ExceededLimits {
         self.check(prefix, "spec.volumes", spec.volumes.len() + sources.clone().count(), &VOLUMES);
         let certificates = sources.filter(|source| source.extra.get(CERTIFICATE_SOURCE).is_some()).count();
         self.check(prefix, "spec.volumes", certificates, &CERTIFICATES);
-        let images = spec.volumes.iter().filter(|volume| volume.image().is_some()).count();
+        let images = spec.volumes.iter().filter(|volume| volume.image.get().is_some()).count();
         self.check(prefix, "spec.volumes", images, &IMAGES);
         let claims = spec.volumes.iter().filter(|volume| volume.ephemeral.is_some()).count();
         self.check(prefix, "spec.volumes", claims, &CLAIMS);

@@ -30,7 +30,9 @@ pub fn merge(fresh: &PodStatus, ours: &PodStatus) -> PodStatus {
     super::resize::merge_conditions(&mut merged.conditions, &ours.conditions);
     merged.nominated_node_name = fresh.nominated_node_name.clone();
     merged.extra = fresh.extra.clone();
-    merged.set_ephemeral_container_statuses(&ours.ephemeral_container_statuses());
+    // Keeps the stored JSON if the statuses are equal, so that a different notation does not cause a write.
+    merged.ephemeral_container_statuses = fresh.ephemeral_container_statuses.clone();
+    merged.set_ephemeral_container_statuses(ours.ephemeral_container_statuses());
     // A non-terminal phase may advance to any later one, never back.
     merged.phase = fresh.phase.on(ours.phase).unwrap_or(fresh.phase);
     merged

@@ -81,7 +81,7 @@ fn with_resources(pod: &Arc<Pod>, of: impl Fn(&str) -> Option<ResourceRequiremen
 impl Resize {
     /// Returns the state that the status of a pod records, and the pod with its allocated resources.
     pub fn restore(pod: &Arc<Pod>, now: Time) -> (Self, Arc<Pod>) {
-        let allocated = with_resources(pod, |name| pod.status.container(name)?.resources());
+        let allocated = with_resources(pod, |name| pod.status.container(name)?.resources.get().cloned());
         let enacted = containers(&allocated).map(|container| (container.name.clone(), container.clone())).collect();
         let pending = steersman_domain::meta::condition(&pod.status.conditions, RESIZE_PENDING);
         let is_open = !has_same_resources(pod, &allocated);

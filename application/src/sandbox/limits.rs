@@ -27,7 +27,7 @@ fn min_cpu_weight(pod: &Pod) -> i64 {
 
 /// Returns a limit in the pod's own `spec.resources`.
 pub(crate) fn declared_limit(pod: &Pod, resource: &str) -> Option<Quantity> {
-    pod.spec.resources().limits.get(resource).filter(|limit| limit.milli() > 0).cloned()
+    pod.spec.resources.get()?.limits.get(resource).filter(|limit| limit.milli() > 0).cloned()
 }
 
 /// Lowers a container's limits to those that its pod declares. The pod's cgroup would enforce CPU and memory anyway, but

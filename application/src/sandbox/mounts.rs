@@ -22,7 +22,7 @@ pub fn used_volumes(pod: &Pod) -> Vec<&Shared<Volume>> {
     }
     let ephemeral = spec.ephemeral_containers();
     let mut mounted = BTreeSet::new();
-    for container in spec.init_containers.iter().chain(&spec.containers).chain(&ephemeral) {
+    for container in spec.init_containers.iter().chain(&spec.containers).chain(ephemeral) {
         mounted.extend(container.volume_mounts.iter().map(|mount| mount.name.clone()));
         mounted.extend(VolumeDevice::of(container).into_iter().map(|device| device.name));
     }

@@ -117,8 +117,8 @@ pub(super) fn allowed_sysctls(pod: &Pod, allowed: &[AllowedSysctl]) -> Result<Ve
     let spec = &pod.spec;
     let is_of_project = pod.metadata.labels.contains_key(PROJECT_LABEL);
     let mut sysctls = Vec::new();
-    for (name, value) in spec.sysctls() {
-        let name = name.replace('/', ".");
+    for sysctl in spec.sysctls() {
+        let name = sysctl.name.replace('/', ".");
         let is_shared = match Namespace::of(&name) {
             Some(Namespace::Network) => spec.host_network(),
             Some(Namespace::Ipc) => spec.host_ipc(),
@@ -131,7 +131,7 @@ pub(super) fn allowed_sysctls(pod: &Pod, allowed: &[AllowedSysctl]) -> Result<Ve
         if !is_safe && !allowed.iter().any(|pattern| pattern.matches(&name)) {
             return Err(ForbiddenSysctl::NotAllowed(name));
         }
-        sysctls.push((name.into(), value));
+        sysctls.push((name.into(), sysctl.value.clone()));
     }
     Ok(sysctls)
 }

@@ -87,7 +87,7 @@ fn local_volume(claim: &PersistentVolumeClaim, class: &StorageClass, node: &Node
     volume.spec.storage_class_name = class.metadata.name.clone();
     volume.spec.volume_mode = "Filesystem".into();
     // The node refuses to mount the volume if it cannot apply an option that restricts it.
-    volume.spec.extra.copy_from(&class.extra, "mountOptions");
+    volume.spec.mount_options = class.mount_options.clone();
     relocated(&volume, node)
 }
 

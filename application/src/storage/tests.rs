@@ -116,7 +116,7 @@ fn storage_class_determines_provisioning() {
     let Some(ProvisioningMethod::Made(made)) = ProvisioningMethod::of(&claim, &restricted, Some(&node)) else {
         panic!("it makes one")
     };
-    assert_eq!(made.spec.mount_options(), ["noexec"]);
+    assert_eq!(made.spec.mount_options.as_slice(), ["noexec"]);
     assert_eq!(ProvisioningMethod::of(&claim, &class("kubernetes.io/no-provisioner"), Some(&node)), None);
     let Some(ProvisioningMethod::Asked(annotated)) =
         ProvisioningMethod::of(&claim, &class("example.com/disk"), Some(&node))

@@ -244,7 +244,7 @@ fn check_capacity(before: Option<&NodeLedger>, after: &NodeLedger, step: &Step<'
     let Some(node) = step.state.get::<Node>(&after.metadata.name) else { return };
     // The ledger also counts a resize that the node has not granted.
     let is_resized = |pod: &Pod| {
-        let enacted = |name: &str| pod.status.container(name)?.resources();
+        let enacted = |name: &str| pod.status.container(name)?.resources.get().cloned();
         pod.spec.containers.iter().any(|c| enacted(&c.name).is_some_and(|enacted| enacted != c.resources))
     };
     if step.state.0.pods_on(&after.metadata.name).any(|pod| is_resized(pod)) {

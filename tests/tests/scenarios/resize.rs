@@ -40,7 +40,7 @@ async fn resize(env: &TestEnv, name: &str, cpu: &str) {
 }
 
 fn enacted(pod: &Pod) -> i64 {
-    let resources = pod.status.container("main").and_then(|status| status.resources());
+    let resources = pod.status.container("main").and_then(|status| status.resources.get().cloned());
     resources.map_or(0, |resources| Resources::of_list(&resources.requests).cpu_milli)
 }
 

@@ -17,7 +17,7 @@ fn running_as(pod: &Pod, container: &str, user: &str) -> Pod {
     let metadata = ObjectMeta { name, namespace, labels, annotations, ..ObjectMeta::default() };
     let mut copy = Pod { metadata, spec: pod.spec.clone(), ..Pod::default() };
     copy.spec.node_name = Str::default();
-    copy.spec.extra.remove("ephemeralContainers");
+    copy.spec.clear_ephemeral_containers();
     for changed in copy.spec.containers.iter_mut().filter(|it| it.name == container) {
         let context = Shared::make_mut(changed).security_context.get_or_insert_default();
         context.run_as_user = Some(user);

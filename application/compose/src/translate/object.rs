@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use steersman_domain::compose::variables::SALT;
-use steersman_domain::{Extra, LAZY_FIELDS, ObjectMeta, PodTemplateSpec};
+use steersman_domain::{ObjectMeta, PodTemplateSpec};
 
 /// A manifest, and the key from which it comes.
 #[derive(Clone, Debug)]
@@ -125,10 +125,4 @@ fn remove_default(object: &mut Value, field: &str, default: &str) {
     {
         fields.remove(field);
     }
-}
-
-/// Sets a field that the domain acts on, but keeps outside of its struct.
-pub(super) fn set_field(extra: &mut Extra, field: &str, value: impl Serialize) {
-    debug_assert!(LAZY_FIELDS.iter().any(|(_, known)| *known == field), "the domain has no field {field}");
-    extra.insert(field, serde_json::value::to_raw_value(&value).expect("these values have only texts as keys"));
 }

@@ -2,12 +2,11 @@
 
 use super::escape::literals;
 use super::names;
-use super::object::set_field;
 use crate::load::words::{self, Words};
 use crate::model::{Healthcheck, Project, Restart, Service};
 use std::collections::BTreeMap;
 use steersman_domain::compose::{ALIASES, DEPENDS_ON, HEALTH_CHECK, KEEP_CONTAINERS, RESTART};
-use steersman_domain::{Container, PodTemplateSpec, RestartPolicy, Shared};
+use steersman_domain::{Container, PodTemplateSpec, Preserved, RestartPolicy, Shared};
 
 /// The annotation that marks a Job as a one-off container.
 pub const ONE_OFF: &str = steersman_domain::compose::ONE_OFF;
@@ -89,14 +88,10 @@ fn one_off_container(service: &Container, command: &OneOffCommand) -> Container 
     if let Some(directory) = &command.working_dir {
         container.working_dir = directory.into();
     }
-    for (field, is_set) in
-        [("stdin", command.has_input), ("stdinOnce", command.has_input), ("tty", command.has_terminal)]
-    {
-        container.extra.remove(field);
-        if is_set {
-            set_field(&mut container.extra, field, true);
-        }
-    }
+    let flag = |is_set: bool| if is_set { Preserved::new(true) } else { Preserved::default() };
+    container.stdin = flag(command.has_input);
+    container.stdin_once = flag(command.has_input);
+    container.tty = flag(command.has_terminal);
     container
 }
 

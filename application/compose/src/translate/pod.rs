@@ -15,7 +15,7 @@ mod variables;
 mod volumes;
 
 use super::extension::Schedule;
-use super::object::{named, set_field};
+use super::object::named;
 use super::relations::Relations;
 use super::report::Report;
 use super::{Object, Options, PublishedPort, databases, names, other_keys, policies};
@@ -24,7 +24,7 @@ use crate::model::{Place, Project, Protocol, Service, UpdateOrder};
 pub(super) use ports::protocol_name;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use steersman_domain::{Container, PodSpec, ServiceSpec, Shared, Str};
+use steersman_domain::{Container, PodSpec, Preserved, ServiceSpec, Shared, Str};
 use volumes::Volumes;
 
 /// All that the pods of a project are made from.
@@ -135,7 +135,7 @@ impl<'a> Pod<'a> {
             schedules: Vec::new(),
             schedule_arguments: BTreeMap::new(),
         };
-        set_field(&mut pod.spec.extra, "automountServiceAccountToken", false);
+        pod.spec.automount_service_account_token = Preserved::new(false);
         pod.add_image();
         pod.add_process();
         pod.add_health_check();

@@ -5,17 +5,10 @@ use super::{Object, Options, names};
 use crate::model::Project;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde::Serialize;
-use steersman_domain::{DockerConfig, Map, Secret};
+use steersman_domain::{DockerConfig, Map, ObjectName, Secret};
 
 /// The key of the accounts in the Secret.
 pub const PULL_SECRET_KEY: &str = ".dockerconfigjson";
-
-/// An entry of `imagePullSecrets`.
-#[derive(Serialize)]
-pub(super) struct SecretReference {
-    name: String,
-}
 
 /// Returns the name of the pull secret of a project. Several projects may share a namespace.
 #[must_use]
@@ -36,8 +29,8 @@ pub(super) fn object(project: &Project, options: &Options) -> Option<Object> {
 }
 
 /// Returns the reference to the Secret, if it has an account for an image. The pods of other images stay as they are.
-pub(super) fn reference(project: &Project, options: &Options, image: &str) -> Option<SecretReference> {
+pub(super) fn reference(project: &Project, options: &Options, image: &str) -> Option<ObjectName> {
     let accounts = DockerConfig::parse(options.registry_auth.as_ref()?).ok()?;
     let has_account = !accounts.credentials(&image.parse().ok()?).is_empty();
-    has_account.then(|| SecretReference { name: pull_secret_name(&project.name) })
+    has_account.then(|| ObjectName { name: pull_secret_name(&project.name).into(), ..ObjectName::default() })
 }

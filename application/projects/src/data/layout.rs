@@ -40,7 +40,7 @@ impl Storage {
             Storage::Claim(source.claim_name.to_string())
         } else if let Some(source) = &volume.host_path {
             Storage::Host(source.path.as_str().into())
-        } else if let Some(source) = volume.nfs() {
+        } else if let Some(source) = volume.nfs.get() {
             Storage::Nfs(format!("{}:{}", source.server, source.path))
         } else if has_anonymous_volumes && volume.empty_dir.as_ref().is_some_and(|it| it.medium.is_empty()) {
             Storage::Anonymous
@@ -186,7 +186,7 @@ impl Workload {
                 workload.mounts.push(Mount {
                     container: container.name.to_string(),
                     path: Path::new("/").join(mount.mount_path.as_str()).components().collect(),
-                    location: root.join(Path::new(&format!("{}{}", mount.sub_path, mount.sub_path_expr()))),
+                    location: root.join(Path::new(&format!("{}{}", mount.sub_path, mount.sub_path_expr.as_str()))),
                     is_secondary: mount.read_only || is_job || is_init,
                 });
             }

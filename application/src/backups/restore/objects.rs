@@ -144,7 +144,7 @@ fn release_addresses(service: &mut Service, is_copy: bool) {
         service.spec.cluster_ips.clear();
     }
     if is_copy {
-        service.spec.extra.remove("healthCheckNodePort");
+        service.spec.health_check_node_port.clear();
         for port in &mut service.spec.ports {
             port.node_port = 0;
         }

@@ -10,15 +10,14 @@ use crate::gateway::{ADDRESSES, ENTRY_NAMESPACE, GATEWAY_GROUP, INGRESS_SERVICE,
 use crate::network::node_addresses::{external_address, internal_address};
 use crate::network::services::{BALANCER_SETTINGS, BalancerSettings, balancer_addresses, further_addresses};
 use serde_json::Value;
-use serde_json::value::RawValue;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::views::gateway_api::GatewaySpec;
 use steersman_domain::{
-    ConfigMap, IntOrString, Key, Kind, Map, Node, Object, ObjectMeta, OwnerReference, Resource as _, Service,
-    ServicePort, ServiceSpec, Str, Time, names,
+    ConfigMap, IntOrString, Key, Kind, Map, Node, Object, ObjectMeta, OwnerReference, Preserved, Resource as _,
+    Service, ServicePort, ServiceSpec, Str, Time, names,
 };
 
 /// The longest value of a label.
@@ -185,8 +184,11 @@ impl<'a> View<'a> {
 }
 
 fn load_balancer(metadata: ObjectMeta, ports: &BTreeSet<u16>) -> Service {
-    let mut spec = ServiceSpec { kind: "LoadBalancer".into(), ..ServiceSpec::default() };
-    spec.extra.insert("allocateLoadBalancerNodePorts", RawValue::FALSE.to_owned());
+    let mut spec = ServiceSpec {
+        kind: "LoadBalancer".into(),
+        allocate_load_balancer_node_ports: Preserved::new(false),
+        ..ServiceSpec::default()
+    };
     for &port in ports {
         spec.ports.push(ServicePort {
             name: format!("tcp-{port}").into(),

@@ -76,7 +76,7 @@ fn accepts_any_address(service: &Service) -> bool {
 fn used_elsewhere(snapshot: &Snapshot) -> Vec<Ipv4Addr> {
     let mut used = Vec::new();
     for service in snapshot.all::<Service>() {
-        used.extend(service.spec.external_ips().into_iter().filter_map(|ip| ip.parse::<Ipv4Addr>().ok()));
+        used.extend(service.spec.external_ips().iter().filter_map(|ip| ip.parse::<Ipv4Addr>().ok()));
         if !service.is_balanced_by_hosts() {
             used.extend(announced_addresses(service));
         }

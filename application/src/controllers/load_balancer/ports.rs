@@ -122,7 +122,7 @@ impl<'a> Ports<'a> {
 
     /// Returns the `externalIPs` that are addresses of nodes, in the form that the status of a load balancer has.
     fn external_addresses(&self, service: &Service) -> Vec<IpAddr> {
-        let listed = service.spec.external_ips().into_iter().filter_map(|ip| ip.parse::<IpAddr>().ok());
+        let listed = service.spec.external_ips().iter().filter_map(|ip| ip.parse::<IpAddr>().ok());
         listed.filter_map(|ip| self.of_nodes.get(&ip.to_canonical())).flatten().copied().collect()
     }
 

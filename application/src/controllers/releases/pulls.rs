@@ -127,9 +127,9 @@ fn puller(template: &PodTemplateSpec, node: &Str, release: &Release, number: usi
         tolerations: spec.tolerations.clone(),
         // Pod Security admits this pod if it admits the real one.
         security_context: spec.security_context.clone(),
+        image_pull_secrets: spec.image_pull_secrets.clone(),
         ..PodSpec::default()
     };
-    pod.spec.extra.copy_from(&spec.extra, "imagePullSecrets");
     pod
 }
 
@@ -139,9 +139,9 @@ fn pulling_container(real: &Container) -> Container {
         image: real.image.clone(),
         command: vec![MISSING_COMMAND.into()],
         security_context: real.security_context.clone(),
+        image_pull_policy: real.image_pull_policy.clone(),
         ..Container::default()
     };
-    container.extra.copy_from(&real.extra, "imagePullPolicy");
     // A quota can require these fields. The amounts are small, since the old pod still holds its own.
     for (resource, amount) in [("cpu", Quantity::from_milli(10)), ("memory", Quantity::from_bytes(16 << 20))] {
         if real.resources.limits.contains_key(resource) {

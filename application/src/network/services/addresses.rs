@@ -79,7 +79,7 @@ pub fn intercepted_addresses(service: &Service) -> Vec<Ipv4Addr> {
     let mut addresses = announced_addresses(service);
     if condition(&service.status.conditions, EXTERNAL_IPS_SERVED).is_some_and(Condition::is_true) {
         for entry in service.spec.external_ips() {
-            if let Some(IpAddr::V4(address)) = parse(&entry) {
+            if let Some(IpAddr::V4(address)) = parse(entry) {
                 addresses.push(address);
             }
         }

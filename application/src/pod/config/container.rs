@@ -80,11 +80,11 @@ fn propagating_mounts(container: &Container) -> Vec<(PathBuf, MountPropagation)>
     let is_privileged = container.security_context.as_ref().and_then(|context| context.privileged) == Some(true);
     let mut mounts = Vec::new();
     for mount in &container.volume_mounts {
-        let propagation = match mount.mount_propagation().as_deref() {
-            Some("HostToContainer") => MountPropagation::HostToContainer,
+        let propagation = match mount.mount_propagation.as_str() {
+            "HostToContainer" => MountPropagation::HostToContainer,
             // Earlier releases have stored this value for any container, and their workloads still create such pods.
-            Some("Bidirectional") if is_privileged => MountPropagation::Bidirectional,
-            Some(_) | None => continue,
+            "Bidirectional" if is_privileged => MountPropagation::Bidirectional,
+            _ => continue,
         };
         mounts.push((PathBuf::from(mount.mount_path.as_str()), propagation));
     }
@@ -136,13 +136,13 @@ pub(in crate::pod) fn limits(container: &Container, pids_limit: i64) -> Limits {
 
 /// Returns the path in the volume: `subPath`, or `subPathExpr` with its variables expanded.
 fn sub_path(mount: &VolumeMount, variables: &Variables<'_>) -> Result<PathBuf, ConfigError> {
-    let expression = mount.sub_path_expr();
+    let expression = mount.sub_path_expr.as_str();
     if expression.is_empty() {
         return Ok(without_current_dir(&mount.sub_path));
     }
     // Otherwise pods whose paths differ only by that variable would share a directory.
     let missing = Cell::new(None);
-    let path = expand_within(&variables.budget, &expression, |name| {
+    let path = expand_within(&variables.budget, expression, |name| {
         let value = variables.get(name).filter(|value| !value.is_empty());
         if value.is_none() {
             missing.set(Some(name.to_owned()));
@@ -158,7 +158,7 @@ fn sub_path(mount: &VolumeMount, variables: &Variables<'_>) -> Result<PathBuf, C
 /// Returns whether a volume is read-only for the whole pod, as every image is, and a claim may be.
 fn is_read_only(pod: &Pod, name: &str) -> bool {
     let Some(volume) = pod.spec.volumes.iter().find(|volume| volume.name == name) else { return false };
-    volume.persistent_volume_claim.as_ref().is_some_and(|claim| claim.read_only) || volume.image().is_some()
+    volume.persistent_volume_claim.as_ref().is_some_and(|claim| claim.read_only) || volume.image.get().is_some()
 }
 
 fn mounts(pod: &Pod, container: &Container, variables: &Variables<'_>) -> Result<Vec<Mount>, ConfigError> {

@@ -27,12 +27,12 @@ const RESOLVED_PATH: &str = "/run/secrets/kubernetes.io/serviceaccount";
 
 /// Returns whether a pod wants credentials, or `None` if its service account decides.
 pub fn pod_automounts(pod: &Pod) -> Option<bool> {
-    pod.spec.automount_service_account_token()
+    pod.spec.automount_service_account_token.get().copied()
 }
 
 /// Returns whether the pods of a service account get credentials by default.
 pub fn account_automounts(account: &ServiceAccount) -> bool {
-    account.automount_service_account_token() != Some(false)
+    account.automount_service_account_token.get() != Some(&false)
 }
 
 /// Returns the files with which a program in a pod reaches the API at a host and port. Without a

@@ -92,7 +92,7 @@ pub fn environment_for(
         order.push(variable.name.to_string());
     }
     container.command.iter().chain(&container.args).try_for_each(|word| set.check_references(word))?;
-    container.volume_mounts.iter().try_for_each(|mount| set.check_references(&mount.sub_path_expr()))?;
+    container.volume_mounts.iter().try_for_each(|mount| set.check_references(mount.sub_path_expr.as_str()))?;
     *binary = set.take_binary(kind)?;
     let mut texts = set.texts;
     // A name that is repeated has the place of its last definition.

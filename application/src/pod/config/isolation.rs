@@ -18,7 +18,7 @@ pub fn set_image(spec: &mut ContainerSpec, pod: &Pod, container: &Container, ima
     spec.has_anonymous_volumes = compose::has_anonymous_volumes(pod);
     spec.keeps_files = compose::keeps_containers(pod);
     spec.image_user = pod.metadata.annotations.get(compose::USER).cloned();
-    spec.target_container = container.target_container();
+    spec.target_container = container.target_container_name.as_str().into();
     spec.is_unconfined = pod.spec.seccomp_type(container) == "Unconfined";
 }
 

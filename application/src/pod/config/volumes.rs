@@ -14,8 +14,8 @@ use steersman_domain::ledger::Resources;
 use steersman_domain::ports::VolumeContent;
 use steersman_domain::restrictions::MOUNT_OPTIONS;
 use steersman_domain::{
-    KeyToPath, NfsVolumeSource, Node, PersistentVolume, PersistentVolumeClaim, Pod, ProjectedVolumeSource, Quantity,
-    Str, Volume,
+    Extra, KeyToPath, NfsVolumeSource, Node, PersistentVolume, PersistentVolumeClaim, Pod, Preserved,
+    ProjectedVolumeSource, Quantity, Str, Volume,
 };
 
 /// The node of the pod.
@@ -87,14 +87,14 @@ fn content(
         return persistent(bound_volume(pod, volume, sources)?, sources, context, creates_untyped);
     }
     // A runtime that mounts images gets them with the start of a container, and needs no content.
-    if volume.image().is_some() {
+    if volume.image.is_set() {
         return Err(ConfigError(
             "only the runtime container mounts volumes of the type image: run the pod in containers, or use another \
                 type of volume"
                 .to_owned(),
         ));
     }
-    let kind = volume.extra.iter().next().map_or("no source", |(name, _)| name);
+    let kind = unsupported_source(&volume.nfs, &volume.extra);
     Err(ConfigError(format!(
         "volume {:?} has the unsupported type {kind}: use emptyDir, configMap, secret, downwardAPI, projected, \
             hostPath, csi, image, nfs or persistentVolumeClaim",
@@ -143,13 +143,19 @@ pub fn nfs_volume(
     context: &NodeContext<'_>,
 ) -> Option<(NfsVolumeSource, Vec<Str>)> {
     if volume.claim_of(&pod.metadata.name).is_none() {
-        return Some((volume.nfs()?, Vec::new()));
+        return Some((volume.nfs.get()?.clone(), Vec::new()));
     }
     let bound = bound_volume(pod, volume, sources).ok()?;
-    let source = bound.spec.nfs()?;
+    let source = bound.spec.nfs.get()?;
     let node = sources.get::<Node>("", context.node);
     let is_reachable = node.is_none_or(|node| bound.is_reachable_from(context.node, &node.metadata.labels));
-    (is_reachable && bound.spec.volume_mode != "Block").then(|| (source, bound.spec.mount_options()))
+    (is_reachable && bound.spec.volume_mode != "Block")
+        .then(|| (source.clone(), bound.spec.mount_options.as_slice().to_vec()))
+}
+
+/// Returns the type of a volume that has no usable source, for an error message.
+fn unsupported_source<'a>(nfs: &Preserved<NfsVolumeSource>, extra: &'a Extra) -> &'a str {
+    if nfs.is_set() { "nfs" } else { extra.iter().next().map_or("no source", |(name, _)| name) }
 }
 
 fn persistent(
@@ -170,7 +176,7 @@ fn persistent(
         return error("is a block device, which only CSI drivers provide: use volumeMode Filesystem".into());
     }
     // Kubernetes applies mount options to a local volume, but not to a hostPath.
-    let options = if spec.local.is_some() { spec.mount_options() } else { Vec::new() };
+    let options = if spec.local.is_some() { spec.mount_options.as_slice() } else { &[] };
     let mut options = options.iter().flat_map(|entry| entry.split(','));
     if let Some(option) = options.find(|option| matches!(*option, "ro" | "noexec" | "nosuid")) {
         return error(format!(
@@ -184,7 +190,7 @@ fn persistent(
         (None, Some(local), _) => Ok(VolumeContent::Persistent { path: local.path.as_str().into() }),
         (None, None, Some(host)) => host_path(&host.path, &host.kind, creates_untyped),
         (None, None, None) => {
-            let kind = spec.extra.iter().next().map_or("no source", |(name, _)| name);
+            let kind = unsupported_source(&spec.nfs, &spec.extra);
             error(format!("has the unsupported type {kind}: use local, hostPath, nfs or csi"))
         }
     }

@@ -107,7 +107,7 @@ pub(super) fn volume(page: &mut Page, volume: &Volume) {
     page.field("Capacity", optional(spec.capacity.get("storage")));
     page.field("Node Affinity", optional(volume.node_affinity()));
     page.field("Source", &volume.source);
-    mount_options(page, &spec.mount_options());
+    mount_options(page, spec.mount_options.as_slice());
 }
 
 /// Describes a claim. `pods` are those of its namespace; `volume` is the bound one, if it can be
@@ -143,8 +143,7 @@ pub(super) fn class(page: &mut Page, class: &StorageClass, trees: &Trees, volume
     page.field_or_none("Reclaim Policy", &class.reclaim_policy);
     page.field_or_none("Binding Mode", &class.volume_binding_mode);
     page.field("Expansion", if class.allow_volume_expansion == Some(true) { "allowed" } else { "not allowed" });
-    let options: Vec<Str> = class.extra.get("mountOptions").map(decode_text).unwrap_or_default();
-    mount_options(page, &options);
+    mount_options(page, class.mount_options.as_slice());
     page.tree("Allowed Topologies", &trees.allowed_topologies);
     let count = volumes.iter().filter(|volume| volume.spec.storage_class_name == class.metadata.name).count();
     page.field("Volumes", count.to_string());

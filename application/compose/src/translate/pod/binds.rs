@@ -5,10 +5,9 @@ use super::{Pod, volumes};
 use crate::EntryKind;
 use crate::model::Mount;
 use crate::translate::carried::{CONTENT, Carried, Obstacle};
-use crate::translate::object::set_field;
 use crate::translate::{Carry, traefik};
 use std::path::{Path, PathBuf};
-use steersman_domain::VolumeMount;
+use steersman_domain::{Preserved, VolumeMount};
 
 /// The sockets through which programs control a container engine.
 const ENGINE_SOCKETS: [&str; 4] = ["docker.sock", "docker.sock.raw", "podman.sock", "containerd.sock"];
@@ -128,9 +127,9 @@ impl Pod<'_> {
         let name = self.volumes.add(last_part(path), volumes::host_path(path, kind), false);
         let mut mount = mount(&name, &written.target, read_only);
         match written.bind.propagation.as_deref() {
-            Some("slave" | "rslave") => set_field(&mut mount.extra, "mountPropagation", "HostToContainer"),
+            Some("slave" | "rslave") => mount.mount_propagation = Preserved::new("HostToContainer".into()),
             Some("shared" | "rshared") if self.service.privileged => {
-                set_field(&mut mount.extra, "mountPropagation", "Bidirectional");
+                mount.mount_propagation = Preserved::new("Bidirectional".into());
             }
             Some("shared" | "rshared") => {
                 let message = "a shared mount needs `privileged: true`: add that, or write rslave";

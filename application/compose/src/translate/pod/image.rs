@@ -2,11 +2,10 @@
 
 use super::mounts::{last_part, mount};
 use super::{Kind, Pod};
-use crate::translate::object::set_field;
 use crate::translate::{databases, names, pull_secret, shared};
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
-use steersman_domain::IMAGE_PULL_SECRETS;
+use steersman_domain::Preserved;
 use steersman_domain::compose::{IMAGE_ID, IMAGE_SOURCE, REQUIRES_VOLUMES};
 
 /// Maximum number of claims for one image, which may declare any number. A node warns of the other directories.
@@ -19,7 +18,7 @@ impl Pod<'_> {
         if let Some(image) = &self.service.image
             && let Some(secret) = pull_secret::reference(self.project, self.options, image)
         {
-            set_field(&mut self.spec.extra, IMAGE_PULL_SECRETS, [secret]);
+            self.spec.image_pull_secrets = Preserved::new(vec![secret]);
         }
         let Some(image) = self.options.images.get(self.key) else { return };
         if let Some(id) = &image.id {
@@ -47,7 +46,7 @@ impl Pod<'_> {
                 "IfNotPresent"
             }
         };
-        set_field(&mut self.container.extra, "imagePullPolicy", policy);
+        self.container.image_pull_policy = Preserved::new(policy.into());
     }
 
     fn add_platform(&mut self) {

@@ -2,7 +2,6 @@
 
 use super::{Kind, Pod, distinct};
 use crate::translate::names::dns_label;
-use crate::translate::object::set_field;
 use crate::translate::one_off::is_one_off;
 use crate::translate::policies;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +10,7 @@ use steersman_domain::compose::{
     ALIASES, CONTAINER_NAMES, DOMAIN_NAME, EXTRA_HOSTS, NETWORKS, STABLE_ADDRESS, is_host_name,
 };
 use steersman_domain::names::{label, subdomain};
-use steersman_domain::{HostAlias, PodDnsConfig, PodDnsConfigOption, ServiceSpec, Shared, Str};
+use steersman_domain::{HostAlias, PodDnsConfig, PodDnsConfigOption, Preserved, ServiceSpec, Shared, Str};
 
 /// The address at which containers reach 127.0.0.1 of their host.
 const HOST_GATEWAY: &str = "169.254.1.1";
@@ -34,7 +33,7 @@ impl Pod<'_> {
             }
             None | Some("" | "bridge" | "default") => self.add_names(),
             Some("host") => {
-                set_field(&mut self.spec.extra, "hostNetwork", true);
+                self.spec.host_network = Preserved::new(true);
                 if service.hostname.is_some() {
                     self.warn("hostname", "hostname has no effect on the host network: remove it");
                 }
@@ -124,7 +123,7 @@ impl Pod<'_> {
         };
         // A StatefulSet replaces `hostname` by the name of the pod.
         if is_numbered || label(&hostname).is_err() {
-            set_field(&mut self.spec.extra, "hostnameOverride", &hostname);
+            self.spec.hostname_override = Preserved::new(hostname.as_str().into());
         } else {
             self.spec.hostname = hostname.as_str().into();
         }

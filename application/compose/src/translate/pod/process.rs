@@ -3,12 +3,11 @@
 use super::Pod;
 use crate::model::Hook;
 use crate::translate::escape::{literal, literals};
-use crate::translate::object::set_field;
 use crate::translate::one_off::is_one_off;
 use std::time::Duration;
 use steersman_domain::compose::STOP_SIGNAL;
 use steersman_domain::names::env_name;
-use steersman_domain::{EnvVar, ExecAction, Lifecycle, LifecycleHandler, Str};
+use steersman_domain::{EnvVar, ExecAction, Lifecycle, LifecycleHandler, Preserved, Str};
 
 /// Docker's time between the stop signal and SIGKILL.
 const STOP_GRACE_PERIOD: Duration = Duration::from_secs(10);
@@ -28,14 +27,14 @@ impl Pod<'_> {
             self.container.working_dir = directory.into();
         }
         if service.tty {
-            set_field(&mut self.container.extra, "tty", true);
+            self.container.tty = Preserved::new(true);
         }
         if service.stdin_open {
-            set_field(&mut self.container.extra, "stdin", true);
+            self.container.stdin = Preserved::new(true);
         }
         // The input of `compose run` ends with that of the command.
         if service.stdin_open && is_one_off(service) {
-            set_field(&mut self.container.extra, "stdinOnce", true);
+            self.container.stdin_once = Preserved::new(true);
         }
         let post_start = self.hook("post_start", &service.post_start);
         let pre_stop = self.hook("pre_stop", &service.pre_stop);

@@ -2,14 +2,15 @@
 
 use super::{Pod, distinct};
 use crate::Files;
-use crate::translate::object::set_field;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::io;
 use std::path::Path;
 use steersman_domain::compose::{USER, is_sysctl_of_own_network};
 use steersman_domain::restrictions::seccomp::{InvalidProfile, Profile};
 use steersman_domain::restrictions::{SECCOMP_PROFILE, is_unconfined_selinux_type};
-use steersman_domain::{Capabilities, PodSecurityContext, SecurityContext, Shared, Str};
+use steersman_domain::{
+    Capabilities, PodSecurityContext, Preserved, SeccompProfile, SecurityContext, Shared, Str, Sysctl,
+};
 
 /// The beginnings of the sysctls of which each pod has its own.
 const SYSCTLS_OF_PODS: [&str; 5] = ["net.", "kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue."];
@@ -77,8 +78,8 @@ impl Pod<'_> {
             }
         }
         if !sysctls.is_empty() {
-            let entries: Value = sysctls.iter().map(|(name, value)| json!({"name": name, "value": value})).collect();
-            set_field(&mut self.pod_security().extra, "sysctls", entries);
+            let entries = sysctls.iter().map(|(name, value)| Sysctl { name: name.into(), value: value.into() });
+            self.pod_security().sysctls = Preserved::new(entries.collect());
         }
     }
 
@@ -115,9 +116,10 @@ impl Pod<'_> {
             }
             ("no-new-privileges", "true" | "1") => self.security().allow_privilege_escalation = Some(false),
             ("seccomp", "unconfined") => {
-                set_field(&mut self.security().extra, "seccompProfile", json!({"type": "Unconfined"}));
+                let profile = SeccompProfile { kind: "Unconfined".into(), localhost_profile: None };
+                self.security().seccomp_profile = Preserved::new(profile);
             }
-            ("seccomp", "builtin") => self.declare_seccomp(json!({"type": "RuntimeDefault"})),
+            ("seccomp", "builtin") => self.declare_seccomp("RuntimeDefault", None),
             ("seccomp", path) => self.add_seccomp_profile(path),
             // These ask for what every container has.
             ("no-new-privileges", "false" | "0") | ("apparmor", "unconfined") | ("label", "disable") => {}
@@ -143,14 +145,14 @@ impl Pod<'_> {
                 self.refuse("security_opt", format!("the seccomp profile {path} cannot be applied: {error}: {remedy}"));
             }
         }
-        self.declare_seccomp(json!({"type": "Localhost", "localhostProfile": SECCOMP_PROFILE}));
+        self.declare_seccomp("Localhost", Some(SECCOMP_PROFILE.into()));
     }
 
     /// Sets two fields that the `restricted` Pod Security level requires. Even for the default profile they are opt-in,
     /// because adding them to an existing service would replace its pods.
-    fn declare_seccomp(&mut self, profile: Value) {
+    fn declare_seccomp(&mut self, kind: &str, localhost_profile: Option<Str>) {
         let security = self.security();
-        set_field(&mut security.extra, "seccompProfile", profile);
+        security.seccomp_profile = Preserved::new(SeccompProfile { kind: kind.into(), localhost_profile });
         if security.run_as_user.is_some_and(|user| user != 0) {
             security.run_as_non_root = Some(true);
         }
@@ -160,14 +162,14 @@ impl Pod<'_> {
         let service = self.service;
         match service.pid.as_deref() {
             // The first process of the pod reaps the orphans, and the program gets signals as any other process does.
-            None | Some("") if service.init => set_field(&mut self.spec.extra, "shareProcessNamespace", true),
+            None | Some("") if service.init => self.spec.share_process_namespace = Preserved::new(true),
             None | Some("") => {}
-            Some("host") => set_field(&mut self.spec.extra, "hostPID", true),
+            Some("host") => self.spec.host_pid = Preserved::new(true),
             Some(_) => self.refuse_shared_namespace("pid"),
         }
         match service.ipc.as_deref() {
             None | Some("" | "private" | "shareable") => {}
-            Some("host") => set_field(&mut self.spec.extra, "hostIPC", true),
+            Some("host") => self.spec.host_ipc = Preserved::new(true),
             Some(_) => self.refuse_shared_namespace("ipc"),
         }
     }

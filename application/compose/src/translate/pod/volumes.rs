@@ -1,10 +1,12 @@
 //! The list of a pod's volumes, and the sources that they can have.
 
 use crate::translate::names;
-use crate::translate::object::set_field;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
-use steersman_domain::{EmptyDirVolumeSource, HostPathVolumeSource, PersistentVolumeClaimVolumeSource, Volume};
+use steersman_domain::{
+    EmptyDirVolumeSource, HostPathVolumeSource, ImageVolumeSource, NfsVolumeSource, PersistentVolumeClaimVolumeSource,
+    Preserved, PullPolicy, Volume,
+};
 
 /// The volumes of a pod, with distinct names.
 #[derive(Default)]
@@ -71,13 +73,10 @@ pub(super) fn memory(bytes: Option<u64>) -> Volume {
 }
 
 pub(super) fn nfs(server: &str, path: &str) -> Volume {
-    let mut volume = Volume::default();
-    set_field(&mut volume.extra, "nfs", json!({"server": server, "path": path}));
-    volume
+    Volume { nfs: Preserved::new(NfsVolumeSource::new(server, path)), ..Volume::default() }
 }
 
 pub(super) fn image(reference: &str) -> Volume {
-    let mut volume = Volume::default();
-    set_field(&mut volume.extra, "image", json!({"reference": reference, "pullPolicy": "IfNotPresent"}));
-    volume
+    let source = ImageVolumeSource::new(reference, PullPolicy::IfNotPresent);
+    Volume { image: Preserved::new(source), ..Volume::default() }
 }

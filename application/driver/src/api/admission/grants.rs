@@ -115,7 +115,7 @@ fn may_give_host_access(object: &Object) -> bool {
 /// Returns the ports that a Service can take on hosts, each with its external IP or the type `LoadBalancer`. Node ports do
 /// not count, because their range is reserved for Services.
 fn host_ports(service: &Service) -> BTreeSet<(Str, i32)> {
-    let mut addresses = service.spec.external_ips();
+    let mut addresses = service.spec.external_ips().to_vec();
     if service.is_load_balancer() {
         addresses.push(service.spec.kind.clone());
     }

@@ -64,11 +64,10 @@ impl WriteBatch<'_> {
             return Vec::new();
         }
         let mut missing = Vec::new();
-        let ephemeral = spec.ephemeral_containers();
         let lists = [
             ("initContainers", &spec.init_containers[..]),
             ("containers", &spec.containers[..]),
-            ("ephemeralContainers", &ephemeral[..]),
+            ("ephemeralContainers", spec.ephemeral_containers()),
         ];
         for (list, containers) in lists {
             for (index, container) in containers.iter().enumerate().filter(|(_, container)| !container.has_image()) {

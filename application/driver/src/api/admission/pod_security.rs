@@ -25,7 +25,7 @@ pub(super) fn template_pointer(key: &Key) -> Option<&'static str> {
 /// Returns whether an update of a pod leaves its programs as they are. Such a pod may stay.
 fn keeps_programs(new: &Object, old: Option<&Object>) -> bool {
     let images = |spec: &PodSpec| -> Vec<Str> {
-        let debuggers = spec.ephemeral_containers().into_iter().map(|container| container.image.clone());
+        let debuggers = spec.ephemeral_containers().iter().map(|container| container.image.clone());
         spec.init_containers.iter().chain(&spec.containers).map(|it| it.image.clone()).chain(debuggers).collect()
     };
     matches!((new, old), (Object::Pod(new), Some(Object::Pod(old))) if images(&new.spec) == images(&old.spec))

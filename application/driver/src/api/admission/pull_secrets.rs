@@ -1,12 +1,11 @@
 //! The Secrets of a service account: the `imagePullSecrets` that its pods inherit, and those that they may use.
 
 use crate::api::write::batch::WriteBatch;
-use serde_json::value::RawValue;
 use std::sync::Arc;
 use steersman_application::client::ApiError;
 use steersman_application::service_account::account_of;
 use steersman_application::service_account_secrets::{self, Checked};
-use steersman_domain::{IMAGE_PULL_SECRETS, Pod, Resource as _, ServiceAccount};
+use steersman_domain::{Pod, Resource as _, ServiceAccount};
 
 impl WriteBatch<'_> {
     /// Rejects a pod that uses a Secret that its account does not allow.
@@ -26,9 +25,10 @@ impl WriteBatch<'_> {
             return Ok(());
         }
         let account = self.get_cached(&account_of(pod)).await?;
-        let json = account.as_ref().and_then(|stored| stored.typed::<ServiceAccount>()?.extra.get(IMAGE_PULL_SECRETS));
-        if let Some(references) = json.and_then(|json| RawValue::from_string(json.to_owned()).ok()) {
-            Arc::make_mut(pod).spec.extra.insert(IMAGE_PULL_SECRETS, references);
+        if let Some(account) = account.as_ref().and_then(|stored| stored.typed::<ServiceAccount>())
+            && account.image_pull_secrets.get().is_some()
+        {
+            Arc::make_mut(pod).spec.image_pull_secrets = account.image_pull_secrets.clone();
         }
         Ok(())
     }

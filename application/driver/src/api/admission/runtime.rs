@@ -82,7 +82,7 @@ fn ignored_fields(spec: &PodSpec, runtime: &str) -> Vec<String> {
         ];
         fields.extend(namespaces.into_iter().filter(|(_, is_set)| *is_set).map(|(field, _)| field.to_owned()));
         fields.extend((!spec.sysctls().is_empty()).then(|| "securityContext.sysctls".to_owned()));
-        let debuggers = spec.ephemeral_containers().into_iter().enumerate().filter(|(_, one)| one.has_image());
+        let debuggers = spec.ephemeral_containers().iter().enumerate().filter(|(_, one)| one.has_image());
         fields.extend(debuggers.map(|(index, _)| format!("ephemeralContainers[{index}].image")));
     }
     fields

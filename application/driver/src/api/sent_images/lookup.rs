@@ -10,9 +10,7 @@ use steersman_application::image_sharing::sent::{FoundImage, LookupPull};
 use steersman_application::pod::config::pull_credentials;
 use steersman_domain::ports::StreamInput;
 use steersman_domain::sent_images::{UploadError, owner};
-use steersman_domain::{
-    IMAGE_PULL_SECRETS, ImageReference, Key, Kind, Object, ObjectMeta, PodSpec, Secret, ServiceAccount, Str,
-};
+use steersman_domain::{ImageReference, Key, Kind, Object, ObjectMeta, PodSpec, Secret, Str};
 
 /// The input of [`SentCommand::Lookup`]. It holds passwords, so it is not part of the command.
 #[derive(Serialize, Deserialize)]
@@ -92,8 +90,7 @@ impl NamespaceImages {
         let account = self.find(&Key::new(Kind::ServiceAccount, &self.namespace, "default")).await?;
         let mut pod = PodSpec::default();
         if let Some(Object::ServiceAccount(account)) = account {
-            let ServiceAccount { extra, .. } = &*account;
-            pod.extra.copy_from(extra, IMAGE_PULL_SECRETS);
+            pod.image_pull_secrets = account.image_pull_secrets.clone();
         }
         for name in pod.image_pull_secrets() {
             if let Some(Object::Secret(secret)) = self.find(&Key::new(Kind::Secret, &self.namespace, &name)).await? {

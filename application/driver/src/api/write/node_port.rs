@@ -3,14 +3,11 @@
 
 use super::open_ledger::OpenLedger;
 use crate::api::write::batch::WriteBatch;
-use serde_json::value::to_raw_value;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use steersman_application::client::ApiError;
 use steersman_domain::validate::{FieldError, FieldErrorKind, NODE_PORTS};
-use steersman_domain::{AddressLedger, Protocol, Service, Str};
-
-const HEALTH_CHECK: &str = "healthCheckNodePort";
+use steersman_domain::{AddressLedger, Preserved, Protocol, Service, Str};
 
 /// Formats a node port as in the ledger.
 fn entry(protocol: Protocol, port: i32) -> Str {
@@ -32,7 +29,7 @@ fn health_check_entry(port: i32) -> Str {
 }
 
 fn set_health_check_port(service: &mut Service, port: i32) {
-    service.spec.extra.insert(HEALTH_CHECK, to_raw_value(&port).expect("a number is valid JSON"));
+    service.spec.health_check_node_port = Preserved::new(port);
 }
 
 impl WriteBatch<'_> {
@@ -65,12 +62,12 @@ pub(crate) fn preserve(new: &mut Service, old: &Service) {
     let has_node_ports = new.has_node_ports();
     if old.has_node_ports() && !has_node_ports && new.spec.external_ips().is_empty() {
         // This default came with the node ports.
-        new.spec.extra.remove("externalTrafficPolicy");
+        new.spec.external_traffic_policy.clear();
     }
     match (health_check_port(old), new.spec.health_check_node_port()) {
         (Some(previous), 0) if new.needs_health_check_port() => set_health_check_port(new, previous),
         (Some(previous), requested) if requested == previous && !new.needs_health_check_port() => {
-            new.spec.extra.remove(HEALTH_CHECK);
+            new.spec.health_check_node_port.clear();
         }
         _ => {}
     }
@@ -119,7 +116,7 @@ fn allocate_ports(
         }
         None => {}
     }
-    let allocates = new.is_node_port() || new.spec.allocate_load_balancer_node_ports() != Some(false);
+    let allocates = new.is_node_port() || new.spec.allocate_load_balancer_node_ports.get() != Some(&false);
     for (at, port) in new.spec.ports.iter_mut().enumerate().filter(|(_, p)| allocates && p.node_port == 0) {
         port.node_port = take_free(&mut taken, port.protocol, random, format!("spec.ports[{at}].nodePort"))?;
     }

@@ -159,8 +159,10 @@ pub(crate) fn complete_status_of_user(new: &mut Object, given: &ObjectMeta, old:
 pub(crate) fn keep_only_ephemeral_containers(new: &mut Object, old: &Object) {
     if let (Object::Pod(new), Object::Pod(old)) = (new, old) {
         let mut merged = old.clone();
-        if new.spec.ephemeral_containers() != old.spec.ephemeral_containers() {
-            Arc::make_mut(&mut merged).spec.copy_ephemeral_containers(&new.spec);
+        // A list of the wrong type reads as empty. It is copied too, so that validation reports it.
+        let requested = &new.spec.ephemeral_containers;
+        if requested.as_slice() != old.spec.ephemeral_containers() || requested.type_error().is_some() {
+            Arc::make_mut(&mut merged).spec.ephemeral_containers = requested.clone();
         }
         copy_managed_fields(&mut Arc::make_mut(&mut merged).metadata, &new.metadata);
         *new = merged;

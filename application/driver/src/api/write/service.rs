@@ -10,7 +10,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use steersman_application::client::ApiError;
 use steersman_domain::validate::{FieldError, FieldErrorKind};
-use steersman_domain::{Object, Service};
+use steersman_domain::{Object, Preserved, Service};
 
 const PATH: &str = "spec.clusterIPs[0]";
 
@@ -105,19 +105,31 @@ impl WriteBatch<'_> {
 
 /// Removes the unchanged fields that only the previous type of a service has.
 fn drop_fields_of_old_type(new: &mut Service, old: &Service) {
-    let mut fields = Vec::new();
     if old.is_load_balancer() && !new.is_load_balancer() {
-        fields.extend(["allocateLoadBalancerNodePorts", "loadBalancerClass"]);
+        clear_if_unchanged(
+            &mut new.spec.allocate_load_balancer_node_ports,
+            &old.spec.allocate_load_balancer_node_ports,
+        );
+        clear_if_unchanged(&mut new.spec.load_balancer_class, &old.spec.load_balancer_class);
         new.status.load_balancer.clear();
     }
     if old.external_name().is_none() && new.external_name().is_some() {
-        fields.extend(["ipFamilies", "ipFamilyPolicy", "internalTrafficPolicy"]);
+        clear_if_unchanged(&mut new.spec.internal_traffic_policy, &old.spec.internal_traffic_policy);
+        for field in ["ipFamilies", "ipFamilyPolicy"] {
+            if new.spec_field(field) == old.spec_field(field) {
+                new.spec.extra.remove(field);
+            }
+        }
         if new.spec.cluster_ip.is_empty() || new.spec.cluster_ip == old.spec.cluster_ip {
             (new.spec.cluster_ip, new.spec.cluster_ips) = Default::default();
         }
     }
-    fields.retain(|field| new.spec_field(field) == old.spec_field(field));
-    fields.into_iter().for_each(|field| new.spec.extra.remove(field));
+}
+
+fn clear_if_unchanged<T>(new: &mut Preserved<T>, old: &Preserved<T>) {
+    if *new == *old {
+        new.clear();
+    }
 }
 
 /// Keeps the cluster IP if an update omits it, and rejects a change. Only a service of type

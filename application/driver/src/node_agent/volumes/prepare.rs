@@ -35,7 +35,7 @@ pub(crate) async fn prepare_volumes(
     let mut needed = needed_volumes(&context.pod, runtime.handler());
     if runtime.accepts_image_volumes() {
         // The start of a container provides these.
-        needed.retain(|volume| volume.image().is_none());
+        needed.retain(|volume| volume.image.get().is_none());
     }
     if needed.len() < pod.spec.volumes.len() {
         Arc::make_mut(&mut pod).spec.volumes = needed.into_iter().cloned().collect();

@@ -227,8 +227,8 @@ impl Worker {
         let has_new_files =
             has_downward_files(&pod) && (old.labels != new.labels || old.annotations != new.annotations);
         // An ephemeral container may mount a volume that was unused so far.
-        let has_new_mounts =
-            pod.spec.extra != self.pod.spec.extra && used_volumes(&pod).len() != used_volumes(&self.pod).len();
+        let has_new_mounts = pod.spec.ephemeral_containers != self.pod.spec.ephemeral_containers
+            && used_volumes(&pod).len() != used_volumes(&self.pod).len();
         if has_new_files || has_new_mounts {
             self.state.observe(&pod, Observation::SourcesChanged, self.core.clock.now());
         }

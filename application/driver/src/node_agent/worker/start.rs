@@ -132,7 +132,7 @@ fn start_failure(context: &Context, error: RuntimeError) -> StartFailure {
 async fn read_sources(context: &Context, start: &ContainerTarget, keys: Vec<Key>) -> Result<Sources, ApiError> {
     let client = &*context.core.client;
     let mut sources = source_watches::fetch(client, keys).await?;
-    let expands_paths = start.container.volume_mounts.iter().any(|mount| !mount.sub_path_expr().is_empty());
+    let expands_paths = start.container.volume_mounts.iter().any(|mount| !mount.sub_path_expr.as_str().is_empty());
     if context.pod.spec.enable_service_links != Some(false) && (start.runtime.reads_variables() || expands_paths) {
         sources.services = source_watches::services(client, &context.pod.metadata.namespace).await?;
     }

@@ -48,7 +48,7 @@ impl Rollout<'_> {
 fn template_of(pod: &Pod) -> PodTemplateSpec {
     let mut template = PodTemplateSpec { spec: pod.spec.clone(), ..PodTemplateSpec::default() };
     template.spec.node_name = Str::default();
-    template.spec.extra.remove("ephemeralContainers");
+    template.spec.clear_ephemeral_containers();
     template.metadata.labels = pod.metadata.labels.clone();
     template.metadata.annotations = pod.metadata.annotations.clone();
     template.metadata.annotations.remove(LOST_OWNER);
