@@ -270,6 +270,9 @@ mod tests {
                 .expect_err("it would be a removal")
                 .contains("before its kind")
         );
+        let wrong = br#"{"commit":[{"at":0,"ops":[{"kind":"Pod","object":{},"name":"a"}]}]}"#;
+        let error = Command::from_peer(wrong, false).ensure_decoded().expect_err("it would have no name");
+        assert!(error.contains("before its name"), "{error}");
         assert!(
             Command::from_peer(b"{}", false)
                 .ensure_decoded()

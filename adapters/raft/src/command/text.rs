@@ -237,6 +237,10 @@ impl<'de: 'a, 'a> Deserialize<'de> for OpText<'a> {
                 let mut op = None;
                 while let Some(field) = fields.next_key::<&str>()? {
                     match field {
+                        "object" if kind.is_none() => return Err(A::Error::custom("the object comes before its kind")),
+                        "namespace" | "name" if op.is_some() => {
+                            return Err(A::Error::custom("the object comes before its name"));
+                        }
                         "kind" => kind = Some(fields.next_value()?),
                         "namespace" => namespace = fields.next_value()?,
                         "name" => name = fields.next_value()?,
