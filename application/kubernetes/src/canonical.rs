@@ -10,7 +10,7 @@ use serde_json::Value;
 use steersman_domain::Quantity;
 pub(crate) use stored_formats::restore;
 
-/// Active fields that the domain types keep as raw JSON.
+/// Active fields whose JSON the domain stores unchanged.
 const UNTYPED_FIELDS: [&str; 18] = [
     "ephemeralContainers",
     "externalName",
@@ -32,7 +32,7 @@ const UNTYPED_FIELDS: [&str; 18] = [
     "volumeDevices",
 ];
 
-/// Active fields in raw JSON whose inner fields no domain type reads either.
+/// Active fields whose inner fields the domain also stores unchanged.
 const UNTYPED_OBJECTS: [&str; 7] =
     ["clusterTrustBundle", "csi", "imagePullSecrets", "nfs", "podCertificate", "seccompProfile", "sysctls"];
 

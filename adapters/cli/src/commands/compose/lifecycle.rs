@@ -53,7 +53,7 @@ fn warn_of_lost_files(services: &[&Service]) {
     if pods.any(|pod| is_running(pod) && !keeps_containers(pod)) {
         crate::out::eprintln(
             "Warning: an earlier release created this project, so its containers keep only the files in volumes: to \
-             change that, run `steer compose up -d --force-recreate`",
+             change that, run `steer compose up -d`",
         );
     }
 }
