@@ -107,7 +107,7 @@ fn closest_setting(command: &Command, key: &str) -> Option<String> {
 
 /// A variable that looks like a setting but is not.
 #[derive(Debug, thiserror::Error)]
-#[error("{name} is not a setting{}", suggestion.as_ref().map(|name| format!(": did you mean {name}?")).unwrap_or_default())]
+#[error("{name} {}", self.problem())]
 struct UnknownVariable {
     name: String,
     /// The variable of the most similar setting.
@@ -119,6 +119,14 @@ const REMOVED_SETTINGS: [&str; 7] =
     ["address", "autoscaler-sync", "evacuate-after", "history-time", "member", "name", "node-grace"];
 
 impl UnknownVariable {
+    fn problem(&self) -> String {
+        match &self.suggestion {
+            _ if self.is_removed() => "is no longer a setting: see the changelog for its new name".to_owned(),
+            Some(known) => format!("is not a setting: did you mean {known}?"),
+            None => "is not a setting".to_owned(),
+        }
+    }
+
     fn is_removed(&self) -> bool {
         REMOVED_SETTINGS.iter().any(|key| variable(key) == self.name)
     }
@@ -353,10 +361,7 @@ pub(crate) fn command_line<Cli: Parser>(
         for variable in unknown_variables(&command) {
             // A typo could leave backups or a protection off. Other variables may belong to another program.
             if variable.is_removed() {
-                errors.push(anyhow::anyhow!(
-                    "{} is no longer a setting: see the changelog for its new name",
-                    variable.name
-                ));
+                errors.push(variable.into());
             } else if variable.is_typo() {
                 errors.push(anyhow::anyhow!("{variable} Correct or unset it"));
             } else {
