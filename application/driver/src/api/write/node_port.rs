@@ -105,7 +105,7 @@ fn allocate_ports(
     for (at, port) in new.spec.ports.iter().enumerate().filter(|(_, p)| p.node_port != 0) {
         take(&mut taken, port.protocol, port.node_port, format!("spec.ports[{at}].nodePort"))?;
     }
-    let path = format!("spec.{HEALTH_CHECK}");
+    let path = "spec.healthCheckNodePort".to_owned();
     match health_check_port(new) {
         // Earlier releases stored the field unchecked, so an unchanged value is never refused.
         Some(port) if old.and_then(health_check_port) == Some(port) => drop(taken.insert(health_check_entry(port))),
