@@ -42,7 +42,7 @@ pub(crate) struct NodeArgs {
     /// File containing the details needed to access the service
     #[arg(long)]
     access: PathBuf,
-    #[arg(long)]
+    #[arg(long = "node-name")]
     name: String,
     #[arg(long)]
     data_dir: PathBuf,
