@@ -37,13 +37,12 @@ pub(super) fn check_host_paths(compose: &Compose, intent: &ReconcileOptions) -> 
         if let Some(path) = &mount.source
             && mount.kind == MountKind::Bind
             && !mount.bind.create_host_path
+            && is_missing(path)
         {
-            if is_missing(path) {
-                return Err(Error::NotFound(format!(
-                    "{}: {path} does not exist: create it, or add `bind: {{create_host_path: true}}`",
-                    mount.keys.place
-                )));
-            }
+            return Err(Error::NotFound(format!(
+                "{}: {path} does not exist: create it, or add `bind: {{create_host_path: true}}`",
+                mount.keys.place
+            )));
         }
     }
     // The other required paths are the directories of named volumes.
