@@ -83,8 +83,13 @@ struct StoredDynamic<'a> {
     status: Option<Cow<'a, RawValue>>,
     #[serde(default, skip_serializing_if = "Omit::omit")]
     status_is_content: bool,
-    #[serde(default, skip_serializing_if = "Omit::omit")]
+    #[serde(default, deserialize_with = "text_or_empty", skip_serializing_if = "Omit::omit")]
     version: Str,
+}
+
+/// Release 0.1.5 could store an `apiVersion` of any type, and one such object must not keep a store from loading.
+fn text_or_empty<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Str, D::Error> {
+    Ok(serde_json::Value::deserialize(deserializer)?.as_str().unwrap_or_default().into())
 }
 
 fn is_empty(metadata: &ObjectMeta) -> bool {
@@ -152,6 +157,15 @@ mod tests {
         assert_eq!(Dynamic::of(&decoded).map(Dynamic::value), Some(json));
         assert_eq!(DynamicKind::of(&decoded.key()), Some(widgets()));
         assert_eq!(decoded.key().to_string(), "widget b/a");
+    }
+
+    #[test]
+    fn an_api_version_of_the_wrong_type_reads_as_empty() {
+        for version in ["1", "true", "null", r#"{"a":[]}"#] {
+            let stored = format!(r#"{{"collection":"widgets.example.com/Widget","content":{{}},"version":{version}}}"#);
+            let decoded = Object::decode(Kind::Dynamic, stored.as_bytes()).expect(version);
+            assert_eq!(Dynamic::of(&decoded).map(|object| object.api_version.as_str()), Some(""));
+        }
     }
 
     #[test]
