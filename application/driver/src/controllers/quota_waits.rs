@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use steersman_application::client::{ApiError, Write};
 use steersman_application::controllers::Outcome;
 use steersman_application::snapshot::Snapshot;
-use steersman_domain::ports::Change;
+use steersman_domain::ports::{Change, Scope};
 use steersman_domain::quota::ExceededQuota;
 use steersman_domain::{Key, Kind, ResourceQuota};
 
@@ -13,7 +13,8 @@ use steersman_domain::{Key, Kind, ResourceQuota};
 #[derive(Debug)]
 struct BlockedCreate {
     error: ApiError,
-    kind: Kind,
+    /// The kind and namespace of the rejected object.
+    scope: Scope,
     namespace: String,
     exceeded: ExceededQuota,
     /// Generation of the requesting object; a later one may request less.
@@ -21,6 +22,10 @@ struct BlockedCreate {
 }
 
 impl BlockedCreate {
+    fn blocks(&self, write: &Write) -> bool {
+        matches!(write, Write::Create(object) | Write::Replace(object, _) if self.scope.contains(&object.key()))
+    }
+
     fn is_still_exceeded(&self, snapshot: &Snapshot) -> bool {
         self.exceeded.holds(snapshot.get::<ResourceQuota>(&self.namespace, &self.exceeded.quota).map(|quota| &**quota))
     }
@@ -51,7 +56,7 @@ impl QuotaWaits {
         };
         let wait = BlockedCreate {
             error: error.clone(),
-            kind: object.kind(),
+            scope: Scope::around(&object.key()),
             namespace: key.namespace.to_string(),
             exceeded: exceeded.clone(),
             generation: generation(owner, snapshot),
@@ -77,7 +82,7 @@ impl QuotaWaits {
             self.0.remove(&at);
             return None;
         }
-        let is_allowed = |write: &Write| !matches!(write, Write::Create(object) | Write::Replace(object, _) if object.kind() == wait.kind);
+        let is_allowed = |write: &Write| !wait.blocks(write);
         let allowed: Vec<bool> = outcome.writes.iter().map(is_allowed).collect();
         outcome.writes.retain(is_allowed);
         // Notes and healing events refer to their write by its index.
@@ -109,5 +114,31 @@ impl QuotaWaits {
             self.0.iter().filter(|(_, wait)| is_unblocked(wait)).map(|(waiter, _)| waiter.clone()).collect();
         unblocked.iter().for_each(|waiter| drop(self.0.remove(waiter)));
         unblocked
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+    use steersman_domain::dynamic::DynamicKind;
+    use steersman_domain::dynamic::builtin::{ROLE, ROLE_BINDING};
+
+    fn create(kind: &DynamicKind, name: &str) -> Write {
+        let object = kind.object(json!({"metadata": {"namespace": "shop", "name": name}})).unwrap();
+        Write::Create(object)
+    }
+
+    #[test]
+    fn a_quota_for_one_dynamic_kind_does_not_block_another() {
+        let owner = Key::new(Kind::Deployment, "shop", "web");
+        let exceeded = ExceededQuota { quota: "roles".into(), resources: Vec::new() };
+        let error = ApiError::QuotaExceeded { key: ROLE.key("shop", "reader"), exceeded };
+        let mut waits = QuotaWaits::default();
+        assert!(waits.record(0, &owner, &create(&ROLE, "reader"), &error, &Snapshot::default()));
+
+        let wait = &waits.0[&(0, owner)];
+        assert!(wait.blocks(&create(&ROLE, "writer")));
+        assert!(!wait.blocks(&create(&ROLE_BINDING, "reader")));
     }
 }
