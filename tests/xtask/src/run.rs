@@ -11,10 +11,8 @@ use std::process::{Command, Stdio};
 pub(crate) const DEV_PROFILE: &str = r#"
 [profile.dev]
 debug = false
-debug-assertions = false
-overflow-checks = false
 incremental = false
-package."*".codegen-units = 1
+package."*" = { codegen-units = 1, debug-assertions = false, overflow-checks = false }
 "#;
 
 /// Returns the root of the workspace, based on the location of this crate.
