@@ -175,7 +175,8 @@ async fn plan(file: &str, objects: Vec<Value>, images: Images, intent: &Reconcil
     let project = Project::of(&client(objects, Arc::clone(&patched)), &compose);
     let mut discovery = Discovery::default();
     for (group, kind, plural) in RESOURCES {
-        discovery.add(group, "v1", &json!({"resources": [{"name": plural, "kind": kind, "namespaced": true}]}));
+        let resource = json!({"name": plural, "kind": kind, "namespaced": true, "verbs": ["get", "list", "patch"]});
+        discovery.add(group, "v1", &json!({"resources": [resource]}));
     }
     let options = ApplyOptions { dry_run: true, ..ApplyOptions::PLAIN };
     let Prepared { existing, before, with_new_files, .. } =
