@@ -387,7 +387,7 @@ fn failed_backups_leave_no_snapshot_and_a_failed_restore_leaves_the_files() {
     refused(&backup(&up, &copy), "delete the claim to abandon the restore");
     repository.set_fault("none");
     refused(&ask(&up, &["save"]), "its restore is not complete");
-    let printed = ok(&ask(&up, &[&copy[..], &[first_name.as_str()]].concat()));
+    let printed = ok(&backup(&up, &[&copy[..], &[first_name.as_str()]].concat()));
     assert!(!printed.contains("failed"), "{printed}");
     ok(&backup(&up, &["restore", &first_name, "--namespace=shop", "--claim=db", "--replace"]));
     wait_for_log(&up.kubectl(), &["early"]);
