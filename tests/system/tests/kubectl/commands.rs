@@ -15,6 +15,9 @@ const LOCAL: [&str; 7] = ["alpha", "completion", "config", "kuberc", "kustomize"
 /// Commands that run until they are interrupted.
 const ENDLESS: [&str; 3] = ["attach", "port-forward", "proxy"];
 
+/// Read-only commands whose data arrives a moment after a write: Events, ReplicaSets and usage.
+const DELAYED: [&str; 4] = ["describe", "events", "rollout", "top"];
+
 /// Commands that do not work with kubectl 1.20, and why.
 const NOT_IN_OLD: [(&str, &str); 2] =
     [("debug", "uses an API that Kubernetes has removed"), ("events", "has no such command")];
@@ -64,9 +67,9 @@ fn run(k: &Kubectl, args: &[&str], expected: &str) {
     if ENDLESS.contains(&args[0]) {
         return k.start(args).wait_for_output(TIMEOUT, expected);
     }
-    if args[0] == "top" {
-        // Usage arrives with the heartbeats.
-        steersman_tests::wait::until(TIMEOUT, "usage", || k.run(args).status == Some(0), || k.run(args).to_string());
+    if DELAYED.contains(&args[0]) {
+        let has_output = || k.run(args).stdout.contains(expected);
+        steersman_tests::wait::until(TIMEOUT, expected, has_output, || k.run(args).to_string());
     }
     let output = k.run_with(args, POD, &[("KUBE_EDITOR", "sed -i /a:.b$/s/b$/c/")]);
     assert!(output.status == Some(0), "{output}");
