@@ -15,20 +15,27 @@ pub(super) async fn releases_of(project: &Project) -> Result<Vec<Release>> {
     }
 }
 
+/// Returns the name of the release that a project runs or is rolling out. `None` if it was never released.
+///
+/// # Errors
+/// If the releases cannot be listed.
+pub async fn running_release(project: &Project) -> Result<Option<String>> {
+    let releases = releases_of(project).await?;
+    let in_progress = releases.iter().find(|release| !release.phase().is_final());
+    Ok(current(&releases).or(in_progress).map(|release| release.metadata.name.to_string()))
+}
+
 /// Asks for confirmation if the project was released with `steer deploy`. `effect` says what the command would do, such
 /// as "`down -v` deletes its services and the data in its volumes".
 ///
 /// # Errors
 /// If the user does not confirm, or nobody can answer.
 pub async fn confirm_change(project: &Project, effect: &str) -> Result<()> {
-    let releases = releases_of(project).await?;
-    let in_progress = releases.iter().find(|release| !release.phase().is_final());
-    let Some(release) = current(&releases).or(in_progress) else { return Ok(()) };
+    let Some(release) = running_release(project).await? else { return Ok(()) };
     let namespace = &project.namespace;
     let warning = format!(
-        "project {} runs release {} in namespace {namespace} on {}, and {effect}",
+        "project {} runs release {release} in namespace {namespace} on {}, and {effect}",
         project.name,
-        release.metadata.name,
         project.api.server()
     );
     let Some(answer) = project.api.host.output.ask(&format!("Warning: {warning}.\nType {namespace} to continue: "))

@@ -262,6 +262,35 @@ fn an_invalid_compose_file_that_no_argument_names_fails_the_command_but_not_the_
 }
 
 #[test]
+fn a_start_leaves_a_released_project_alone() {
+    let file = |image: &str| format!("name: shop\nservices: {{web: {{image: '{image}', stop_grace_period: 0s}}}}\n");
+    let user = User::new(&file("web:released"));
+    user.up("--detach --no-compose");
+    user.ok("deploy --observe 0");
+    user.write("compose.yaml", &file("web:local"));
+    let assert_released = || {
+        let web = user.ok("get deployment web -n shop -o yaml");
+        assert!(web.contains("web:released") && !web.contains("web:local"), "{web}");
+    };
+
+    // The first round finds the cluster running, and the second starts it.
+    for restarts in [false, true] {
+        for (line, code) in [("up --detach", 0), ("up --detach -f compose.yaml", 1)] {
+            if restarts {
+                user.ok("down");
+            }
+            let output = user.run(line);
+            let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+            assert!(output.status.code() == Some(code) && text.contains("runs release shop-1"), "{line}: {text}");
+            assert_released();
+        }
+    }
+    user.ok("apply -f compose.yaml --allow-released");
+    assert!(user.ok("get deployment web -n shop -o yaml").contains("web:local"));
+    user.ok("down");
+}
+
+#[test]
 fn a_start_in_the_background_shows_what_the_cluster_refuses() {
     let user = User::new("name: shop\nservices:\n  web: {image: 'web:1'}\n");
     user.write("refused.yaml", &SETTINGS.replace("settings", "No_Name"));

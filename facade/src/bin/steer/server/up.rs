@@ -17,7 +17,7 @@ use crate::server::settings::{MAX_PODS, METRICS_SOURCES, POD_MAX_PIDS, Serve, Se
 use crate::server::sysctl_flags::SysctlFlags;
 use anyhow::Context as _;
 use clap::Args;
-use folder::Need;
+use folder::{Folder, Need};
 use pod_gate::PodGate;
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -123,6 +123,8 @@ pub(crate) struct UpOptions {
     pub(crate) files: Vec<PathBuf>,
     /// True if the current directory is not the default of `files`.
     pub(crate) no_compose: bool,
+    /// Whether `files` is that default.
+    folder: Folder,
     pub(crate) compose: ComposeFlags,
     /// True to bring changed files to the services of the Compose file.
     pub(crate) watch: bool,
@@ -189,6 +191,7 @@ impl Up {
         let in_process = if use_processes { nodes.min(1) } else { nodes };
         let nodes = (in_process, nodes - in_process);
         Ok(UpOptions {
+            folder: Folder::Unused,
             files,
             no_compose: self.no_compose || self.auto_apply == Some(false),
             compose: self.compose,
@@ -232,14 +235,14 @@ impl UpOptions {
 /// data directory is in use. With `strict`, when the API rejects a manifest; with `wait`, when a workload cannot become
 /// ready. In these cases, pods from an earlier start keep running.
 pub(crate) fn run_up(mut options: UpOptions, mut start: Option<Start>) -> anyhow::Result<()> {
-    let folder = folder::add_default(&mut options, start.as_ref());
+    options.folder = folder::add_default(&mut options, start.as_ref());
     if options.detach && !background::detach_if_background() {
         if running::takes_project(&options, start.as_ref()) {
-            return running::apply(options, folder);
+            return running::apply(options);
         }
         return background::start(options);
     }
-    let (mut sources, mut need) = folder::read(&mut options, folder, start.as_mut())?;
+    let (mut sources, mut need) = folder::read(&mut options, start.as_mut())?;
     let rules = RecoveryRules { restarts: options.node_restarts, ..RecoveryRules::default() };
     let builder = options.serve.builder()?.healing(options.serve.healing().recovery(rules));
     let program = std::env::current_exe().context("cannot find the path of this program")?;
@@ -361,7 +364,16 @@ async fn apply_and_follow(
     let mut only = None;
     let mut is_incomplete = need == Need::Unmet;
     let images = options.node_store();
-    if !sources.is_empty() {
+    if let Err(error) = folder::skip_released(&api, sources, options).await {
+        if options.strict {
+            return Err(error);
+        }
+        is_incomplete = true;
+        steersman_cli::errors::print_once(&error);
+    }
+    if sources.is_empty() {
+        gate.open();
+    } else {
         if let Some(compose) = &mut sources.compose {
             // The node may not have reported its status yet, by which an apply would find it.
             compose.options.node = cluster.local_nodes().next().map(str::to_owned);

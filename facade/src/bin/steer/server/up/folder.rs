@@ -8,11 +8,14 @@ use super::{UpOptions, check};
 use crate::config::Start;
 use anyhow::{Context as _, bail};
 use std::path::Path;
+use steersman_cli::client::ApiClient;
 use steersman_cli::compose_flags::ComposeFlags;
 use steersman_cli::develop::{self, Watcher};
 use steersman_cli::local::shell_quote;
 use steersman_cli::{errors, host, out};
 use steersman_projects::ports::NodeImages;
+use steersman_projects::project::Project;
+use steersman_projects::releases::guard::running_release;
 use steersman_projects::sources::{Sources, compose_files};
 
 /// The part that the current directory has in a start.
@@ -62,11 +65,8 @@ pub(super) fn add_default(options: &mut UpOptions, start: Option<&Start>) -> Fol
 }
 
 /// Reads and checks the sources, and offers the devices that their services name.
-pub(super) fn read(
-    options: &mut UpOptions,
-    folder: Folder,
-    start: Option<&mut Start>,
-) -> anyhow::Result<(Sources, Need)> {
+pub(super) fn read(options: &mut UpOptions, start: Option<&mut Start>) -> anyhow::Result<(Sources, Need)> {
+    let folder = options.folder;
     if folder == Folder::Applied {
         out::eprintln("note: applying the Compose file of this directory (--no-compose starts without it)");
     }
@@ -76,8 +76,7 @@ pub(super) fn read(
     let (mut sources, project) =
         Sources::find(host::local(), &options.files, false, options.compose.options().purpose)?;
     let is_named = folder != Folder::Applied && (!project.is_of_directory() || sources.adjacent.paths().count() == 0);
-    let has_flags = options.strict || options.watch || options.compose != ComposeFlags::default();
-    let mut need = if is_named || has_flags { Need::Required } else { Need::Optional };
+    let mut need = if is_named || has_project_flags(options) { Need::Required } else { Need::Optional };
     leave_out_adjacent(&mut sources, folder);
     match project.load(&options.compose.options(), None) {
         Ok(compose) => sources.compose = compose,
@@ -93,6 +92,33 @@ pub(super) fn read(
         sources.compose = None;
     }
     Ok((sources, need))
+}
+
+fn has_project_flags(options: &UpOptions) -> bool {
+    options.strict || options.watch || options.compose != ComposeFlags::default()
+}
+
+/// Empties the sources if their project was released with `steer deploy`. Otherwise, a start in the project's directory
+/// would replace the release, or a backup that was just restored, with the local files and variables.
+///
+/// # Errors
+/// If the command line asked for the released project, or its releases cannot be read. The sources are then empty too.
+pub(super) async fn skip_released(api: &ApiClient, sources: &mut Sources, options: &UpOptions) -> anyhow::Result<()> {
+    let Some(compose) = &sources.compose else { return Ok(()) };
+    let project = Project::of(api, compose);
+    let Some(release) = running_release(&project).await.transpose() else { return Ok(()) };
+    *sources = Sources::default();
+    let reason = format!("project {} runs release {}", project.name, release?);
+    if options.folder != Folder::Applied || has_project_flags(options) {
+        bail!(
+            "{reason}, so nothing was applied. To update it, run `steer deploy`. To replace it with your local files, \
+             run `steer apply -f FILE --allow-released`"
+        );
+    }
+    out::eprintln(format!(
+        "note: the Compose file was not applied, because {reason}. To update it, run `steer deploy`"
+    ));
+    Ok(())
 }
 
 /// Leaves out the manifests beside a Compose file that no argument names.

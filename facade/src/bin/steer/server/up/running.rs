@@ -1,7 +1,6 @@
 //! A second `steer up --detach` for a Compose project, which goes to the cluster that runs already.
 
-use super::UpOptions;
-use super::folder::{self, Folder};
+use super::{UpOptions, folder};
 use crate::config::Start;
 use crate::server::node_store::NodeStore;
 use steersman_cli::client::{Api, ApiClient, ClientFlags};
@@ -21,9 +20,9 @@ pub(super) fn takes_project(options: &UpOptions, start: Option<&Start>) -> bool 
 }
 
 /// Applies the sources as `steer apply` does.
-pub(super) fn apply(options: UpOptions, folder: Folder) -> anyhow::Result<()> {
+pub(super) fn apply(options: UpOptions) -> anyhow::Result<()> {
     let mut sources = Sources::read(host::local(), &options.files, false, &options.compose.options(), None)?;
-    folder::leave_out_adjacent(&mut sources, folder);
+    folder::leave_out_adjacent(&mut sources, options.folder);
     out::eprintln(format!("note: applying to the cluster running in {}", options.serve.data_dir.display()));
     let flags = ClientFlags::of_file(options.serve.data_dir.join("kubeconfig"));
     if let Some(compose) = &mut sources.compose {
@@ -33,6 +32,10 @@ pub(super) fn apply(options: UpOptions, folder: Folder) -> anyhow::Result<()> {
     }
     steersman_cli::run_client(async {
         let api = Api::new(&flags)?;
+        folder::skip_released(&api, &mut sources, &options).await?;
+        if sources.is_empty() {
+            return Ok(());
+        }
         let images = NodeStore::of_cluster(flags);
         steersman_projects::build(&mut sources, &images).await?;
         steersman_projects::apply(&api, &mut sources, None, &images, ApplyOptions::PLAIN).await?;
