@@ -4,6 +4,7 @@
 //! A value is a secret if it is stored in a Secret. Plain manifests, and releases that were stored without variables
 //! Secrets, also have passwords in their pod templates, which only their names and forms give away.
 
+pub(super) mod configs;
 mod containers;
 
 use super::diff::secret_filter;

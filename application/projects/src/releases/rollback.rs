@@ -1,7 +1,7 @@
 //! Returns a project to an earlier release, by creating a new release with the same objects.
 
 use super::history::{History, Waivers, author, next_number};
-use super::kept_values::{Keep, RevertedValues, sets_variable};
+use super::kept_values::{Keep, RevertedValues, configs, sets_variable};
 use super::verdict::verify_release;
 use super::{DATA_NOTE, diff, numbered, progress};
 use crate::api::{ApiRequest, path_of};
@@ -112,6 +112,7 @@ impl RollbackPlan {
             source.ok_or_else(|| Error::NotFound(format!("release {number} did not succeed, or is no longer kept")))?;
         let running = history.record(current(all).unwrap_or(target)).await?.unwrap_or_default();
         let mut record = source.for_rollback(&running);
+        let has_moved_configs = configs::move_to_secrets(&mut record, &running);
         let named = [("--keep-variable", &options.kept_variables), ("--restore-variable", &options.restored_variables)];
         for (flag, names) in named {
             if let Some(name) = names.iter().find(|name| !sets_variable(&record, name)) {
@@ -135,7 +136,7 @@ impl RollbackPlan {
         let reverted = RevertedValues::find(if is_aborting { &running } else { &live }, &record);
         let undecided = &reverted.secrets(options.keep(true)).kept - &reverted.secrets(options.keep(false)).kept;
         let keep = options.keep(wants_to_keep(&history.api.host, &undecided, number, options)?);
-        let is_edited = reverted.keep(&mut record, keep);
+        let is_edited = reverted.keep(&mut record, keep) || has_moved_configs;
         if is_edited {
             history.api.require_0_1_5("a rollback that keeps current values").await?;
         }

@@ -170,6 +170,42 @@ fn a_rollback_to_a_release_with_written_values_keeps_those_that_are_now_secrets(
 }
 
 #[test]
+fn a_rollback_to_a_config_with_written_values_keeps_those_that_are_now_secrets() {
+    let scenario = async |env: &mut TestEnv| {
+        let output = Arc::<MemoryOutput>::default();
+        let compose = |mode: &str, value: &str| {
+            format!(
+                "services: {{web: {{image: web, restart: always, configs: [rc]}}}}\n\
+                 configs: {{rc: {{content: \"mode={mode}\\npassword={value}\"}}}}"
+            )
+        };
+        let api = client(env, &compose("a", "old-hunter"), "", &output);
+        let mounted = async || {
+            let container = Container::all(&api).await.expect("listed").pop().expect("a container");
+            let source = container.pod.spec.volumes.iter().find_map(|volume| volume.secret.as_ref()).expect("a mount");
+            let secret = secrets(&api).await.into_iter().find(|it| it.metadata.name == source.secret_name);
+            let public = api.json(ApiRequest::get("/api/v1/namespaces/shop/configmaps")).await.expect("listed");
+            assert!(!public.to_string().contains("hunter"), "{public}");
+            secret_values(&secret.expect("a config")).into_iter().find(|(key, _)| key == "rc").expect("a file").1
+        };
+        release(&api).await.expect("released");
+        let second = client(env, &compose("b", "${PW}"), "PW=new-hunter", &output);
+        release(&second).await.expect("released");
+        rollback(history(&api), &RollbackOptions::default(), pending()).await.expect("rolled back");
+        let printed = output.take();
+        assert!(printed.contains("keep their current values: PW.") && !printed.contains("hunter"), "{printed}");
+        assert_eq!(mounted().await, "mode=a\npassword=new-hunter");
+
+        let restore = RollbackOptions { number: Some(1), secrets: SecretChoice::Restore, ..RollbackOptions::default() };
+        rollback(history(&api), &restore, pending()).await.expect("rolled back");
+        assert_eq!(mounted().await, "mode=a\npassword=old-hunter");
+        release(&second).await.expect("released");
+        assert_eq!(mounted().await, "mode=b\npassword=new-hunter");
+    };
+    check(Setup { life, ..Setup::default() }, scenario, |_| {});
+}
+
+#[test]
 fn a_secret_with_variables_stays_only_while_a_revision_uses_it() {
     let scenario = async |env: &mut TestEnv| {
         let output = Arc::<MemoryOutput>::default();

@@ -200,7 +200,11 @@ fn plain_script(word: &str) -> String {
 
 /// Returns the texts that `old` has in place of the references in `current`, unless the words differ in anything else.
 fn values_in(old: &str, current: &str) -> Option<Vec<String>> {
-    let marked = fill_helpers(&plain_script(current), |_| Some("\0"));
+    values_at_marks(old, &fill_helpers(&plain_script(current), |_| Some("\0")))
+}
+
+/// Returns the texts that `old` has where `marked` has NUL characters, unless the two differ in anything else.
+pub(super) fn values_at_marks(old: &str, marked: &str) -> Option<Vec<String>> {
     let (start, others) = marked.split_once('\0')?;
     let (middle, end) = others.rsplit_once('\0').unwrap_or(("", others));
     let mut rest = old.strip_prefix(start)?.strip_suffix(end)?;
