@@ -26,7 +26,7 @@ use steersman_cli::client::{Api, ClientFlags};
 use steersman_cli::local;
 use steersman_cli::out;
 use steersman_domain::Time;
-use steersman_domain::backups::{BackupRetention, BackupStore as _, RepositoryBackup, split_name};
+use steersman_domain::backups::{BackupRetention, BackupStore as _, RepositoryBackup, sanitize, split_name};
 use steersman_driver::backups::Source;
 
 /// Subcommands of `backup`.
@@ -95,8 +95,9 @@ pub(crate) struct Prune {
 /// Arguments of `backup restore`.
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
-    /// The path to a saved state, a name from `steer backup list` or `steer backup repository list`, or `latest` for the
-    /// repository's most recent backup. Default with --namespace: `latest`
+    /// The path to a saved state, a name from `steer backup list` or `steer backup repository list`, the --name of a
+    /// `steer backup save`, or `latest` for the newest backup in the repository, or in the backup directory if there is
+    /// no repository. Default with --namespace: `latest`
     #[arg(value_name = "NAME|FILE", required_unless_present = "namespace")]
     backup: Option<PathBuf>,
     /// Restore only this namespace, from the running cluster's repository
@@ -295,6 +296,17 @@ fn resolve_file(backup: &Path, dir: &BackupFolder) -> PathBuf {
     if is_name { dir.path().join(backup) } else { backup.to_owned() }
 }
 
+/// Returns the directory's newest backup for `latest`, or the newest one that was saved with this `--name`.
+fn newest_file(name: &str, dir: &BackupFolder) -> anyhow::Result<Option<PathBuf>> {
+    // A mistyped path must not select another backup.
+    if name.contains('/') {
+        return Ok(None);
+    }
+    let series = sanitize(name);
+    let all = dir.list().with_context(|| dir.path().display().to_string())?;
+    Ok(all.into_iter().rfind(|backup| name == LATEST || backup.series == series).map(|backup| backup.path))
+}
+
 /// Restores from whatever the arguments name: the running cluster's repository, a file, or a repository.
 async fn restore(arguments: Restore) -> anyhow::Result<()> {
     let Restore { backup, namespace, part, choices, only_missing, backup_dir, repository, place, client } = arguments;
@@ -311,18 +323,27 @@ async fn restore(arguments: Restore) -> anyhow::Result<()> {
         "a whole cluster is restored on its own machine, while it is stopped: to restore part of a running cluster, add \
          --namespace"
     );
-    let file = resolve_file(&backup, &resolve_backup_dir(backup_dir.as_ref(), place.data_dir.as_ref())?);
+    let dir = resolve_backup_dir(backup_dir.as_ref(), place.data_dir.as_ref())?;
+    let file = resolve_file(&backup, &dir);
     if !repository.is_set() && !matches!(file.try_exists(), Ok(false)) {
         return restore_file(&file, &choices, only_missing, &place).await;
     }
     let may_be_in_repository = name == LATEST || split_name(&name).is_some();
     let data_dir = local::data_dir(place.data_dir.clone())?;
-    anyhow::ensure!(
-        repository.is_set() || (may_be_in_repository && server_setting(&data_dir, "backup-repository")?.is_some()),
-        "{} does not exist: see `steer backup list`, or name a repository with --backup-repository",
-        file.display()
-    );
-    repository_restore::restore_stopped(repository, &name, &choices, &place).await
+    if repository.is_set() || (may_be_in_repository && server_setting(&data_dir, "backup-repository")?.is_some()) {
+        return repository_restore::restore_stopped(repository, &name, &choices, &place).await;
+    }
+    match newest_file(&name, &dir)? {
+        Some(newest) => restore_file(&newest, &choices, only_missing, &place).await,
+        None if name == LATEST => anyhow::bail!(
+            "there are no backups in {}: pass --backup-dir, or name a repository with --backup-repository",
+            dir.path().display()
+        ),
+        None => anyhow::bail!(
+            "{} does not exist: see `steer backup list`, or name a repository with --backup-repository",
+            file.display()
+        ),
+    }
 }
 
 async fn restore_file(
@@ -392,5 +413,23 @@ mod tests {
         assert_eq!(resolve_file(Path::new("./a.state.gz"), &dir), Path::new("./a.state.gz"));
         let there = home.path().join("a");
         assert_eq!(resolve_file(&there, &dir), there);
+    }
+
+    #[test]
+    fn latest_and_a_prefix_select_the_newest_backup_by_time() {
+        let home = tempfile::tempdir().expect("a folder");
+        let dir = BackupFolder::new(home.path());
+        let newest = |name: &str| newest_file(name, &dir).expect("listed");
+        assert_eq!(newest(LATEST), None);
+        let save = |series: &str, second: i64| {
+            dir.save(series, Time::from_secs(second), Box::new(std::iter::empty())).expect("written").path
+        };
+        save("v1:old", 1);
+        let second = save("v1:old", 2);
+        let third = save("on-demand", 3);
+        assert_eq!(newest(LATEST), Some(third));
+        assert_eq!(newest("v1:old"), Some(second));
+        assert_eq!(newest("v1"), None);
+        assert_eq!(newest("v1/old"), None);
     }
 }
