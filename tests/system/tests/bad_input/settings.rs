@@ -127,6 +127,15 @@ fn the_variable_of_a_removed_setting_stops_the_start() {
 }
 
 #[test]
+fn the_flag_or_key_of_a_removed_setting_gets_no_suggestion() {
+    const REMOVED: &str = "history-time is no longer a setting: see the changelog for its new name";
+    refused("history-time = 60", &[], &[&format!("steersman.toml:1: {REMOVED}")]);
+    let (output, text) = steer("", &[], &["up", "--history-time=60"]);
+    assert_eq!(output.status.code(), Some(2), "{text}");
+    assert!(text.contains(&format!("--{REMOVED}")) && !text.contains("history-size"), "{text}");
+}
+
+#[test]
 fn durations_are_whole_seconds_in_a_range() {
     let variables = [("STEERSMAN_DEFAULT_NOT_READY_TOLERATION_SECONDS", "1m")];
     let (_, text) =

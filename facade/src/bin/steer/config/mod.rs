@@ -11,7 +11,7 @@ mod start;
 mod stored_formats;
 
 use clap::builder::Resettable;
-use clap::error::{ContextKind, ContextValue};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, Id, Parser};
 use remembered::{NewStart, Remembered};
@@ -82,6 +82,9 @@ fn clap_error_reason(error: &clap::Error) -> String {
 
 /// Explains an unknown key: where it belongs, or a similar name.
 fn explain_unknown_key(command: &Command, entry: &Entry) -> String {
+    if REMOVED_SETTINGS.contains(&entry.key.as_str()) {
+        return format!("{} {REMOVED_MESSAGE}", entry.key);
+    }
     let has = |name: &str| settings(subcommand(command, name)).any(|(key, _)| key == entry.key);
     let (section, other) = if entry.for_agent { ("agent", "up") } else { ("up", "agent") };
     if has(other) {
@@ -117,11 +120,20 @@ struct UnknownVariable {
 /// Settings of 0.1.5 that no longer exist. Skipping their variables could start a node under another name or address.
 const REMOVED_SETTINGS: [&str; 7] =
     ["address", "autoscaler-sync", "evacuate-after", "history-time", "member", "name", "node-grace"];
+/// Follows the name of a removed setting. It replaces the suggestion, because the most similar name is unrelated.
+const REMOVED_MESSAGE: &str = "is no longer a setting: see the changelog for its new name";
+
+/// Returns a better error if clap has rejected the flag of a removed setting.
+fn removed_flag_error(error: &clap::Error) -> Option<clap::Error> {
+    let ContextValue::String(flag) = error.get(ContextKind::InvalidArg)? else { return None };
+    let is_removed = error.kind() == ErrorKind::UnknownArgument && REMOVED_SETTINGS.contains(&flag.strip_prefix("--")?);
+    is_removed.then(|| clap::Error::raw(ErrorKind::UnknownArgument, format!("{flag} {REMOVED_MESSAGE}\n")))
+}
 
 impl UnknownVariable {
     fn problem(&self) -> String {
         match &self.suggestion {
-            _ if self.is_removed() => "is no longer a setting: see the changelog for its new name".to_owned(),
+            _ if self.is_removed() => REMOVED_MESSAGE.to_owned(),
             Some(known) => format!("is not a setting: did you mean {known}?"),
             None => "is not a setting".to_owned(),
         }
@@ -379,7 +391,8 @@ pub(crate) fn command_line<Cli: Parser>(
     let matches = command.clone().try_get_matches_from(args.iter()).unwrap_or_else(|error| {
         // The error may be about a remembered flag.
         notes.iter().for_each(steersman_cli::out::eprintln);
-        error.exit()
+        let removed = if name.is_some() { removed_flag_error(&error) } else { None };
+        removed.unwrap_or(error).exit()
     });
     if let Some((name, matches)) = matches.subcommand().filter(|(name, _)| COMMANDS.contains(name)) {
         let conflicts = conflicts(name, matches, file.as_ref());
