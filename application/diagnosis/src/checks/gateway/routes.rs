@@ -52,16 +52,13 @@ fn port_not_found(route: &Key, service: &Service, wanted: &IntOrString) -> Findi
         service.spec.ports.iter().map(|port| format!("{} {}", port.port, port.name).trim().to_owned()).collect();
     // As JSON, a name is in quotes and a number is not.
     let wanted = json!(wanted);
-    let cause = format!(
-        "the route sends requests to port {wanted} of {}, which only exposes {}",
-        named(&key),
-        ports.join(", ")
-    );
-    Finding::error(route, "PortNotFound", cause)
-        .remedy("Use the Service's port, not the port of its pods.")
-        .part(&key.name)
-        .suspect(route)
-        .suspect(&key)
+    let (exposed, remedy) = if ports.is_empty() {
+        ("exposes no ports".to_owned(), "Add that port to the Service, or send the requests to another Service.")
+    } else {
+        (format!("only exposes {}", ports.join(", ")), "Use the Service's port, not the port of its pods.")
+    };
+    let cause = format!("the route sends requests to port {wanted} of {}, which {exposed}", named(&key));
+    Finding::error(route, "PortNotFound", cause).remedy(remedy).part(&key.name).suspect(route).suspect(&key)
 }
 
 pub(crate) fn check_route(view: &View<'_>, object: &Object) -> Vec<Finding> {
