@@ -37,6 +37,9 @@ pub(crate) fn reword(view: &View<'_>, finding: &mut Finding) {
     if is_unknown_name {
         reword_unknown_name(&words, finding);
     } else {
+        if service.is_site_backend(&finding.object) {
+            finding.remedy = finding.remedy.replace("targetPort", "`x-steersman.port`");
+        }
         finding.remedy = advice::remedy(finding).unwrap_or_else(|| words.remedy(&finding.remedy));
         // The cause quotes the output of the health check, or the API server's error.
         let is_quoting = matches!(finding.reason.as_str(), "ReadinessProbe" | "PodSecurity");

@@ -1,5 +1,6 @@
 //! A service of a Compose project, as its objects show it.
 
+use crate::finding::ObjectRef;
 use crate::labels::pod_template;
 use crate::view::View;
 use steersman_domain::compose::{
@@ -81,6 +82,11 @@ impl<'a> ComposeService<'a> {
 
     pub(crate) fn workload(self) -> Key {
         self.workload.key()
+    }
+
+    /// Returns whether an object is the Service that `x-steersman` creates for its site.
+    pub(super) fn is_site_backend(self, object: &ObjectRef) -> bool {
+        object.kind == "Service" && object.name.strip_suffix("-http") == Some(self.object_name())
     }
 
     /// Returns whether a host name leads to it from the other containers of its project.
