@@ -80,6 +80,17 @@ pub trait Files {
     }
 }
 
+/// Returns the advice to append to a read error. It is empty for other errors, such as a wrong encoding, which include
+/// their own.
+pub(crate) fn read_remedy(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::NotFound => ": create the file, or correct the path",
+        io::ErrorKind::IsADirectory | io::ErrorKind::NotADirectory => ": correct the path",
+        io::ErrorKind::PermissionDenied => ": use a file that you have permission to read",
+        _ => "",
+    }
+}
+
 /// A file or a directory.
 #[doc(hidden)]
 #[derive(Clone, Debug)]

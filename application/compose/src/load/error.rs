@@ -2,6 +2,7 @@
 //!
 //! Text from the files is shown with `{:?}`, which keeps control characters from the terminal.
 
+use crate::input::read_remedy;
 use crate::model::Place;
 use std::io;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ pub enum LoadError {
     NoFile { directory: String },
     #[error("cannot read {file}: {error}")]
     Unreadable { file: Arc<str>, error: io::Error },
-    #[error("{place}: cannot read {file}: {error}: create the file, or correct the path")]
+    #[error("{place}: cannot read {file}: {error}{}", read_remedy(.error))]
     UnreadableReference { place: Place, file: Arc<str>, error: io::Error },
     #[error("{place}: only local files are read: download {url:?}, and use the local copy")]
     Remote { place: Place, url: String },

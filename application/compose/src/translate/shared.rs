@@ -5,6 +5,7 @@ use super::report::Report;
 use super::variables::{config_secret, secret_parts};
 use super::{NamedVolume, Object, Options, names};
 use crate::Files;
+use crate::input::read_remedy;
 use crate::model::{FileMount, FileObject, Place, Project, Service, Volume};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -228,10 +229,7 @@ fn content(entry: &FileObject, files: &dyn Files, report: &mut Report) -> Option
         Some(path) => match files.read(path) {
             Ok(content) => content,
             Err(error) => {
-                report.refuse(
-                    place,
-                    format!("cannot read {}: {error}: use a file that you have permission to read", path.display()),
-                );
+                report.refuse(place, format!("cannot read {}: {error}{}", path.display(), read_remedy(&error)));
                 return None;
             }
         },

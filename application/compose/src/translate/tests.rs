@@ -319,6 +319,7 @@ configs: {site: {content: 'listen 80'}}
 
     let missing = translated(compose, &[], &Options::default()).expect_err("no file").to_string();
     assert!(missing.starts_with("compose.yaml:4: cannot read /shop/password.txt"), "{missing}");
+    assert!(missing.contains("create the file, or correct the path"), "{missing}");
 }
 
 #[test]

@@ -111,6 +111,18 @@ fn a_mistake_in_a_file_of_variables_is_reported_without_its_text() {
 }
 
 #[test]
+fn only_a_missing_file_gets_the_advice_to_create_it() {
+    for key in ["env_file", "label_file"] {
+        let compose = format!("{WEB}    {key}: web.env\n");
+        let missing = load_shop(&[("compose.yaml", compose.as_str())]).unwrap_err().to_string();
+        assert!(missing.ends_with("create the file, or correct the path"), "{missing}");
+        let files = [("compose.yaml", compose.as_str()), ("web.env", "A\0=\0b\0")];
+        let utf16 = load_shop(&files).unwrap_err().to_string();
+        assert!(utf16.ends_with("save it as UTF-8"), "{utf16}");
+    }
+}
+
+#[test]
 fn a_project_needs_a_file_and_a_valid_name() {
     assert_begins(&load_shop(&[]).unwrap_err().to_string(), "there is no readable compose.yaml");
     let error = load_shop(&[("compose.yaml", WEB), (".env", "COMPOSE_PROJECT_NAME=My Shop\n")]).unwrap_err();
