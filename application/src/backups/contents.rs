@@ -255,6 +255,13 @@ impl Contents {
         self.groups.iter().flatten()
     }
 
+    /// Describes the data that is not saved. An image that several namespaces use appears only once.
+    pub fn left_out_texts(&self) -> Vec<String> {
+        let mut seen = BTreeSet::new();
+        let texts = self.left_out.iter().map(|left| left.text.as_str());
+        texts.filter(|text| seen.insert(*text)).map(str::to_owned).collect()
+    }
+
     fn leave_out(&mut self, namespace: &str, what: &str, reason: &str) {
         self.left_out.insert(LeftOut { namespace: namespace.into(), text: format!("{what}: {reason}") });
     }

@@ -150,6 +150,18 @@ fn a_backup_names_the_images_that_no_registry_has() {
 }
 
 #[test]
+fn an_image_that_several_namespaces_use_is_reported_once() {
+    let pods = ["blog", "shop"].map(|namespace| {
+        let spec = json!({"containers": [{"name": "main", "image": "web", "imagePullPolicy": "Never"}]});
+        let pod = json!({"metadata": {"name": "web", "namespace": namespace}, "spec": spec});
+        Object::from_value(Kind::Pod, pod).expect("a pod")
+    });
+    let contents = Contents::of(&pods, Extent::VolumesAndBinds, "");
+    assert_eq!(contents.left_out.len(), 2, "a restore of either namespace reports it");
+    assert_eq!(contents.left_out_texts(), ["image web: build it again, or keep it with `steer image save`"]);
+}
+
+#[test]
 fn the_bind_mount_of_a_stopped_service_stays_in_the_backups_that_have_had_it() {
     let mut backup = RepositoryBackup::new("manual", hours(0), "");
     let stopped = [saved(Kind::StatefulSet, "web", json!({"spec": {"replicas": 0, "template": {"spec": writer()}}}))];

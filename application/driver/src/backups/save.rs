@@ -164,7 +164,7 @@ impl<'a> Save<'a> {
         state: SavedState,
     ) -> Result<Saved, StoreFailure> {
         let attempts = self.copy_all(&backup, contents).await?;
-        backup.left_out = contents.left_out.iter().map(|left| left.text.clone()).collect();
+        backup.left_out = contents.left_out_texts();
         let mut gaps = Vec::new();
         for (item, outcome) in attempts.into_iter().flat_map(|attempt| attempt.group.iter().zip(attempt.outcomes)) {
             let outcome = match outcome {

@@ -77,7 +77,7 @@ impl ClusterPlan {
         for claim in &contents.unsupported {
             plan.warnings.push(format!("not included: {}: its files will not be restored", claim.title));
         }
-        plan.warnings.extend(contents.left_out.iter().map(|left| format!("not included: {}", left.text)));
+        plan.warnings.extend(contents.left_out_texts().iter().map(|text| format!("not included: {text}")));
         plan
     }
 }
