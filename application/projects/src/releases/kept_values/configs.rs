@@ -18,7 +18,7 @@ use steersman_application::releases::{Record, Reference};
 use steersman_compose::{CONFIG_TEMPLATE_KEY, CONFIG_VARIABLE_PREFIX};
 use steersman_domain::Secret;
 
-/// A config's text with `$(NAME)` in place of each variable, and the variables' values.
+/// A config split into its text, such as `password=$(PW)`, and its variable values.
 #[derive(Debug, Default)]
 struct Template {
     text: String,
@@ -64,7 +64,7 @@ impl Template {
     }
 }
 
-/// Returns a template with NUL in place of each variable, and the variables' names in order.
+/// Replaces each variable with a NUL character. Returns the result and the variable names in order.
 fn mark(template: &str) -> (String, Vec<String>) {
     let names = RefCell::new(Vec::new());
     let marked = expand(template, |name| {

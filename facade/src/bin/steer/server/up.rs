@@ -123,7 +123,7 @@ pub(crate) struct UpOptions {
     pub(crate) files: Vec<PathBuf>,
     /// True if the current directory is not the default of `files`.
     pub(crate) no_compose: bool,
-    /// Whether `files` is that default.
+    /// Whether the current directory was added to `files` because `--filename` was omitted.
     folder: Folder,
     pub(crate) compose: ComposeFlags,
     /// True to bring changed files to the services of the Compose file.
