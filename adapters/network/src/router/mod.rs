@@ -344,9 +344,14 @@ impl Router {
         self.access.write().insert(pod, access);
     }
 
-    /// Returns a client's access to the host's loopback interface.
+    /// Returns a client's access to the host's loopback interface. A container has no access until its pod's rules are set.
     pub(crate) fn host_loopback(&self, from: Ipv4Addr) -> HostLoopback {
-        self.access.read().get(&from).map_or(HostLoopback::Open, |pod| pod.host_loopback)
+        let is_container = self.cluster_cidr.contains(from) && from != range_of(from);
+        match self.access.read().get(&from) {
+            Some(pod) => pod.host_loopback,
+            None if is_container => HostLoopback::Closed { api_port: None },
+            None => HostLoopback::Open,
+        }
     }
 
     /// Returns whether policies restrict a pod's outgoing connections.

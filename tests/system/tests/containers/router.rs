@@ -13,12 +13,13 @@ use std::os::unix::net::{SocketAddr, UnixListener};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::Protocol;
+use steersman_domain::container_network::HostLoopback;
 use steersman_domain::network_policy::{End, Isolation, PortRange, Rule, allows};
 use steersman_driver::virtual_time::SeededRng;
 use steersman_network::links::LOOPBACK;
 use steersman_network::netlink::Netlink;
 use steersman_network::proxy::{Proxy, ProxyConfig};
-use steersman_network::router::Router;
+use steersman_network::router::{PodAccess, Router};
 use steersman_network::{descriptors, pod_sockets};
 use steersman_tests::netns::Lan;
 use steersman_tests::steer::binary;
@@ -154,6 +155,13 @@ fn a_connection_to_the_outside_is_accepted_only_when_its_server_has_accepted() {
         rustix::net::shutdown(&listener, rustix::net::Shutdown::Both).unwrap();
         assert_eq!(connect(to, TIMEOUT).unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
     }
+
+    // The router has no rules for this pod yet, so the host's loopback interface is closed to it.
+    let private = lan.on(0, || TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap());
+    let on_host = (Ipv4Addr::new(169, 254, 1, 1), private.local_addr().unwrap().port()).into();
+    assert_eq!(connect(on_host, TIMEOUT).unwrap_err().kind(), io::ErrorKind::HostUnreachable);
+    router.set_access(address(1), PodAccess { host_loopback: HostLoopback::Open, admits_unknown_clients: false });
+    connect(on_host, TIMEOUT).unwrap();
 
     // A new policy applies to the very next connection, which reaches no server.
     let listener = listen();
