@@ -44,6 +44,7 @@ pub(super) fn of_service(service: &Node) -> Templates {
     Templates {
         environment: of_entries(service.get("environment")),
         labels: of_entries(service.get("labels")),
+        annotations: of_entries(service.get("annotations")),
         deploy_labels: of_entries(service.get("deploy").and_then(|deploy| deploy.get("labels"))),
         entrypoint: of_command(service.get("entrypoint")),
         command: of_command(service.get("command")),

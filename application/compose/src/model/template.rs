@@ -72,6 +72,7 @@ impl Template {
 pub(crate) struct Templates {
     pub(crate) environment: BTreeMap<String, Template>,
     pub(crate) labels: BTreeMap<String, Template>,
+    pub(crate) annotations: BTreeMap<String, Template>,
     pub(crate) deploy_labels: BTreeMap<String, Template>,
     pub(crate) entrypoint: Vec<Template>,
     pub(crate) command: Vec<Template>,

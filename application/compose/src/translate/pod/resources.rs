@@ -87,10 +87,8 @@ impl Pod<'_> {
             return self.report.refuse(place, message);
         };
         if choice != "all" {
-            self.report.warn(
-                place,
-                format!("you cannot select a specific {kind} device, because the node chooses one: write {kind}=all"),
-            );
+            let message = format!("the service could get a device other than {name}, because the node chooses one");
+            self.report.refuse(place, format!("{message}: write {kind}=all to accept any of them"));
         }
         self.request_device(kind, "cdi", place);
     }
@@ -105,7 +103,10 @@ impl Pod<'_> {
                 }
             }
             vendor @ ("nvidia" | "amd") => {
-                if request.count > Some(1) || !request.device_ids.is_empty() {
+                if !request.device_ids.is_empty() {
+                    let risk = "the service could get a GPU that is not in device_ids, because the node chooses one";
+                    self.report.refuse(place, format!("{risk}: write `count: 1` to accept any GPU"));
+                } else if request.count > Some(1) {
                     self.report.warn(place, "the service gets one GPU, which the node chooses: write `count: 1`");
                 }
                 self.request_device(&format!("{vendor}.com/gpu"), "cdi", place);

@@ -29,6 +29,7 @@ impl Pod<'_> {
     pub(super) fn store_variables(&mut self) {
         let mut stored = StoredValues::new(&self.options.salt);
         self.store_environment(&mut stored);
+        self.store_annotations(&mut stored);
         self.store_commands(&mut stored);
         self.store_checks_and_hooks(&mut stored);
         if let Some(secret) = stored.finish(&self.name, &mut self.container) {
@@ -46,10 +47,18 @@ impl Pod<'_> {
                 *variable = stored.variable(&name, &secret_parts(self.project, template));
             }
         }
-        for (name, template) in &service.templates.labels {
-            // The cluster itself reads these annotations.
-            let is_read = name.starts_with("steersman.io/") || service.annotations.contains_key(name);
-            if !is_read && let Some(value) = self.annotations.get_mut(name) {
+    }
+
+    /// Hides the values in labels and annotations, unless a program in the cluster has to read them. By Kubernetes'
+    /// convention, the annotations for such programs have a prefix, as in `prometheus.io/port`.
+    fn store_annotations(&mut self, stored: &mut StoredValues<'_>) {
+        let service = self.service;
+        let labels = service.templates.labels.iter();
+        let labels = labels.filter(|(name, _)| !name.starts_with("steersman.io/"));
+        let labels = labels.filter(|(name, _)| !service.annotations.contains_key(*name));
+        let annotations = service.templates.annotations.iter().filter(|(name, _)| !name.contains('/'));
+        for (name, template) in labels.chain(annotations) {
+            if let Some(value) = self.annotations.get_mut(name) {
                 *value = stored.plain(&secret_parts(self.project, template)).to_string();
             }
         }

@@ -41,6 +41,8 @@ fn no_object_but_a_secret_has_the_value_of_a_variable() {
         "healthcheck: {test: [CMD, cli, '${PW}']}",
         "post_start: [{command: 'login ${PW}'}]\n    pre_stop: [{command: [sh, -c, 'logout ${PW}']}]",
         "labels: ['auth=ann:${PW}']",
+        "annotations: ['com.example.auth=ann:${PW}']",
+        "annotations: {auth: '${PW}'}\n    labels: {auth: '${SPACED}'}",
         "environment: [PW]\n    deploy: {labels: ['auth=ann:${PW}']}",
         "x-steersman: {schedules: {a: {cron: '@daily', command: 'dump ${PW}'}, b: {cron: '@daily', command: [$PW]}}}",
         "configs: [rc]\nconfigs: {rc: {content: 'password ${PW}'}}",
@@ -70,6 +72,14 @@ fn the_text_around_a_value_stays_in_the_pod_template() {
     assert_eq!(json!(container["env"].as_array().unwrap()[4..]), written);
     let stored = ["A", "STEER_VAR_PW", "STEER_VAR_SPACED_2_OF_2"].map(|name| shop.stored(name));
     assert_eq!(stored, ["MARK-pw", "MARK-pw", "MARK b"]);
+}
+
+#[test]
+fn an_annotation_with_a_prefix_stays_readable_for_the_cluster() {
+    let shop = with_env("annotations: {prometheus.io/path: '/${PAGE}', path: '/${PAGE}'}", "PAGE=metrics", "salt");
+    let annotations = &shop.template("web")["metadata"]["annotations"];
+    assert_eq!(annotations["prometheus.io/path"], "/metrics");
+    assert_eq!(annotations["path"], "/$(STEER_VAR_PAGE)");
 }
 
 #[test]
