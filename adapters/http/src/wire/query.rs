@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use steersman_apiserver::status::Failure;
+use steersman_domain::spans;
 
 /// Decoded query parameters of a request, in order.
 #[derive(Debug, Default)]
@@ -52,13 +53,11 @@ impl<'a> Query<'a> {
         }
     }
 
-    /// Checks that `timeout` looks like a duration of Go. The client enforces it.
+    /// Checks that `timeout` is a duration in Go's notation. The client enforces it.
     pub(crate) fn check_timeout(&self) -> Result<(), Failure> {
         let text = self.get("timeout");
-        let is_duration = text.starts_with(|c: char| c.is_ascii_digit())
-            && text.ends_with(['h', 'm', 's'])
-            && text.chars().all(|c| c.is_ascii_digit() || ".hmsnuµ".contains(c));
-        match is_duration || matches!(text, "" | "0") {
+        match spans::with_units(text, &[("ns", 1e-9), ("us", 1e-6), ("µs", 1e-6)]).is_some() || matches!(text, "" | "0")
+        {
             true => Ok(()),
             false => Err(Failure::bad_request(format!(
                 "invalid timeout specified in the request URL: {text:?} is not a duration such as 30s"
