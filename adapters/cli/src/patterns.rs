@@ -1,4 +1,7 @@
-//! Patterns of paths, as in `.dockerignore`.
+//! Path patterns, as in `.dockerignore`.
+//!
+//! These patterns decide whether a variables file reaches an image, so they must match exactly what the builder matches.
+//! Glob libraries differ from Docker: they treat `**.go` as `*.go`, and `{a,b}` as a choice.
 
 use anyhow::anyhow;
 use regex::Regex;
