@@ -98,6 +98,17 @@ impl<V> Map<V> {
         self.0.is_empty()
     }
 
+    /// This is separate from `from_iter` so that the sort is compiled once per value type, instead of once per iterator.
+    fn from_unsorted(mut list: Vec<(Str, V)>) -> Self {
+        // The sort is stable, so the last of several equal keys wins, as in JSON objects.
+        list.sort_by(|a, b| a.0.cmp(&b.0));
+        list.reverse();
+        list.dedup_by(|a, b| a.0 == b.0);
+        list.reverse();
+        list.shrink_to_fit();
+        Map(list)
+    }
+
     fn find(&self, key: &str) -> Result<usize, usize> {
         self.0.binary_search_by(|(k, _)| k.as_str().cmp(key))
     }
@@ -111,14 +122,7 @@ impl<V> Omit for Map<V> {
 
 impl<K: Into<Str>, V> FromIterator<(K, V)> for Map<V> {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
-        let mut list: Vec<(Str, V)> = entries.into_iter().map(|(k, v)| (k.into(), v)).collect();
-        // The sort is stable, so the last of several equal keys wins, as in JSON objects.
-        list.sort_by(|a, b| a.0.cmp(&b.0));
-        list.reverse();
-        list.dedup_by(|a, b| a.0 == b.0);
-        list.reverse();
-        list.shrink_to_fit();
-        Map(list)
+        Map::from_unsorted(entries.into_iter().map(|(k, v)| (k.into(), v)).collect())
     }
 }
 
@@ -161,7 +165,7 @@ impl<'de, V: Deserialize<'de> + Default> Deserialize<'de> for Map<V> {
                     let value: Option<V> = map.next_value().map_err(|e| crate::entity::within(&key, e))?;
                     list.push((key, value.unwrap_or_default()));
                 }
-                Ok(list.into_iter().collect())
+                Ok(Map::from_unsorted(list))
             }
         }
         deserializer.deserialize_map(Entries(PhantomData))
