@@ -187,7 +187,7 @@ impl Executor {
             let mut context = Context::from_waker(&ready.waker);
             match ready.future {
                 None => {
-                    debug_assert_eq!(ready.id, ROOT, "only the root has no future here");
+                    assert_eq!(ready.id, ROOT, "only the root has no future here");
                     if let Poll::Ready(output) = root.as_mut().poll(&mut context) {
                         return Ok(output);
                     }

@@ -213,7 +213,7 @@ impl Block {
         }
         // Short chunks are merged with the next, because many short ones are slow to walk.
         if let Some(next) = self.chunks.get(at + 1).filter(|next| len + next.len <= WIDTH / 2) {
-            debug_assert!(next.len > 0, "empty chunks are removed");
+            assert!(next.len > 0, "empty chunks are removed");
             let mut next = self.chunks.remove(at + 1);
             self.chunks[at].take(&mut next, 0);
             self.lasts.remove(at);
