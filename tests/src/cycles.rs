@@ -4,7 +4,7 @@
 //! in. A module and the modules that it contains are one subject, so imports between them do not
 //! count. Neither do tests.
 //!
-//! Folders can form a cycle although none of their files do. [`folder_cycles`] finds those at every depth.
+//! Folders can form a cycle although none of their files do. [`Imports::folder_cycles`] finds those at every depth.
 
 use crate::tree::File;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,53 +18,92 @@ const MAX_FILES: usize = 2;
 /// Path of a module or item from the root of its crate.
 type Path = Vec<String>;
 
-/// Returns a sentence for each cycle of more than two files in the crate with this root file, such
-/// as `adapters/http/src/lib.rs`.
-#[must_use]
-pub fn import_cycles(files: &[File], root: &str) -> Vec<String> {
-    let mut errors = Vec::new();
-    for cycle in cycles_in(&imports_of_files(files, root)) {
-        if cycle.len() > MAX_FILES {
-            errors.push(format!("{root}: {} files import each other in a cycle: {}", cycle.len(), cycle.join(", ")));
+/// The imports between the files of one crate. Parsing a crate is slow without optimization, so the rules share this.
+#[derive(Debug)]
+pub struct Imports {
+    root: String,
+    /// For each file, the other files whose items it uses.
+    of_files: BTreeMap<Path, BTreeSet<Path>>,
+}
+
+impl Imports {
+    /// Parses the crate with this root file, such as `adapters/http/src/lib.rs`.
+    #[must_use]
+    pub fn of(files: &[File], root: &str) -> Self {
+        let texts = files.iter().map(|file| (file.path.as_str(), file.text.as_str())).collect();
+        let dir = root.rsplit_once('/').map_or("", |(dir, _)| dir);
+        let mut modules = Modules { texts, found: BTreeMap::new() };
+        modules.add(Path::new(), root, dir);
+        Imports { root: root.to_owned(), of_files: modules.imports() }
+    }
+
+    /// Returns a sentence for each cycle of more than two files.
+    #[must_use]
+    pub fn file_cycles(&self) -> Vec<String> {
+        let root = &self.root;
+        let mut errors = Vec::new();
+        for cycle in cycles_in(&self.of_files) {
+            if cycle.len() > MAX_FILES {
+                errors.push(format!(
+                    "{root}: {} files import each other in a cycle: {}",
+                    cycle.len(),
+                    cycle.join(", ")
+                ));
+            }
         }
+        errors
     }
-    errors
-}
 
-/// Returns the members of each cycle of more than two modules with the same parent, in the crate with this root file.
-/// The imports of a module include those of all modules within it.
-#[must_use]
-pub fn folder_cycles(files: &[File], root: &str) -> Vec<Vec<String>> {
-    cycles_in(&imports_of_siblings(files, root)).into_iter().filter(|cycle| cycle.len() > MAX_FILES).collect()
-}
-
-/// Returns a sentence for each cycle between the top-level modules of the crate with this root file. The imports of
-/// a module include those of all modules within it. Here even two modules must not import each other.
-#[must_use]
-pub fn top_level_cycles(files: &[File], root: &str) -> Vec<String> {
-    let mut imports = imports_of_siblings(files, root);
-    imports.retain(|module, _| module.len() == 1);
-    let mut errors = Vec::new();
-    for cycle in cycles_in(&imports) {
-        let names = cycle.join(", ");
-        errors.push(format!("{root}: the modules {names} import each other: move what they share below them"));
+    /// Returns the members of each cycle of more than two modules with the same parent. A module's imports include those
+    /// of all modules within it.
+    #[must_use]
+    pub fn folder_cycles(&self) -> Vec<Vec<String>> {
+        cycles_in(&self.of_siblings()).into_iter().filter(|cycle| cycle.len() > MAX_FILES).collect()
     }
-    errors
-}
 
-/// Returns a sentence for each import of one command by another. The commands are the children of the module
-/// `commands` in the crate with this root file.
-#[must_use]
-pub fn imports_between_commands(files: &[File], root: &str) -> Vec<String> {
-    let mut errors = Vec::new();
-    for (module, targets) in imports_of_files(files, root) {
-        let Some(own) = command_of(&module) else { continue };
-        for target in targets.iter().filter(|target| command_of(target).is_some_and(|other| other != own)) {
-            let [from, to] = [&module, target].map(|path| path.join("::"));
-            errors.push(format!("{root}: {from} imports {to}: move what they share out of `commands`"));
+    /// Returns a sentence for each cycle between top-level modules. Here, even two modules must not import each other.
+    #[must_use]
+    pub fn top_level_cycles(&self) -> Vec<String> {
+        let root = &self.root;
+        let mut imports = self.of_siblings();
+        imports.retain(|module, _| module.len() == 1);
+        let mut errors = Vec::new();
+        for cycle in cycles_in(&imports) {
+            let names = cycle.join(", ");
+            errors.push(format!("{root}: the modules {names} import each other: move what they share below them"));
         }
+        errors
     }
-    errors
+
+    /// Returns a sentence for each import of one command by another. The commands are the children of the module
+    /// `commands`.
+    #[must_use]
+    pub fn between_commands(&self) -> Vec<String> {
+        let root = &self.root;
+        let mut errors = Vec::new();
+        for (module, targets) in &self.of_files {
+            let Some(own) = command_of(module) else { continue };
+            for target in targets.iter().filter(|target| command_of(target).is_some_and(|other| other != own)) {
+                let [from, to] = [module, target].map(|path| path.join("::"));
+                errors.push(format!("{root}: {from} imports {to}: move what they share out of `commands`"));
+            }
+        }
+        errors
+    }
+
+    /// Returns the sibling modules that each module imports. For example, an import of `a::c::y` by `a::b::x` counts as an
+    /// import of `a::c` by `a::b`.
+    fn of_siblings(&self) -> BTreeMap<Path, BTreeSet<Path>> {
+        let mut imports: BTreeMap<Path, BTreeSet<Path>> = BTreeMap::new();
+        for (module, targets) in &self.of_files {
+            for target in targets {
+                // Neither contains the other, so both paths continue after their common parent.
+                let depth = module.iter().zip(target).take_while(|(own, other)| own == other).count();
+                imports.entry(module[..=depth].to_vec()).or_default().insert(target[..=depth].to_vec());
+            }
+        }
+        imports
+    }
 }
 
 fn command_of(module: &Path) -> Option<&str> {
@@ -74,37 +113,15 @@ fn command_of(module: &Path) -> Option<&str> {
     }
 }
 
-/// Returns for each file of a crate the other files whose items it names.
-fn imports_of_files(files: &[File], root: &str) -> BTreeMap<Path, BTreeSet<Path>> {
-    let texts: BTreeMap<&str, &str> = files.iter().map(|file| (file.path.as_str(), file.text.as_str())).collect();
-    let dir = root.rsplit_once('/').map_or("", |(dir, _)| dir);
-    let mut modules = Modules { texts, found: BTreeMap::new() };
-    modules.add(Path::new(), root, dir);
-    modules.imports()
-}
-
-/// Returns for each module the modules beside it that it imports. For example, an import of `a::c::y` by `a::b::x`
-/// counts as one of `a::c` by `a::b`.
-fn imports_of_siblings(files: &[File], root: &str) -> BTreeMap<Path, BTreeSet<Path>> {
-    let mut imports: BTreeMap<Path, BTreeSet<Path>> = BTreeMap::new();
-    for (module, targets) in imports_of_files(files, root) {
-        for target in targets {
-            // Neither contains the other, so both paths continue after their common parent.
-            let depth = module.iter().zip(&target).take_while(|(own, other)| own == other).count();
-            imports.entry(module[..=depth].to_vec()).or_default().insert(target[..=depth].to_vec());
-        }
-    }
-    imports
-}
-
 /// Returns the names in each largest group of modules that all reach each other.
 fn cycles_in(imports: &BTreeMap<Path, BTreeSet<Path>>) -> BTreeSet<Vec<String>> {
+    let reached: BTreeMap<_, _> = imports.keys().map(|module| (module, reachable(imports, module))).collect();
     let mut cycles = BTreeSet::new();
-    for module in imports.keys() {
-        let mut cycle = reachable(imports, module);
-        cycle.retain(|other| reachable(imports, other).contains(module));
+    for (module, others) in &reached {
+        let leads_back = |other: &&&Path| reached.get(*other).is_some_and(|further| further.contains(module));
+        let cycle: Vec<String> = others.iter().filter(leads_back).map(|path| path.join("::")).collect();
         if !cycle.is_empty() {
-            cycles.insert(cycle.iter().map(|path| path.join("::")).collect());
+            cycles.insert(cycle);
         }
     }
     cycles
@@ -280,7 +297,7 @@ mod tests {
     }
 
     fn cycles(files: &[(&str, &str)]) -> Vec<String> {
-        import_cycles(&tree(files), "src/lib.rs")
+        Imports::of(&tree(files), "src/lib.rs").file_cycles()
     }
 
     const LIB: (&str, &str) = ("lib.rs", "mod a; mod b; mod c;");
@@ -328,12 +345,12 @@ mod tests {
             ])
         };
         let circular = with_last_file("use crate::a::two::Two;");
-        assert!(import_cycles(&circular, "src/lib.rs").is_empty());
+        assert!(Imports::of(&circular, "src/lib.rs").file_cycles().is_empty());
         assert_eq!(
-            top_level_cycles(&circular, "src/lib.rs"),
+            Imports::of(&circular, "src/lib.rs").top_level_cycles(),
             ["src/lib.rs: the modules a, b import each other: move what they share below them"]
         );
-        assert!(top_level_cycles(&with_last_file("use super::B;"), "src/lib.rs").is_empty());
+        assert!(Imports::of(&with_last_file("use super::B;"), "src/lib.rs").top_level_cycles().is_empty());
     }
 
     #[test]
@@ -350,9 +367,12 @@ mod tests {
             ])
         };
         let circular = with_ports("use super::inside::files::File;");
-        assert!(import_cycles(&circular, "src/lib.rs").is_empty());
-        assert_eq!(folder_cycles(&circular, "src/lib.rs"), [["checks::calls", "checks::inside", "checks::ports"]]);
-        assert!(folder_cycles(&with_ports(""), "src/lib.rs").is_empty());
+        assert!(Imports::of(&circular, "src/lib.rs").file_cycles().is_empty());
+        assert_eq!(
+            Imports::of(&circular, "src/lib.rs").folder_cycles(),
+            [["checks::calls", "checks::inside", "checks::ports"]]
+        );
+        assert!(Imports::of(&with_ports(""), "src/lib.rs").folder_cycles().is_empty());
     }
 
     #[test]
@@ -385,7 +405,7 @@ mod tests {
                 ("src/commands/logs/history.rs", import),
             ];
             let files = files.map(|(path, text)| File { path: path.to_owned(), text: text.to_owned() });
-            imports_between_commands(&files, "src/lib.rs")
+            Imports::of(&files, "src/lib.rs").between_commands()
         };
         assert!(errors("use crate::shared::Select; use super::Logs;").is_empty());
         for import in ["use crate::commands::get::Select;", "fn f() { super::super::get::run() }"] {

@@ -2,10 +2,12 @@
 //! detects violations.
 
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::process::Command;
 use std::sync::OnceLock;
+use steersman_tests::cycles::Imports;
 use steersman_tests::tree::{self, File};
-use steersman_tests::{cycles, dependencies, links, messages, methods, style, tree::root};
+use steersman_tests::{dependencies, links, messages, methods, style, tree::root};
 
 /// Returns the output of a command of cargo in the workspace.
 fn cargo(args: &[&str]) -> String {
@@ -44,24 +46,28 @@ fn the_small_library_has_few_crates_and_no_c_code() {
     assert_none(&dependencies::excess_of_the_core(&tree));
 }
 
-/// Returns the root file of each crate that is not a test.
-fn crate_roots() -> impl Iterator<Item = &'static str> {
-    files().iter().map(|file| file.path.as_str()).filter(|path| {
-        !path.starts_with("tests/") && (path.ends_with("/src/lib.rs") || path.ends_with("/steer/main.rs"))
+/// Returns the imports of each crate that is not a test, by its root file.
+fn imports() -> &'static BTreeMap<&'static str, Imports> {
+    static IMPORTS: OnceLock<BTreeMap<&str, Imports>> = OnceLock::new();
+    IMPORTS.get_or_init(|| {
+        let roots = files().iter().map(|file| file.path.as_str()).filter(|path| {
+            !path.starts_with("tests/") && (path.ends_with("/src/lib.rs") || path.ends_with("/steer/main.rs"))
+        });
+        roots.map(|root| (root, Imports::of(files(), root))).collect()
     })
 }
 
 #[test]
 fn there_are_no_large_import_cycles() {
-    let errors: Vec<String> = crate_roots().flat_map(|root| cycles::import_cycles(files(), root)).collect();
+    let errors: Vec<String> = imports().values().flat_map(Imports::file_cycles).collect();
     assert_none(&errors);
 }
 
 #[test]
 fn there_are_no_large_import_cycles_between_folders() {
     let mut errors = Vec::new();
-    for root in crate_roots() {
-        for cycle in cycles::folder_cycles(files(), root) {
+    for (root, imports) in imports() {
+        for cycle in imports.folder_cycles() {
             let names = cycle.join(", ");
             errors.push(format!("{root}: the modules {names} import each other: move what they share below them"));
         }
@@ -77,13 +83,13 @@ fn top_level_modules_of_the_facade_the_client_and_the_diagnosis_have_one_directi
         "adapters/cli/src/lib.rs",
         "application/diagnosis/src/lib.rs",
     ] {
-        assert_none(&cycles::top_level_cycles(files(), root));
+        assert_none(&imports()[root].top_level_cycles());
     }
 }
 
 #[test]
 fn no_command_imports_another_command() {
-    assert_none(&cycles::imports_between_commands(files(), "adapters/cli/src/lib.rs"));
+    assert_none(&imports()["adapters/cli/src/lib.rs"].between_commands());
 }
 
 #[test]
