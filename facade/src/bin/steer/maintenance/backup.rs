@@ -95,9 +95,9 @@ pub(crate) struct Prune {
 /// Arguments of `backup restore`.
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
-    /// The path to a saved state, a name from `steer backup list` or `steer backup repository list`, the --name of a
-    /// `steer backup save`, or `latest` for the newest backup in the repository, or in the backup directory if there is
-    /// no repository. Default with --namespace: `latest`
+    /// A saved state's path, a name from `steer backup list` or `steer backup repository list`, or the --name of a
+    /// `steer backup save`. `latest` is the newest backup in the repository if there is one, or else in the backup
+    /// directory. Default with --namespace: `latest`
     #[arg(value_name = "NAME|FILE", required_unless_present = "namespace")]
     backup: Option<PathBuf>,
     /// Restore only this namespace, from the running cluster's repository
