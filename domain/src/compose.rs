@@ -38,6 +38,12 @@ pub const EDITION: &str = "steersman.io/compose-edition";
 /// The prefix of the label that puts a pod on a Compose network. It is followed by the network name.
 pub const NETWORK_LABEL_PREFIX: &str = "network.steersman.io/";
 
+/// The suffix of the Service through which the gateway reaches a Compose service's site, as in `web-http`.
+pub const SITE_SERVICE_SUFFIX: &str = "-http";
+
+/// The suffix of the Secret that holds a config with secret values. It keeps the name apart from a secret's.
+pub const CONFIG_SECRET_SUFFIX: &str = ".config";
+
 /// Docker's resolver address, where a project's pods can also reach the cluster DNS.
 pub const DOCKER_RESOLVER: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(127, 0, 0, 11), 53);
 

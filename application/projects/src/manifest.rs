@@ -58,6 +58,19 @@ pub(crate) fn last_applied(current: &Value) -> Value {
     serde_json::from_str(text).unwrap_or_default()
 }
 
+/// Changes a manifest, and the copy of it that the next apply or deploy compares with its files. Both this function and
+/// `change` return whether they changed anything.
+pub(crate) fn edit(manifest: &mut Value, change: impl Fn(&mut Value) -> bool) -> bool {
+    if !change(manifest) {
+        return false;
+    }
+    let mut applied = last_applied(manifest);
+    if !applied.is_null() && change(&mut applied) {
+        manifest["metadata"]["annotations"][LAST_APPLIED] = applied.to_string().into();
+    }
+    true
+}
+
 /// Returns a manifest's kind and name.
 pub(crate) fn reference(manifest: &Value) -> Reference {
     Reference { kind: object_kind(manifest).1.to_owned(), name: typed::metadata(manifest).name.into() }

@@ -10,6 +10,7 @@ use crate::model::{FileMount, FileObject, Place, Project, Service, Volume};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use std::collections::{BTreeMap, BTreeSet};
+use steersman_domain::compose::CONFIG_SECRET_SUFFIX;
 use steersman_domain::{ConfigMap, Map, PersistentVolumeClaim, Secret};
 
 /// The request of every claim. Docker's volumes have no size, and local volumes do not enforce theirs.
@@ -157,8 +158,7 @@ impl FileKind {
         let entry = &self.entries(project)[key];
         let name = names::shared_name(key, &entry.name, entry.external, &entry.keys);
         if self == FileKind::Config && !entry.external && secret_parts(project, &entry.template).has_variables() {
-            // A secret can have the same name as a config.
-            return (FileKind::Secret, format!("{name}.config"));
+            return (FileKind::Secret, format!("{name}{CONFIG_SECRET_SUFFIX}"));
         }
         (self, name)
     }

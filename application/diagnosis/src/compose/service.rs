@@ -4,7 +4,7 @@ use crate::finding::ObjectRef;
 use crate::labels::pod_template;
 use crate::view::View;
 use steersman_domain::compose::{
-    ALIASES, EDITION, FILES, LINES, Lines, PROJECT_LABEL, SERVICE_KEY, SERVICE_LABEL, items,
+    ALIASES, EDITION, FILES, LINES, Lines, PROJECT_LABEL, SERVICE_KEY, SERVICE_LABEL, SITE_SERVICE_SUFFIX, items,
 };
 use steersman_domain::{Key, Kind, Object, ObjectMeta, Pod, PodTemplateSpec, Str};
 
@@ -86,7 +86,7 @@ impl<'a> ComposeService<'a> {
 
     /// Returns whether an object is the Service that `x-steersman` creates for its site.
     pub(super) fn is_site_backend(self, object: &ObjectRef) -> bool {
-        object.kind == "Service" && object.name.strip_suffix("-http") == Some(self.object_name())
+        object.kind == "Service" && object.name.strip_suffix(SITE_SERVICE_SUFFIX) == Some(self.object_name())
     }
 
     /// Returns whether a host name leads to it from the other containers of its project.

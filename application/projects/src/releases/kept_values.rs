@@ -8,8 +8,7 @@ pub(super) mod configs;
 mod containers;
 
 use super::diff::secret_filter;
-use crate::api::LAST_APPLIED;
-use crate::manifest::last_applied;
+use crate::manifest::edit;
 use crate::typed;
 use crate::variables::{StoredValues, secrets_of_record};
 use base64::Engine as _;
@@ -158,16 +157,7 @@ impl RevertedValues {
             let parts: Vec<&Reverted> = sources.flat_map(|(_, all)| all).filter(|it| keep.includes_part(it)).collect();
             let data = self.in_secrets.get(reference).into_iter().flatten().filter(|(key, _)| keep.includes_key(key));
             let data: BTreeMap<&String, &Value> = data.collect();
-            let edit = |manifest: &mut Value| containers::replace(manifest, &parts) | replace_data(manifest, &data);
-            if !edit(manifest) {
-                continue;
-            }
-            is_changed = true;
-            // The next apply or deploy compares its files with this copy of the manifest.
-            let mut applied = last_applied(manifest);
-            if edit(&mut applied) {
-                manifest["metadata"]["annotations"][LAST_APPLIED] = applied.to_string().into();
-            }
+            is_changed |= edit(manifest, |copy| containers::replace(copy, &parts) | replace_data(copy, &data));
         }
         if is_changed {
             self.keep_variables_secrets(target);

@@ -9,6 +9,7 @@ use crate::translate::other_keys::EXTENSION;
 use crate::translate::traefik;
 use crate::translate::variables::secret_parts;
 use serde_json::{Value, json};
+use steersman_domain::compose::SITE_SERVICE_SUFFIX;
 use steersman_domain::views::ingress::CHECK_PATH;
 use steersman_domain::{ServicePort, ServiceSpec, Str};
 
@@ -102,7 +103,7 @@ impl Pod<'_> {
         }
         self.site_port = Some(port);
 
-        let backend = format!("{}-http", self.name);
+        let backend = format!("{}{SITE_SERVICE_SUFFIX}", self.name);
         let app_protocol = published.and_then(|published| published.app_protocol.as_ref()).map(Str::from);
         let ports =
             vec![ServicePort { name: "http".into(), port: port.into(), app_protocol, ..ServicePort::default() }];

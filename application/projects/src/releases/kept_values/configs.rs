@@ -4,8 +4,7 @@
 //! restore each value like any other, and keeps the values hidden from viewers.
 
 use super::containers::values_at_marks;
-use crate::api::LAST_APPLIED;
-use crate::manifest::{items, last_applied, pod_spec};
+use crate::manifest::{edit, items, pod_spec};
 use crate::typed;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -17,6 +16,7 @@ use steersman_application::pod::config::expand;
 use steersman_application::releases::{Record, Reference};
 use steersman_compose::{CONFIG_TEMPLATE_KEY, CONFIG_VARIABLE_PREFIX};
 use steersman_domain::Secret;
+use steersman_domain::compose::CONFIG_SECRET_SUFFIX;
 
 /// A config split into its text, such as `password=$(PW)`, and its variable values.
 #[derive(Debug, Default)]
@@ -78,7 +78,8 @@ fn mark(template: &str) -> (String, Vec<String>) {
 pub(in crate::releases) fn move_to_secrets(target: &mut Record, running: &Record) -> bool {
     let mut moved = BTreeMap::new();
     for entry in target.objects.iter_mut().filter(|entry| entry.reference.kind == "ConfigMap") {
-        let reference = Reference { kind: "Secret".to_owned(), name: format!("{}.config", entry.reference.name) };
+        let name = format!("{}{CONFIG_SECRET_SUFFIX}", entry.reference.name);
+        let reference = Reference { kind: "Secret".to_owned(), name };
         let Some(position) = target.removed.iter().position(|removed| *removed == reference) else { continue };
         let current = running.objects.iter().find(|current| current.reference == reference);
         let Some((current, data)) = current.and_then(|it| Some((it, secret_data(&entry.manifest, &it.manifest)?)))
@@ -86,7 +87,7 @@ pub(in crate::releases) fn move_to_secrets(target: &mut Record, running: &Record
             continue;
         };
         entry.manifest.clone_from(&current.manifest);
-        edit(&mut entry.manifest, |manifest| manifest["data"] = data.clone());
+        edit(&mut entry.manifest, |manifest| std::mem::replace(&mut manifest["data"], data.clone()) != data);
         target.removed.remove(position);
         let old = std::mem::replace(&mut entry.reference, reference);
         moved.insert(old.name, entry.reference.name.clone());
@@ -116,20 +117,10 @@ fn secret_data(config_map: &Value, current: &Value) -> Option<Value> {
     Some(data)
 }
 
-/// Changes a manifest, and the copy of it that the next apply or deploy compares with its files.
-fn edit(manifest: &mut Value, change: impl Fn(&mut Value)) {
-    change(manifest);
-    let before = last_applied(manifest);
-    let mut applied = before.clone();
-    change(&mut applied);
-    if applied != before && manifest["metadata"]["annotations"].get(LAST_APPLIED).is_some() {
-        manifest["metadata"]["annotations"][LAST_APPLIED] = applied.to_string().into();
-    }
-}
-
-/// Points a workload's ConfigMap volumes at the Secrets that replace them.
-fn mount_secrets(manifest: &mut Value, secrets: &BTreeMap<String, String>) {
-    let Some(spec) = pod_spec(manifest) else { return };
+/// Points a workload's ConfigMap volumes at the Secrets that replace them. Returns whether it had any.
+fn mount_secrets(manifest: &mut Value, secrets: &BTreeMap<String, String>) -> bool {
+    let Some(spec) = pod_spec(manifest) else { return false };
+    let mut is_changed = false;
     for volume in items(spec, "volumes").filter_map(Value::as_object_mut) {
         let name = volume.get("configMap").and_then(|source| source["name"].as_str());
         let Some(secret) = name.and_then(|name| secrets.get(name)) else { continue };
@@ -137,7 +128,9 @@ fn mount_secrets(manifest: &mut Value, secrets: &BTreeMap<String, String>) {
         source.remove("name");
         source.insert("secretName".to_owned(), secret.as_str().into());
         volume.insert("secret".to_owned(), source.into());
+        is_changed = true;
     }
+    is_changed
 }
 
 #[cfg(test)]
