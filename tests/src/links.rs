@@ -51,9 +51,7 @@ fn anchors(text: &str) -> BTreeSet<String> {
         let slug = heading.to_lowercase().replace(' ', "-");
         slug.chars().filter(|ch| ch.is_alphanumeric() || matches!(ch, '-' | '_')).collect()
     };
-    // A renamed heading keeps its old anchor, so that links from outside the repository still work.
-    let explicit = prose(text).filter_map(|line| line.strip_prefix("<a id=\"")?.strip_suffix("\"></a>"));
-    headings.map(anchor).chain(explicit.map(str::to_owned)).collect()
+    headings.map(anchor).collect()
 }
 
 /// Returns the path from the root for a link on a page.

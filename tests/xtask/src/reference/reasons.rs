@@ -20,8 +20,6 @@ const COMPOSED: [&str; 3] = ["LivenessProbe", "ReadinessProbe", "StartupProbe"];
 const HEAD: &str = "\
 # Finding reasons
 
-<a id=\"reasons-of-findings\"></a>
-
 Every [`steer why`](../guides/diagnosis.md) finding has a `reason`, which you can match on in scripts, alerts and the
 `steersman.io/accepted-findings` annotation. A finding based on a condition, an Event or a container state may pass
 through the reason from that source, so you may also see reasons from other controllers that are not listed here.
