@@ -36,7 +36,7 @@ pub struct SchedulerCore {
     /// True if a panic has interrupted a change of `nodes`. Nothing is decided until the next reset.
     pub(super) is_damaged: bool,
     /// True if the host program has replaced the built-in scheduler.
-    is_custom: bool,
+    pub(super) is_custom: bool,
     /// Pods with scheduling gates.
     gated: BTreeSet<Key>,
     pub(super) records: Records,
@@ -296,7 +296,10 @@ impl SchedulerCore {
                 None => volumes_taken = true,
             }
         }
-        if requested.is_empty() && !volumes_taken {
+        if volumes_taken {
+            return Group::Waits(pods().flat_map(|pod| self.retry_volumes(pod)).collect());
+        }
+        if requested.is_empty() {
             return Group::Together(pass.binds(decisions).into_iter().chain(bound.into_values().flatten()).collect());
         }
         let mut writes = Vec::new();
@@ -304,18 +307,13 @@ impl SchedulerCore {
             let key = pod.key();
             let now = self.clock.now();
             self.nodes.remove_pod(&key);
-            if volumes_taken {
-                self.queue.failed(&key, self.clock.monotonic());
-                self.records.record_failure(&key, "its volumes were bound to other claims in the meantime".into(), now);
-                continue;
-            }
             let awaited: Vec<&str> = requested.values().map(|(_, awaited)| awaited.as_str()).collect();
             let reason = format!("waiting for {}", awaited.join(", and for "));
             self.queue.unschedulable(&key);
             writes.extend(self.unschedulable_writes(pod, &reason, ""));
             self.records.record_volume_wait(&key, reason, now);
         }
-        let requested = requested.into_values().map(|(write, _)| write).filter(|_| !volumes_taken);
+        let requested = requested.into_values().map(|(write, _)| write);
         Group::Waits(requested.chain(writes).collect())
     }
 

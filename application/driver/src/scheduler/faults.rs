@@ -48,10 +48,45 @@ impl SchedulerCore {
         let is_valid = |(decision, pod): (&Decision, &Arc<Pod>)| {
             decision.pod.metadata.uid == pod.metadata.uid && self.unknown_node(decision).is_none()
         };
-        if decisions.len() == pods.len() && decisions.iter().zip(pods).all(is_valid) {
-            return decisions;
+        let are_valid = decisions.len() == pods.len() && decisions.iter().zip(pods).all(is_valid);
+        let decisions = if are_valid { decisions } else { self.keep_valid(decisions, pods, reports) };
+        if self.is_custom {
+            self.assume_placements(&decisions);
         }
-        self.keep_valid(decisions, pods, reports)
+        decisions
+    }
+
+    /// Puts each pod on its chosen node in the index, where its volumes are planned. A custom `place_batch` may not have
+    /// assumed the pod, or may have changed its mind afterwards.
+    fn assume_placements(&mut self, decisions: &[Decision]) {
+        for Decision { pod, placement, .. } in decisions {
+            if let Placement::Node(node) = placement
+                && self.nodes.node_of(&pod.key()) != Some(node)
+            {
+                self.nodes.assume(pod, node, &self.context);
+            }
+        }
+    }
+
+    /// Handles a pod whose volumes cannot be bound on its node, and returns the writes that report it.
+    pub(super) fn retry_volumes(&mut self, pod: &Arc<Pod>) -> Vec<Write> {
+        let key = pod.key();
+        let node = self.nodes.node_of(&key).cloned().unwrap_or_default();
+        self.nodes.remove_pod(&key);
+        self.queue.failed(&key, self.clock.monotonic());
+        let obstacle = self.nodes.volume_obstacle(pod, &node);
+        // The built-in scheduler has checked the volumes, so for its pods this is a race with another claim.
+        if let Some(obstacle) = obstacle
+            && self.is_custom
+        {
+            return self.report_error(pod, format!("the pod's volumes cannot be bound on {node}: {obstacle}"));
+        }
+        self.records.record_failure(
+            &key,
+            "its volumes were bound to other claims in the meantime".into(),
+            self.clock.now(),
+        );
+        Vec::new()
     }
 
     fn keep_valid(&mut self, decisions: Vec<Decision>, pods: &[Arc<Pod>], reports: &mut Vec<Write>) -> Vec<Decision> {
