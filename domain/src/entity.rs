@@ -7,7 +7,7 @@ mod preserved;
 
 use crate::Str;
 pub use preserved::Preserved;
-pub(crate) use preserved::{is_in_name_order, serialize_in_name_order};
+pub(crate) use preserved::{IGNORED_IN_EXTRA, is_in_name_order, serialize_in_name_order};
 use serde::de::{Deserialize, DeserializeOwned, Deserializer, Error, Visitor};
 use serde_json::value::RawValue;
 use std::borrow::Cow;

@@ -159,6 +159,14 @@ pub fn validate_create_in(version: KubernetesVersion, object: &Object) -> Vec<Fi
     violations
 }
 
+/// Returns the struct fields that a program has put in `extra`. Encoding drops them, so check before you encode.
+pub fn misplaced_fields(object: &Object) -> Vec<FieldError> {
+    let mut errors = Errors::default();
+    field_types::check(object, &mut errors);
+    errors.strict.retain(|error| error.detail == crate::entity::IGNORED_IN_EXTRA);
+    errors.strict
+}
+
 /// Returns an object's violations of the ratcheting rules, which are tolerated if it was stored before those rules
 /// existed.
 pub fn tolerated(object: &Object) -> Vec<FieldError> {

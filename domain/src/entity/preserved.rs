@@ -12,6 +12,9 @@ use serde_json::value::{RawValue, to_raw_value};
 use std::fmt;
 use std::sync::Arc;
 
+/// The problem with an entry of `extra` that has the name of a preserved field.
+pub(crate) const IGNORED_IN_EXTRA: &str = "is ignored in `extra`: set the struct field instead";
+
 /// An optional field that is decoded once, and keeps its original JSON.
 ///
 /// The field is the size of one pointer and is cheap to clone. Two fields are equal if their JSON is equal. To change
@@ -79,7 +82,7 @@ impl<T: DeserializeOwned> Preserved<T> {
     /// Returns the reason why a value that the writer gave for this field would be ignored.
     pub(crate) fn problem(&self, name: &str, extra: &Extra) -> Option<String> {
         match extra.get(name) {
-            Some(_) => Some("is ignored in `extra`: set the struct field instead".to_owned()),
+            Some(_) => Some(IGNORED_IN_EXTRA.to_owned()),
             None => self.type_error(),
         }
     }

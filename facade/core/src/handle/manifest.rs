@@ -11,6 +11,7 @@ use steersman_apiserver::write::decode::decode_object;
 use steersman_application::client::{ApiError, Client, Part, Selection};
 use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;
 use steersman_domain::dynamic::definition;
+use steersman_domain::validate::misplaced_fields;
 use steersman_domain::{Object, Stored, Time};
 use steersman_kubernetes::k4s::kind_of;
 use steersman_kubernetes::{
@@ -53,6 +54,10 @@ pub(super) async fn apply(client: &dyn Client, yaml: &str, now: Time) -> Result<
 
 /// Returns the object with the defaults of its kind, as the API sets them for remote clients.
 pub(crate) fn with_defaults(object: &Object) -> Result<Object, ApiError> {
+    let errors = misplaced_fields(object);
+    if !errors.is_empty() {
+        return Err(ApiError::Invalid { key: object.key(), errors });
+    }
     let kind = object.kind();
     let info = object.kind().info();
     let invalid = |error: String| ApiError::BadRequest(format!("{kind} {:?}: {error}", object.meta().name));

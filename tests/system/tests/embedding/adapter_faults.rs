@@ -348,6 +348,68 @@ fn a_pod_that_the_scheduler_leaves_out_is_reported_and_tried_again() {
 }
 
 #[test]
+fn a_custom_scheduler_gets_its_pods_volumes_bound_or_the_reason_reported() {
+    /// Picks the first node, without assuming its pods.
+    struct FirstNode;
+    impl Scheduler for FirstNode {
+        fn place(&self, _: &Pod, nodes: &dyn NodeView) -> Placement {
+            let first = nodes.nodes().next().map(|(node, _)| Placement::Node(node.metadata.name.clone()));
+            first.unwrap_or_else(|| Placement::Unschedulable("there is no node".into()))
+        }
+
+        fn place_batch(&self, pods: &[Arc<Pod>], nodes: &mut dyn BatchView) -> Vec<Decision> {
+            let decide = |pod: &Arc<Pod>| {
+                let placement = self.place(pod, nodes);
+                Decision { pod: pod.clone(), placement, verdicts: NodeVerdicts::default(), nodes: nodes.node_count() }
+            };
+            pods.iter().map(decide).collect()
+        }
+    }
+    const CLASS: &str = "{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: late}, \
+        provisioner: steersman.io/local, volumeBindingMode: WaitForFirstConsumer}";
+    let claim = |name: &str, class: &str| {
+        let spec = format!(
+            "storageClassName: {class}, accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 1Mi}}}}"
+        );
+        format!("{{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {{name: {name}}}, spec: {{{spec}}}}}")
+    };
+    let with_claim = |name: &str| {
+        let volumes = format!("spec: {{volumes: [{{name: v, persistentVolumeClaim: {{claimName: {name}}}}}], ");
+        pod(name, 0).replace("spec: {", &volumes)
+    };
+    simulate(builder().scheduling(Scheduling::default().placed_by(Arc::new(FirstNode))), async |cluster| {
+        let claims = [CLASS.to_owned(), claim("present", "late"), claim("classless", "absent")];
+        cluster.apply(&claims.join("\n---\n")).await.expect("applied");
+        cluster.apply(&["present", "missing", "classless"].map(with_claim).join("\n---\n")).await.expect("applied");
+        is_ready(cluster, "present").await;
+        has_warning(cluster, "missing", "FailedScheduling", "\"missing\" not found").await;
+        has_warning(cluster, "classless", "FailedScheduling", "volumes cannot be bound").await;
+
+        cluster.apply(&claim("missing", "late")).await.expect("applied");
+        is_ready(cluster, "missing").await;
+    });
+}
+
+#[test]
+fn a_struct_field_in_extra_is_rejected_instead_of_dropped() {
+    simulate(builder(), async |cluster| {
+        cluster.apply(&pod("stored", 0)).await.expect("applied");
+        let stored = cluster.get::<Pod>("default", "stored").await.expect("exists");
+        for (field, json) in [("hostUsers", "false"), ("hostNetwork", "true"), ("resources", "{}")] {
+            let value = || serde_json::value::RawValue::from_string(json.to_owned()).expect("JSON");
+            let mut new = Pod { spec: stored.spec.clone(), ..Pod::default() };
+            new.metadata.name = "new".into();
+            new.spec.extra.insert(field, value());
+            let created = cluster.create(new).await;
+            let edited = cluster.edit("default", "stored", |pod: &mut Pod| pod.spec.extra.insert(field, value())).await;
+            for error in [created, edited].map(|result| result.expect_err(field).to_string()) {
+                assert!(error.contains(&format!("spec.{field}")) && error.contains("set the struct field"), "{error}");
+            }
+        }
+    });
+}
+
+#[test]
 fn an_invalid_number_of_replicas_is_reported_and_blamed_on_the_autoscaler() {
     let mut scaler = MockAutoScaler::new();
     scaler
