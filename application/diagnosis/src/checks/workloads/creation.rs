@@ -48,8 +48,6 @@ const REFUSALS: &[Refusal] = &[
     Refusal { phrases: &["is invalid"], reason: "InvalidTemplate", remedy: "Fix that field in the template." },
 ];
 
-const UNKNOWN_REFUSAL: Refusal = Refusal { phrases: &[], reason: "FailedCreate", remedy: "" };
-
 /// Reports the resources of a quota that are used up.
 pub(crate) fn exhausted(quota: &ResourceQuota) -> Vec<Finding> {
     let key = quota.key();
@@ -97,7 +95,11 @@ fn named_dependency(namespace: &str, message: &str) -> Option<Key> {
 
 /// Quotes a refusal that leads to no other object.
 fn quoted_refusal(workload: &Key, message: &str) -> Finding {
-    let refusal = REFUSALS.iter().find(|refusal| mentions(message, refusal.phrases)).unwrap_or(&UNKNOWN_REFUSAL);
+    let Some(refusal) = REFUSALS.iter().find(|refusal| mentions(message, refusal.phrases)) else {
+        // This may be a temporary outage instead of a rejection.
+        return Finding::error(workload, "FailedCreate", format!("its pods cannot be created: {message}"))
+            .suspect(workload);
+    };
     Finding::error(workload, refusal.reason, format!("its pods are rejected: {message}"))
         .remedy(refusal.remedy)
         .suspect(workload)
