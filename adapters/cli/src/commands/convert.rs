@@ -69,8 +69,8 @@ pub fn run(convert: &Convert) -> anyhow::Result<()> {
     }
     if let Some(place) = &compose.translation.host_path {
         out::eprintln(format!(
-            "note: {place}: the manifests use paths on this machine. In a multi-node cluster, add a nodeSelector to \
-             the pods that mount them"
+            "note: {place}: the manifests use paths or devices on this machine. In a multi-node cluster, add a \
+             nodeSelector to the pods that use them"
         ));
     }
     compose.note_devices();
