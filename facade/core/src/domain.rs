@@ -27,6 +27,13 @@ pub mod healing {
     pub use steersman_domain::healing::{Departure, HealingEvent, HealingKind, HealingRule};
 }
 
+/// The settings that restrict a container, which a [`Runtime`](ports::Runtime) must enforce or refuse.
+pub mod restrictions {
+    pub use steersman_domain::restrictions::{
+        MountOptions, RecursiveReadOnly, Restrictions, SeccompSource, Ulimit, UlimitResource,
+    };
+}
+
 /// The metric values that a [`Meter`](ports::Meter) reports.
 pub mod meter {
     pub use steersman_domain::meter::HistogramSnapshot;
