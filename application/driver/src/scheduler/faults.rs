@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use steersman_application::client::Write;
 use steersman_application::limits::TooLarge;
+use steersman_application::scheduling::filters::VolumeBinding;
 use steersman_application::scheduling::place_with;
 use steersman_domain::ports::{Decision, Placement};
 use steersman_domain::{Key, Pod, Resource as _};
@@ -74,7 +75,7 @@ impl SchedulerCore {
         let node = self.nodes.node_of(&key).cloned().unwrap_or_default();
         self.nodes.remove_pod(&key);
         self.queue.failed(&key, self.clock.monotonic());
-        let obstacle = self.nodes.volume_obstacle(pod, &node);
+        let obstacle = VolumeBinding::obstacle(&self.nodes, pod, &node);
         // The built-in scheduler has checked the volumes, so for its pods this is a race with another claim.
         if let Some(obstacle) = obstacle
             && self.is_custom

@@ -3,11 +3,21 @@
 //! and messages: kube-scheduler `plugins/volumebinding`.
 
 use crate::scheduling::index::volumes::VolumeRequirements;
-use crate::scheduling::{Basis, CycleInput, Demand, Filter, NodeInfo, PreparedFilter, Reason};
+use crate::scheduling::{Basis, CycleInput, Demand, Filter, NodeInfo, Nodes, PreparedFilter, Reason};
+use steersman_domain::Pod;
 
 /// The `VolumeBinding` filter.
 #[derive(Clone, Copy, Debug)]
 pub struct VolumeBinding;
+
+impl VolumeBinding {
+    /// Returns why an unplaced pod cannot get its volumes on a node, or `None` if it can.
+    pub fn obstacle(nodes: &Nodes, pod: &Pod, node: &str) -> Option<Reason> {
+        let required = nodes.volumes.requirements(pod)?;
+        let node = nodes.get(node)?;
+        if required.passes(node) { None } else { Some(required.explain(node)) }
+    }
+}
 
 impl Filter for VolumeBinding {
     fn name(&self) -> &'static str {

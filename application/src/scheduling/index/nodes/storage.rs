@@ -2,7 +2,6 @@
 
 use super::Nodes;
 use crate::scheduling::index::volumes::VolumeWrites;
-use crate::scheduling::{PreparedFilter as _, Reason};
 use std::sync::Arc;
 use steersman_domain::{Key, Object, PersistentVolume, PersistentVolumeClaim, Pod, StorageClass};
 
@@ -60,13 +59,6 @@ impl Nodes {
     /// Returns whether claims of the pod are bound together with it.
     pub fn has_unbound_volumes(&self, pod: &Pod) -> bool {
         self.volumes.has_unbound_claims(pod)
-    }
-
-    /// Returns why an unplaced pod cannot get its volumes on a node, in the words of the `VolumeBinding` filter.
-    pub fn volume_obstacle(&self, pod: &Pod, node: &str) -> Option<Reason> {
-        let required = self.volumes.requirements(pod)?;
-        let node = self.get(node)?;
-        if required.passes(node) { None } else { Some(required.explain(node)) }
     }
 
     /// Returns the writes that give a placed pod its volumes; `None`: that is impossible on its
