@@ -24,6 +24,9 @@ pub(super) enum CallError {
     Panicked(String),
     #[error("did not respond within {} s", CALL_TIMEOUT.as_secs())]
     TimedOut,
+    /// The call was abandoned early, so that it would not hold up other objects.
+    #[error("did not respond within {} s", .0.as_secs())]
+    Abandoned(Duration),
 }
 
 impl CallError {

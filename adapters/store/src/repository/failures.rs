@@ -10,6 +10,10 @@ use steersman_domain::{Key, Uid};
 const MAX_FAILURES: usize = 64;
 /// The time for which a failure counts, unless its subject is written before.
 const LIFETIME: Duration = Duration::from_secs(120);
+/// A failed call that took this long counts as slow. The rest of its commit then fails with it.
+pub(super) const SLOW_CALL: Duration = Duration::from_secs(1);
+/// How long a controller's writes fail without a call, after one of them was slow.
+const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 /// The objects that a call is for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +45,8 @@ pub(super) struct Failure {
     pub(super) was_slow: bool,
     /// By the monotonic clock.
     pub(super) at: Duration,
+    /// When the last attempt ended, which may have been abandoned early.
+    pub(super) tried_at: Duration,
 }
 
 #[derive(Debug, Default)]
@@ -49,9 +55,34 @@ pub(super) struct Failures {
     recent: VecDeque<Failure>,
     /// True if no call has succeeded since the last failure.
     pub(super) is_outage: bool,
+    /// How long the last successful call took.
+    pub(super) usual_duration: Duration,
 }
 
 impl Failures {
+    /// Returns the timeout for a call that is likely to hang. It is long enough for a repository that is merely slow.
+    pub(super) fn short_timeout(&self) -> Duration {
+        SLOW_CALL.max(self.usual_duration * 2)
+    }
+
+    /// Returns whether a recent call for this subject kept other writes waiting.
+    pub(super) fn was_slow(&self, subject: &Subject, now: Duration) -> bool {
+        self.current(now).any(|failure| failure.was_slow && failure.subject == *subject)
+    }
+
+    /// Returns the failure to repeat if it is too soon to try this subject again. That applies only to controllers, which
+    /// retry so quickly that their attempts would keep the repository busy all the time.
+    pub(super) fn too_soon(&self, subject: &Subject, now: Duration) -> Option<&Failure> {
+        let is_recent = |failure: &&Failure| failure.was_slow && now < failure.tried_at + RETRY_PAUSE;
+        let failure = self.current(now).find(|failure| failure.subject == *subject).filter(is_recent);
+        failure.filter(|_| matches!(subject, Subject::Controller(_)))
+    }
+
+    /// Records an abandoned attempt. It does not extend the failure's lifetime, so the subject gets the full timeout again.
+    pub(super) fn add_attempt(&mut self, subject: &Subject, now: Duration) {
+        self.recent.iter_mut().filter(|failure| failure.subject == *subject).for_each(|failure| failure.tried_at = now);
+    }
+
     pub(super) fn add(&mut self, failure: Failure) {
         self.forget(&failure.subject);
         self.recent.push_front(failure);

@@ -8,7 +8,7 @@
 
 use super::calls::{CallError, Repositories, port_of};
 use super::content::Content;
-use super::failures::{Failure, Failures, Subject};
+use super::failures::{Failure, Failures, SLOW_CALL, Subject};
 use crate::memory::CurrentState;
 use async_trait::async_trait;
 use std::collections::BTreeSet;
@@ -21,8 +21,6 @@ use steersman_domain::ports::{
 use steersman_domain::{Backoff, Key, Kind, Object, Revision, Stored, Time};
 use tokio::sync::{Mutex, MutexGuard, watch};
 
-/// The duration from which a failed call counts as slow. The rest of its commit then fails with it.
-const SLOW_CALL: Duration = Duration::from_secs(1);
 /// The interval between attempts to take back failed writes, and between checks of the lock.
 const REPAIR: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(30));
 const LOST_LOCK: &str = "another cluster has taken over the repositories: stop this one";
@@ -67,6 +65,16 @@ fn describe(key: &Key, error: &CallError) -> String {
     message
 }
 
+/// Which changes from failed writes to take back.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Settle {
+    /// Those that have not been tried yet.
+    New,
+    All,
+    /// All of them, with the full timeout, because no other write is waiting.
+    AllBeforeStop,
+}
+
 /// A store whose pods and nodes are also in repositories.
 pub struct WriteThroughStore {
     inner: Arc<dyn Store>,
@@ -104,7 +112,7 @@ impl WriteThroughStore {
         let lock = repositories.lock().await.map_err(|error| {
             let hint = match error {
                 CallError::TimedOut => ": if another cluster uses these `repositories`, stop it first",
-                CallError::Returned(_) | CallError::Rejected(_) | CallError::Panicked(_) => "",
+                _ => "",
             };
             StoreError::Unavailable(format!("cannot acquire the lock on the PodRepository, which {error}{hint}"))
         })?;
@@ -132,7 +140,7 @@ impl WriteThroughStore {
         let mut pause = REPAIR.first;
         while !self.pods.has_lost_lock(RepositoryLock::Cluster) {
             self.clock.sleep(pause).await;
-            let is_settled = self.settle(&mut *self.content.lock().await, true).await;
+            let is_settled = self.settle(&mut *self.content.lock().await, Settle::All).await;
             pause = if is_settled { REPAIR.first } else { REPAIR.after(pause) };
         }
         LOST_LOCK
@@ -154,7 +162,7 @@ impl WriteThroughStore {
 
     /// Waits for the running commit, and takes back what failed commits have left in the repositories.
     pub async fn flush(&self) {
-        self.settle(&mut *self.content.lock().await, true).await;
+        self.settle(&mut *self.content.lock().await, Settle::AllBeforeStop).await;
     }
 
     /// Leaves the repositories to the next cluster. Later writes of pods and nodes are rejected.
@@ -185,7 +193,7 @@ impl WriteThroughStore {
     async fn end(&self, content: &mut Content, timeouts: &watch::Receiver<String>) {
         // The caller has waited long enough for a repository that hangs.
         if !timeouts.has_changed().unwrap_or_default() {
-            self.settle(content, false).await;
+            self.settle(content, Settle::New).await;
         }
     }
 
@@ -198,7 +206,10 @@ impl WriteThroughStore {
             slow.clear();
         }
         let earlier_failure = |op: &Op| {
-            let failure = slow.iter().find(|failure| failure.subject == Subject::of(op))?;
+            let subject = Subject::of(op);
+            let failures = self.failures.lock();
+            let failure = slow.iter().find(|failure| failure.subject == subject);
+            let failure = failure.or_else(|| failures.too_soon(&subject, self.clock.monotonic()))?;
             Some(TxnError::Failed {
                 key: Some(op.key().clone()),
                 error: StoreError::Unavailable(failure.message.clone()),
@@ -241,7 +252,8 @@ impl WriteThroughStore {
         let ops: Vec<&Op> = accepted.flat_map(|(txn, _)| repository_ops(txn)).collect();
         let mut written = Vec::new();
         for op in ops {
-            self.observe(op.key(), Subject::of(op), content.write(op)).await?;
+            let was_slow = self.failures.lock().was_slow(&Subject::of(op), self.clock.monotonic());
+            self.observe(op.key(), Subject::of(op), self.hurry(was_slow, content.write(op))).await?;
             self.failures.lock().forget(&Subject::of(op));
             written.push(op.key().clone());
         }
@@ -285,6 +297,16 @@ impl WriteThroughStore {
         Ok(predicted)
     }
 
+    /// Gives calls only a short timeout if they are likely to hang, because every other write waits for them.
+    async fn hurry(&self, may_hang: bool, calls: impl Future<Output = Result<(), CallError>>) -> Result<(), CallError> {
+        let timeout = self.failures.lock().short_timeout();
+        tokio::select! {
+            biased;
+            result = calls => result,
+            () = async { self.clock.sleep(timeout).await }, if may_hang => Err(CallError::Abandoned(timeout)),
+        }
+    }
+
     /// Runs calls for a key, notes their outcome, and passes a timeout on to the commits that wait.
     async fn observe(
         &self,
@@ -298,9 +320,13 @@ impl WriteThroughStore {
         let was_slow = at.saturating_sub(began) >= SLOW_CALL;
         let mut failures = self.failures.lock();
         match &result {
-            Ok(()) | Err(CallError::Rejected(_)) => failures.is_outage = false,
+            Ok(()) | Err(CallError::Rejected(_)) => {
+                failures.is_outage = false;
+                failures.usual_duration = at.saturating_sub(began);
+            }
+            Err(CallError::Abandoned(_)) if failures.was_slow(&subject, at) => failures.add_attempt(&subject, at),
             Err(error) => {
-                failures.add(Failure { subject, message: describe(key, error), was_slow, at });
+                failures.add(Failure { subject, message: describe(key, error), was_slow, at, tried_at: at });
                 failures.is_outage = !error.is_conflict();
             }
         }
@@ -311,12 +337,12 @@ impl WriteThroughStore {
     }
 
     /// Gives the repositories the store's version of unsettled keys. Returns whether that has succeeded.
-    async fn settle(&self, content: &mut Content, includes_failed: bool) -> bool {
-        let keys = content.unsettled(includes_failed);
+    async fn settle(&self, content: &mut Content, which: Settle) -> bool {
+        let keys = content.unsettled(which != Settle::New);
         if keys.is_empty() {
             return true;
         }
-        let result = self.try_settle(content, &keys).await.map_err(StoreError::from);
+        let result = self.try_settle(content, &keys, which).await.map_err(StoreError::from);
         if let Err(error) = &result {
             tracing::warn!(%error, objects = keys.len(), "the repositories may still contain changes from failed writes");
         }
@@ -324,7 +350,7 @@ impl WriteThroughStore {
     }
 
     /// Goes on after a failure, unless that was slow.
-    async fn try_settle(&self, content: &mut Content, keys: &[Key]) -> Result<(), WriteError> {
+    async fn try_settle(&self, content: &mut Content, keys: &[Key], which: Settle) -> Result<(), WriteError> {
         self.ensure_owned()?;
         // A commit whose caller has dropped it may still be in the queue of the store.
         self.inner.commit(Vec::new()).await?;
@@ -332,7 +358,7 @@ impl WriteThroughStore {
         for key in keys {
             let stored = self.inner.get(key, None).await?;
             let settled = content.settle(key, stored.as_ref().map(|stored| &stored.object));
-            match self.observe(key, Subject::Leftovers, settled).await {
+            match self.observe(key, Subject::Leftovers, self.hurry(which != Settle::AllBeforeStop, settled)).await {
                 Err(error @ WriteError::Call { was_slow: true, .. }) => return Err(error),
                 Err(error) => result = Err(error),
                 Ok(()) => {}

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use steersman::domain::ports::*;
 use steersman::domain::testing::pod;
-use steersman::domain::{Pod, Str};
+use steersman::domain::{Deployment, Pod, Str};
 use steersman::repositories::{InMemoryNodeRepository, InMemoryPodRepository};
 use steersman::simulation::SimulatedCluster;
 use steersman::{ApiError, Cluster, ClusterBuilder, Query};
@@ -123,7 +123,7 @@ fn the_pods_of_one_deployment_hold_up_no_other() {
             pods.set(Some((fault, "bad")));
             let manifest = [first, &deployment("bad", "v1"), &deployment("good", "v1")].join("\n---\n");
             cluster.apply(&manifest).await.expect("applied");
-            let limit = Duration::from_secs(if fault == Fault::Hangs { 120 } else { 10 });
+            let limit = Duration::from_secs(if fault == Fault::Hangs { 20 } else { 10 });
             cluster.until(&format!("good runs: {fault:?}"), limit, |it| serves(it, "good", "v1")).await.expect("runs");
             assert_repository_is_named(cluster, fault).await;
 
@@ -132,6 +132,25 @@ fn the_pods_of_one_deployment_hold_up_no_other() {
             assert_same_pods(cluster, &pods).await;
         });
     }
+}
+
+#[test]
+fn a_pod_whose_calls_keep_hanging_does_not_delay_later_workloads() {
+    let (pods, builder) = setup();
+    run(&builder, async |cluster| {
+        pods.set(Some((Fault::Hangs, "bad")));
+        cluster.apply(&deployment("bad", "v1")).await.expect("applied");
+        cluster.sleep(Duration::from_secs(11)).await;
+        for number in 0..12 {
+            let name = format!("good{number}");
+            cluster.apply(&deployment(&name, "v1")).await.expect("applied");
+            cluster.until(&name, Duration::from_secs(6), |it| serves(it, &name, "v1")).await.expect("runs");
+            cluster.delete::<Deployment>("default", &name).await.expect("deleted");
+            cluster.sleep(Duration::from_secs(3)).await;
+        }
+        pods.set(None);
+        cluster.until("bad runs", RECOVERY, |it| serves(it, "bad", "v1")).await.expect("runs");
+    });
 }
 
 #[test]
