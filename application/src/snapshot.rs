@@ -16,7 +16,7 @@ use steersman_domain::dynamic::DynamicKind;
 use steersman_domain::ports::Change;
 use steersman_domain::{
     EndpointSlice, Key, Kind, Object, ObjectMeta, OwnerReference, PersistentVolume, Pod, Resource, Revision, Stored,
-    Str, Uid, jobs,
+    Str, Uid,
 };
 
 /// The label by which an EndpointSlice names its Service.
@@ -38,8 +38,6 @@ pub struct Snapshot {
     pods_by_node: OrdMap<Str, OrdMap<Key, Arc<Pod>>>,
     /// Pods by the namespace and name of the claims they use.
     pods_by_claim: OrdMap<(Str, Str), OrdSet<Key>>,
-    /// The pods of Jobs that have not terminated, by namespace and queue.
-    pods_by_queue: OrdMap<(Str, Str), OrdSet<Key>>,
     /// Volumes by the namespace and name of their claim; unclaimed ones under empty names.
     volumes_by_claim: OrdMap<(Str, Str), OrdSet<Key>>,
     /// EndpointSlices by the namespace and name of their Service.
@@ -126,7 +124,6 @@ impl Snapshot {
             move_key(&mut self.with_finalizers, key, old.and_then(finalized_in), new.and_then(finalized_in));
         }
         move_key(&mut self.unmanaged, key, old.and_then(adoptable), new.and_then(adoptable));
-        move_key(&mut self.pods_by_queue, key, old.and_then(active_queue), new.and_then(active_queue));
         move_key(&mut self.volumes_by_claim, key, old.and_then(claim_of), new.and_then(claim_of));
         move_key(&mut self.slices_by_service, key, old.and_then(service_of), new.and_then(service_of));
         let old = claims(old);
@@ -277,11 +274,6 @@ impl Snapshot {
         keys.filter_map(|key| self.get::<Pod>(&key.namespace, &key.name))
     }
 
-    /// Returns the number of pods in a job queue that have not terminated.
-    pub(crate) fn active_in_queue(&self, namespace: &Str, queue: &Str) -> usize {
-        self.pods_by_queue.get(&(namespace.clone(), queue.clone())).map_or(0, OrdSet::len)
-    }
-
     /// Returns the EndpointSlices with the label of a Service, in name order.
     pub(crate) fn slices_of(
         &self,
@@ -326,12 +318,6 @@ fn finalized_in(object: &Object) -> Option<Str> {
 
 fn bound_pod(object: &Object) -> Option<&Arc<Pod>> {
     Pod::from_object(object).filter(|pod| !pod.spec.node_name.is_empty())
-}
-
-/// Returns the namespace and queue of a Job's pod, unless the pod has terminated.
-fn active_queue(object: &Object) -> Option<(Str, Str)> {
-    let pod = Pod::from_object(object).filter(|pod| !pod.is_terminal() && jobs::is_job_pod(pod))?;
-    Some((pod.metadata.namespace.clone(), jobs::queue(&pod.metadata)?.clone()))
 }
 
 /// Returns the namespace and name of the Service of an EndpointSlice.

@@ -85,6 +85,12 @@ impl Postgres {
         server
     }
 
+    /// Returns the port on the loopback interface.
+    #[must_use]
+    pub fn port(&self) -> u16 {
+        self.port
+    }
+
     /// Returns the data directory.
     #[must_use]
     pub fn data(&self) -> PathBuf {

@@ -22,6 +22,7 @@ pub mod message;
 pub mod node;
 pub mod past;
 pub mod port_forward;
+pub mod queue;
 pub mod releases;
 pub mod rollout;
 pub mod scale;

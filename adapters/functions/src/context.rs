@@ -48,7 +48,6 @@ pub struct PodIdentity {
 /// The environment of a run.
 pub(crate) struct Run {
     pub(crate) identity: PodIdentity,
-    pub(crate) annotations: Map<Str>,
     pub(crate) env: Vec<(String, String)>,
     pub(crate) log: Arc<Log>,
     pub(crate) stop: watch::Sender<bool>,

@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_domain::jobs::JobLog;
 use steersman_domain::ports::{LogQuery, LogStream, RuntimeError};
 use steersman_domain::{MicroTime, Time};
 use tokio::sync::watch;
@@ -97,6 +98,16 @@ impl Log {
             timestamps: query.timestamps,
             remaining: query.limit_bytes.map_or(usize::MAX, |n| usize::try_from(n).unwrap_or(usize::MAX)),
         })
+    }
+}
+
+impl JobLog for Log {
+    fn text(&self) -> String {
+        let lines = self.lines.lock();
+        let dropped = (lines.first > 0).then(|| format!("({} earlier lines were dropped)\n", lines.first));
+        let mut text = dropped.unwrap_or_default();
+        text.extend(lines.retained.iter().flat_map(|(_, line)| [&**line, "\n"]));
+        text
     }
 }
 

@@ -2,11 +2,11 @@
 //! can have different functions.
 
 use super::context::Context;
-use super::message::short_type_name;
 use super::outcome::Outcome;
-use super::run::{RunResult, StartAsync, StartBlocking};
-use super::typed::{Failure, JobContext, JobType, WorkerType, run_job};
-use parking_lot::RwLock;
+use super::parameters;
+use super::run::{RunResult, StartAsync, StartBlocking, is_mock_failure};
+use super::typed::{Failure, JobContext, JobFunction, JobType, WorkerType};
+use parking_lot::{Mutex, RwLock};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +14,7 @@ use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
 use steersman_domain::Str;
+use steersman_domain::jobs::JobOptions;
 use tokio::sync::watch;
 
 /// The reason why a function was not registered.
@@ -33,7 +34,7 @@ pub enum RegisterError {
 /// A function with parsed parameters, ready to start.
 pub(crate) enum Prepared {
     Async(StartAsync),
-    /// A job or worker with a type definition. It is async too.
+    /// A worker with a type definition. It is async too.
     Typed(StartAsync),
     Blocking(StartBlocking),
 }
@@ -57,8 +58,12 @@ pub struct Registry(Arc<Entries>);
 #[derive(Default)]
 struct Entries {
     functions: RwLock<BTreeMap<String, Arc<Prepare>>>,
-    /// The names of the job types and worker types.
-    typed: watch::Sender<BTreeSet<Str>>,
+    /// The names of the worker types.
+    workers: watch::Sender<BTreeSet<Str>>,
+    jobs: RwLock<BTreeMap<Str, Arc<JobFunction>>>,
+    job_types: watch::Sender<BTreeMap<Str, JobOptions>>,
+    /// The message of the first mock that a function called against its expectations.
+    mock_failure: Mutex<Option<String>>,
 }
 
 impl fmt::Debug for Registry {
@@ -97,7 +102,7 @@ impl Registry {
         self.insert(
             name,
             Arc::new(move |document| {
-                let parameters: P = parameters(document)?;
+                let parameters: P = parameters::parse(document)?;
                 let function = Arc::clone(&function);
                 // Called within the future, so that a panic of the closure itself is caught, too.
                 Ok(Prepared::Async(Box::new(move |context| {
@@ -125,7 +130,7 @@ impl Registry {
         self.insert(
             name,
             Arc::new(move |document| {
-                let parameters: P = parameters(document)?;
+                let parameters: P = parameters::parse(document)?;
                 let function = Arc::clone(&function);
                 Ok(Prepared::Blocking(Box::new(move |context| RunResult::of(function(context, parameters).outcome()))))
             }),
@@ -135,7 +140,7 @@ impl Registry {
     /// Registers the function that runs the jobs of one type. Queued jobs wait until some host has registered it.
     ///
     /// The function is cloned for each run, so it can capture shared state such as a database pool. It runs on the host
-    /// program's executor and must not block.
+    /// program's executor and must not block: see [`Registry::register_blocking_job`].
     ///
     /// # Errors
     /// Fails if the name is already registered.
@@ -147,7 +152,63 @@ impl Registry {
         F: FnOnce(JobContext, P) -> Fut + Clone + Send + Sync + 'static,
         Fut: Future<Output = Result<R, Failure<E>>> + Send + 'static,
     {
-        self.insert_typed(job_type.name(), move |context, parameters| run_job(context, |job| function(job, parameters)))
+        self.insert_job(job_type.name(), *job_type.options(), JobFunction::of_async(function))
+    }
+
+    /// Registers a job function that blocks, for example because it resizes images or calls a synchronous library. Each
+    /// run gets its own thread.
+    ///
+    /// A thread cannot be killed. After a timeout, a cancellation or a shutdown, the job keeps its place in the queue until
+    /// the function returns, so check [`is_stopping`](super::Worker::is_stopping) now and then. In virtual time, the
+    /// function runs on the simulation's thread and takes no time.
+    ///
+    /// # Errors
+    /// Fails if the name is already registered.
+    pub fn register_blocking_job<P, R, E, F>(
+        &self,
+        job_type: JobType<P, R, E>,
+        function: F,
+    ) -> Result<(), RegisterError>
+    where
+        P: DeserializeOwned,
+        R: Serialize + DeserializeOwned,
+        E: Serialize + DeserializeOwned,
+        F: FnOnce(JobContext, P) -> Result<R, Failure<E>> + Clone + Send + Sync + 'static,
+    {
+        self.insert_job(job_type.name(), *job_type.options(), JobFunction::of_blocking(function))
+    }
+
+    fn insert_job(&self, name: &str, options: JobOptions, function: JobFunction) -> Result<(), RegisterError> {
+        let functions = self.0.functions.write();
+        if functions.contains_key(name) || self.job_function(name).is_some() {
+            return Err(RegisterError::AlreadyRegistered(name.to_owned()));
+        }
+        self.0.jobs.write().insert(name.into(), Arc::new(function));
+        self.0.job_types.send_modify(|types| _ = types.insert(name.into(), options));
+        Ok(())
+    }
+
+    pub(crate) fn job_function(&self, name: &str) -> Option<Arc<JobFunction>> {
+        self.0.jobs.read().get(name).cloned()
+    }
+
+    /// Returns the job types and their options, now and after each registration.
+    #[doc(hidden)]
+    pub fn job_types(&self) -> watch::Receiver<BTreeMap<Str, JobOptions>> {
+        self.0.job_types.subscribe()
+    }
+
+    /// Remembers the error message of a run, if it is the panic of a mock.
+    pub(crate) fn note_failure(&self, message: &str) {
+        if let Some(panic) = message.strip_prefix("panicked: ").filter(|panic| is_mock_failure(panic)) {
+            self.0.mock_failure.lock().get_or_insert_with(|| panic.to_owned());
+        }
+    }
+
+    /// Returns the message of the first mock that a function called against its expectations, and forgets it.
+    #[doc(hidden)]
+    pub fn take_mock_failure(&self) -> Option<String> {
+        self.0.mock_failure.lock().take()
     }
 
     /// Registers the function of a long-lived worker. It should return soon after
@@ -164,31 +225,22 @@ impl Registry {
         Fut: Future + Send + 'static,
         Fut::Output: Outcome,
     {
-        let run =
-            move |context, parameters| async move { RunResult::of(function(context, parameters).await.outcome()) };
-        self.insert_typed(worker_type.name(), run)
-    }
-
-    fn insert_typed<P, F, Fut>(&self, name: &str, run: F) -> Result<(), RegisterError>
-    where
-        P: DeserializeOwned + Send + 'static,
-        F: FnOnce(Context, P) -> Fut + Clone + Send + Sync + 'static,
-        Fut: Future<Output = RunResult> + Send + 'static,
-    {
         let prepare = move |document: Option<&str>| {
-            let parameters: P = parameters(document)?;
-            let run = run.clone();
-            Ok(Prepared::Typed(Box::new(move |context| Box::pin(run(context, parameters)))))
+            let parameters: P = parameters::parse(document)?;
+            let function = function.clone();
+            Ok(Prepared::Typed(Box::new(move |context| {
+                Box::pin(async move { RunResult::of(function(context, parameters).await.outcome()) })
+            })))
         };
-        self.insert(name, Arc::new(prepare))?;
-        self.0.typed.send_modify(|names| _ = names.insert(name.into()));
+        self.insert(worker_type.name(), Arc::new(prepare))?;
+        self.0.workers.send_modify(|names| _ = names.insert(worker_type.name().into()));
         Ok(())
     }
 
-    /// Returns the names of the job types and worker types, now and after each registration.
+    /// Returns the names of the worker types, now and after each registration.
     #[doc(hidden)]
-    pub fn typed_names(&self) -> watch::Receiver<BTreeSet<Str>> {
-        self.0.typed.subscribe()
+    pub fn worker_types(&self) -> watch::Receiver<BTreeSet<Str>> {
+        self.0.workers.subscribe()
     }
 
     /// Returns whether a function is registered.
@@ -201,14 +253,14 @@ impl Registry {
             return Err(RegisterError::InvalidName(name.to_owned()));
         }
         let mut functions = self.0.functions.write();
-        if functions.contains_key(name) {
+        if functions.contains_key(name) || self.job_function(name).is_some() {
             return Err(RegisterError::AlreadyRegistered(name.to_owned()));
         }
         functions.insert(name.to_owned(), prepare);
         Ok(())
     }
 
-    /// Returns the names of all functions, in order.
+    /// Returns the names of the functions that pods can run, in order. Job types are not among them.
     pub fn names(&self) -> Vec<String> {
         self.0.functions.read().keys().cloned().collect()
     }
@@ -227,58 +279,9 @@ fn is_name(name: &str) -> bool {
     name.len() <= 253 && name.split('/').all(part)
 }
 
-/// Parses parameters. The error names the field.
-fn parameters<P: DeserializeOwned>(document: Option<&str>) -> Result<P, String> {
-    let read = |text: &str| {
-        let mut json = serde_json::Deserializer::from_str(text);
-        let value = serde_path_to_error::deserialize(&mut json).map_err(|error| {
-            let path = error.path().to_string();
-            let field = if path == "." { String::new() } else { format!("field {path:?}: ") };
-            format!("{field}{}", error.into_inner())
-        })?;
-        json.end().map_err(|error| error.to_string())?;
-        Ok(value)
-    };
-    match document {
-        Some(text) => read(text),
-        None => read("{}").or_else(|error: String| {
-            read("null")
-                .map_err(|_| format!("{} requires parameters, but none were given: {error}", short_type_name::<P>()))
-        }),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde::Deserialize;
-
-    #[derive(Debug, PartialEq, Deserialize)]
-    #[serde(deny_unknown_fields)]
-    struct Echo {
-        prefix: String,
-        #[serde(default)]
-        times: Vec<u32>,
-    }
-
-    #[test]
-    fn parameters_that_do_not_parse_name_the_field() {
-        let good: Echo = parameters(Some(r#"{"prefix":"a","times":[1]}"#)).expect("good");
-        assert_eq!(good, Echo { prefix: "a".into(), times: vec![1] });
-        for (document, expected) in [
-            (None, "missing field `prefix`"),
-            (Some("{}"), "missing field `prefix`"),
-            (Some(r#"{"prefix":"a","times":[1,-1]}"#), "field \"times[1]\""),
-            (Some(r#"{"prefix":"a","colour":1}"#), "unknown field `colour`"),
-            (Some(r#"{"prefix":"a"} x"#), "trailing"),
-            (Some("{"), "EOF"),
-        ] {
-            let error = parameters::<Echo>(document).expect_err(expected);
-            assert!(error.contains(expected), "{document:?}: {error}");
-        }
-        parameters::<()>(None).expect("none are needed");
-        assert_eq!(parameters::<Option<Echo>>(None), Ok(None));
-    }
 
     #[test]
     fn names_must_be_unique_and_valid() {

@@ -29,30 +29,29 @@ pub(crate) type StartAsync = Box<dyn FnOnce(Context) -> FunctionFuture + Send>;
 /// Runs a blocking function.
 pub(crate) type StartBlocking = Box<dyn FnOnce(Context) -> RunResult + Send>;
 
+/// Cuts an error message down to [`MAX_ERROR_BYTES`].
+pub(crate) fn shortened(mut message: String) -> String {
+    if message.len() > MAX_ERROR_BYTES {
+        message.truncate(message.floor_char_boundary(MAX_ERROR_BYTES - '…'.len_utf8()));
+        message.push('…');
+    }
+    message
+}
+
 /// The result of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RunResult {
     pub(crate) code: i32,
     pub(crate) message: String,
-    /// True if the message is the value that a job returned.
-    pub(crate) is_output: bool,
 }
 
 impl RunResult {
-    pub(crate) fn error(code: i32, mut message: String) -> Self {
-        if message.len() > MAX_ERROR_BYTES {
-            message.truncate(message.floor_char_boundary(MAX_ERROR_BYTES - '…'.len_utf8()));
-            message.push('…');
-        }
-        RunResult { code, message, is_output: false }
+    pub(crate) fn error(code: i32, message: String) -> Self {
+        RunResult { code, message: shortened(message) }
     }
 
     pub(crate) fn failed(message: String) -> Self {
         RunResult::error(FAILED, message)
-    }
-
-    pub(crate) fn output(code: i32, json: String) -> Self {
-        RunResult { code, message: json, is_output: true }
     }
 
     pub(crate) fn of(outcome: Result<(), String>) -> Self {
@@ -79,18 +78,26 @@ pub(crate) enum Setting {
 
 /// Returns whether a panic message comes from an `assert!` macro or from mockall.
 fn is_test_failure(message: &str) -> bool {
-    message.starts_with("assertion ") || message.starts_with("Mock") && message.contains("::")
+    message.starts_with("assertion ") || is_mock_failure(message)
 }
 
-/// Handles a panic in virtual time.
-fn panicked_in_virtual_time(panic: &(dyn Any + Send), setting: Setting, pod: &str) -> RunResult {
+/// Returns whether a panic message comes from mockall, whose messages begin with the mock and its method.
+pub(crate) fn is_mock_failure(message: &str) -> bool {
+    message.starts_with("Mock") && message.contains("::")
+}
+
+/// Returns the result of a function that panicked, or fails the test. `owner` is the function's pod or job.
+pub(crate) fn panicked(panic: &(dyn Any + Send), setting: Setting, owner: &str) -> RunResult {
+    if setting == Setting::Live {
+        return RunResult::panicked(panic);
+    }
     let mut message = panic_message(panic).to_owned();
     if message.contains("no reactor running") {
         message += ". Virtual time has no tokio runtime: use `ctx.sleep` or `ctx.clock()` for timers, or test with a live \
             cluster under `#[tokio::test(start_paused = true)]`";
     }
     let fails_test = setting == Setting::StrictVirtualTime || is_test_failure(&message);
-    assert!(!fails_test, "the function in pod {pod} panicked: {message}");
+    assert!(!fails_test, "the function in {owner} panicked: {message}");
     RunResult::panicked(&message)
 }
 
@@ -113,11 +120,7 @@ pub(crate) async fn asynchronous(
         Ok(future) => MeasuredFuture { future: Some(future), activity, measured }.await,
         Err(panic) => Err(panic),
     };
-    match outcome {
-        Ok(result) => result,
-        Err(panic) if setting == Setting::Live => RunResult::panicked(&*panic),
-        Err(panic) => panicked_in_virtual_time(&*panic, setting, &pod),
-    }
+    outcome.unwrap_or_else(|panic| panicked(&*panic, setting, &format!("pod {pod}")))
 }
 
 /// Runs a blocking function on this thread, and returns the result.

@@ -93,6 +93,8 @@ pub struct ServiceConfig {
     /// Additional meters for `/metrics`, besides the requests of this service and the objects of
     /// the cluster.
     pub meters: Meters,
+    /// The cluster's background jobs. Without them, `steer queue` is rejected.
+    pub jobs: Option<steersman_driver::jobs::JobClient>,
 }
 
 /// The Kubernetes API over one [`Api`]. Clones share their state.

@@ -6,11 +6,13 @@
 //!
 //! The crate also contains what the stores share: Secret encryption, the saved state file and crash-safe restores.
 //! Three wrappers work with any store: one keeps lease renewals in memory, one writes through to pod and node
-//! repositories, and one replaces a store that is in use. The repositories and single-server consensus are here too.
+//! repositories, and one replaces a store that is in use. The repositories, the job stores and single-server consensus are here
+//! too.
 
 #![warn(missing_docs)]
 
 mod heartbeats;
+mod jobs;
 mod keys;
 mod lines;
 mod memory;
@@ -29,6 +31,7 @@ mod store_lease;
 mod whole_file;
 
 pub use heartbeats::{HeartbeatStore, LeaseObserver};
+pub use jobs::{MemoryJobs, ObjectJobs};
 pub use keys::{KeyError, KeyRing};
 pub use lines::JournalError;
 pub use memory::{InitialState, MemoryStore, Replica, ReplicaSnapshot, SnapshotReader};
@@ -41,7 +44,7 @@ pub use repository::{InMemoryNodeRepository, InMemoryPodRepository, InMemoryRepo
 pub use reserve::Reserve;
 pub use single_member::SingleMemberGroup;
 #[cfg(feature = "postgres")]
-pub use sql::DatabaseGroup;
+pub use sql::{DatabaseGroup, InsertedJob, PostgresJobs, insert_jobs};
 #[cfg(feature = "sql")]
 pub use sql::{SqlError, SqlStore};
 pub use state_file::{SavedObject, StateFile, StateFileError, StateText};

@@ -36,6 +36,7 @@ mod defaults;
 mod difference;
 mod duplicate_keys;
 mod duration;
+pub mod exposition;
 pub mod k4s;
 pub mod openapi;
 pub mod patch;

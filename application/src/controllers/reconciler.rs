@@ -37,12 +37,6 @@ pub trait Reconciler: Send {
     /// stale input, or `None`. For reconcilers that report errors in a status.
     fn answered(&mut self, _key: &Key, _error: Option<&ApiError>) {}
 
-    /// Returns further keys to reconcile as a consequence of the last reconciliations, even though the snapshot has not
-    /// changed. For example, a Job that has finished frees a place for the next one in its queue.
-    fn follow_ups(&mut self, _snapshot: &Snapshot) -> Vec<Key> {
-        Vec::new()
-    }
-
     /// Returns whether its writes may wait for long, as for a conversion webhook. The writes of each key are then sent
     /// on their own, and all other keys are reconciled meanwhile.
     fn has_slow_writes(&self) -> bool {

@@ -62,10 +62,6 @@ impl<R: Reconciler> Reconciler for Bounded<R> {
     fn answered(&mut self, key: &Key, error: Option<&ApiError>) {
         self.0.answered(key, error);
     }
-
-    fn follow_ups(&mut self, snapshot: &Snapshot) -> Vec<Key> {
-        self.0.follow_ups(snapshot)
-    }
 }
 
 /// The controller that reports the objects that are set aside. Stateless.

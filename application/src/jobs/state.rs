@@ -1,30 +1,45 @@
-//! Reads a job's progress and outcome from its Job.
+//! A job as its users see it.
 
-use steersman_domain::jobs::{CANCELLED_REASON, EXIT_CODE, OUTPUT, exit};
-use steersman_domain::meta::condition;
-use steersman_domain::{Condition, Job, Str};
+use serde::{Deserialize, Serialize};
+use steersman_domain::jobs::{FailureKind, JobRecord, JobState, Progress};
+use steersman_domain::{Str, Time};
 
 /// The progress of a job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum JobPhase {
-    /// The job is waiting for a free place in its queue, or for its next retry.
+    /// The job is waiting for its start time, for its next retry, or for a free place on a host that can run it.
+    #[default]
     Queued,
-    /// The job has a pod, which is running or waiting for a node.
+    /// The job is running.
     Active,
     /// The job returned a result.
     Succeeded,
-    /// The job failed, and will not be retried.
+    /// The job ran out of retries, or returned a permanent error.
     Failed,
     /// The job was cancelled.
     Cancelled,
 }
 
+impl JobPhase {
+    /// Returns the phase of the jobs in a stored state.
+    #[doc(hidden)]
+    pub fn of(state: JobState) -> Self {
+        match state {
+            JobState::Queued => JobPhase::Queued,
+            JobState::Running => JobPhase::Active,
+            JobState::Succeeded => JobPhase::Succeeded,
+            JobState::Failed | JobState::Rejected => JobPhase::Failed,
+            JobState::Cancelled => JobPhase::Cancelled,
+        }
+    }
+}
+
 /// How a job ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JobEnd {
-    /// The result as JSON. It is missing if the leader runs a release without job queues.
-    Succeeded(Option<Str>),
+    /// The result as JSON.
+    Succeeded(Str),
     /// A permanent error as JSON.
     Rejected(Str),
     /// The last attempt exceeded the timeout.
@@ -32,7 +47,7 @@ pub enum JobEnd {
         /// The number of attempts.
         attempts: u32,
     },
-    /// The last attempt failed, or the controller gave up.
+    /// The last attempt failed.
     Failed {
         /// The number of attempts.
         attempts: u32,
@@ -44,6 +59,20 @@ pub enum JobEnd {
 }
 
 impl JobEnd {
+    /// Returns how a job ended, or `None` if it may still run.
+    pub fn of(job: &JobRecord) -> Option<Self> {
+        let details = &job.details;
+        let attempts = job.attempt();
+        Some(match job.state {
+            JobState::Queued | JobState::Running => return None,
+            JobState::Succeeded => JobEnd::Succeeded(details.output.clone().unwrap_or_default()),
+            JobState::Rejected => JobEnd::Rejected(details.output.clone().unwrap_or_default()),
+            JobState::Failed if details.failure_kind == Some(FailureKind::TimedOut) => JobEnd::TimedOut { attempts },
+            JobState::Failed => JobEnd::Failed { attempts, message: details.error.clone().unwrap_or_default() },
+            JobState::Cancelled => JobEnd::Cancelled,
+        })
+    }
+
     /// Returns the phase of a job that ended this way.
     pub fn phase(&self) -> JobPhase {
         match self {
@@ -54,43 +83,48 @@ impl JobEnd {
     }
 }
 
-fn true_condition<'a>(job: &'a Job, kind: &str) -> Option<&'a Condition> {
-    condition(&job.status.conditions, kind).filter(|condition| condition.is_true())
+/// A job in a list.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct JobSummary {
+    /// The job's ID.
+    pub id: Str,
+    /// The phase.
+    pub phase: JobPhase,
+    /// When the job entered its phase. For a queued job, it is when the job is due.
+    pub since: Time,
+    /// The number of the current, next or last attempt.
+    pub attempt: u32,
+    /// The priority.
+    pub priority: i8,
+    /// The node of the latest run.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub node: Str,
+    /// The last progress that the function reported.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub progress: Option<Progress>,
+    /// The last error. A permanent error is shown as JSON.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<Str>,
+    /// The parameters as JSON text.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parameters: Option<Str>,
 }
 
-/// Returns how a job ended, or `None` if its function may still run. The outcome is final a few writes before the Job's
-/// `Complete` or `Failed` condition, which waits for the pods to be counted.
-pub fn end(job: &Job) -> Option<JobEnd> {
-    let annotations = &job.metadata.annotations;
-    let output = annotations.get(OUTPUT).cloned();
-    if true_condition(job, "SuccessCriteriaMet").is_some() {
-        return Some(JobEnd::Succeeded(output));
-    }
-    let failure = true_condition(job, "FailureTarget")?;
-    let status = &job.status;
-    if status.active > 0 || status.terminating.unwrap_or(0) > 0 {
-        return None;
-    }
-    if failure.reason == CANCELLED_REASON {
-        return Some(JobEnd::Cancelled);
-    }
-    let uncounted = status.uncounted_terminated_pods.as_ref().map_or(0, |pods| pods.failed.len());
-    let attempts = u32::try_from(status.failed).unwrap_or(0).saturating_add(u32::try_from(uncounted).unwrap_or(0));
-    // Crashes do not count as failures, so a job can give up during its first attempt.
-    let attempts = attempts.max(1);
-    let message = output.filter(|output| !output.is_empty()).unwrap_or_else(|| failure.message.clone());
-    Some(match annotations.get(EXIT_CODE).and_then(|code| code.parse().ok()) {
-        Some(exit::REJECTED) => JobEnd::Rejected(message),
-        Some(exit::TIMED_OUT) => JobEnd::TimedOut { attempts },
-        _ => JobEnd::Failed { attempts, message },
-    })
-}
-
-/// Returns the progress of a job.
-pub fn phase(job: &Job) -> JobPhase {
-    match end(job) {
-        Some(end) => end.phase(),
-        None if job.status.active > 0 || job.status.terminating.unwrap_or(0) > 0 => JobPhase::Active,
-        None => JobPhase::Queued,
+impl JobSummary {
+    /// Summarises a job.
+    pub fn of(job: &JobRecord) -> Self {
+        let details = &job.details;
+        JobSummary {
+            id: job.id.clone(),
+            phase: JobPhase::of(job.state),
+            since: job.position().time.0.truncated(),
+            attempt: job.attempt(),
+            priority: job.priority,
+            node: details.node.clone(),
+            progress: details.progress,
+            error: if job.state == JobState::Rejected { details.output.clone() } else { details.error.clone() },
+            parameters: job.parameters.clone(),
+        }
     }
 }

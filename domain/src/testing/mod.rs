@@ -11,6 +11,8 @@ pub mod directories;
 mod fuzz;
 pub mod health;
 pub mod images;
+#[doc(hidden)]
+pub mod jobs;
 pub mod messenger;
 pub mod meter;
 pub mod metrics;

@@ -2,26 +2,36 @@
 
 use crate::{CONCURRENCY, Candidate};
 use futures_util::future::LocalBoxFuture;
+use std::time::Duration;
 use steersman_core::Cluster;
 use steersman_core::jobs::JobType;
 
-const INCREMENT: JobType<u32, u32> = JobType::new("increment").concurrency(CONCURRENCY);
+const ADD: JobType<(u32, String), usize> = JobType::new("add").concurrency(CONCURRENCY);
 
-pub(crate) struct Jobs {
-    cluster: Cluster,
-    _keys: tempfile::TempDir,
+/// Starts a host. The key only has to be the same for all hosts, because the benchmark stores no Secrets.
+pub(crate) async fn host(url: Option<&str>, name: &str) -> Cluster {
+    let mut builder = Cluster::builder().server_name(name).node_name(name);
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    if let Some(url) = url {
+        let keys = directory.path().join("keys");
+        std::fs::write(&keys, "A".repeat(43) + "=\n").expect("the directory is writable");
+        builder = builder.storage(url.parse().expect("a PostgreSQL URL")).encryption_keys(keys);
+    }
+    builder.start().await.expect("the cluster starts")
 }
 
+pub(crate) struct Jobs(Vec<Cluster>);
+
 impl Jobs {
-    pub(crate) async fn start(url: Option<&str>) -> Self {
-        let keys = tempfile::tempdir().expect("a temporary directory");
-        let mut builder = Cluster::builder();
-        if let Some(url) = url {
-            builder = builder.storage(url.parse().expect("a PostgreSQL URL")).encryption_keys(keys.path().join("keys"));
+    pub(crate) async fn start(url: Option<&str>, count: u32) -> Self {
+        let mut hosts = Vec::new();
+        for number in 0..count {
+            let cluster = host(url, &format!("host-{number}")).await;
+            let add = async |_, (number, text): (u32, String)| Ok(number as usize + text.len());
+            cluster.functions().register_job(ADD, add).expect("the name is free");
+            hosts.push(cluster);
         }
-        let cluster = builder.start().await.expect("the cluster starts");
-        cluster.functions().register_job(INCREMENT, async |_, number| Ok(number + 1)).expect("the name is free");
-        Jobs { cluster, _keys: keys }
+        Jobs(hosts)
     }
 }
 
@@ -30,15 +40,23 @@ impl Candidate for Jobs {
         "Steersman"
     }
 
-    fn run(&self, numbers: std::ops::Range<u32>) -> LocalBoxFuture<'_, ()> {
+    fn run<'a>(&'a self, client: u32, jobs: u32, text: &'a str) -> LocalBoxFuture<'a, ()> {
         Box::pin(async move {
-            let queue = self.cluster.jobs(INCREMENT);
-            let mut jobs = Vec::new();
-            for number in numbers.clone() {
-                jobs.push(queue.submit(number).await.expect("the job is accepted"));
+            let queue = self.0[client as usize % self.0.len()].jobs(ADD);
+            let mut handles = Vec::new();
+            for number in 0..jobs {
+                handles.push(queue.submit((number, text.to_owned())).await.expect("the job is accepted"));
             }
-            for (job, number) in jobs.iter().zip(numbers) {
-                assert_eq!(job.result().await, Ok(number + 1));
+            for (number, job) in handles.iter().enumerate() {
+                assert_eq!(job.result().await, Ok(number + text.len()));
+            }
+        })
+    }
+
+    fn stop(self: Box<Self>) -> LocalBoxFuture<'static, ()> {
+        Box::pin(async move {
+            for cluster in self.0 {
+                cluster.shutdown(Duration::from_secs(5)).await;
             }
         })
     }

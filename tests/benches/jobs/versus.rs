@@ -12,48 +12,66 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{LazyLock, Mutex};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::AbortHandle;
 
-/// A job's ID and its number.
-type Job = (u64, u32);
+/// A job's ID, its number and its text.
+type Job = (u64, u32, String);
 
 static NEXT_ID: AtomicU64 = AtomicU64::new(0);
-static REPLIES: LazyLock<Mutex<HashMap<u64, oneshot::Sender<u32>>>> = LazyLock::new(Mutex::default);
+static REPLIES: LazyLock<Mutex<HashMap<u64, oneshot::Sender<usize>>>> = LazyLock::new(Mutex::default);
 
-async fn increment(job: Job) -> Result<u32, BoxDynError> {
-    let (id, number) = job;
+async fn add(job: Job) -> Result<usize, BoxDynError> {
+    let (id, number, text) = job;
     let reply = REPLIES.lock().expect("not poisoned").remove(&id).ok_or("the job ran twice")?;
-    reply.send(number + 1).map_err(|_| "the client is gone")?;
-    Ok(number + 1)
+    let result = number as usize + text.len();
+    reply.send(result).map_err(|_| "the client is gone")?;
+    Ok(result)
 }
 
-enum Apalis {
+/// What one host submits to.
+enum Backend {
     Memory(mpsc::UnboundedSender<Job>),
     Postgres(PgPool),
 }
 
-fn storage(pool: &PgPool) -> PostgresStorage<Job> {
-    PostgresStorage::new(pool).with_config(Config::default().queue("increment").batch_size(CONCURRENCY as usize))
+#[derive(Default)]
+struct Apalis {
+    hosts: Vec<Backend>,
+    workers: Vec<AbortHandle>,
 }
 
-pub(crate) async fn start(url: Option<&str>) -> Box<dyn Candidate> {
-    let worker = WorkerBuilder::new("bench");
-    let Some(url) = url else {
-        let (sender, mut receiver) = mpsc::unbounded_channel();
-        let jobs = futures_util::stream::poll_fn(move |context| receiver.poll_recv(context));
-        let tasks = futures_util::StreamExt::map(jobs, |job: Job| TaskBuilder::new(job).build());
-        // The sink of a memory storage cannot be shared with clients once a worker owns it.
-        let unused_sink = futures_util::SinkExt::sink_map_err(futures_util::sink::drain(), |never| match never {});
-        let sink = MemorySink::new(std::sync::Arc::new(futures_util::lock::Mutex::new(Box::new(unused_sink))));
-        let backend = MemoryStorage::new_with(sink, Box::pin(tasks));
-        tokio::spawn(worker.backend(backend).concurrency(CONCURRENCY as usize).build(increment).run());
-        return Box::new(Apalis::Memory(sender));
-    };
-    let pool = PgPool::connect(url).await.expect("PostgreSQL is running");
-    PostgresStorage::setup(&pool).await.expect("the tables are created");
-    let polling = Strategy::new().interval(Duration::from_millis(100));
-    let backend = storage(&pool).with_pubsub().poll_with_strategy(polling);
-    tokio::spawn(worker.backend(backend).concurrency(CONCURRENCY as usize).build(increment).run());
-    Box::new(Apalis::Postgres(pool))
+fn storage(pool: &PgPool, batch_size: usize) -> PostgresStorage<Job> {
+    PostgresStorage::new(pool).with_config(Config::default().queue("add").batch_size(batch_size))
+}
+
+pub(crate) async fn start(url: Option<&str>, hosts: u32) -> Box<dyn Candidate> {
+    let mut apalis = Apalis::default();
+    // apalis limits each worker, so the hosts divide the limit.
+    let limit = CONCURRENCY.div_ceil(hosts) as usize;
+    for number in 0..hosts {
+        let worker = WorkerBuilder::new(format!("host-{number}-of-{hosts}"));
+        let Some(url) = url else {
+            let (sender, mut receiver) = mpsc::unbounded_channel();
+            let jobs = futures_util::stream::poll_fn(move |context| receiver.poll_recv(context));
+            let tasks = futures_util::StreamExt::map(jobs, |job: Job| TaskBuilder::new(job).build());
+            // The sink of a memory storage cannot be shared with clients once a worker owns it.
+            let unused_sink = futures_util::SinkExt::sink_map_err(futures_util::sink::drain(), |never| match never {});
+            let sink = MemorySink::new(std::sync::Arc::new(futures_util::lock::Mutex::new(Box::new(unused_sink))));
+            let backend = MemoryStorage::new_with(sink, Box::pin(tasks));
+            apalis
+                .workers
+                .push(tokio::spawn(worker.backend(backend).concurrency(limit).build(add).run()).abort_handle());
+            apalis.hosts.push(Backend::Memory(sender));
+            continue;
+        };
+        let pool = PgPool::connect(url).await.expect("PostgreSQL is running");
+        PostgresStorage::setup(&pool).await.expect("the tables are created");
+        let polling = Strategy::new().interval(Duration::from_millis(100));
+        let backend = storage(&pool, limit).with_pubsub().poll_with_strategy(polling);
+        apalis.workers.push(tokio::spawn(worker.backend(backend).concurrency(limit).build(add).run()).abort_handle());
+        apalis.hosts.push(Backend::Postgres(pool));
+    }
+    Box::new(apalis)
 }
 
 impl Candidate for Apalis {
@@ -61,22 +79,28 @@ impl Candidate for Apalis {
         "apalis"
     }
 
-    fn run(&self, numbers: std::ops::Range<u32>) -> LocalBoxFuture<'_, ()> {
+    fn run<'a>(&'a self, client: u32, jobs: u32, text: &'a str) -> LocalBoxFuture<'a, ()> {
         Box::pin(async move {
             let mut results = Vec::new();
-            for number in numbers.clone() {
+            for number in 0..jobs {
                 let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
                 let (reply, result) = oneshot::channel();
                 REPLIES.lock().expect("not poisoned").insert(id, reply);
                 results.push(result);
-                match self {
-                    Apalis::Memory(sender) => sender.send((id, number)).expect("the worker is running"),
-                    Apalis::Postgres(pool) => storage(pool).push((id, number)).await.expect("the job is accepted"),
+                let job = (id, number, text.to_owned());
+                match &self.hosts[client as usize % self.hosts.len()] {
+                    Backend::Memory(sender) => sender.send(job).expect("the worker is running"),
+                    Backend::Postgres(pool) => storage(pool, 1).push(job).await.expect("the job is accepted"),
                 }
             }
-            for (result, number) in results.into_iter().zip(numbers) {
-                assert_eq!(result.await, Ok(number + 1));
+            for (number, result) in results.into_iter().enumerate() {
+                assert_eq!(result.await, Ok(number + text.len()));
             }
         })
+    }
+
+    fn stop(self: Box<Self>) -> LocalBoxFuture<'static, ()> {
+        self.workers.iter().for_each(AbortHandle::abort);
+        Box::pin(async {})
     }
 }

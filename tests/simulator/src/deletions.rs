@@ -58,8 +58,4 @@ impl Reconciler for ObservedReconciler {
     fn answered(&mut self, key: &Key, error: Option<&ApiError>) {
         self.reconciler.answered(key, error);
     }
-
-    fn follow_ups(&mut self, cluster: &Cluster) -> Vec<Key> {
-        self.reconciler.follow_ups(cluster)
-    }
 }

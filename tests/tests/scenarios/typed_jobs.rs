@@ -3,9 +3,12 @@
 mod faults;
 mod functions;
 mod lifecycle;
+mod operations;
 mod queue;
+mod requests;
 mod results;
 mod schedules;
+mod takeover;
 mod workers;
 
 use std::sync::{Arc, Mutex};

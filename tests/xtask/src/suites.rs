@@ -51,7 +51,7 @@ pub(crate) const SECOND_TIER: [Suite; 14] = [
     Suite {
         name: "processes",
         targets: &["--test=processes"],
-        tools: &[Kubectl, Faketime, Images, Nftables, Postgres, Prometheus, Restic],
+        tools: &[Kubectl, Faketime, Images, Nftables, PgBouncer, Postgres, Prometheus, Restic],
     },
     Suite { name: "released", targets: &["--test=released"], tools: &[Kubectl, Curl, Postgres, Restic] },
     SIMULATOR,

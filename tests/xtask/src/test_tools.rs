@@ -32,6 +32,7 @@ pub(crate) enum TestTool {
     Nftables,
     /// An ACME server.
     Pebble,
+    PgBouncer,
     Postgres,
     Prometheus,
     /// The dependencies of our Python package, and pytest.
@@ -57,6 +58,7 @@ impl TestTool {
             Self::Kubectl => ("STEERSMAN_KUBECTLS", kubectl_paths()?),
             Self::Nftables => ("STEERSMAN_NFTABLES", package("nftables")?),
             Self::Pebble => ("STEERSMAN_PEBBLE", package("pebble")?),
+            Self::PgBouncer => ("STEERSMAN_PGBOUNCER", package("pgbouncer")?),
             Self::Postgres => ("STEERSMAN_POSTGRES", postgres().with_context(|| unavailable("postgresql"))?.into()),
             Self::Prometheus => ("STEERSMAN_PROMETHEUS", prometheus()?),
             Self::Python => ("STEERSMAN_PYTHONPATH", python::modules().context("PyYAML and pytest need pip")?.into()),

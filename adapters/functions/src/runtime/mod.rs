@@ -92,6 +92,7 @@ impl TaskRuntime {
     /// Handles the end of a run.
     fn end(inner: &Inner, pod: &Uid, name: &str, attempt: u32, result: RunResult) {
         let now = inner.config.clock.now();
+        inner.config.registry.note_failure(&result.message);
         let mut state = inner.state.lock();
         let Some(sandbox) = state.sandboxes.get_mut(pod) else { return };
         let slot = sandbox.slot.clone();
@@ -100,13 +101,12 @@ impl TaskRuntime {
             return;
         };
         if let Some((_, log)) = container.logs.last() {
-            let is_job_result = result.is_output && result.code == 0;
-            if !result.message.is_empty() && !is_job_result {
+            if !result.message.is_empty() {
                 log.write(now, &result.message);
             }
             log.close();
         }
-        let was_cut_short = !result.is_output && container.activity.noticed_stop.load(Ordering::Relaxed);
+        let was_cut_short = container.activity.noticed_stop.load(Ordering::Relaxed);
         container.record.exit = Some(ExitRecord {
             exit_code: result.code,
             signal: match result.code {

@@ -163,7 +163,7 @@ impl Runtime for TaskRuntime {
     }
 
     async fn run_on(&self, pod: &Uid, within: Duration, grace: Duration) -> Result<(), RuntimeError> {
-        // Finished jobs are kept for a while, and need no timer.
+        // Finished pods are kept for a while, and need no timer.
         if self.0.state.lock().sandboxes.get(pod).is_some_and(|sandbox| sandbox.released) {
             return Ok(());
         }

@@ -11,7 +11,7 @@ use super::super::state::{Container, Sandbox};
 use super::{Inner, TaskRuntime, unknown_pod};
 use std::sync::{Arc, Weak};
 use steersman_domain::ports::{ContainerRecord, ContainerSpec, RuntimeError, RuntimeEvent, SpawnHandle};
-use steersman_domain::{JOB_NAME, Str, Uid, jobs};
+use steersman_domain::{JOB_NAME, Str, Uid};
 use tokio::sync::{mpsc, watch};
 use tracing::{Instrument as _, Span};
 
@@ -31,9 +31,7 @@ struct RunId {
 impl RunId {
     /// Records the end of the run, unless the runtime is gone.
     fn end(&self, result: RunResult) {
-        if result.code == jobs::exit::INTERRUPTED {
-            tracing::info!(error = result.message, "function was interrupted");
-        } else if result.code != 0 {
+        if result.code != 0 {
             tracing::warn!(exit_code = result.code, error = result.message, "function failed");
         }
         if let Some(inner) = self.inner.upgrade() {
@@ -56,10 +54,9 @@ impl RunId {
     }
 }
 
-/// Returns the span of a run. Its attempt starts at 1, and counts a job's retries or a container's restarts.
+/// Returns the span of a run. Its attempt starts at 1, and counts the container's restarts.
 fn span(function: &str, worker: &Worker) -> Span {
     let pod = worker.pod();
-    let job_attempt = worker.0.annotations.get(jobs::ATTEMPT).and_then(|attempt| attempt.parse().ok());
     tracing::info_span!(
         parent: None,
         "function",
@@ -67,7 +64,7 @@ fn span(function: &str, worker: &Worker) -> Span {
         namespace = pod.namespace.as_str(),
         pod = pod.name.as_str(),
         job = pod.labels.get(JOB_NAME).map(Str::as_str),
-        attempt = job_attempt.unwrap_or(pod.attempt.saturating_add(1)),
+        attempt = pod.attempt.saturating_add(1),
     )
 }
 
@@ -226,7 +223,6 @@ impl TaskRuntime {
         };
         Worker(Arc::new(Run {
             identity,
-            annotations: sandbox.spec.annotations.clone(),
             env: spec.env.clone(),
             log: log.clone(),
             stop: stop.clone(),

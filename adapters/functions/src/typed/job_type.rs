@@ -11,7 +11,8 @@ use steersman_domain::jobs::JobOptions;
 /// `P` is the type of the parameters, `R` of the result, and `E` of a [permanent error](crate::Failure::permanent). Define it
 /// as a constant, and use the same constant to register the function and to submit jobs.
 ///
-/// The options are stored with each job when it is submitted, so changing them does not affect jobs that are already queued.
+/// The options belong to the queue. When a host registers the type with different options, they apply immediately, even to
+/// jobs that are already queued.
 ///
 /// ```
 /// # use steersman_functions::JobType;
@@ -52,15 +53,16 @@ impl<P, R, E> JobType<P, R, E> {
         JobType { name, options: JobOptions::DEFAULT, types: PhantomData }
     }
 
-    /// Sets how many times a failed job is retried. Defaults to 3, which makes four attempts in total.
+    /// Sets how many times a failed job is retried. Defaults to 10, which with the default backoff spans about 20
+    /// minutes.
     #[must_use]
     pub const fn retries(mut self, retries: u32) -> Self {
         self.options.retries = retries;
         self
     }
 
-    /// Sets the delay before the first retry, and the longest delay. The delay doubles after each failure. Defaults to one
-    /// second and ten minutes.
+    /// Sets the delay before the first retry, and the longest delay. The delay doubles after each failure, and up to a
+    /// quarter is added at random. Defaults to one second and ten minutes.
     #[must_use]
     pub const fn backoff(mut self, first: Duration, max: Duration) -> Self {
         self.options.retry_delay = first;
@@ -69,7 +71,8 @@ impl<P, R, E> JobType<P, R, E> {
     }
 
     /// Limits how long one attempt may run. When the time is up, the function's future is dropped and the attempt counts as
-    /// failed. By default there is no limit.
+    /// failed. A blocking function gets the stop signal instead, and the attempt fails once it has returned. By default there
+    /// is no limit.
     #[must_use]
     pub const fn timeout(mut self, timeout: Duration) -> Self {
         self.options.timeout = Some(timeout);
@@ -88,7 +91,7 @@ impl<P, R, E> JobType<P, R, E> {
         self
     }
 
-    /// Sets how long a finished job is kept, in whole seconds. This is also how long its idempotency key prevents duplicates.
+    /// Sets how long a finished job is kept. This is also how long its idempotency key prevents duplicates.
     /// Defaults to one hour.
     #[must_use]
     pub const fn keep_for(mut self, duration: Duration) -> Self {
@@ -96,7 +99,7 @@ impl<P, R, E> JobType<P, R, E> {
         self
     }
 
-    /// Sets how many succeeded jobs are kept, and how many failed ones. Older jobs are deleted before
+    /// Sets how many succeeded jobs are kept, and how many cancelled ones. Older jobs are deleted before
     /// [`keep_for`](Self::keep_for) is up, unless they have an idempotency key. Defaults to 1,000.
     ///
     /// # Panics
@@ -105,6 +108,14 @@ impl<P, R, E> JobType<P, R, E> {
     pub const fn keep_last(mut self, count: u32) -> Self {
         assert!(count > 0, "keep_last must be at least 1: to keep no finished jobs, set keep_for to zero");
         self.options.keep_last = count;
+        self
+    }
+
+    /// Sets how long a failed job is kept, so that you can inspect and retry it. It is never deleted before
+    /// [`keep_for`](Self::keep_for) is up either. Defaults to seven days.
+    #[must_use]
+    pub const fn keep_failed_for(mut self, duration: Duration) -> Self {
+        self.options.keep_failed_for = duration;
         self
     }
 

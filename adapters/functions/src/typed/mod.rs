@@ -1,14 +1,15 @@
-//! Typed jobs and workers: their definitions, and how a job's return value becomes an exit code and a message.
+//! Typed jobs and workers: their definitions, and the runtime that runs the functions of jobs.
 
 mod context;
 mod failure;
-mod job;
+mod function;
 mod job_type;
 mod worker_type;
 
 pub use context::JobContext;
+pub(crate) use context::JobRun;
 pub use failure::Failure;
-pub(crate) use job::run_job;
+pub(crate) use function::{JobFunction, Returned, message_of};
 pub use job_type::JobType;
 use steersman_domain::jobs::{MAX_NAME_LENGTH, is_type_name};
 pub use worker_type::WorkerType;

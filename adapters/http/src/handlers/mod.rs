@@ -30,6 +30,7 @@ pub(crate) mod node_proxy;
 mod openapi;
 pub(crate) mod patch;
 pub(crate) mod proxy;
+mod queued_jobs;
 pub(crate) mod read;
 mod releases;
 pub(crate) mod reported;

@@ -8,7 +8,9 @@
 
 mod election;
 mod import;
+mod jobs;
 mod key_rotation;
+mod pooler;
 mod replace;
 mod rows;
 mod session;
@@ -27,6 +29,7 @@ use crate::keys::KeyRing;
 use crate::memory::TimedChange;
 use async_trait::async_trait;
 pub use election::DatabaseGroup;
+pub use jobs::{InsertedJob, PostgresJobs, insert_jobs};
 pub(super) use replace::{old_schemas, replace};
 use sqlx::postgres::{PgConnectOptions, PgConnection};
 use sqlx::{ConnectOptions as _, Connection as _, Executor as _, Row as _};
@@ -88,6 +91,7 @@ pub(super) async fn open(
     let (options, location) = parse_url(url)?;
     let map_error = |error: sqlx::Error| location.map_error(&error);
     let mut locked = with_timeout(options.connect()).await.map_err(map_error)?;
+    pooler::reject(&mut locked, &options, &location).await?;
     with_timeout(locked.execute(sqlx::raw_sql(CREATE_SCHEMA))).await.map_err(map_error)?;
     with_timeout(locked.execute(sqlx::raw_sql(LOCK))).await.map_err(map_error)?;
     migrate_schema(&mut locked, &location, &keys).await?;

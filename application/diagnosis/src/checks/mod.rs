@@ -38,7 +38,7 @@ use storage::{backups, claims};
 pub(crate) use workloads::exposed_variables::note_exposed_variables;
 pub(crate) use workloads::pending::pending_rollouts;
 pub(crate) use workloads::releases::{note_failed_releases, recently_failed_releases};
-use workloads::{batch, budgets, creation, rollouts, scaling};
+use workloads::{batch, budgets, creation, job_queues, rollouts, scaling};
 
 /// The number of findings of one object. A tenant could otherwise make thousands with one pod.
 const MAX_FINDINGS_OF_OBJECT: usize = 20;
@@ -191,6 +191,7 @@ fn check_dynamic(view: &View<'_>, object: &Object) -> Vec<Finding> {
         }
         ("gateway.networking.k8s.io", kind) if kind.ends_with("Route") => routes::check_route(view, object),
         ("gateway.networking.k8s.io", "Gateway" | "ListenerSet") => acme::check_listeners(view, object),
+        ("steersman.io", "JobQueue") => job_queues::check_queue(view, object),
         // A release that has failed is history, and the last one of a project gets a note.
         ("steersman.io", "Release") if !view.is_subject(&key) => Vec::new(),
         _ => conditions::by_conventions(view, object),

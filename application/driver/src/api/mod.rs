@@ -14,6 +14,7 @@ pub(crate) mod inspection;
 pub mod logs;
 pub mod node_request;
 mod prediction;
+mod queue_metrics;
 pub(crate) mod read;
 #[doc(hidden)]
 pub mod saves;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use steersman_application::backups::restore::objects::{FinalStatus, NewObject, is_release};
 use steersman_application::client::{ApiError, Client, Part};
+use steersman_application::jobs::queue_object;
 use steersman_application::releases;
 use steersman_domain::backups::Report;
 use steersman_domain::dynamic::Dynamic;
@@ -23,17 +24,21 @@ pub(super) async fn create(server: &Server, planned: &[NewObject], report: &dyn 
         report.warn(format!("{}/{} {problem}", key.qualified_plural(), key.name));
         failures += 1;
     };
-    if let Some(release) = planned.iter().find(|new| is_release(&new.object))
-        && let Err(error) = define_releases(client).await
-    {
-        fail(
-            &release.object.key(),
-            format!("cannot be read, because its CustomResourceDefinition could not be created: {error}"),
-        );
+    let is_job_data = |object: &Object| queue_object::is_part_of_queue(&object.key());
+    let own_kinds =
+        [(is_release as fn(&Object) -> bool, release_definitions()), (is_job_data, queue_object::definitions().into())];
+    for (is_instance, definitions) in own_kinds {
+        if let Some(first) = planned.iter().find(|new| is_instance(&new.object))
+            && let Err(error) = define(client, definitions).await
+        {
+            let problem = format!("cannot be read, because its CustomResourceDefinition could not be created: {error}");
+            fail(&first.object.key(), problem);
+        }
     }
     for new in planned {
-        // Admission would make the server the author of a Release.
-        let writer: &dyn Client = if is_release(&new.object) { &*server.api } else { client };
+        // Admission would make the server the author of a Release, and the API does not serve job records.
+        let writer: &dyn Client =
+            if is_release(&new.object) || is_job_data(&new.object) { &*server.api } else { client };
         match create_one(writer, new).await {
             Ok((uid, is_new)) => {
                 uids.insert(new.former_uid.clone(), uid);
@@ -78,11 +83,14 @@ async fn create_one(client: &dyn Client, new: &NewObject) -> Result<(Uid, bool),
     Ok((stored.object.meta().uid.clone(), is_new))
 }
 
-/// Defines the kinds Release and Preview, which a cluster lacks until its first release.
-async fn define_releases(client: &dyn Client) -> Result<(), ApiError> {
-    for definition in releases::definitions() {
-        let definition =
-            CUSTOM_RESOURCE_DEFINITION.object(definition).map_err(|it| ApiError::BadRequest(it.to_string()))?;
+fn release_definitions() -> Vec<Object> {
+    let object = |json| CUSTOM_RESOURCE_DEFINITION.object(json).expect("a built-in definition is an object");
+    releases::definitions().into_iter().map(object).collect()
+}
+
+/// Defines some of Steersman's own kinds, which a cluster lacks until it first uses them.
+async fn define(client: &dyn Client, definitions: Vec<Object>) -> Result<(), ApiError> {
+    for definition in definitions {
         match client.create(definition, &options("restore")).await {
             Ok(_) | Err(ApiError::AlreadyExists(_)) => {}
             Err(error) => return Err(error),

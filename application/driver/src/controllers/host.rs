@@ -241,12 +241,6 @@ impl ControllerHost {
                 break;
             }
         }
-        if keys > 0 {
-            let controller = &mut self.controllers[index];
-            for key in controller.reconciler.follow_ups(&pass.snapshot) {
-                controller.queue.add(key);
-            }
-        }
         keys
     }
 

@@ -155,7 +155,7 @@ impl Agent {
         self
     }
 
-    /// Connects the agent to the host program's job types and worker types, and to its request for a drain.
+    /// Connects the agent to the host program's worker types, and to its request for a drain.
     #[must_use]
     pub fn with_functions(mut self, host: HostFunctions) -> Self {
         let features = Arc::make_mut(&mut self.features);

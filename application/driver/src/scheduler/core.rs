@@ -367,10 +367,8 @@ impl SchedulerCore {
                 Ok(stored) => {
                     self.put(stored);
                     let pod = &decision.pod.metadata;
-                    if !steersman_domain::jobs::omits_normal_events(pod) {
-                        let message = format!("Successfully assigned {}/{} to {node}", pod.namespace, pod.name);
-                        events.push(self.event(&decision.pod, "Normal", "Scheduled", message));
-                    }
+                    let message = format!("Successfully assigned {}/{} to {node}", pod.namespace, pod.name);
+                    events.push(self.event(&decision.pod, "Normal", "Scheduled", message));
                 }
                 Err(ApiError::NotFound(_)) => {
                     self.queue.remove(&key);

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use steersman_domain::compose::{NETWORK_LABEL_PREFIX, NETWORKS};
 use steersman_domain::dynamic::builtin::{self, INGRESS, NETWORK_POLICY, REPLICATION_CONTROLLER};
 use steersman_domain::dynamic::{Dynamic, DynamicKind};
+use steersman_domain::jobs::{JOB_RECORD, QueueState, StoredRecord};
 use steersman_domain::network_policy::DENIED_NAMESPACE;
 use steersman_domain::{Key, Object, RestartPolicy};
 
@@ -45,6 +46,13 @@ pub(super) fn adapt(mut object: Object, warnings: &mut Vec<String>) -> Option<Ob
         warnings.push(format!(
             "{title} is suspended, since it would repeat the original's work: to resume it, run `kubectl patch {title} \
              -n {namespace} -p '{{\"spec\":{{\"suspend\":false}}}}'`"
+        ));
+    } else if let Some(paused) = paused_queue(&object) {
+        object = paused;
+        warnings.push(format!(
+            "jobqueue/{0} is paused, since it would repeat the original's work: to resume it, run `steer queue resume \
+             -n {namespace} {0}`",
+            key.name
         ));
     } else if matches!(&object, Object::Pod(pod) if pod.spec.restart_policy != RestartPolicy::Always) {
         warnings.push(format!("{title} is left out, since it runs only once and would repeat the original's work"));
@@ -102,6 +110,17 @@ fn suspend(object: &mut Object) -> bool {
         _ => return false,
     };
     is_suspended.replace(true) != Some(true)
+}
+
+/// Returns the state of a job queue with the queue paused, unless the object is something else.
+fn paused_queue(object: &Object) -> Option<Object> {
+    let key = object.key();
+    let record = JOB_RECORD.contains(&key).then(|| StoredRecord::of(object))??;
+    let StoredRecord::Queue(state) = record else { return None };
+    let mut paused =
+        StoredRecord::Queue(QueueState { is_paused: true, ..state }).object(&StoredRecord::parse_key(&key).0);
+    paused.meta_mut().clone_from(object.meta());
+    Some(paused)
 }
 
 /// Moves an object to Compose networks that only its own namespace uses.

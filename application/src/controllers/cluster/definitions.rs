@@ -10,6 +10,7 @@ use crate::snapshot::Snapshot;
 use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;
 use steersman_domain::dynamic::definition::{self, CLEANUP_FINALIZER, group_of};
 use steersman_domain::dynamic::{Dynamic, DynamicKind};
+use steersman_domain::jobs::JOB_RECORD;
 use steersman_domain::ports::Change;
 use steersman_domain::{Key, Object};
 
@@ -70,8 +71,9 @@ fn has_name_conflict(definition: &Object) -> bool {
     conditions.any(|condition| condition["type"] == "NamesAccepted" && condition["status"] != "True")
 }
 
+/// Returns the definition whose absence deletes the objects of a kind. Job records go with their JobQueue instead.
 fn definition_of(kind: &DynamicKind) -> Option<Key> {
-    definition::key_for(&kind.key("", ""))
+    definition::key_for(&kind.key("", "")).filter(|_| *kind != JOB_RECORD)
 }
 
 /// Returns the objects of the definition with a key.

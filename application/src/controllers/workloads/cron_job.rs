@@ -14,7 +14,7 @@ use steersman_domain::cron::{Cron, TimeZone, time_zone};
 use steersman_domain::ports::Change;
 use steersman_domain::{
     CRON_JOB_TIME, CronJob, CronJobStatus, Job, Key, Kind, Namespace, Object, ObjectReference, Resource, Stored, Str,
-    Time, Uid,
+    Time, Uid, jobs,
 };
 
 /// Number of missed start times above which a warning event is recorded.
@@ -244,7 +244,9 @@ impl CronJobPass<'_> {
             let begin = i64::try_from(deadline.as_micros()).unwrap_or(i64::MAX);
             after = after.max(Time::from_micros(now.micros().saturating_sub(begin).saturating_sub(1)));
         }
-        let Some((due, too_many)) = schedule.last(after, now, &zone, MISSED_TIMES_WARNING) else {
+        let skipped = schedule.skipped(after, now, &zone).filter(|_| self.runs_skipped_times());
+        let last = schedule.last(after, now, &zone, MISSED_TIMES_WARNING);
+        let Some((due, too_many)) = last.or(skipped.map(|(change, _)| (change, false))) else {
             return outcome.why.push("no Job is due".into());
         };
         if too_many {
@@ -284,12 +286,20 @@ impl CronJobPass<'_> {
         outcome.requeue_after(Duration::from_secs(10));
     }
 
+    /// Returns whether a time that the clocks skip runs at the moment of the change, as in cron. Kubernetes leaves it out,
+    /// but the schedule of a background job promises to catch up on missed times.
+    fn runs_skipped_times(&self) -> bool {
+        jobs::queue(&self.cron.metadata).is_some()
+    }
+
     /// Reports a scheduled time that does not exist because clocks were put forward, and sets a
     /// timer for the next one.
     fn report_skipped_time(&self, schedule: &Cron, zone: &TimeZone, state: &mut CronJobState, outcome: &mut Outcome) {
         let now = self.now.time;
         let recently = Time::from_micros(now.micros().saturating_sub(SKIPPED_TIME_WINDOW_MICROS)).max(self.began);
-        if let Some((change, missed)) = schedule.skipped(recently, now, zone) {
+        if !self.runs_skipped_times()
+            && let Some((change, missed)) = schedule.skipped(recently, now, zone)
+        {
             let message = format!("The clock change skipped {missed}: no job is started for that time");
             self.record_event("SkippedByClockChange", message, change, state, outcome);
         }

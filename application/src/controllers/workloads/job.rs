@@ -2,16 +2,13 @@
 //! terminated pod counts exactly once, even if it is deleted: a finalizer keeps it until the
 //! status has recorded it. Source of the algorithm: Kubernetes `pkg/controller/job`.
 //!
-//! A Job with a queue label is a [typed background job](crate::jobs). It waits in `queues` for a free place, and `queued`
-//! has its additional rules.
+//! A Job with a queue label gets no pods, because it [stands for a background job](crate::jobs::requests).
 
 mod backoff;
 mod counts;
 mod failure;
 mod ownership;
 mod pods;
-mod queued;
-mod queues;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -25,7 +22,6 @@ use crate::controllers::{Moment, Note, Outcome, Reconciler};
 use crate::limits::pods_per_pass;
 use crate::snapshot::Snapshot;
 use counts::PodCounts;
-use queues::Queues;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,7 +48,6 @@ struct JobState {
 #[derive(Clone, Debug, Default)]
 pub struct Jobs {
     states: BTreeMap<Key, JobState>,
-    queues: Queues,
 }
 
 impl Reconciler for Jobs {
@@ -85,35 +80,29 @@ impl Reconciler for Jobs {
     }
 
     fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, now: Moment) -> Outcome {
-        self.queues.touch(key);
         let Some(job) = snapshot.get::<Job>(&key.namespace, &key.name) else {
             self.states.remove(key);
-            self.queues.leave(key);
             return release_orphans(snapshot, key);
         };
         if !job.spec.managed_by.is_empty() && job.spec.managed_by != CONTROLLER_NAME {
-            self.queues.leave(key);
             return explained(&format!("managed by {}", job.spec.managed_by));
         }
         let state = self.states.entry(key.clone()).or_default();
         if state.uid != job.metadata.uid {
             let previous = std::mem::replace(state, JobState { uid: job.metadata.uid.clone(), ..JobState::default() });
-            self.queues.leave(key);
             // The Job was deleted and recreated since the last pass.
             if snapshot.controlled::<Pod>(&previous.uid).any(|pod| is_tracked(pod)) {
                 return release_orphans(snapshot, key);
             }
         }
-        if let Some(end) = job.finished() {
-            let is_expired = self.queues.finish(job, end.kind == "Complete");
-            return sync_finished(job, is_expired, snapshot, now);
+        if job.finished().is_some() {
+            return sync_finished(job, snapshot, now);
+        }
+        if jobs::queue(&job.metadata).is_some() {
+            return release_pods(job, snapshot, "it runs as a background job, without pods");
         }
         let pass = JobPass { job, key, snapshot, now };
-        ownership::plan(job, snapshot).unwrap_or_else(|| pass.sync(state, &mut self.queues))
-    }
-
-    fn follow_ups(&mut self, snapshot: &Snapshot) -> Vec<Key> {
-        self.queues.advance(snapshot)
+        ownership::plan(job, snapshot).unwrap_or_else(|| pass.sync(state))
     }
 
     fn answered(&mut self, key: &Key, error: Option<&ApiError>) {
@@ -157,28 +146,29 @@ fn release_orphans(snapshot: &Snapshot, key: &Key) -> Outcome {
     outcome
 }
 
-/// Handles a finished Job: releases its pods, and deletes it after `ttlSecondsAfterFinished` or once its queue has
-/// expired it.
-fn sync_finished(job: &Arc<Job>, is_expired: bool, snapshot: &Snapshot, now: Moment) -> Outcome {
-    let mut outcome = explained("finished");
+/// Releases the pods of a Job that no longer counts them.
+fn release_pods(job: &Job, snapshot: &Snapshot, reason: &str) -> Outcome {
+    let mut outcome = explained(reason);
     let tracked = snapshot.controlled::<Pod>(&job.metadata.uid).filter(|pod| is_tracked(pod));
     outcome.writes.extend(tracked.map(|pod| release(pod)));
+    outcome
+}
+
+/// Handles a finished Job: releases its pods, and deletes it after `ttlSecondsAfterFinished`.
+fn sync_finished(job: &Arc<Job>, snapshot: &Snapshot, now: Moment) -> Outcome {
+    let mut outcome = release_pods(job, snapshot, "finished");
     if job.metadata.is_deleting() {
         return outcome;
     }
-    if is_expired {
-        outcome.why.push("its queue keeps only the most recent finished jobs: deleting it".into());
-    } else {
-        let Some(ttl) = job.spec.ttl_seconds_after_finished else { return outcome };
-        let ended = job.finished().and_then(|end| end.last_transition_time);
-        let due = ended.unwrap_or(now.time).after(Duration::from_secs(u64::try_from(ttl).unwrap_or(0)));
-        if due > now.time {
-            outcome.why.push(format!("the Job is finished, and will be deleted when its TTL of {ttl} s expires"));
-            outcome.requeue_after(due.since(now.time));
-            return outcome;
-        }
-        outcome.why.push(format!("finished {ttl} s ago: deleting it"));
+    let Some(ttl) = job.spec.ttl_seconds_after_finished else { return outcome };
+    let ended = job.finished().and_then(|end| end.last_transition_time);
+    let due = ended.unwrap_or(now.time).after(Duration::from_secs(u64::try_from(ttl).unwrap_or(0)));
+    if due > now.time {
+        outcome.why.push(format!("the Job is finished, and will be deleted when its TTL of {ttl} s expires"));
+        outcome.requeue_after(due.since(now.time));
+        return outcome;
     }
+    outcome.why.push(format!("finished {ttl} s ago: deleting it"));
     let options = DeleteOptions {
         uid: Some(job.metadata.uid.clone()),
         resource_version: Some(job.metadata.resource_version),
@@ -186,17 +176,6 @@ fn sync_finished(job: &Arc<Job>, is_expired: bool, snapshot: &Snapshot, now: Mom
     };
     outcome.writes.push(Write::Delete(job.key(), options));
     outcome
-}
-
-/// What a pass needs from the Job's queue.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Demand {
-    /// The Job does not need another pod now.
-    None,
-    /// The Job is waiting for a free place.
-    Waiting,
-    /// The Job has a place, and is creating its pod.
-    Admitted,
 }
 
 /// Input of a decision about a Job.
@@ -208,30 +187,20 @@ struct JobPass<'a> {
 }
 
 impl JobPass<'_> {
-    fn sync(&self, state: &mut JobState, queues: &mut Queues) -> Outcome {
+    fn sync(&self, state: &mut JobState) -> Outcome {
         let mut outcome = Outcome::default();
         let mut counts = PodCounts::of(self.job, self.snapshot);
         outcome.writes.extend(counts.to_release.iter().map(|pod| release(pod)));
         let verdict = verdict::verdict(self.job, &counts, self.now, &mut outcome);
-        let mut demand = Demand::None;
         if !self.job.metadata.is_deleting() {
             match &verdict {
                 Verdict::Failed(_) => self.delete_active(&mut counts, false, &mut outcome),
                 Verdict::Succeeded(_) => self.delete_active(&mut counts, true, &mut outcome),
                 Verdict::Running if self.job.is_suspended() => self.delete_active(&mut counts, true, &mut outcome),
-                Verdict::Running => demand = self.manage(state, queues, &mut counts, &mut outcome),
+                Verdict::Running => self.manage(state, &mut counts, &mut outcome),
             }
         }
-        if demand == Demand::None {
-            queues.leave(self.key);
-        }
-        // A queued Job starts with its first pod. Until then it has nothing to report, which saves a write per job.
-        if demand == Demand::None || self.job.status.start_time.is_some() {
-            status::report(self, &counts, &verdict, &mut outcome);
-        }
-        if jobs::omits_normal_events(&self.job.metadata) {
-            outcome.notes_of_writes.retain(|(_, note)| note.is_warning);
-        }
+        status::report(self, &counts, &verdict, &mut outcome);
         outcome
     }
 
@@ -248,27 +217,14 @@ impl JobPass<'_> {
         if uncounted && is_tracked(pod) {
             outcome.writes.push(release(pod));
         }
-        let options = DeleteOptions {
-            uid: Some(pod.metadata.uid.clone()),
-            grace_period_seconds: jobs::is_cancelled(self.job).then_some(queued::CANCEL_GRACE_SECS),
-            ..DeleteOptions::default()
-        };
+        let options = DeleteOptions { uid: Some(pod.metadata.uid.clone()), ..DeleteOptions::default() };
         let note = self.note(false, "SuccessfulDelete", format!("Deleted pod: {}", pod.metadata.name));
         outcome.write_with_event(Write::Delete(pod.key(), options), note);
     }
 
     /// Creates or deletes pods until the desired number runs.
-    fn manage(
-        &self,
-        state: &mut JobState,
-        queues: &mut Queues,
-        counts: &mut PodCounts<'_>,
-        outcome: &mut Outcome,
-    ) -> Demand {
-        if state.names.skip_observed(self.snapshot, &self.key.namespace) {
-            // The new pod now holds the place that the Job was admitted to.
-            queues.leave(self.key);
-        }
+    fn manage(&self, state: &mut JobState, counts: &mut PodCounts<'_>, outcome: &mut Outcome) {
+        state.names.skip_observed(self.snapshot, &self.key.namespace);
         let surplus = counts.surplus(self.job);
         if !surplus.is_empty() {
             outcome.why.push(format!("deleting {} surplus pods", surplus.len()));
@@ -277,7 +233,7 @@ impl JobPass<'_> {
                 counts.active.retain(|p| p.metadata.uid != pod.metadata.uid);
                 counts.terminating += 1;
             }
-            return Demand::None;
+            return;
         }
         let missing = counts.missing(self.job);
         let running = counts.active.len();
@@ -286,35 +242,24 @@ impl JobPass<'_> {
             outcome
                 .why
                 .push(format!("{running} pods running, {} succeeded, {} failed", counts.succeeded, counts.failed));
-            return Demand::None;
+            return;
         }
         if is_owner_gone(&self.job.metadata, self.snapshot) {
             outcome.why.push("its owner no longer exists: waiting for garbage collection".into());
-            return Demand::None;
+            return;
         }
         if self.snapshot.get::<Namespace>("", &self.key.namespace).is_some_and(|n| n.is_terminating()) {
             outcome.why.push(format!("{missing} pods are missing, but the namespace is terminating"));
-            return Demand::None;
+            return;
         }
         let wait = backoff::of_job(self.job, counts, self.now.time);
         if wait > Duration::ZERO {
             outcome.why.push(format!("{} pods failed: the next one is created in {wait:?}", counts.failed));
             outcome.requeue_after(wait);
-            return Demand::None;
+            return;
         }
-        let demand = match queued::is_queued(self.job) {
-            false => Demand::None,
-            // The node of a force-deleted pod can still report a success until the pod is released.
-            true if !counts.to_release.is_empty() => return Demand::None,
-            true if queues.request(self.job) => Demand::Admitted,
-            true => {
-                outcome.why.push("its queue is at its concurrency limit: waiting for another job to finish".into());
-                return Demand::Waiting;
-            }
-        };
-        // After a rejection, a single pod tests whether the cause is resolved. A place in a queue is for one pod.
-        let is_single = state.last_error.is_some() || demand == Demand::Admitted;
-        let max = if is_single { 1 } else { missing.min(MAX_CHANGES_PER_PASS) };
+        // After a rejection, a single pod tests whether the cause is resolved.
+        let max = if state.last_error.is_some() { 1 } else { missing.min(MAX_CHANGES_PER_PASS) };
         let max = max.min(pods_per_pass(&self.job.spec.template));
         let new_pods = pods::missing(self, &mut state.names, counts, max, outcome);
         if !new_pods.is_empty() {
@@ -324,7 +269,6 @@ impl JobPass<'_> {
             let note = self.note(false, "SuccessfulCreate", format!("Created pod: {}", pod.metadata.name));
             outcome.write_with_event(Write::Create(Object::Pod(Arc::new(pod))), note);
         }
-        demand
     }
 
     fn note(&self, is_warning: bool, reason: &'static str, message: String) -> Note {

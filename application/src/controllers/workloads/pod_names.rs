@@ -17,9 +17,8 @@ pub(crate) struct PodNames {
 }
 
 impl PodNames {
-    /// Skips the names whose pods are in the snapshot. Returns whether there were any.
-    pub(crate) fn skip_observed(&mut self, snapshot: &Snapshot, namespace: &str) -> bool {
-        let pending = self.pending.len();
+    /// Skips the names whose pods are in the snapshot.
+    pub(crate) fn skip_observed(&mut self, snapshot: &Snapshot, namespace: &str) {
         let next = &mut self.next;
         self.pending.retain(|(number, name)| {
             let exists = snapshot.get::<Pod>(namespace, name).is_some();
@@ -28,7 +27,6 @@ impl PodNames {
             }
             !exists
         });
-        self.pending.len() < pending
     }
 
     /// Returns the next names that no pod has. Returns the same names until their pods are

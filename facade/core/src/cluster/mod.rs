@@ -4,9 +4,11 @@
 mod adapters;
 mod api_server;
 mod builder;
+mod departure;
 #[cfg(test)]
 mod hang_tests;
 pub(crate) mod host_ports;
+mod jobs;
 mod node_holders;
 mod nodes;
 mod registration;
@@ -37,11 +39,18 @@ use std::time::Duration;
 use steersman_domain::Str;
 use steersman_domain::ports::{Consensus, Membership};
 use steersman_driver::api::Api;
+use steersman_driver::jobs::JobHost;
 use steersman_driver::node_agent::Stop;
 use steersman_store::StoreLease;
 pub use storage_kind::{InvalidStorage, Storage};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+
+/// How long a background job may continue after [`Cluster::stop`] has signalled it. Pods get the same time by default.
+const JOB_GRACE: Duration = Duration::from_secs(30);
+
+/// How long [`Cluster::shutdown`] waits for a database after its deadline.
+const SHUTDOWN_MARGIN: Duration = Duration::from_millis(1800);
 
 /// A running cluster.
 ///
@@ -50,7 +59,8 @@ use tokio::task::JoinHandle;
 ///
 /// Call [`Cluster::shutdown`] or [`Cluster::stop`] to exit gracefully. Dropping the cluster behaves like a crash: everything in this
 /// process stops immediately, and pod processes keep running. With the `testing` feature, both stopping and dropping
-/// panic if a mock adapter has a violated or unmet expectation.
+/// panic if a mock adapter has a violated or unmet expectation, or if a function called a mock against its
+/// expectations.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -66,6 +76,11 @@ pub struct Cluster {
     consensus: Arc<dyn Consensus>,
     membership: Option<Arc<dyn Membership>>,
     functions: Functions,
+    /// `None` if this process has no node for functions.
+    job_host: Option<JobHost>,
+    /// True if the nodes cannot run containers or processes, and so keep nothing on this machine.
+    has_only_functions: bool,
+    shares_database: bool,
     nodes: Vec<RunningNode>,
     /// Names of the nodes of this process, without simulated ones.
     names: Vec<Str>,
@@ -148,7 +163,11 @@ impl Cluster {
     ///
     /// A function that is still running at the deadline is dropped. Its job runs again, on another host or after a
     /// restart, without using up an attempt. Queued jobs stay in the store, and you can keep submitting jobs until this
-    /// method returns. If the store is slow or unreachable, trying to record the last results can run past the deadline.
+    /// method returns. If the store is in memory, it keeps starting queued jobs until the deadline, and warns about the rest.
+    ///
+    /// If a PostgreSQL store is unreachable, this still returns within two seconds of the deadline, unless pods with
+    /// containers or processes need longer to stop. Without a data directory, the host's nodes are deleted, unless they have
+    /// been labelled, tainted or cordoned, or have pods without a controller.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -158,9 +177,46 @@ impl Cluster {
     /// # Ok(()) }
     /// ```
     pub async fn shutdown(mut self, deadline: Duration) {
+        let mut cutoff = std::pin::pin!(tokio::time::sleep(deadline.saturating_add(SHUTDOWN_MARGIN)));
+        let may_hang = self.shares_database;
+        // Whatever is left of the functions stops when the cluster is dropped, but processes would keep running.
+        let can_abandon_nodes = may_hang && self.has_only_functions;
+        tokio::select! {
+            biased;
+            () = self.drain(deadline) => {}
+            () = &mut cutoff, if can_abandon_nodes => return warn_of_unfinished_shutdown(),
+        }
+        let margin = tokio::time::Instant::now() + SHUTDOWN_MARGIN;
+        if !can_abandon_nodes && cutoff.deadline() < margin {
+            cutoff.as_mut().reset(margin);
+        }
+        tokio::select! {
+            biased;
+            () = self.close() => {}
+            () = cutoff, if may_hang => warn_of_unfinished_shutdown(),
+        }
+    }
+
+    /// Lets jobs finish, stops the nodes, and removes those that will not come back.
+    async fn drain(&mut self, deadline: Duration) {
+        let is_in_memory = self.handle.job_client().is_ok_and(|jobs| jobs.ports().store.is_in_memory());
         self.functions.drain.send_replace(Some(deadline));
-        wait_for_nodes(&mut self.nodes).await;
-        self.stop().await;
+        let jobs = async {
+            match &self.job_host {
+                Some(host) if is_in_memory => host.control().empty_queues(deadline).await,
+                Some(host) => host.control().drain(deadline).await,
+                None => {}
+            }
+        };
+        tokio::join!(jobs, wait_for_nodes(&mut self.nodes));
+        self.stop_nodes.send_replace(Stop::StopPods);
+        self.stop_all_nodes(Duration::ZERO).await;
+        if self.has_only_functions
+            && !is_in_memory
+            && let Err(error) = departure::remove_nodes(&self.handle, &self.names).await
+        {
+            tracing::warn!(%error, "failed to remove this host's nodes");
+        }
     }
 
     /// Stops the cluster. Pods get the stop signal and their grace period first, and then the nodes, the API and the
@@ -170,7 +226,7 @@ impl Cluster {
     /// the future, whatever is left stops immediately.
     pub async fn stop(mut self) {
         self.stop_nodes.send_replace(Stop::StopPods);
-        self.stop_all_nodes().await;
+        self.stop_all_nodes(JOB_GRACE).await;
         self.close().await;
     }
 
@@ -180,14 +236,14 @@ impl Cluster {
         self.stop_nodes.send_replace(Stop::StopPods);
         let forced = tokio::select! {
             biased;
-            () = self.stop_all_nodes() => false,
+            () = self.stop_all_nodes(JOB_GRACE) => false,
             () = force => true,
         };
         if !forced {
             return self.close().await;
         }
         self.stop_nodes.send_replace(Stop::KillPods);
-        if tokio::time::timeout(KILL_TIMEOUT, self.stop_all_nodes()).await.is_err() {
+        if tokio::time::timeout(KILL_TIMEOUT, self.stop_all_nodes(Duration::ZERO)).await.is_err() {
             tracing::warn!("some pods did not stop; they will be adopted on the next start");
         }
     }
@@ -195,15 +251,20 @@ impl Cluster {
     /// Stops this process's part of the cluster but leaves pod processes running. The next start adopts them.
     pub async fn leave(mut self) {
         self.stop_nodes.send_replace(Stop::LeavePods);
+        stop_jobs(self.job_host.as_ref(), Duration::ZERO).await;
         self.server.leave_pods().await;
         wait_for_nodes(&mut self.nodes).await;
         self.close().await;
     }
 
     /// Stops the provisioned nodes and waits for them. Cancel safe. A second call makes them kill
-    /// their pods.
-    async fn stop_all_nodes(&mut self) {
-        tokio::join!(wait_for_nodes(&mut self.nodes), self.server.stop_nodes());
+    /// their pods. Background jobs get `job_grace` to finish.
+    async fn stop_all_nodes(&mut self, job_grace: Duration) {
+        tokio::join!(
+            stop_jobs(self.job_host.as_ref(), job_grace),
+            wait_for_nodes(&mut self.nodes),
+            self.server.stop_nodes()
+        );
     }
 
     async fn close(&mut self) {
@@ -221,6 +282,18 @@ impl Cluster {
     }
 }
 
+async fn stop_jobs(host: Option<&JobHost>, grace: Duration) {
+    if let Some(host) = host {
+        host.control().stop(grace).await;
+    }
+}
+
+fn warn_of_unfinished_shutdown() {
+    tracing::warn!(
+        "the store did not respond during the shutdown: other hosts will take over once this host's leases expire"
+    );
+}
+
 /// Waits for the nodes of this process. Cancel safe.
 async fn wait_for_nodes(nodes: &mut [RunningNode]) {
     for node in nodes {
@@ -230,12 +303,19 @@ async fn wait_for_nodes(nodes: &mut [RunningNode]) {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
+        self.job_host = None;
         self.handle.mark_stopped();
         for node in &self.nodes {
             node.abort();
         }
         for task in &self.loops {
             task.abort();
+        }
+        // The function's own panic only failed its pod or its job, so the test would pass.
+        if let Some(failure) = self.functions.registry.take_mock_failure()
+            && !std::thread::panicking()
+        {
+            panic!("a function called a mock against its expectations: {failure}");
         }
     }
 }

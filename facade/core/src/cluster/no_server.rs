@@ -11,12 +11,14 @@ use crate::nodes::machine;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use steersman_application::client::ApiError;
-use steersman_domain::ports::{Consensus, Member, StoreError};
+use steersman_domain::meter::Meters;
+use steersman_domain::ports::{Consensus, Member, Meter, StoreError};
 use steersman_domain::{Stored, Str};
+use steersman_kubernetes::exposition::{TextFormat, encode_meters};
 use steersman_store::{HeartbeatStore, LeaseObserver};
 
 #[derive(Debug)]
-pub(super) struct Server;
+pub(super) struct Server(Meters);
 
 impl Server {
     pub(super) fn local_nodes(&self) -> &[Str] {
@@ -30,6 +32,18 @@ impl Server {
     pub(super) async fn close(&mut self, _leaves_pods: bool) {}
 }
 
+impl Cluster {
+    /// Returns all metrics in the Prometheus text format.
+    ///
+    /// # Errors
+    /// Fails if nodes, pods or job queues cannot be listed.
+    pub async fn metrics_text(&self) -> Result<String, ApiError> {
+        let own: Box<dyn Meter> = Box::new(self.server.0.record());
+        let meters = [own, Box::new(self.api.state_metrics(true).await?), self.api.queue_metrics().await?];
+        Ok(encode_meters(TextFormat::Plain, meters))
+    }
+}
+
 pub(super) async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
     refuse_server_settings(&options)?;
     check_consensus(&options)?;
@@ -37,17 +51,19 @@ pub(super) async fn start(options: ClusterBuilder) -> Result<Cluster, StartError
     let name = options.member.clone().unwrap_or_else(|| machine::hostname().into());
     let member = Member { name: name.clone(), address: Str::default() };
     let objects = attach(open_elsewhere(&options, None).await?, &options, member, clock.clone()).await?;
-    let OpenStore { store, lease, group, repositories, .. } = objects;
+    let OpenStore { store, lease, group, repositories, jobs, .. } = objects;
     let store = Arc::new(match group.clone() {
         Some(group) => HeartbeatStore::with_observer(store, Arc::new(OnlyLeader(group))),
         None => HeartbeatStore::new(store),
     });
     let consensus = consensus(group, &options, &*store, &clock).await?;
-    let ports = live_ports(store, repositories, consensus, clock);
+    let ports = live_ports(store, &jobs, repositories, consensus, clock);
     let core = Arc::new(options.core(ports, options.pod_runtime(), unserved_cidr(&options)?));
     core.api.bootstrap().await?;
-    let mut cluster = Cluster::new(&core, &options, &name, functions(&options, &core), lease, Server);
+    let mut cluster =
+        Cluster::new(&core, &options, &name, functions(&options, &core), lease, Server(core.meters.clone()));
     Box::pin(hold_nodes(&mut cluster, &core, &options, &name)).await?;
+    Box::pin(cluster.start_jobs(&core, &options)).await?;
 
     let host = HostAddress::direct(Ipv4Addr::LOCALHOST.into());
     let ports = node_ports(&cluster, &core, &options);

@@ -2,6 +2,7 @@
 
 #[cfg(feature = "postgres")]
 use super::Storage;
+use super::jobs::JobStorage;
 use super::nodes::node_names;
 use super::server::{self, Server};
 use super::storage::check_repositories;
@@ -110,7 +111,7 @@ impl ClusterBuilder {
         self.default_runtime.is_none() && self.pod_runtime() != "task"
     }
 
-    /// Returns whether the `repositories` setting saves pods while their Jobs are kept in memory.
+    /// Returns whether the `repositories` setting saves pods while background jobs are kept in memory.
     fn loses_jobs(&self) -> bool {
         #[cfg(feature = "postgres")]
         if self.repositories_url.is_some() {
@@ -145,13 +146,16 @@ pub(super) fn unserved_cidr(options: &ClusterBuilder) -> Result<ServiceCidr, Sta
 /// Returns the ports of a core without authorities, whose store and consensus are watched for hangs.
 pub(super) fn live_ports(
     store: Arc<dyn Store>,
+    jobs: &JobStorage,
     repositories: Option<Arc<WriteThroughStore>>,
     consensus: Arc<dyn Consensus>,
     clock: Arc<dyn Clock>,
 ) -> CorePorts {
     let supervisor = Supervisor::new(clock.clone());
+    let store = supervisor.watch_store(store);
     CorePorts {
-        store: supervisor.watch_store(store),
+        jobs: jobs.open(&store, &clock),
+        store,
         consensus: supervisor.watch_consensus(consensus),
         clock,
         entropy: Arc::new(OsEntropy),
@@ -165,7 +169,7 @@ pub(super) fn live_ports(
 /// Returns the functions of the host program.
 pub(super) fn functions(options: &ClusterBuilder, core: &Core) -> Functions {
     let spawner = Arc::new(TokioSpawner::new(tokio::runtime::Handle::current()));
-    let handle = core.handle(core.host_client(), spawner.clone());
+    let handle = core.handle(core.host_client());
     let functions = Functions::new(options.functions.clone(), handle, core.entropy.clone(), spawner);
     core.meters.add(Arc::new(functions.board.clone()));
     functions
@@ -224,6 +228,9 @@ impl Cluster {
             stop_nodes: watch::Sender::new(Stop::Run),
             loops: spawn_loops(core, functions.clone()),
             functions,
+            job_host: None,
+            has_only_functions: options.data_dir.is_none(),
+            shares_database: options.shares_database(),
             storage,
             server,
             loans: Loans::default(),

@@ -1,15 +1,16 @@
 //! The store of a cluster, and the opening of those that need no data directory.
 
 use super::host_ports::HostStore;
+use super::jobs::JobStorage;
 use super::storage_kind::Storage;
 use super::{ClusterBuilder, StartError};
 use std::sync::Arc;
 use steersman_application::client::ApiError;
 use steersman_domain::ports::{Clock, Consensus, Member, Membership, Meter, Store};
-#[cfg(feature = "postgres")]
-use steersman_store::DatabaseGroup;
 #[cfg(any(feature = "sqlite", feature = "postgres"))]
 use steersman_store::SqlStore;
+#[cfg(feature = "postgres")]
+use steersman_store::{DatabaseGroup, PostgresJobs};
 use steersman_store::{InitialState, KeyRing, MemoryStore, StoreLease, WriteThroughStore};
 use steersman_system::OsEntropy;
 
@@ -50,6 +51,7 @@ pub(super) struct OpenStore {
     pub(super) meter: Option<Arc<dyn Meter>>,
     pub(super) lease: StoreLease,
     pub(super) backend: ConcreteStore,
+    pub(super) jobs: JobStorage,
     /// Keys that encrypt Secrets in the store and in saved states.
     pub(super) keys: Option<KeyRing>,
     /// Leader election among the servers of the store. `None` if there can be no others.
@@ -70,6 +72,7 @@ pub(super) fn memory(store: MemoryStore, keys: Option<KeyRing>) -> OpenStore {
         store,
         lease: StoreLease::default(),
         backend,
+        jobs: JobStorage::Objects,
         keys,
         group: None,
         membership: None,
@@ -107,6 +110,7 @@ pub(super) async fn open_elsewhere(
             meter: None,
             lease,
             backend,
+            jobs: JobStorage::Objects,
             keys: None,
             group: None,
             membership: None,
@@ -117,7 +121,9 @@ pub(super) async fn open_elsewhere(
     let keys = keys(options).transpose()?;
     match &options.storage {
         Storage::Memory | Storage::DataDir if initial.is_some() => Err(StartError::NoPlace),
-        Storage::Memory | Storage::DataDir => Ok(memory(MemoryStore::new(), keys)),
+        Storage::Memory | Storage::DataDir => {
+            Ok(OpenStore { jobs: JobStorage::Memory, ..memory(MemoryStore::new(), keys) })
+        }
         #[cfg(feature = "replication")]
         Storage::Raft => Err(StartError::NoPlace),
         #[cfg(feature = "sqlite")]
@@ -136,7 +142,11 @@ pub(super) async fn open_elsewhere(
                 None => SqlStore::postgres(url, keys.clone()).await?,
                 Some(initial) => SqlStore::postgres_from(url, keys.clone(), &initial).await?,
             };
-            Ok(database(store, keys))
+            let mut objects = database(store, keys);
+            let jobs = Arc::new(PostgresJobs::new(url)?);
+            objects.jobs = JobStorage::Postgres(jobs.clone());
+            objects.lease = std::mem::take(&mut objects.lease).with(async move { jobs.close() });
+            Ok(objects)
         }
     }
 }
@@ -250,6 +260,7 @@ pub(super) fn database(store: SqlStore, keys: KeyRing) -> OpenStore {
         store,
         lease,
         backend,
+        jobs: JobStorage::Objects,
         keys: Some(keys),
         group: None,
         membership: None,

@@ -4,6 +4,7 @@
 #[cfg_attr(not(feature = "server"), path = "no_authorities.rs")]
 mod authorities;
 mod explain;
+mod jobs;
 mod own_thread;
 mod servers;
 
@@ -13,6 +14,7 @@ use crate::options::controllers::ControllerChoice;
 use crate::{Autoscaling, Handle, Healing, Scheduling};
 pub(crate) use authorities::Authorities;
 use explain::{MAX_DRY_RUNS, RecordExplainer};
+pub(crate) use jobs::CoreJobs;
 use own_thread::on_own_thread;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,6 +34,8 @@ use steersman_driver::api::logs::LogRegistry;
 use steersman_driver::api::{Api, ApiBuilder, ApiConfig, ApiPorts, sent_images};
 use steersman_driver::controllers::{self, ControllerHost, ControllerMeter, ReasonLog};
 use steersman_driver::housekeeping;
+use steersman_driver::jobs::upkeep::Upkeep;
+use steersman_driver::jobs::{JobClient, JobPorts};
 use steersman_driver::leadership::{Fenced, Gate, Leading};
 use steersman_driver::scheduler::{self, Records, SchedulerCore, SchedulerMeter};
 use steersman_driver::spawner::Task;
@@ -72,6 +76,7 @@ pub(crate) struct CorePorts {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) entropy: Arc<dyn Entropy>,
     pub(crate) consensus: Arc<dyn Consensus>,
+    pub(crate) jobs: CoreJobs,
     pub(crate) authorities: Authorities,
     /// False in virtual time, where no webhook can be called.
     pub(crate) has_network: bool,
@@ -88,6 +93,9 @@ pub(crate) struct Core {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) entropy: Arc<dyn Entropy>,
     pub(crate) consensus: Arc<dyn Consensus>,
+    pub(crate) jobs: JobClient,
+    /// True if the background jobs are objects in `store`.
+    pub(crate) are_jobs_objects: bool,
     pub(crate) logs: Arc<LogRegistry>,
     pub(crate) config: ApiConfig,
     /// Settings of the controllers.
@@ -107,7 +115,7 @@ pub(crate) struct Core {
     pub(crate) exempts_host: bool,
     /// True for the mirror of another cluster, which runs no controllers.
     pub(crate) is_mirror: bool,
-    /// True if the host program saves pods in a database, but keeps their Jobs in memory.
+    /// True if the host program saves pods in a database, but keeps its background jobs in memory.
     pub(crate) loses_jobs: bool,
     /// Metrics of this process.
     pub(crate) meters: Meters,
@@ -131,7 +139,11 @@ impl Core {
         scheduling: Scheduling,
         configure: impl FnOnce(ApiBuilder) -> ApiBuilder,
     ) -> Self {
-        let CorePorts { store, clock, entropy, consensus, authorities, has_network, supervisor, repositories } = ports;
+        let CorePorts { store, clock, entropy, consensus, jobs, authorities, has_network, supervisor, repositories } =
+            ports;
+        let CoreJobs { store: job_store, spawner, are_objects: are_jobs_objects } = jobs;
+        let jobs =
+            JobClient::new(JobPorts { store: job_store, clock: clock.clone(), entropy: entropy.clone(), spawner });
         let logs = Arc::new(LogRegistry::default());
         let ports =
             ApiPorts { store: store.clone(), clock: clock.clone(), entropy: entropy.clone(), logs: logs.clone() };
@@ -154,6 +166,7 @@ impl Core {
         let controller_meter = Arc::new(ControllerMeter::new(clock.clone()));
         meters.add(controller_meter.clone());
         meters.add(scheduler_meter.clone());
+        meters.add(Arc::new(jobs.clone()));
         let api_access = Arc::new(ApiBoard::default());
         authorities.serve_gateway(&api_access);
         match authorities.pod_signer() {
@@ -170,6 +183,8 @@ impl Core {
             clock,
             entropy,
             consensus,
+            jobs,
+            are_jobs_objects,
             logs,
             config,
             settings,
@@ -210,11 +225,10 @@ impl Core {
     }
 
     /// Returns a new handle that uses `client`. The host program and its functions get clones of it.
-    pub(crate) fn handle(&self, client: Arc<dyn Client>, spawner: Arc<dyn Spawner>) -> Handle {
+    pub(crate) fn handle(&self, client: Arc<dyn Client>) -> Handle {
         Handle::over(client, self.clock.clone()).with_local(LocalCluster {
             api: self.api.clone(),
-            entropy: self.entropy.clone(),
-            spawner,
+            jobs: self.jobs.clone(),
             is_stopped: watch::Sender::new(false),
             loses_jobs: self.loses_jobs,
         })
@@ -265,6 +279,7 @@ impl Core {
             let spawner = spawner.clone();
             let jobs = self.supervised("volume-jobs", move |core| core.volume_jobs(Some(term), spawner.clone()));
             tasks.push(("volume-jobs", jobs));
+            tasks.push(("job-queues", self.supervised("job-queues", move |core| core.job_upkeep(Some(term)))));
             tasks.push(("sent-images", self.supervised("sent-images", |core| sent_images::keep_up(core.api.clone()))));
             if let Some(order) = self.authorities.orders() {
                 let acme = self.supervised("acme", move |core| {
@@ -351,6 +366,12 @@ impl Core {
         let client = self.control_client(CONTROLLER_USER, term);
         let supervisor = self.supervisor.clone();
         VolumeJobs { api: self.api.clone(), client, clock: self.clock.clone(), spawner, supervisor }.run()
+    }
+
+    /// Starts the upkeep of job queues.
+    pub(crate) fn job_upkeep(&self, term: Option<u64>) -> Task {
+        let api = self.control_client(CONTROLLER_USER, term);
+        Upkeep { jobs: self.jobs.clone(), api, are_jobs_objects: self.are_jobs_objects }.run()
     }
 
     /// Starts the compaction of old revisions for one term.

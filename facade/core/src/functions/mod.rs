@@ -34,15 +34,17 @@ use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Selection};
 use steersman_application::jobs::function_container;
 use steersman_domain::AddressRange;
+use steersman_domain::jobs::JobStore;
 use steersman_domain::ports::{Change, Clock, Entropy, Runtime, Scope};
 use steersman_domain::{Container, EndpointSlice, Kind, Object, Service, Str};
+use steersman_driver::jobs::{HostPorts, JobHost};
 use steersman_driver::node_agent::HostFunctions;
 use steersman_driver::spawner::{Spawner, Task};
 pub use steersman_functions::{
     Address, Balance, BoxError, HANG_AFTER, MAILBOX, Message, Outcome, PodIdentity, RegisterError, Reply, Switchboard,
     Worker, block_on,
 };
-use steersman_functions::{TaskConfig, TaskRuntime};
+use steersman_functions::{JobRuntime, TaskConfig, TaskRuntime};
 use tokio::sync::watch;
 
 /// The context of a running function.
@@ -133,6 +135,15 @@ impl InCluster for Worker {
     }
 }
 
+/// Returns whether an error says that the cluster's API is unavailable, which is not the fault of the job that got it.
+fn is_cluster_error(error: &(dyn std::error::Error + 'static)) -> bool {
+    let api_error = match error.downcast_ref() {
+        Some(crate::jobs::SubmitError::Api(error)) => Some(error),
+        _ => error.downcast_ref(),
+    };
+    matches!(api_error, Some(ApiError::Unavailable(_) | ApiError::Late(_)))
+}
+
 /// The value of [`Worker::host`].
 struct Host(Handle);
 
@@ -172,15 +183,32 @@ impl Functions {
         Functions { registry, handle: handle.with_board(board.clone()), board, drain: watch::Sender::new(None) }
     }
 
-    /// Returns the link from an agent with these runtimes to the job types and worker types, and to `drain`.
+    /// Returns the link from an agent with these runtimes to the worker types, and to `drain`.
     pub(crate) fn for_agent(&self, runtimes: &[Arc<dyn Runtime>], drain: &DrainSender) -> HostFunctions {
         let runs_functions = runtimes.iter().any(|runtime| runtime.handler() == "task");
-        HostFunctions { names: runs_functions.then(|| self.registry.typed_names()), drain: Some(drain.subscribe()) }
+        HostFunctions { names: runs_functions.then(|| self.registry.worker_types()), drain: Some(drain.subscribe()) }
     }
 
     /// Creates the function runtime of a node.
     pub(crate) fn runtime(&self, env: FunctionEnvironment) -> Arc<TaskRuntime> {
-        Arc::new(TaskRuntime::new(TaskConfig {
+        Arc::new(TaskRuntime::new(self.config(env)))
+    }
+
+    /// Starts running background jobs on a node. `connect` can put the node's network link in front of the job store.
+    pub(crate) fn start_job_host(
+        &self,
+        node: &Str,
+        env: FunctionEnvironment,
+        connect: impl FnOnce(Arc<dyn JobStore>) -> Arc<dyn JobStore>,
+    ) -> Option<JobHost> {
+        let client = self.handle.job_client().ok()?;
+        let functions = Arc::new(JobRuntime::new(self.config(env), is_cluster_error));
+        let ports = HostPorts { node: node.clone(), store: connect(client.ports().store.clone()), functions };
+        Some(JobHost::start(client, ports, self.registry.job_types()))
+    }
+
+    fn config(&self, env: FunctionEnvironment) -> TaskConfig {
+        TaskConfig {
             registry: self.registry.clone(),
             switchboard: self.board.clone(),
             clock: env.clock,
@@ -190,7 +218,7 @@ impl Functions {
             addresses: env.addresses,
             scratch: env.scratch,
             live: env.live,
-        }))
+        }
     }
 
     /// Keeps the switchboard's routes in line with the endpoints of each Service, until the task is

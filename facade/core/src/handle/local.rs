@@ -1,25 +1,22 @@
-//! What a handle can only do in the same process as its cluster: read logs, and notice that the cluster has stopped.
+//! What a handle can only do in the same process as its cluster: use background jobs, read logs, and notice
+//! that the cluster has stopped.
 
-use super::job_templates::Templates;
 use super::{Handle, key};
 use std::future::pending;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use steersman_application::client::ApiError;
 use steersman_domain::Pod;
-use steersman_domain::ports::{Entropy, Spawner};
 use steersman_driver::api::Api;
 use steersman_driver::api::logs::LogRequest;
-use steersman_driver::jobs::{JobClient, JobPorts, stopped_error};
-use steersman_system::{OsEntropy, TokioSpawner};
+use steersman_driver::jobs::{JobClient, stopped_error};
 use tokio::sync::watch;
 
 /// The parts of a cluster in this process.
 pub(crate) struct LocalCluster {
     pub(crate) api: Arc<Api>,
-    pub(crate) entropy: Arc<dyn Entropy>,
-    pub(crate) spawner: Arc<dyn Spawner>,
+    pub(crate) jobs: JobClient,
     pub(crate) is_stopped: watch::Sender<bool>,
-    /// True if the host program saves pods in a database, but not the Jobs that own them.
+    /// True if the host program saves pods in a database, but keeps its background jobs in memory.
     pub(crate) loses_jobs: bool,
 }
 
@@ -27,8 +24,6 @@ pub(crate) struct LocalCluster {
 #[derive(Default)]
 pub(super) struct Shared {
     local: Option<LocalCluster>,
-    jobs: OnceLock<JobClient>,
-    job_templates: Templates,
 }
 
 impl Shared {
@@ -43,13 +38,14 @@ impl Shared {
 
 impl Handle {
     pub(crate) fn with_local(self, local: LocalCluster) -> Self {
-        Handle { shared: Arc::new(Shared { local: Some(local), ..Shared::default() }), ..self }
+        Handle { shared: Arc::new(Shared { local: Some(local) }), ..self }
     }
 
     /// Ends the waits of this handle and its clones.
     pub(crate) fn mark_stopped(&self) {
         if let Some(local) = &self.shared.local {
             local.is_stopped.send_replace(true);
+            local.jobs.stop();
         }
     }
 
@@ -57,33 +53,14 @@ impl Handle {
         self.shared.local.as_ref().is_some_and(|local| local.loses_jobs)
     }
 
-    pub(crate) fn job_templates(&self) -> &Templates {
-        &self.shared.job_templates
-    }
-
-    pub(crate) fn job_client(&self) -> Result<&JobClient, ApiError> {
-        if let Some(jobs) = self.shared.jobs.get() {
-            return Ok(jobs);
-        }
-        let client = self.client.clone();
-        let clock = self.clock.clone();
-        let ports = match &self.shared.local {
-            Some(LocalCluster { entropy, spawner, is_stopped, .. }) => JobPorts {
-                client,
-                clock,
-                entropy: entropy.clone(),
-                spawner: spawner.clone(),
-                is_stopped: is_stopped.subscribe(),
-            },
-            None => {
-                let runtime = tokio::runtime::Handle::try_current().map_err(|_| {
-                    ApiError::NotSupported("jobs in another process's cluster require a tokio runtime".into())
-                })?;
-                let spawner = Arc::new(TokioSpawner::new(runtime));
-                JobPorts { client, clock, entropy: Arc::new(OsEntropy), spawner, is_stopped: watch::channel(false).1 }
-            }
+    /// Returns the untyped client for background jobs.
+    #[doc(hidden)]
+    pub fn job_client(&self) -> Result<&JobClient, ApiError> {
+        let unsupported = || {
+            let message = "this handle cannot reach the background jobs of another process's cluster: use a `Producer`";
+            ApiError::NotSupported(message.into())
         };
-        Ok(self.shared.jobs.get_or_init(|| JobClient::new(ports)))
+        self.shared.local.as_ref().map(|local| &local.jobs).ok_or_else(unsupported)
     }
 
     /// Returns a pod's log so far, like `kubectl logs`. If the pod has several containers, it reads the default one. To

@@ -3,7 +3,6 @@
 
 mod diagnosis;
 mod healing;
-mod job_templates;
 #[cfg(feature = "kube")]
 mod kube;
 mod local;

@@ -1,5 +1,6 @@
 //! The errors of submitting a job, and of running it.
 
+use super::options::{MAX_BATCH_BYTES, MAX_BATCH_JOBS};
 use steersman_application::client::ApiError;
 use steersman_domain::jobs::MAX_PAYLOAD_BYTES;
 
@@ -16,6 +17,20 @@ pub enum SubmitError {
         /// The size of the parameters as JSON.
         bytes: usize,
     },
+    /// A batch exceeds [`MAX_BATCH_JOBS`] or [`MAX_BATCH_BYTES`]. None of its jobs were submitted.
+    #[error("a batch is limited to {MAX_BATCH_JOBS} jobs and {MAX_BATCH_BYTES} bytes of parameters: split it up")]
+    BatchTooLarge,
+    /// A [`Producer`](super::Producer) could not find the table of jobs.
+    #[cfg(feature = "postgres")]
+    #[error(
+        "the table steersman_job does not exist: start a cluster with this database as its `store` first, or pass the \
+            cluster's schema to `Producer::in_schema`"
+    )]
+    NoTable,
+    /// A [`Producer`](super::Producer)'s statement failed.
+    #[cfg(feature = "postgres")]
+    #[error("inserting the job failed: {0}")]
+    Database(#[source] sqlx::Error),
     /// The parameters cannot be converted to JSON and back, for example because they contain NaN.
     #[error("the parameters cannot be converted to JSON and back: {0}")]
     Json(#[source] serde_json::Error),

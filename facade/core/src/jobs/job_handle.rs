@@ -1,15 +1,14 @@
 //! One submitted job.
 
-use super::{JobError, JobPhase};
-use crate::{Handle, Query};
+use super::{JobError, JobPhase, Progress};
+use crate::Handle;
 use serde::de::DeserializeOwned;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use steersman_application::client::ApiError;
-use steersman_application::jobs::{JobEnd, end, phase};
-use steersman_domain::jobs::{ATTEMPT, CANCELLED, number};
-use steersman_domain::{JOB_NAME, Job, Pod, Str};
+use steersman_application::jobs::JobEnd;
+use steersman_domain::jobs::{JobRecord, StoredRecord};
 use steersman_driver::jobs::{Ending, Subscription};
 
 /// A submitted job. Use it to wait for the result, check progress or cancel the job.
@@ -18,7 +17,6 @@ use steersman_driver::jobs::{Ending, Subscription};
 /// finished job has been cleaned up.
 pub struct JobHandle<R = (), E = String> {
     cluster: Handle,
-    namespace: Str,
     subscription: Arc<Subscription>,
     is_duplicate: bool,
     types: PhantomData<fn() -> Result<R, E>>,
@@ -26,18 +24,16 @@ pub struct JobHandle<R = (), E = String> {
 
 impl<R, E> Clone for JobHandle<R, E> {
     fn clone(&self) -> Self {
-        JobHandle {
-            cluster: self.cluster.clone(),
-            namespace: self.namespace.clone(),
-            subscription: self.subscription.clone(),
-            ..*self
-        }
+        JobHandle { cluster: self.cluster.clone(), subscription: self.subscription.clone(), ..*self }
     }
 }
 
 impl<R, E> fmt::Debug for JobHandle<R, E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("JobHandle").field("namespace", &self.namespace).field("id", &self.id()).finish_non_exhaustive()
+        f.debug_struct("JobHandle")
+            .field("queue", self.subscription.queue())
+            .field("id", &self.id())
+            .finish_non_exhaustive()
     }
 }
 
@@ -46,14 +42,14 @@ fn decode<T: DeserializeOwned, E>(json: &str) -> Result<T, JobError<E>> {
 }
 
 impl<R, E> JobHandle<R, E> {
-    pub(super) fn new(cluster: Handle, namespace: Str, subscription: Subscription, is_duplicate: bool) -> Self {
-        JobHandle { cluster, namespace, subscription: Arc::new(subscription), is_duplicate, types: PhantomData }
+    pub(super) fn new(cluster: Handle, subscription: Subscription, is_duplicate: bool) -> Self {
+        JobHandle { cluster, subscription: Arc::new(subscription), is_duplicate, types: PhantomData }
     }
 
-    /// Returns the job's ID, which is the name of its Job. Save it to find the job again with
+    /// Returns the job's ID. Save it to find the job again with
     /// [`JobQueue::get`](super::JobQueue::get).
     pub fn id(&self) -> &str {
-        self.subscription.name()
+        self.subscription.id()
     }
 
     /// Returns whether [`JobQueue::submit_once`](super::JobQueue::submit_once) found an existing job instead of creating one.
@@ -72,15 +68,12 @@ impl<R, E> JobHandle<R, E> {
         E: DeserializeOwned,
     {
         let end = match self.subscription.wait().await {
-            Ending::Finished(end) => end,
+            Ending::Finished(end) => end.clone(),
             Ending::Deleted => return Err(JobError::Deleted),
             Ending::Stopped => return Err(JobError::Stopped),
         };
         Err(match end {
-            JobEnd::Succeeded(Some(json)) => return decode(&json),
-            JobEnd::Succeeded(None) => JobError::Unreadable(
-                "the leader did not record the result: upgrade every server before using typed jobs".into(),
-            ),
+            JobEnd::Succeeded(json) => return decode(&json),
             JobEnd::Rejected(json) => JobError::Permanent(decode(&json)?),
             JobEnd::TimedOut { attempts } => JobError::TimedOut { attempts },
             JobEnd::Failed { attempts, message } => JobError::Failed { attempts, message: message.into() },
@@ -88,15 +81,34 @@ impl<R, E> JobHandle<R, E> {
         })
     }
 
-    /// Returns the job's progress.
+    /// Reads the job. Returns `None` while a schedule's job is still on its way to the queue.
+    async fn record(&self) -> Result<Option<JobRecord>, ApiError> {
+        let subscription = &self.subscription;
+        let was_stored = subscription.is_stored();
+        match self.cluster.job_client()?.get(subscription.queue(), subscription.id()).await? {
+            None if was_stored => Err(ApiError::NotFound(StoredRecord::job_key(subscription.queue(), self.id()))),
+            job => Ok(job),
+        }
+    }
+
+    /// Returns the job's phase.
     ///
     /// # Errors
     /// Fails if the API is unavailable, or if the job was deleted before it finished.
     pub async fn phase(&self) -> Result<JobPhase, ApiError> {
         match self.subscription.ending() {
             Some(Ending::Finished(end)) => Ok(end.phase()),
-            _ => Ok(phase(&*self.cluster.get::<Job>(&self.namespace, self.id()).await?)),
+            _ => Ok(self.record().await?.map_or(JobPhase::Queued, |job| JobPhase::of(job.state))),
         }
+    }
+
+    /// Returns the last value that the job passed to [`report_progress`](super::JobContext::report_progress), on whichever
+    /// host it runs. It is up to about two seconds old, and starts over with each run.
+    ///
+    /// # Errors
+    /// Fails if the API is unavailable, or if the job has been deleted.
+    pub async fn progress(&self) -> Result<Option<Progress>, ApiError> {
+        Ok(self.record().await?.and_then(|job| job.details.progress))
     }
 
     /// Cancels the job. A queued job never starts. A running function gets the stop signal, and its future is dropped one
@@ -112,10 +124,8 @@ impl<R, E> JobHandle<R, E> {
         if matches!(self.subscription.ending(), Some(Ending::Finished(_) | Ending::Deleted)) {
             return Ok(());
         }
-        match self.cluster.edit(&self.namespace, self.id(), mark_cancelled).await {
-            Ok(_) | Err(ApiError::NotFound(_)) => Ok(()),
-            Err(error) => Err(error),
-        }
+        let subscription = &self.subscription;
+        self.cluster.job_client()?.cancel(&*self.cluster.client(), subscription).await
     }
 
     /// Returns the logs of all runs so far, oldest first. Logs are kept in memory, so a run from another host or from
@@ -124,29 +134,7 @@ impl<R, E> JobHandle<R, E> {
     /// # Errors
     /// Fails if the job has been cleaned up, or if the API is unavailable.
     pub async fn logs(&self) -> Result<String, ApiError> {
-        self.cluster.get::<Job>(&self.namespace, self.id()).await?;
-        let query = Query::namespace(&self.namespace).label(&format!("{JOB_NAME}={}", self.id()));
-        let mut pods = self.cluster.list::<Pod>(&query).await?;
-        pods.retain(|pod| pod.status.container_statuses.iter().any(|status| status.state.waiting.is_none()));
-        pods.sort_by_key(|pod| (number(&pod.metadata, ATTEMPT), pod.metadata.creation_timestamp));
-        let mut logs = String::new();
-        for pod in pods {
-            let name = &pod.metadata.name;
-            match self.cluster.logs(&self.namespace, name).await {
-                Ok(log) => logs += &log,
-                Err(error) => {
-                    tracing::debug!(%error, pod = %name, "failed to read a job's log");
-                    logs += &format!("(the log of pod {name} on node {} is unavailable)\n", pod.spec.node_name);
-                }
-            }
-        }
-        Ok(logs)
-    }
-}
-
-/// Marks a Job as cancelled, unless it has already ended.
-fn mark_cancelled(job: &mut Job) {
-    if end(job).is_none() {
-        job.metadata.annotations.insert(CANCELLED, "true".into());
+        let client = self.cluster.job_client()?;
+        Ok(self.record().await?.map(|job| client.logs_of(self.subscription.queue(), &job)).unwrap_or_default())
     }
 }

@@ -19,7 +19,7 @@
 //! # Ok(()) }
 //! ```
 //!
-//! Each job is a Job, each schedule is a CronJob, and each set of [`Workers`] is a Deployment, so they all show up in
+//! Each queue is a JobQueue object, each schedule is a CronJob, and each set of [`Workers`] is a Deployment, so they all show up in
 //! `kubectl` and in [`Handle::diagnose`](crate::Handle::diagnose).
 //!
 //! # Delivery guarantee
@@ -33,6 +33,11 @@
 mod cron;
 mod error;
 mod job_handle;
+mod job_info;
+mod manage;
+mod options;
+#[cfg(feature = "postgres")]
+mod producer;
 mod queue;
 mod workers;
 
@@ -41,12 +46,16 @@ use crate::handle::typed_with_defaults;
 pub use cron::Cron;
 pub use error::{JobError, SubmitError};
 pub use job_handle::JobHandle;
+pub use job_info::{JobInfo, QueueStats};
+pub use options::{MAX_BATCH_BYTES, MAX_BATCH_JOBS, SubmitOptions};
+#[cfg(feature = "postgres")]
+pub use producer::{Produced, Producer};
 pub use queue::JobQueue;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use steersman_application::client::ApiError;
 pub use steersman_application::jobs::JobPhase;
-pub use steersman_domain::jobs::MAX_PAYLOAD_BYTES;
+pub use steersman_domain::jobs::{MAX_PAYLOAD_BYTES, Progress};
 use steersman_domain::{Resource, Str};
 pub use steersman_functions::{Failure, JobContext, JobType, WorkerType};
 pub use workers::Workers;
@@ -57,7 +66,7 @@ const DEFAULT_NAMESPACE: &str = "default";
 impl Handle {
     /// Returns the queue for one type of job, in the `default` namespace. See [`jobs`](crate::jobs) for an example.
     pub fn jobs<P, R, E>(&self, job_type: JobType<P, R, E>) -> JobQueue<P, R, E> {
-        JobQueue::new(self.clone(), job_type, DEFAULT_NAMESPACE.into())
+        JobQueue::new(self.clone(), job_type, DEFAULT_NAMESPACE)
     }
 
     /// Returns the workers of one type, in the `default` namespace. See [`Workers`] for an example.

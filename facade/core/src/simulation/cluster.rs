@@ -32,6 +32,7 @@ struct Loops {
     scheduler: Option<SpawnHandle>,
     _housekeeping: Option<SpawnHandle>,
     _history: Option<SpawnHandle>,
+    _job_upkeep: Option<SpawnHandle>,
     _routes: Option<SpawnHandle>,
     _repairs: Option<SpawnHandle>,
     _provisioning: Vec<SpawnHandle>,
@@ -152,6 +153,8 @@ impl SimulatedCluster {
         self.start_scheduler();
         let housekeeping = self.spawn_loop("housekeeping", |core, term| core.housekeeping(term.unwrap_or(0)));
         self.loops()._housekeeping = Some(housekeeping);
+        let job_upkeep = self.spawn_loop("job-queues", Core::job_upkeep);
+        self.loops()._job_upkeep = Some(job_upkeep);
         self.loops()._history = Some(self.0.spawner.spawn("history", self.0.core.limit_history()));
         let routes = self.0.functions.as_ref().map(|functions| self.0.spawner.spawn("routes", functions.route()));
         self.loops()._routes = routes;

@@ -53,6 +53,7 @@ mod from_cluster;
 mod lines;
 mod link;
 mod linked_agent;
+mod linked_jobs;
 mod names;
 mod nodes;
 mod provisioner;

@@ -3,9 +3,11 @@
 
 use super::link::NetworkLink;
 use super::linked_agent::LinkedAgent;
-use crate::functions::{DrainSender, Functions};
+use super::linked_jobs::LinkedJobs;
+use crate::functions::{self, DrainSender, FunctionEnvironment, Functions};
 use crate::nodes::adapters::NodeAdapters;
 use crate::nodes::declared::SimulatedNode;
+use futures_util::future::OptionFuture;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -20,6 +22,7 @@ use steersman_domain::ports::{
 };
 use steersman_domain::{NodeAddress, Str};
 use steersman_driver::api::logs::{LogRegistry, LogSource};
+use steersman_driver::jobs::JobHost;
 use steersman_driver::node_agent::{
     Agent, AgentConfig, AgentPorts, HostFunctions, NoTraffic, SimulatedConfig, SimulatedDirectories, SimulatedLife,
     SimulatedRuntime, Stop,
@@ -45,6 +48,20 @@ pub struct RuntimeSeat {
     pub spawner: Arc<dyn Spawner>,
     /// A separate random number generator, derived from the seed.
     pub entropy: Arc<dyn Entropy>,
+}
+
+impl RuntimeSeat {
+    /// Functions have their own address range, which is the same on every node. Nothing listens there.
+    pub(super) fn function_environment(&self) -> FunctionEnvironment {
+        FunctionEnvironment {
+            clock: self.clock.clone(),
+            entropy: self.entropy.clone(),
+            spawner: self.spawner.clone(),
+            addresses: functions::ADDRESSES,
+            scratch: None,
+            live: false,
+        }
+    }
 }
 
 impl std::fmt::Debug for RuntimeSeat {
@@ -108,6 +125,8 @@ struct Machine {
     /// The disk, which survives a power loss.
     directories: Arc<SimulatedDirectories>,
     agent: Option<RunningAgent>,
+    /// Runs background jobs. Like the functions of pods, they survive a restart of the agent.
+    jobs: Option<JobHost>,
     first_address: Ipv4Addr,
     /// The provisioner's state of the machine. `None`: the machine is not provisioned.
     provisioned: Option<ProvisionerState>,
@@ -223,6 +242,7 @@ impl Nodes {
             runtimes,
             directories,
             agent,
+            jobs: None,
             first_address,
             provisioned,
             failing_starts,
@@ -253,7 +273,25 @@ impl Nodes {
         (simulated, shared.adapters.runtimes_of(node, all))
     }
 
+    /// Ends everything that runs on a machine, apart from its agent.
+    fn wipe(&self, machine: &mut Machine) {
+        machine.jobs = None;
+        (machine.simulated, machine.runtimes) = self.runtimes(&machine.config.node_name, machine.first_address);
+    }
+
+    fn start_jobs(&self, machine: &Machine) -> Option<JobHost> {
+        let shared = &self.shared;
+        let functions = shared.functions.as_ref()?;
+        let node = &machine.config.node_name;
+        let clock = Arc::new(shared.clock.clone());
+        let entropy = functions.handle.job_client().ok()?.ports().entropy.clone();
+        let seat = RuntimeSeat { node: node.to_string(), clock, spawner: Arc::new(shared.spawner.clone()), entropy };
+        let link = machine.link.clone();
+        functions.start_job_host(node, seat.function_environment(), |store| Arc::new(LinkedJobs { store, link }))
+    }
+
     fn start_agent_of(&self, machine: &mut Machine) {
+        machine.jobs = machine.jobs.take().or_else(|| self.start_jobs(machine));
         let ports = AgentPorts {
             client: Arc::new(machine.link.clone()),
             runtimes: machine.runtimes.clone(),
@@ -309,7 +347,7 @@ impl Nodes {
     pub(super) fn power_off(&self, node: &str) -> Result<(), FaultError> {
         self.with(node, |machine| {
             self.mark_ended(machine, "the machine lost power");
-            (machine.simulated, machine.runtimes) = self.runtimes(node, machine.first_address);
+            self.wipe(machine);
         })
     }
 
@@ -340,7 +378,7 @@ impl Nodes {
         let machine = machine.ok_or_else(|| ProvisionError::NotFound(node.into()))?;
         machine.agent = None;
         if wipe {
-            (machine.simulated, machine.runtimes) = self.runtimes(node, machine.first_address);
+            self.wipe(machine);
         }
         machine.provisioned = Some(ProvisionerState { start, ended: None });
         if machine.failing_starts > 0 {
@@ -357,7 +395,7 @@ impl Nodes {
     pub(super) fn remove(&self, node: &str) {
         if let Some(machine) = self.machines.lock().get_mut(node).filter(|machine| machine.provisioned.is_some()) {
             (machine.agent, machine.provisioned) = (None, None);
-            (machine.simulated, machine.runtimes) = self.runtimes(node, machine.first_address);
+            self.wipe(machine);
             self.generation.send_modify(|generation| *generation += 1);
         }
     }
@@ -383,13 +421,15 @@ impl Nodes {
         let stop = self.with(node, |machine| {
             let agent = machine.agent.as_ref()?;
             agent.drain.send_replace(Some(deadline));
-            Some(agent.stop.clone())
+            Some((agent.stop.clone(), machine.jobs.as_ref().map(JobHost::control)))
         })?;
-        let Some(stop) = stop else { return Ok(()) };
-        stop.closed().await;
+        let Some((stop, jobs)) = stop else { return Ok(()) };
+        let drain_jobs = jobs.as_ref().map(|jobs| jobs.drain(deadline));
+        tokio::join!(biased; stop.closed(), OptionFuture::from(drain_jobs));
         self.with(node, |machine| {
             // The test may have replaced the agent in the meantime.
             if machine.agent.as_ref().is_some_and(|agent| agent.stop.same_channel(&stop)) {
+                machine.jobs = None;
                 self.mark_ended(machine, "was shut down");
             }
         })

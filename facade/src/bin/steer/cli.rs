@@ -12,8 +12,8 @@ use clap_complete::Shell;
 use std::ffi::OsString;
 use steersman_cli::commands::{
     access, apply, authority, cluster, compose, convert, dashboard, delete, deploy, describe, environment, events,
-    exec, get, kubeconfig, logs, message, node, past, port_forward, releases, rollout, scale, secrets, shims, token,
-    top, version, volume, why,
+    exec, get, kubeconfig, logs, message, node, past, port_forward, queue, releases, rollout, scale, secrets, shims,
+    token, top, version, volume, why,
 };
 use steersman_cli::{example, mcp};
 use steersman_earlier::{demo, kclone, kube9};
@@ -56,6 +56,9 @@ pub(crate) enum Command {
     /// Show, move and promote local volumes
     #[command(subcommand)]
     Volume(Box<volume::Volume>),
+    /// Show and manage the queues of background jobs
+    #[command(subcommand)]
+    Queue(Box<queue::Queue>),
     /// Manage a cluster's servers
     #[command(subcommand)]
     Cluster(cluster::Cluster),

@@ -50,6 +50,7 @@ const COMMANDS: [(&str, &[&str]); 7] = [
             "agent --server https://10.0.0.1:6443",
             "node revoke worker-1",
             "volume move data-db-0 --to worker-2",
+            "queue retry send-mail --failed",
             "server --listen 0.0.0.0:6443",
             "cluster status",
             "access grant ann --role edit --namespace shop",

@@ -25,8 +25,8 @@ use std::path::Path;
 use std::process::ExitCode;
 use steersman_cli::commands::{
     access, apply, authority, cluster, compose, convert, delete, deploy, describe, environment, events, exec, get,
-    kubeconfig, logs, message, node, past, port_forward, releases, rollout, scale, secrets, shims, token, top, version,
-    volume, why,
+    kubeconfig, logs, message, node, past, port_forward, queue, releases, rollout, scale, secrets, shims, token, top,
+    version, volume, why,
 };
 use steersman_cli::errors::{is_broken_pipe, print_once};
 use steersman_cli::{client, example, mcp, out, run_client};
@@ -128,6 +128,7 @@ fn run(command: Command, start: Option<config::Start>) -> anyhow::Result<ExitCod
         Command::Access(args) => run_client(access::run(*args)),
         Command::Node(args) => run_client(node::run(args)),
         Command::Volume(args) => run_client(volume::run(*args)),
+        Command::Queue(args) => run_client(queue::run(*args)),
         Command::Cluster(args) => run_client(cluster::run(args)),
         Command::State(args) => return run_client(state::run(*args)),
         Command::Backup(args) => run_client(backup::run(*args)),
@@ -155,8 +156,7 @@ fn run(command: Command, start: Option<config::Start>) -> anyhow::Result<ExitCod
             return run_client(compose::run(*args, &images));
         }
         Command::Docker(args) => {
-            let images = NodeStore::of_cluster(client::ClientFlags::default());
-            return run_client(compose::docker::run(*args, &images));
+            return run_client(compose::docker::run(*args, &NodeStore::of_cluster(client::ClientFlags::default())));
         }
         Command::Shims(args) => shims::run(args),
         Command::Convert(args) => convert::run(&args),

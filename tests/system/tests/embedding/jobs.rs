@@ -4,10 +4,10 @@ use crate::TIMEOUT;
 use futures_util::StreamExt as _;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman::domain::ports::PodRepository as _;
+use steersman::domain::ports::{MockPodRepository, PodRepository as _};
 use steersman::domain::{ConfigMap, Job, Pod};
-use steersman::functions::{Context, Registry};
-use steersman::jobs::{JobError, JobPhase, JobType};
+use steersman::functions::{Context, Registry, block_on};
+use steersman::jobs::{JobError, JobPhase, JobType, SubmitOptions};
 use steersman::repositories::{InMemoryNodeRepository, InMemoryPodRepository};
 use steersman::{ApiError, Cluster, Query, Snapshot, WaitError};
 use tokio::sync::mpsc;
@@ -71,7 +71,7 @@ async fn a_shutdown_delivers_the_last_results_and_ends_all_waits() {
     let handle = cluster.handle().clone();
     let running = handle.jobs(NAP).submit(5).await.expect("accepted");
     tokio::time::sleep(Duration::from_secs(1)).await;
-    let queued = handle.jobs(NAP).submit(1).await.expect("accepted");
+    let queued = handle.jobs(NAP).submit(3600).await.expect("accepted");
     let notes = Query::all().label("kind=note");
     let mut watch = handle.watch::<ConfigMap>(&notes).expect("valid");
     let stream = tokio::spawn(handle.watch::<ConfigMap>(&notes).expect("valid").collect::<Vec<_>>());
@@ -134,4 +134,118 @@ async fn each_run_has_a_span_and_a_failure_is_a_warning() {
         let parts = [level, "namespace=\"default\" pod=\"fragile-", &span, text];
         assert!(output.lines().any(|line| parts.iter().all(|part| line.contains(part))), "{parts:?}\n{output}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_works_through_a_queue_that_is_only_in_memory() {
+    const SHORT: JobType<u32, u32> = JobType::new("short").concurrency(4);
+    let cluster = Cluster::builder().start().await.expect("it starts");
+    let registered = cluster.functions().register_job(SHORT, async |job, number| {
+        job.sleep(Duration::from_millis(100)).await;
+        if number == 99 && job.attempt() == 1 { Err("once".into()) } else { Ok(number) }
+    });
+    registered.expect("the name is free");
+    let jobs = cluster.jobs(SHORT).submit_all(0..100).await.expect("accepted");
+    let tomorrow = SubmitOptions::new().delay(Duration::from_secs(86_400));
+    let too_late = cluster.jobs(SHORT).submit_with(0, &tomorrow).await.expect("accepted");
+    let start = tokio::time::Instant::now();
+    cluster.shutdown(Duration::from_secs(300)).await;
+    assert!(start.elapsed() < Duration::from_secs(100), "it waited for a job that is not due");
+    for (job, number) in jobs.iter().zip(0..) {
+        assert_eq!(job.result().await, Ok(number));
+    }
+    assert_eq!(too_late.result().await, Err(JobError::Stopped));
+}
+
+#[tokio::test]
+async fn a_blocking_job_keeps_its_place_until_its_thread_returns() {
+    const SLOW: JobType<bool> = JobType::new("slow").retries(0).concurrency(1).timeout(Duration::from_millis(10));
+    let cluster = Cluster::builder().start().await.expect("it starts");
+    let (sender, mut events) = mpsc::unbounded_channel();
+    let release = Arc::new(tokio::sync::Notify::new());
+    let released = release.clone();
+    let registered = cluster.functions().register_blocking_job(SLOW, move |job, is_first| {
+        block_on(job.stopping());
+        sender.send(is_first)?;
+        if is_first {
+            block_on(released.notified());
+        }
+        Ok(())
+    });
+    registered.expect("the name is free");
+    let jobs = cluster.jobs(SLOW).submit_all([true, false]).await.expect("accepted");
+    assert_eq!(events.recv().await, Some(true), "the timeout sends the stop signal");
+    jobs[0].cancel().await.expect("available");
+    assert_eq!([jobs[0].phase().await, jobs[1].phase().await], [Ok(JobPhase::Active), Ok(JobPhase::Queued)]);
+    release.notify_one();
+    assert_eq!(jobs[0].result().await, Err(JobError::Cancelled));
+    assert_eq!(jobs[1].result().await, Err(JobError::TimedOut { attempts: 1 }));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_blocking_job_that_ignores_its_timeout_is_diagnosed() {
+    const STUCK: JobType<()> = JobType::new("stuck").timeout(Duration::from_secs(2)).retries(0);
+    let cluster = Cluster::builder().start().await.expect("it starts");
+    let release = Arc::new(tokio::sync::Notify::new());
+    let released = release.clone();
+    let wait = move |_, ()| {
+        block_on(released.notified());
+        Ok(())
+    };
+    cluster.functions().register_blocking_job(STUCK, wait).expect("the name is free");
+    cluster.jobs(STUCK).submit(()).await.expect("accepted");
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    let diagnosis = cluster.diagnose().await.to_string();
+    release.notify_one();
+    assert!(diagnosis.contains("although its timeout is 2 s"), "{diagnosis}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_queue_has_metrics() {
+    const ODD: JobType<u32> = JobType::new("odd").retries(0);
+    let cluster = Cluster::builder().start().await.expect("it starts");
+    let check = async |_, number: u32| if number % 2 == 1 { Ok(()) } else { Err("even".into()) };
+    cluster.functions().register_job(ODD, check).expect("the name is free");
+    cluster.jobs(ODD).submit_all(1..=3).await.expect("accepted");
+    cluster.jobs(JobType::<()>::new("nobody")).submit(()).await.expect("accepted");
+    tokio::time::sleep(Duration::from_secs(100)).await;
+    let metrics = cluster.metrics_text().await.expect("available");
+    for series in [
+        r#"steersman_job_runs_total{namespace="default",outcome="succeeded",queue="odd"} 2"#,
+        r#"steersman_job_run_duration_seconds_count{namespace="default",queue="odd"} 3"#,
+        r#"steersman_job_queue_jobs{namespace="default",queue="odd",state="failed"} 1"#,
+        r#"steersman_job_queue_jobs{namespace="default",queue="nobody",state="waiting"} 1"#,
+        r#"steersman_job_queue_oldest_age_seconds{namespace="default",queue="nobody"} 1"#,
+    ] {
+        assert!(metrics.contains(series), "{series}\n{metrics}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+#[should_panic(expected = "No matching expectation found")]
+async fn a_job_that_violates_a_mock_fails_the_test_when_the_cluster_stops() {
+    const LIST: JobType<()> = JobType::new("list").retries(0);
+    let cluster = Cluster::builder().start().await.expect("it starts");
+    let mock = Arc::new(MockPodRepository::new());
+    cluster
+        .functions()
+        .register_job(LIST, async move |_, ()| Ok(mock.list(None).await.map(drop)?))
+        .expect("the name is free");
+    drop(cluster.jobs(LIST).submit(()).await.expect("accepted").result().await);
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+#[should_panic(expected = "No matching expectation found")]
+async fn a_function_that_violates_a_mock_fails_the_test_when_the_cluster_is_dropped() {
+    let cluster = Cluster::builder().start().await.expect("it starts");
+    let mock = Arc::new(MockPodRepository::new());
+    let registered = cluster.functions().register("list", move |_: Context, (): ()| {
+        let mock = mock.clone();
+        async move { drop(mock.list(None).await) }
+    });
+    registered.expect("the name is free");
+    cluster.apply(&plain_job("list")).await.expect("applied");
+    let has_failed = |job: Option<&Job>| job.is_some_and(|job| job.finished().is_some());
+    cluster.wait_for(("default", "list"), TIMEOUT, has_failed).await.expect("in time");
 }

@@ -3,9 +3,12 @@
 
 mod failover;
 mod hosts;
+mod job_queue;
 mod jobs;
 mod notifications;
 mod outage;
+mod pooler;
+mod queue_command;
 mod redis;
 mod repositories;
 mod service;

@@ -4,12 +4,11 @@ use super::{Gauge, MINUTE, Record, SECOND};
 use crate::seeds::each_seed;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use steersman::Cluster;
 use steersman::domain::ports::Entropy as _;
-use steersman::domain::{Job, Pod, PodPhase};
 use steersman::functions::{InCluster as _, Registry};
-use steersman::jobs::{JobContext, JobType};
+use steersman::jobs::{JobContext, JobPhase, JobType};
 use steersman::simulation::{SeededRng, SimulatedServers};
-use steersman::{Cluster, Query};
 
 const SERVERS: usize = 3;
 const LIMIT: u32 = 4;
@@ -21,13 +20,8 @@ const WORK: JobType<u64, usize> = JobType::new("work").retries(0).concurrency(LI
 
 /// Fails the test if the store already has a result for this job.
 async fn assert_not_recorded(job: &JobContext) {
-    let cluster = job.cluster();
-    if let Ok(stored) = cluster.get::<Job>("default", job.id()).await {
-        assert_eq!(stored.status.succeeded, 0, "{} ran again after it succeeded", job.id());
-    }
-    let siblings = Query::namespace("default").label(&format!("job-name={}", job.id()));
-    for pod in cluster.list::<Pod>(&siblings).await.unwrap_or_default() {
-        assert_ne!(pod.status.phase, PodPhase::Succeeded, "{} ran again after its pod succeeded", job.id());
+    if let Ok(Some(stored)) = job.cluster().jobs(WORK).get(job.id()).await {
+        assert_ne!(stored.phase().await, Ok(JobPhase::Succeeded), "{} ran again after it succeeded", job.id());
     }
 }
 

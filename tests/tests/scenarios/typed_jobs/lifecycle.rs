@@ -1,6 +1,7 @@
 //! What happens to running jobs when their host shuts down or crashes.
 
 use super::{MINUTE, Record, SECOND, simulate};
+use steersman::functions::InCluster as _;
 use steersman::jobs::{JobPhase, JobType};
 use steersman::simulation::SimulatedCluster;
 
@@ -69,7 +70,7 @@ fn a_crash_does_not_use_up_an_attempt() {
         assert_eq!(job.result().await, Ok(1));
         assert_eq!(runs.items(), [10, 10]);
         let logs = job.logs().await.unwrap();
-        assert!(logs.ends_with("on node node-1 is unavailable)\nworking\n"), "{logs}");
+        assert_eq!(logs, "(the log of run 1 is unavailable)\nworking\n");
     });
 }
 
@@ -98,7 +99,30 @@ fn another_host_takes_over_from_a_lost_one() {
         cluster.lose_node("node-1").unwrap();
         cluster.add_node("node-2", steersman::simulation::size(4, 8));
         assert_eq!(job.result().await, Ok(1));
-        assert!(cluster.now() < 2 * MINUTE, "{:?}", cluster.now());
+        assert!(cluster.now() < 30 * SECOND, "{:?}", cluster.now());
         assert_eq!(runs.items(), [10, 10]);
+    });
+}
+
+#[test]
+fn a_job_that_waits_for_a_child_job_finishes_during_a_shutdown() {
+    const PARENT: JobType<(), u32> = JobType::new("parent").retries(0);
+    simulate(1, async |cluster| {
+        let runs = register_work(cluster);
+        let registered = cluster.functions().register_job(PARENT, async |job, ()| {
+            job.sleep(5 * SECOND).await;
+            Ok(job.cluster().jobs(WORK).submit(2).await?.result().await?)
+        });
+        registered.unwrap();
+        let parent = cluster.jobs(PARENT).submit(()).await.unwrap();
+        cluster.sleep(SECOND).await;
+        let start = cluster.now();
+        let (stopped, _) = tokio::join!(biased; cluster.shutdown_node("node-1", MINUTE), async {
+            cluster.sleep(SECOND).await;
+            cluster.jobs(WORK).submit(7).await.unwrap()
+        });
+        stopped.unwrap();
+        assert!(cluster.now() - start < 10 * SECOND, "{:?}", cluster.now() - start);
+        assert_eq!((parent.result().await, runs.items()), (Ok(1), vec![2]));
     });
 }

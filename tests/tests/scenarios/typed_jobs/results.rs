@@ -2,8 +2,10 @@
 
 use super::{MINUTE, Record, SECOND, simulate};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::time::Duration;
-use steersman::jobs::{Failure, JobError, JobPhase, JobType, MAX_PAYLOAD_BYTES, SubmitError};
+use steersman::ApiError;
+use steersman::jobs::{Failure, JobError, JobPhase, JobType, MAX_PAYLOAD_BYTES, Progress, SubmitError};
 
 const ECHO: JobType<String, String> = JobType::new("echo");
 
@@ -65,8 +67,9 @@ fn a_failed_job_is_retried_with_backoff() {
         registered.unwrap();
         let job = cluster.jobs(FLAKY).submit(4).await.unwrap();
         assert_eq!(job.result().await, Ok(4));
-        let delays: Vec<u128> = starts.items().windows(2).map(|pair| (pair[1] - pair[0]).as_millis() / 100).collect();
-        assert_eq!(delays, [2, 4, 8], "in tenths of a second");
+        for (pair, backoff) in starts.items().windows(2).zip([200, 400, 800]) {
+            assert!((backoff..=backoff * 5 / 4).contains(&(pair[1] - pair[0]).as_millis()), "{pair:?}");
+        }
         assert!(job.logs().await.unwrap().starts_with("attempt 1\nerror 1\nattempt 2\nerror 2\n"));
 
         let job = cluster.jobs(FLAKY).submit(5).await.unwrap();
@@ -125,5 +128,100 @@ fn a_job_is_found_by_its_id_and_type() {
 
         let changed = cluster.jobs(JobType::<String, u32>::new("echo")).get(&id).await.unwrap().unwrap();
         assert!(matches!(changed.result().await, Err(JobError::Unreadable(_))));
+    });
+}
+
+#[test]
+fn jobs_that_fail_together_retry_apart_unless_they_ask_for_a_delay() {
+    const BUSY: JobType<Option<u32>> = JobType::new("busy").retries(1).concurrency(50);
+    simulate(1, async |cluster| {
+        let retries = Record::new();
+        let record = retries.clone();
+        let registered =
+            cluster.functions().register_job(BUSY, async move |job, minutes| match (job.attempt(), minutes) {
+                (1, None) => Err("overloaded".into()),
+                (1, Some(minutes)) => Err(Failure::retry_after(minutes * MINUTE, "come back later")),
+                _ => {
+                    record.push(job.clock().monotonic());
+                    Ok(())
+                }
+            });
+        registered.unwrap();
+        cluster.jobs(BUSY).submit_all([None; 50]).await.unwrap();
+        cluster.sleep(MINUTE).await;
+        let moments = BTreeSet::from_iter(retries.items().iter().map(Duration::as_millis));
+        assert!(retries.items().len() == 50 && moments.len() > 30, "{moments:?}");
+
+        let start = cluster.now();
+        cluster.jobs(BUSY).submit(Some(90)).await.unwrap().result().await.unwrap();
+        assert_eq!((cluster.now() - start).as_secs(), 90 * 60);
+    });
+}
+
+#[test]
+fn an_outage_of_the_cluster_api_does_not_use_up_an_attempt() {
+    const RELAY: JobType<(), u32> = JobType::new("relay").retries(0);
+    simulate(1, async |cluster| {
+        let runs = Record::new();
+        let registered = cluster.functions().register_job(RELAY, async move |job, ()| match runs.push(()) {
+            1 => Err(SubmitError::Api(ApiError::Unavailable("no quorum".into())).into()),
+            2 => Err(ApiError::Late("no response".into()).into()),
+            3 => Ok(job.attempt()),
+            _ => Err(ApiError::BadRequest("my fault".into()).into()),
+        });
+        registered.unwrap();
+        assert_eq!(cluster.jobs(RELAY).submit(()).await.unwrap().result().await, Ok(1));
+        let result = cluster.jobs(RELAY).submit(()).await.unwrap().result().await;
+        assert_eq!(result, Err(JobError::Failed { attempts: 1, message: "my fault".into() }));
+    });
+}
+
+#[test]
+fn parameters_that_a_host_cannot_read_wait_and_are_diagnosed() {
+    #[derive(Serialize, Deserialize)]
+    enum Old {
+        Mail,
+    }
+    const OLD: JobType<Old> = JobType::new("notify").retries(0);
+    simulate(1, async |cluster| {
+        cluster.functions().register_job(OLD, async |_, _| Ok(())).unwrap();
+        let newer = cluster.jobs(JobType::<String>::new("notify"));
+        let unreadable = newer.submit_all(vec!["Sms".to_owned(); 40]).await.unwrap();
+        for _ in 0..20 {
+            let start = cluster.now();
+            cluster.jobs(OLD).submit(Old::Mail).await.unwrap().result().await.unwrap();
+            assert!(cluster.now() - start < SECOND, "a readable job waited for the others");
+            cluster.sleep(7 * SECOND).await;
+        }
+        assert_eq!(newer.stats().await.unwrap().failed, 0);
+        let diagnosis = format!("{:#}", cluster.diagnose().await);
+        assert!(
+            diagnosis.contains("do not match the type") && diagnosis.contains("unknown variant `Sms`"),
+            "{diagnosis}"
+        );
+        for job in unreadable {
+            job.cancel().await.unwrap();
+        }
+        cluster.sleep(10 * SECOND).await;
+        assert_eq!(cluster.diagnose().await.findings, []);
+    });
+}
+
+#[test]
+fn progress_is_visible_while_a_job_runs() {
+    const IMPORT: JobType<()> = JobType::new("import");
+    simulate(1, async |cluster| {
+        let registered = cluster.functions().register_job(IMPORT, async |job, ()| {
+            job.report_progress(40, 100);
+            job.sleep(MINUTE).await;
+            job.report_progress(100, 100);
+            Ok(())
+        });
+        registered.unwrap();
+        let job = cluster.jobs(IMPORT).submit(()).await.unwrap();
+        cluster.sleep(3 * SECOND).await;
+        assert_eq!(job.progress().await, Ok(Some(Progress { done: 40, total: 100 })));
+        job.result().await.unwrap();
+        assert_eq!(job.progress().await, Ok(Some(Progress { done: 100, total: 100 })));
     });
 }

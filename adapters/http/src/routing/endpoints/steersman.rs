@@ -57,6 +57,15 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         handler: |call, path, _| Box::pin(async move { call.inspection(path.get("namespace"), path.get("pod")).await }),
     },
     Endpoint {
+        paths: &["/apis/steersman.io/v1/namespaces/{namespace}/queuedjobs/{queue}"],
+        methods: READ_AND_POST,
+        access: Access::HANDLER,
+        label: ["steersman.io", "v1", "queuedjobs", ""],
+        handler: |call, path, body| {
+            Box::pin(async move { call.queued_jobs(path.get("namespace"), path.get("queue"), body).await })
+        },
+    },
+    Endpoint {
         paths: &["/apis/steersman.io/v1/trials"],
         methods: POST,
         access: Access::HANDLER,

@@ -45,6 +45,7 @@ pub(in crate::sql) async fn replace(
     let (options, location) = parse_url(url)?;
     let map_error = |error: sqlx::Error| location.map_error(&error);
     let mut connection = options.connect().await.map_err(map_error)?;
+    super::pooler::reject(&mut connection, &options, &location).await?;
     connection.execute(sqlx::raw_sql(CREATE_SCHEMA)).await.map_err(map_error)?;
     connection.execute(sqlx::raw_sql(LOCK)).await.map_err(map_error)?;
     connection.execute(sqlx::raw_sql(CHECK_UNUSED)).await.map_err(map_error)?;

@@ -18,7 +18,7 @@ const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Session settings: the database detects a lost client host, and commits return only once they are
 /// on disk. A configured wait for standbys also applies.
-const SETTINGS: &str = "SET tcp_keepalives_idle = 10; SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 3; \
+pub(super) const SETTINGS: &str = "SET tcp_keepalives_idle = 10; SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 3; \
     SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off';";
 
 /// Identifies the running database and its tables. The result changes after a failover, and after any kind of restore. It
@@ -39,7 +39,7 @@ pub(super) async fn with_timeout<T>(
     tokio::time::timeout(RESPONSE_TIMEOUT, response).await.map_err(|_| timeout_error())?
 }
 
-fn timeout_error() -> sqlx::Error {
+pub(super) fn timeout_error() -> sqlx::Error {
     sqlx::Error::Io(io::Error::new(io::ErrorKind::TimedOut, "no response"))
 }
 
@@ -93,7 +93,7 @@ pub(super) struct Session {
 /// A connection, and its database's [`INSTANCE`].
 type NewConnection = (PgConnection, Option<String>);
 
-async fn connect(options: PgConnectOptions, init_sql: String) -> Result<NewConnection, sqlx::Error> {
+pub(super) async fn connect(options: PgConnectOptions, init_sql: String) -> Result<NewConnection, sqlx::Error> {
     let refused = |reason: &str| sqlx::Error::Io(io::Error::other(reason));
     let mut connection = options.connect().await?;
     let read_only = sqlx::query_scalar("SELECT current_setting('transaction_read_only')");
@@ -116,7 +116,7 @@ const LOCKED: &str = "55P03";
 /// read_only_sql_transaction
 const READ_ONLY: &str = "25006";
 
-fn code(error: &sqlx::Error) -> Option<String> {
+pub(super) fn code(error: &sqlx::Error) -> Option<String> {
     error.as_database_error()?.code().map(|code| code.into_owned())
 }
 

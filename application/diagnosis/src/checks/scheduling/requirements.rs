@@ -99,7 +99,7 @@ pub(super) fn unmet_requirement(view: &View<'_>, pod: &Pod, message: &str) -> Ve
     let Some(first_selected) = selected.first() else {
         if let Some(function) = unregistered_function(&pod.spec, &all) {
             let why = format!("no host program has registered the function {function}");
-            let remedy = "Start a host that calls `register_job` or `register_worker` with this name.";
+            let remedy = "Start a host that calls `register_worker` with this name.";
             return vec![fits_nowhere(view, pod, "NodeSelector", &why).remedy(remedy)];
         }
         let why = unselected(&pod.spec, &all);

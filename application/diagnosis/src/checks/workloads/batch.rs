@@ -1,10 +1,10 @@
 //! Jobs and CronJobs.
 
 use super::{creation, rollouts};
-use crate::checks::check_each;
+use crate::checks::{check_each, check_key};
 use crate::finding::{Finding, argument};
 use crate::view::{GRACE, View};
-use steersman_application::jobs::{JobEnd, end};
+use steersman_application::jobs::queue_object::JOB_QUEUE;
 use steersman_domain::cron::{Cron, time_zone};
 use steersman_domain::jobs::queue;
 use steersman_domain::{Condition, CronJob, Job, Key, Resource as _, Time};
@@ -12,6 +12,9 @@ use steersman_domain::{Condition, CronJob, Job, Key, Resource as _, Time};
 pub(crate) fn check_job(view: &View<'_>, job: &Job) -> Vec<Finding> {
     if is_past(view, job) {
         return Vec::new();
+    }
+    if let Some(name) = queue(&job.metadata) {
+        return check_key(view, &JOB_QUEUE.key(&job.metadata.namespace, name));
     }
     let mut findings = rollouts::pods_of(view, &job.metadata);
     if let Some(failure) = job.finished() {
@@ -26,16 +29,11 @@ pub(crate) fn check_job(view: &View<'_>, job: &Job) -> Vec<Finding> {
     findings
 }
 
-/// Returns whether a Job's failures no longer matter: it succeeded in the end, a later Job of its CronJob has finished, or
-/// the host program ended it on purpose.
+/// Returns whether a Job's failures no longer matter, because it succeeded in the end or a later Job of its CronJob has
+/// finished. The failures of a background job are reported by its queue instead.
 pub(crate) fn is_past(view: &View<'_>, job: &Job) -> bool {
-    let is_settled = !view.is_subject(&job.key()) && (has_later_run(view, job) || is_ended_by_host(job));
+    let is_settled = !view.is_subject(&job.key()) && (has_later_run(view, job) || queue(&job.metadata).is_some());
     is_settled || job.finished().is_some_and(|end| end.kind == "Complete")
-}
-
-/// A cancellation and a permanent error, such as a declined payment, are normal outcomes of a background job.
-fn is_ended_by_host(job: &Job) -> bool {
-    queue(&job.metadata).is_some() && matches!(end(job), Some(JobEnd::Cancelled | JobEnd::Rejected(_)))
 }
 
 fn has_later_run(view: &View<'_>, job: &Job) -> bool {

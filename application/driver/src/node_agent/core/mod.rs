@@ -27,7 +27,6 @@ pub(crate) use source_watches::SourceWatches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use steersman_application::client::{Client, Selection};
-use steersman_domain::jobs::omits_normal_events;
 use steersman_domain::ports::{Clock, Entropy, Headroom, Runtime, Scope};
 use steersman_domain::selector::{FieldRequirement, FieldSelector};
 use steersman_domain::{Kind, Pod};
@@ -57,9 +56,6 @@ impl Core {
 
     /// Records an event about a pod.
     pub(crate) fn record_event(&self, pod: &Pod, event: EventRecord) {
-        if !event.warning && omits_normal_events(&pod.metadata) {
-            return;
-        }
         self.writes.push_event(&self.config.node_name, pod, event, self.clock.now(), self.entropy.random());
     }
 

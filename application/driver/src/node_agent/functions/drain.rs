@@ -1,4 +1,4 @@
-//! The end of a host's jobs and workers: stop taking work, let running jobs finish, and hand the rest to other hosts.
+//! The end of a host's function pods: stop taking workers, let the pods of Jobs finish, and hand the rest to other hosts.
 
 use super::FunctionOffers;
 use crate::node_agent::core::PodView;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use steersman_application::client::{ApiError, DeleteOptions, Write, WriteOptions};
 use steersman_application::pod::Observation;
 use steersman_domain::jobs::{is_job_pod, needs_offer};
-use steersman_domain::{JOB_TRACKING, Pod, Resource as _};
+use steersman_domain::{Pod, Resource as _};
 
 /// How long a stopping node waits for the API, once to withdraw its labels and once to hand over its pods. After that,
 /// the cluster finds out through the node's missing heartbeats.
@@ -17,7 +17,7 @@ const API_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the scheduler may keep assigning pods based on the labels it saw before they were withdrawn.
 const SCHEDULER_LAG: Duration = Duration::from_millis(50);
 
-/// How often a stopping node checks whether the Job controller has recorded its results.
+/// How often a stopping node checks whether its workers' pods are gone.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Returns whether a drain waits for this pod. Jobs that run in containers or processes are stopped as usual.
@@ -87,8 +87,8 @@ impl FunctionOffers {
         self.core.clock.sleep(SCHEDULER_LAG).await;
     }
 
-    /// Deletes the job and worker pods that would otherwise wait for this node to return, and waits until the Job
-    /// controller has recorded the finished ones. Call it only once every pod has stopped and its status is written.
+    /// Deletes the worker pods that would otherwise wait for this node to return. Call it only once every pod
+    /// has stopped and its status is written.
     pub(in crate::node_agent) async fn hand_over(&self) {
         if !self.has_functions() {
             return;
@@ -105,17 +105,11 @@ impl FunctionOffers {
     async fn hand_over_once(&self) -> Result<bool, ApiError> {
         let page = self.core.client.list(&self.core.pod_selection()).await?;
         let pods = page.items.iter().filter_map(|stored| stored.typed::<Pod>());
-        let open: Vec<&Arc<Pod>> = pods.filter(|pod| needs_offer(pod) && is_open(pod)).collect();
-        let deletions: Vec<Write> =
-            open.iter().filter(|pod| !pod.is_terminal()).map(|pod| delete(pod, Some(0))).collect();
+        let open: Vec<&Arc<Pod>> = pods.filter(|pod| needs_offer(pod) && !pod.is_terminal()).collect();
+        let deletions: Vec<Write> = open.iter().map(|pod| delete(pod, Some(0))).collect();
         if !deletions.is_empty() {
             self.core.client.write(deletions, &options()).await;
         }
         Ok(open.is_empty())
     }
-}
-
-/// Returns whether a pod is still running, or its Job has not counted it yet.
-fn is_open(pod: &Pod) -> bool {
-    !pod.is_terminal() || pod.metadata.has_finalizer(JOB_TRACKING)
 }

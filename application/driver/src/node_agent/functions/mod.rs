@@ -1,4 +1,4 @@
-//! The host program's job types and worker types. The node advertises each one with a label, which the pods select.
+//! The host program's worker types. The node advertises each one with a label, which the pods select.
 //! Withdrawing the labels is how a host stops taking work.
 
 mod drain;
@@ -12,7 +12,7 @@ use steersman_domain::jobs::{OFFERED, offered_label};
 use steersman_domain::{Node, Str};
 use tokio::sync::watch;
 
-/// The names of job types and worker types.
+/// The names of worker types.
 pub(crate) type FunctionNames = BTreeSet<Str>;
 
 /// The connection between an agent and its host program.

@@ -51,7 +51,7 @@ struct NodeTaskState {
     status_at: Option<Duration>,
     /// The input of the last check that found nothing to write.
     unchanged: Option<StatusInput>,
-    /// The job types and worker types that the current heartbeat advertises.
+    /// The worker types that the current heartbeat advertises.
     functions: FunctionNames,
     sampler: Sampler,
 }

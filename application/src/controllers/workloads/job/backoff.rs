@@ -3,7 +3,6 @@
 
 use super::counts::PodCounts;
 use super::failure::terminated;
-use super::queued;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::{Backoff, Job, Pod, Time};
@@ -44,27 +43,11 @@ pub(super) fn of_job(job: &Job, counts: &PodCounts<'_>, now: Time) -> Duration {
     if job.spec.backoff_limit_per_index.is_some() {
         return Duration::ZERO;
     }
-    if let Some(backoff) = queued::backoff(job) {
-        return of_queued_job(backoff, counts, now);
-    }
     let last_success = counts.successes.iter().filter_map(|pod| finish_time(pod)).max();
     // Failures before a suspension do not delay the resumed Job.
     let started = job.status.start_time;
     let failures = counts.failures.iter().copied().filter(|pod| pod.metadata.creation_timestamp >= started);
     until(failures, last_success).map_or(Duration::ZERO, |end| rest(end, now))
-}
-
-/// Returns the back-off of a Job in a queue. It doubles with the Job's failure count, because failed pods disappear with
-/// their nodes.
-fn of_queued_job(backoff: Backoff, counts: &PodCounts<'_>, now: Time) -> Duration {
-    let remaining = |pods: &[&Arc<Pod>], delay: Duration| {
-        let last = pods.iter().filter_map(|pod| finish_time(pod)).max();
-        let rest = last.map_or(Duration::ZERO, |last| last.after(delay).since(now));
-        // A pod that finished far in the future dates from before the clock was set back.
-        if rest > delay.saturating_add(MAX_CLOCK_SKEW) { Duration::ZERO } else { rest }
-    };
-    let after_failure = remaining(&counts.failures, backoff.delay(counts.failed.saturating_sub(1).max(0)));
-    after_failure.max(remaining(&counts.ignored, queued::INTERRUPTION_DELAY))
 }
 
 /// Returns the back-off of an index.

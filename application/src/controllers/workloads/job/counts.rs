@@ -31,8 +31,6 @@ pub(super) struct PodCounts<'a> {
     pub(super) index_failures: BTreeMap<i32, i32>,
     /// Failed pods that count.
     pub(super) failures: Vec<&'a Arc<Pod>>,
-    /// Failed pods that do not count.
-    pub(super) ignored: Vec<&'a Arc<Pod>>,
     /// Succeeded pods.
     pub(super) successes: Vec<&'a Arc<Pod>>,
     /// Message of the failure that ends the Job.
@@ -135,7 +133,6 @@ impl<'a> PodCounts<'a> {
     ) {
         let effect = failure::effect(job, pod);
         if effect == FailureEffect::Ignored {
-            self.ignored.push(pod);
             if is_tracked(pod) {
                 self.to_release.push(pod);
             }

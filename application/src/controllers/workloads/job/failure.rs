@@ -1,7 +1,6 @@
 //! Classifies a failed pod by the first matching rule of the pod failure policy.
 
 use crate::pod::{INTERRUPTED, is_function};
-use steersman_domain::jobs::queue;
 use steersman_domain::{
     ContainerStateTerminated, JOB_INDEX_FAILURES, Job, Pod, PodFailurePolicyOnExitCodes, PodFailurePolicyRule, PodPhase,
 };
@@ -31,15 +30,13 @@ pub(super) fn effect(job: &Job, pod: &Pod) -> FailureEffect {
             _ => FailureEffect::Counts,
         };
     }
-    if has_ended && was_interrupted(job, pod) { FailureEffect::Ignored } else { FailureEffect::Counts }
+    if has_ended && was_interrupted(pod) { FailureEffect::Ignored } else { FailureEffect::Counts }
 }
 
-/// Returns whether a pod failed through no fault of its function: the host program shut down while it was running, or a
-/// queued job's pod was lost before it reported an exit.
-fn was_interrupted(job: &Job, pod: &Pod) -> bool {
+/// Returns whether a pod failed through no fault of its function: the host program shut down while it was running.
+fn was_interrupted(pod: &Pod) -> bool {
     let is_interrupted_function = |end: &ContainerStateTerminated| end.reason == INTERRUPTED && is_function(end);
     terminated(pod).any(|(_, end)| is_interrupted_function(end))
-        || queue(&job.metadata).is_some() && terminated(pod).next().is_none()
 }
 
 /// Returns the failures of the pod's index before this pod.

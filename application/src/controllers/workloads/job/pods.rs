@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::{
     EnvVar, EnvVarSource, JOB_COMPLETION_INDEX, JOB_INDEX_FAILURES, JOB_TRACKING, Job, ObjectFieldSelector, Pod,
-    PodTemplateSpec, Str, jobs, names,
+    PodTemplateSpec, Str, names,
 };
 
 /// The environment variable with the completion index.
@@ -26,14 +26,7 @@ pub(super) fn missing(
 ) -> Vec<Pod> {
     if !pass.job.is_indexed() {
         let names = names.next_names(&pass.job.metadata, pass.snapshot, max);
-        let mut pods: Vec<Pod> = names.into_iter().map(|name| plain(pass.job, &pass.job.spec.template, name)).collect();
-        if let Some(queue) = jobs::queue(&pass.job.metadata) {
-            for pod in &mut pods {
-                pod.metadata.labels.insert(jobs::QUEUE, queue.clone());
-                pod.metadata.annotations.insert(jobs::ATTEMPT, counts.failed.saturating_add(1).to_string().into());
-            }
-        }
-        return pods;
+        return names.into_iter().map(|name| plain(pass.job, &pass.job.spec.template, name)).collect();
     }
     let template = with_index_variable(&pass.job.spec.template);
     indexes(pass, counts, max, outcome).into_iter().map(|index| indexed(pass, &template, counts, index)).collect()

@@ -2,12 +2,10 @@
 
 use super::JobPass;
 use super::counts::PodCounts;
-use super::queued;
 use super::verdict::Verdict;
 use crate::client::{Part, Write};
 use crate::controllers::{Note, Outcome};
 use std::sync::Arc;
-use steersman_domain::jobs::CANCELLED_REASON;
 use steersman_domain::meta::{condition, set_condition};
 use steersman_domain::{Condition, Job, JobStatus, Object, Time};
 
@@ -29,11 +27,7 @@ pub(super) fn report(pass: &JobPass<'_>, counts: &PodCounts<'_>, verdict: &Verdi
             }
             if is_finished {
                 set_condition(&mut status.conditions, condition_of("Failed"));
-                notes.push(pass.note(
-                    cause.reason != CANCELLED_REASON,
-                    event_reason(&cause.reason),
-                    cause.message.clone(),
-                ));
+                notes.push(pass.note(true, event_reason(&cause.reason), cause.message.clone()));
             }
         }
         Verdict::Succeeded(cause) => {
@@ -53,7 +47,6 @@ pub(super) fn report(pass: &JobPass<'_>, counts: &PodCounts<'_>, verdict: &Verdi
     }
     let mut changed = Job::clone(job);
     changed.status = status;
-    queued::record_output(&mut changed, counts, verdict);
     let at = outcome.writes.len();
     outcome.writes.push(Write::Update(Object::Job(Arc::new(changed)), Part::Status));
     outcome.notes_of_writes.extend(notes.into_iter().map(|note| (at, note)));
@@ -61,14 +54,8 @@ pub(super) fn report(pass: &JobPass<'_>, counts: &PodCounts<'_>, verdict: &Verdi
 
 /// Maps a reason to one of the known event reasons.
 fn event_reason(reason: &str) -> &'static str {
-    const KNOWN: [&str; 6] = [
-        "PodFailurePolicy",
-        "BackoffLimitExceeded",
-        "DeadlineExceeded",
-        "MaxFailedIndexesExceeded",
-        "FailedIndexes",
-        CANCELLED_REASON,
-    ];
+    const KNOWN: [&str; 5] =
+        ["PodFailurePolicy", "BackoffLimitExceeded", "DeadlineExceeded", "MaxFailedIndexesExceeded", "FailedIndexes"];
     KNOWN.into_iter().find(|known| *known == reason).unwrap_or("JobFailed")
 }
 

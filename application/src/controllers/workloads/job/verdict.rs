@@ -1,7 +1,6 @@
 //! Determines whether a Job has finished, and why.
 
 use super::counts::PodCounts;
-use super::queued;
 use crate::controllers::{Moment, Outcome};
 use std::time::Duration;
 use steersman_domain::indexes::Indexes;
@@ -36,7 +35,7 @@ pub(super) fn verdict(job: &Job, counts: &PodCounts<'_>, now: Moment, outcome: &
     if let Some(met) = true_condition("SuccessCriteriaMet") {
         return Verdict::Succeeded(cause_of(met));
     }
-    if let Some(reason) = failure_cause(job, counts, now, outcome).or_else(|| queued::failure_cause(job, counts)) {
+    if let Some(reason) = failure_cause(job, counts, now, outcome) {
         return Verdict::Failed(reason);
     }
     match success_cause(job, counts) {

@@ -5,13 +5,17 @@ use super::storage::{self, Opener};
 use super::store_files;
 use super::{ClusterBuilder, DataDirLease, StartError, Storage};
 use crate::cluster::storage::{ConcreteStore, OpenStore};
+use crate::core::CoreJobs;
 use async_trait::async_trait;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
-use steersman_domain::Kind;
+use steersman_application::client::ApiError;
+use steersman_domain::jobs::JobStore;
 use steersman_domain::ports::{
-    ClusterAdmin, ClusterAdminError, ListQuery, Member, SavedSecrets, SavedState, Store, StoreError,
+    Clock, ClusterAdmin, ClusterAdminError, ListPage, ListQuery, Member, Op, SavedSecrets, SavedState, Store,
+    StoreError, Txn,
 };
+use steersman_domain::{Kind, Object, Stored};
 use steersman_http::Peers;
 use steersman_store::{KeyError, KeyRing, StateFile, StateText};
 use steersman_system::SystemClock;
@@ -20,6 +24,8 @@ use tokio::sync::Mutex;
 /// The [`ClusterAdmin`] of a cluster: saves its objects, moves them and rotates their keys.
 pub(super) struct StoreAdmin {
     store: Arc<dyn Store>,
+    /// The background jobs, which are saved along with the objects.
+    jobs: Option<Arc<dyn JobStore>>,
     /// The other servers of the same store, if this one can reach them.
     #[cfg_attr(
         not(any(feature = "sqlite", feature = "postgres")),
@@ -53,12 +59,17 @@ impl StoreAdmin {
             #[cfg(any(feature = "sqlite", feature = "postgres"))]
             options: (objects.group.is_none() || objects.membership.is_some()).then(|| options.clone()),
         };
-        StoreAdmin { store: objects.store.clone(), peers: None, current: current.into() }
+        StoreAdmin { store: objects.store.clone(), jobs: None, peers: None, current: current.into() }
     }
 
     /// Sets the other servers of the same store.
     pub(super) fn with_peers(self, peers: Option<Arc<Peers>>) -> Self {
         StoreAdmin { peers, ..self }
+    }
+
+    /// Sets the store of the background jobs.
+    pub(super) fn with_jobs(self, jobs: &CoreJobs) -> Self {
+        StoreAdmin { jobs: Some(jobs.store.clone()), ..self }
     }
 
     async fn keys(&self) -> Option<KeyRing> {
@@ -181,11 +192,40 @@ fn unavailable(error: &impl ToString) -> ClusterAdminError {
     ClusterAdminError::Unavailable(error.to_string())
 }
 
+/// Adds job records to a list of all objects. They replace the objects with the same keys, and each gets a new revision,
+/// because no two objects in a store may share one.
+fn add_jobs(page: &mut ListPage, records: Vec<Object>) {
+    let stored = Vec::from_iter(records.into_iter().map(|mut object| {
+        page.revision.0 += 1;
+        object.meta_mut().resource_version = page.revision;
+        Arc::new(Stored::new(object.key(), page.revision, object))
+    }));
+    page.items.splice(..0, stored);
+    page.items.sort_by(|a, b| a.key.cmp(&b.key));
+    page.items.dedup_by(|later, earlier| later.key == earlier.key);
+}
+
+/// Copies the jobs that are not among a store's objects to the objects of another store.
+async fn copy_jobs(from: &OpenStore, to: &dyn Store) -> Result<(), StoreError> {
+    /// How many jobs one commit writes.
+    const MAX_JOBS_PER_COMMIT: usize = 500;
+    let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
+    for records in from.jobs.open(&from.store, &clock).store.export().await?.chunks(MAX_JOBS_PER_COMMIT) {
+        let ops = records.iter().map(|record| Op::Put(record.key(), record.clone())).collect();
+        to.commit(vec![Txn { preconditions: Vec::new(), ops, at: clock.now(), by: "job-queues".into() }]).await?;
+    }
+    Ok(())
+}
+
 #[async_trait]
 impl ClusterAdmin for StoreAdmin {
     async fn save(&self, secrets: SavedSecrets) -> Result<SavedState, ClusterAdminError> {
-        let page = self.store.list(ListQuery::default()).await.map_err(|error| unavailable(&error))?;
+        let mut page = self.store.list(ListQuery::default()).await.map_err(|error| unavailable(&error))?;
         let time = self.store.time_of(page.revision).await.map_err(|error| unavailable(&error))?;
+        // The jobs are read second. One that moves from the objects to the job store in between is then in both.
+        if let Some(jobs) = &self.jobs {
+            add_jobs(&mut page, jobs.export().await.map_err(|error| unavailable(&error))?);
+        }
         let keys = self.keys().await.filter(|_| secrets == SavedSecrets::Encrypted);
         let has_plaintext = keys.is_none() && page.items.iter().any(|stored| stored.key.kind == Kind::Secret);
         if has_plaintext && secrets == SavedSecrets::Encrypted {
@@ -258,7 +298,8 @@ impl ClusterBuilder {
         storage::ensure_exists(&self)?;
         let data_dir = self.data_dir.as_deref().map(|path| DataDirLease::open(path, None)).transpose()?;
         let mut objects = storage::open_local(&self, data_dir.as_ref(), None).await?;
-        let saved = StoreAdmin::new(&objects, &self).save(secrets).await;
+        let jobs = objects.jobs.open(&objects.store, &crate::cluster::start::clock(&self));
+        let saved = StoreAdmin::new(&objects, &self).with_jobs(&jobs).save(secrets).await;
         objects.lease.release().await;
         Ok(saved?)
     }
@@ -331,7 +372,10 @@ impl ClusterBuilder {
         let initial = objects.backend.initial_state().ok_or(StartError::NoPlace)?;
         let marker = store_files::marker_path(self);
         let target = self.clone().storage(to);
-        storage::open_local(&target, data_dir, Some(initial)).await?.lease.release().await;
+        let mut copy = storage::open_local(&target, data_dir, Some(initial)).await?;
+        let copied = copy_jobs(objects, &*copy.store).await;
+        copy.lease.release().await;
+        copied.map_err(ApiError::from)?;
         store_files::mark_moved(marker, &target).map_err(StartError::Note)
     }
 }

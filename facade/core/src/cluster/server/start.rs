@@ -51,12 +51,12 @@ pub(in crate::cluster) async fn start(options: ClusterBuilder) -> Result<Cluster
     let opener = opener(local, &clock, socket.as_ref().zip(authority.as_ref()), &options);
     let objects = storage::open(&options, data_dir.as_ref(), opener).await?;
     let store_admin = StoreAdmin::new(&objects, &options);
-    let OpenStore { store, meter, lease: storage, group, membership, backend, repositories, .. } = objects;
+    let OpenStore { store, meter, lease: storage, group, membership, backend, repositories, jobs, .. } = objects;
     let servers = PeerLinks::new(store, group.clone(), authority.as_deref(), data_dir.is_some())?;
     schedule_renewals(&mut certificates, &servers, authority.as_ref(), &backend)?;
-    let admin: Arc<dyn ClusterAdmin> = Arc::new(store_admin.with_peers(servers.peers.clone()));
     let consensus = consensus(group, &options, &*servers.heartbeats, &clock).await?;
-    let ports = live_ports(servers.heartbeats.clone(), repositories, consensus, clock);
+    let ports = live_ports(servers.heartbeats.clone(), &jobs, repositories, consensus, clock);
+    let admin: Arc<dyn ClusterAdmin> = Arc::new(store_admin.with_peers(servers.peers.clone()).with_jobs(&ports.jobs));
     let settings = Settings::new(&options);
     let core = core(&options, data_dir.as_ref(), authority.as_ref(), &settings, ports).await?;
     meter.into_iter().chain([certificates.meter()]).for_each(|meter| core.meters.add(meter));
@@ -70,6 +70,7 @@ pub(in crate::cluster) async fn start(options: ClusterBuilder) -> Result<Cluster
         // Other servers join through the API.
         membership: membership.clone().filter(|_| socket.is_some()),
         meters: core.meters.clone(),
+        jobs: Some(core.jobs.clone()).filter(|_| !core.is_mirror),
         tokens: options.server.tokens.clone(),
         ..ServiceConfig::default()
     };
@@ -93,6 +94,7 @@ pub(in crate::cluster) async fn start(options: ClusterBuilder) -> Result<Cluster
     Box::pin(cluster.server.service.check_other_servers()).await?;
     let backups = Box::pin(BackupTasks::prepare(&cluster, &core, &server)).await;
     Box::pin(hold_nodes(&mut cluster, &core, &options, &server)).await?;
+    Box::pin(cluster.start_jobs(&core, &options)).await?;
     start_nodes(&mut cluster, &core, &options, cluster_cidr, &mut certificates).await?;
     cluster.loops.push(spawn(core.supervisor.once("certificates", Box::pin(certificates.run()))));
     cluster.loops.extend(access.map(|access| publish_endpoints(access, &core, cluster.server.service.clone())));

@@ -1,8 +1,8 @@
 //! The start of a simulated cluster from its builder.
 
 use super::{SimulationBuilder, StartError, size};
-use crate::core::{Authorities, Core, CorePorts};
-use crate::functions::{self, FunctionEnvironment, Functions};
+use crate::core::{Authorities, Core, CoreJobs, CorePorts};
+use crate::functions::Functions;
 use crate::host_repositories::OpenRepositories;
 use crate::mocks::{HostAdapters, Loans};
 use crate::simulation::cluster::{RNG_STREAM_API, RNG_STREAM_FUNCTIONS, RNG_STREAM_REPOSITORIES};
@@ -133,6 +133,7 @@ impl SimulationBuilder {
             consensus: self
                 .consensus
                 .unwrap_or_else(|| Arc::new(SingleMemberGroup::new(&self.member, Arc::new(clock.clone())))),
+            jobs: CoreJobs::in_memory(Arc::new(clock.clone()), Arc::new(spawner.clone())),
             authorities: Authorities::default(),
             has_network: false,
             supervisor: Supervisor::new(Arc::new(clock.clone())),
@@ -165,13 +166,13 @@ impl SimulationBuilder {
         core.settings.rebalancing = self.rebalancing;
         // The trace has the full history. The store keeps only what watches need.
         core.retention.time = Duration::from_secs(300);
-        let handle = core.handle(core.host_client(), Arc::new(spawner.clone()));
+        let handle = core.handle(core.host_client());
         let functions = self.functions.take().map(|registry| {
             let entropy = Arc::new(SeededRng::of(self.seed, RNG_STREAM_FUNCTIONS));
             Functions::new(registry, handle.clone(), entropy, Arc::new(spawner.clone()))
         });
         if let Some(functions) = functions.clone() {
-            self.factories.push(Arc::new(move |env: &RuntimeSeat| functions.runtime(function_environment(env))));
+            self.factories.push(Arc::new(move |env: &RuntimeSeat| functions.runtime(env.function_environment())));
         }
         let shared = SharedNodeConfig {
             api: core.client(),
@@ -198,16 +199,4 @@ impl SimulationBuilder {
 
 fn count_ready_nodes(snapshot: &crate::Snapshot) -> usize {
     snapshot.all::<Node>().filter(|node| node.is_ready()).count()
-}
-
-/// Functions have their own address range, the same on every node. Nothing listens there.
-fn function_environment(env: &RuntimeSeat) -> FunctionEnvironment {
-    FunctionEnvironment {
-        clock: env.clock.clone(),
-        entropy: env.entropy.clone(),
-        spawner: env.spawner.clone(),
-        addresses: functions::ADDRESSES,
-        scratch: None,
-        live: false,
-    }
 }

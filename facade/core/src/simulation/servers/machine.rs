@@ -7,7 +7,7 @@ use super::heartbeats::LeaderLink;
 use super::network::Link;
 use super::server::{Server, member_id, peer};
 use crate::Handle;
-use crate::core::{Authorities, CONTROLLER_USER, Core, CorePorts, SCHEDULER_USER};
+use crate::core::{Authorities, CONTROLLER_USER, Core, CoreJobs, CorePorts, SCHEDULER_USER};
 use crate::functions::{self, DrainSender, FunctionEnvironment, Functions};
 use crate::nodes::declared::simulated_size;
 use parking_lot::Mutex;
@@ -19,6 +19,7 @@ use steersman_application::pod_certificates::SimulatedCryptography;
 use steersman_domain::ports::{Clock, Runtime, Spawner};
 use steersman_driver::api::ServiceCidr;
 use steersman_driver::api::logs::LogRegistry;
+use steersman_driver::jobs::JobHost;
 use steersman_driver::leadership::Leading;
 use steersman_driver::node_agent::{
     Agent, AgentConfig, AgentPorts, NoTraffic, SimulatedConfig, SimulatedRuntime, Stop,
@@ -48,6 +49,7 @@ pub(super) struct Machine {
 pub(super) struct RunningHost {
     pub(super) handle: Handle,
     pub(super) drain: DrainSender,
+    pub(super) jobs: Option<JobHost>,
     /// Closed once all agents have exited.
     pub(super) agents: watch::Sender<Stop>,
     logs: Arc<LogRegistry>,
@@ -137,6 +139,7 @@ impl SimulatedServers {
             consensus: self.hooks.consensus(member.clone(), clock.clone()),
             clock: clock.clone(),
             entropy: rng,
+            jobs: CoreJobs::in_objects(heartbeats.clone(), clock.clone(), Arc::new(tasks.clone())),
             authorities: Authorities::default(),
             has_network: false,
             supervisor: Supervisor::new(clock.clone()),
@@ -168,6 +171,7 @@ impl SimulatedServers {
             ];
             if !core.is_api_server_only {
                 tasks.push(("scheduler", core.run_scheduler(client(SCHEDULER_USER), core.entropy.clone())));
+                tasks.push(("job-queues", core.job_upkeep(Some(term))));
             }
             if has_volumes {
                 let jobs = VolumeJobs {
@@ -187,8 +191,9 @@ impl SimulatedServers {
     fn start_nodes(&self, number: usize, core: &Core, spawner: Arc<dyn Spawner>) -> RunningHost {
         let client = Arc::new(RecordingClient(core.host_client(), self.acknowledged.clone()));
         let mut host = RunningHost {
-            handle: core.handle(client, spawner.clone()),
+            handle: core.handle(client),
             drain: DrainSender::new(None),
+            jobs: None,
             agents: watch::Sender::new(Stop::Run),
             logs: core.logs.clone(),
         };
@@ -207,6 +212,8 @@ impl SimulatedServers {
             let stop = host.agents.subscribe();
             spawner.spawn("agent", Box::pin(async move { _ = agent.run(stop).await })).detach();
         }
+        let first_node = format!("server-{number}-0").into();
+        host.jobs = functions.start_job_host(&first_node, function_environment(core, &spawner), |store| store);
         host.handle = functions.handle;
         host.drain = functions.drain;
         host
@@ -217,14 +224,7 @@ impl SimulatedServers {
         let first_address = Ipv4Addr::from(0x0a00_0001 + ((index as u32) << 12));
         let config = SimulatedConfig { first_address, ..SimulatedConfig::default() };
         let simulated: Arc<dyn Runtime> = Arc::new(SimulatedRuntime::new(config, core.clock.clone(), spawner.clone()));
-        let tasks = functions.runtime(FunctionEnvironment {
-            clock: core.clock.clone(),
-            entropy: core.entropy.clone(),
-            spawner: spawner.clone(),
-            addresses: functions::ADDRESSES,
-            scratch: None,
-            live: false,
-        });
+        let tasks = functions.runtime(function_environment(core, spawner));
         let mut config = AgentConfig::new(name);
         config.capacity = simulated_size();
         config.default_runtime = core.config.default_runtime.clone();
@@ -243,5 +243,16 @@ impl SimulatedServers {
         Agent::with_monitors(config, ports, &|monitor| self.options.adapters.monitor(monitor))
             .with_functions(functions)
             .with_key_generator(Arc::new(SimulatedCryptography))
+    }
+}
+
+fn function_environment(core: &Core, spawner: &Arc<dyn Spawner>) -> FunctionEnvironment {
+    FunctionEnvironment {
+        clock: core.clock.clone(),
+        entropy: core.entropy.clone(),
+        spawner: spawner.clone(),
+        addresses: functions::ADDRESSES,
+        scratch: None,
+        live: false,
     }
 }

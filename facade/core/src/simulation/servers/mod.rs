@@ -16,6 +16,7 @@ use crate::functions::Registry;
 use crate::mocks::Loans;
 use crate::{ClusterBuilder, Handle, ServersBuilder};
 use acknowledged::Acknowledged;
+use futures_util::future::OptionFuture;
 use hooks::{Hooks, NoHooks};
 use machine::Machine;
 use network::{Network, Quality};
@@ -26,6 +27,7 @@ use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_domain::Key;
 use steersman_domain::ports::{Clock as _, Consensus, Spawner as _};
+use steersman_driver::jobs::JobHost;
 use steersman_driver::virtual_time::{Executor, Order, Stalled, TaskSpawner, VirtualClock};
 use steersman_raft::testing::Fault;
 use tokio::sync::oneshot;
@@ -257,11 +259,11 @@ impl SimulatedServers {
     pub async fn shutdown(&self, number: usize, deadline: Duration) {
         let agents = self.machines.lock()[number].host.as_ref().map(|host| {
             host.drain.send_replace(Some(deadline));
-            host.agents.clone()
+            (host.agents.clone(), host.jobs.as_ref().map(JobHost::control))
         });
-        let Some(agents) = agents else { return };
+        let Some((agents, jobs)) = agents else { return };
         self.hooks.trace(format_args!("server {number} shuts down"));
-        agents.closed().await;
+        tokio::join!(biased; agents.closed(), OptionFuture::from(jobs.as_ref().map(|jobs| jobs.drain(deadline))));
         // The test may have restarted the server in the meantime.
         let is_same = self.machines.lock()[number].host.as_ref().is_some_and(|host| host.agents.same_channel(&agents));
         if is_same {

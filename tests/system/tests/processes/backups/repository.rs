@@ -1,5 +1,6 @@
 //! Backups in a restic repository, with the real program. `cargo xtask suite s3` runs one of the tests with a bucket.
 
+mod jobs;
 mod recovery;
 
 use super::{backup, command, names, ok, refused, text};

@@ -5,9 +5,8 @@
 use crate::TIMEOUT;
 use std::process::Command;
 use std::time::Duration;
-use steersman::domain::Job;
 use steersman::jobs::{JobPhase, JobType, SubmitError};
-use steersman::{Cluster, ClusterBuilder, Query, Settings};
+use steersman::{Cluster, ClusterBuilder, Settings};
 use steersman_tests::kubectl::Running;
 use steersman_tests::postgres::Postgres;
 use steersman_tests::process::{Signal, signal};
@@ -94,7 +93,7 @@ async fn jobs_survive_a_shutdown_and_a_kill() {
         let job = queue.submit_once(key, String::new()).await.expect("found");
         assert_eq!(tokio::time::timeout(2 * TIMEOUT, job.result()).await, Ok(Ok(result.to_owned())));
     }
-    assert_eq!(cluster.list::<Job>(&Query::all()).await.expect("listed").len(), 4);
+    assert_eq!(queue.list(JobPhase::Succeeded, 10).await.expect("listed").len(), 4);
 }
 
 #[tokio::test]

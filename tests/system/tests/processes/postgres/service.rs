@@ -32,6 +32,7 @@ impl Host {
         let mut config: toml::Table = block.trim_start_matches("toml").parse().expect("TOML");
         config["listen"] = "127.0.0.1:0".into();
         config["admin-token"] = "secret".into();
+        config["database"] = postgres.url("service").into();
         config["node-grace-seconds"] = 8.into();
         config["cluster"]["server-name"] = name.into();
         config["cluster"]["store"] = postgres.url("service").into();
@@ -54,18 +55,22 @@ impl Host {
         })
     }
 
-    fn request(&self, path: &str, token: &str) -> TcpStream {
+    fn request(&self, method: &str, path: &str, token: &str) -> TcpStream {
         let mut stream = TcpStream::connect(self.address()).expect("it listens");
         stream.set_read_timeout(Some(TIMEOUT)).expect("not zero");
         let headers = format!("host: shop\r\nconnection: close\r\nauthorization: Bearer {token}");
-        write!(stream, "GET {path} HTTP/1.1\r\n{headers}\r\n\r\n").expect("sent");
+        write!(stream, "{method} {path} HTTP/1.1\r\n{headers}\r\n\r\n").expect("sent");
         stream
     }
 
-    /// Returns the body of a successful response, or else the whole response.
     fn get(&self, path: &str, token: &str) -> Result<String, String> {
+        self.call("GET", path, token)
+    }
+
+    /// Returns the body of a successful response, or else the whole response.
+    fn call(&self, method: &str, path: &str, token: &str) -> Result<String, String> {
         let mut response = String::new();
-        self.request(path, token).read_to_string(&mut response).map_err(|error| error.to_string())?;
+        self.request(method, path, token).read_to_string(&mut response).map_err(|error| error.to_string())?;
         match response.split_once("\r\n\r\n") {
             Some((head, body)) if head.starts_with("HTTP/1.1 200") => Ok(body.to_owned()),
             _ => Err(response),
@@ -129,8 +134,11 @@ fn the_service_of_the_guide_outlives_a_host_and_ends_with_an_open_watch() {
     });
     assert!(!survivor.has_started(&first) && !killed.has_started(&second), "a pod has run on both hosts");
     eventually(TIMEOUT, "the route of the service responds", || survivor.get("/billing", ""));
+    postgres.run("service", GUIDE.split("```").find_map(|block| block.strip_prefix("sql\n")).expect("the table"));
+    assert_eq!(survivor.call("POST", "/orders/tea", "").as_deref(), Ok("1"));
+    survivor.process.wait_for_output(TIMEOUT, "receipt for order 1 sent");
 
-    let mut watch = BufReader::new(survivor.request("/cluster/api/v1/pods?watch=1", "secret"));
+    let mut watch = BufReader::new(survivor.request("GET", "/cluster/api/v1/pods?watch=1", "secret"));
     let mut lines = (&mut watch).lines();
     assert!(lines.any(|line| line.expect("the watch is open").contains("billing-0")));
     assert!(signal(survivor.process.pid(), Signal::TERM));

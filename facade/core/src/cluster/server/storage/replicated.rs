@@ -1,6 +1,7 @@
 //! Opens the store that a server replicates with Raft.
 
 use super::{Opener, open_local};
+use crate::cluster::jobs::JobStorage;
 use crate::cluster::server::data_dir_lease::DataDirLease;
 use crate::cluster::server::store_files::{JOURNAL, SQLITE_FILE, marker_beside};
 use crate::cluster::storage::{ConcreteStore, OpenStore, keys, memory};
@@ -69,6 +70,7 @@ pub(super) async fn open(
         ending.release().await;
     };
     Ok(OpenStore {
+        jobs: JobStorage::Objects,
         meter: Some(Arc::new(store.clone())),
         store: Arc::new(store.clone()),
         lease: StoreLease::default().with(end),
