@@ -194,7 +194,7 @@ async fn a_blocking_job_that_ignores_its_timeout_is_diagnosed() {
     };
     cluster.functions().register_blocking_job(STUCK, wait).expect("the name is free");
     cluster.jobs(STUCK).submit(()).await.expect("accepted");
-    tokio::time::sleep(Duration::from_secs(60)).await;
+    tokio::time::sleep(Duration::from_secs(600)).await;
     let diagnosis = cluster.diagnose().await.to_string();
     release.notify_one();
     assert!(diagnosis.contains("although its timeout is 2 s"), "{diagnosis}");
@@ -208,17 +208,20 @@ async fn each_queue_has_metrics() {
     cluster.functions().register_job(ODD, check).expect("the name is free");
     cluster.jobs(ODD).submit_all(1..=3).await.expect("accepted");
     cluster.jobs(JobType::<()>::new("nobody")).submit(()).await.expect("accepted");
-    tokio::time::sleep(Duration::from_secs(100)).await;
+    tokio::time::sleep(Duration::from_secs(600)).await;
     let metrics = cluster.metrics_text().await.expect("available");
     for series in [
         r#"steersman_job_runs_total{namespace="default",outcome="succeeded",queue="odd"} 2"#,
         r#"steersman_job_run_duration_seconds_count{namespace="default",queue="odd"} 3"#,
         r#"steersman_job_queue_jobs{namespace="default",queue="odd",state="failed"} 1"#,
         r#"steersman_job_queue_jobs{namespace="default",queue="nobody",state="waiting"} 1"#,
-        r#"steersman_job_queue_oldest_age_seconds{namespace="default",queue="nobody"} 1"#,
     ] {
         assert!(metrics.contains(series), "{series}\n{metrics}");
     }
+    let age = r#"steersman_job_queue_oldest_age_seconds{namespace="default",queue="nobody"} "#;
+    let age = metrics.lines().find_map(|line| line.strip_prefix(age)?.parse::<f64>().ok());
+    // The real time that passed before the job was submitted counts towards the sleep.
+    assert!(age.is_some_and(|seconds| seconds > 300.0), "{age:?}");
 }
 
 #[tokio::test(start_paused = true)]

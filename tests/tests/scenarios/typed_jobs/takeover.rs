@@ -55,7 +55,7 @@ struct Observed {
 impl Observed {
     async fn run(self, host: usize, job: JobContext, task: Task) {
         let _running = self.gauge.enter();
-        let stored = self.queue.get(job.id()).await.unwrap().expect("a running job exists");
+        let stored = self.queue.get(job.id()).await.expect("the store is available").expect("a running job exists");
         assert_eq!(stored.phase().await, Ok(JobPhase::Active), "{} ran after its result was recorded", job.id());
         match task {
             Task::Sleep(millis) => job.sleep(Duration::from_millis(millis)).await,
@@ -82,14 +82,18 @@ impl Fleet {
         let observed = self.observed.clone();
         let registry = Registry::new();
         let registered = if is_upgraded {
-            registry.register_job(work(), async move |job, task| Ok(observed.run(number, job, task).await))
+            registry.register_job(work(), async move |job, task| {
+                observed.run(number, job, task).await;
+                Ok(())
+            })
         } else {
             registry.register_job(work(), async move |job, task| {
                 let task = if let OldTask::Sleep(millis) = task { Task::Sleep(millis) } else { Task::Crash };
-                Ok(observed.run(number, job, task).await)
+                observed.run(number, job, task).await;
+                Ok(())
             })
         };
-        registered.unwrap();
+        registered.expect("the name is free");
         let cluster = &self.cluster;
         let clock: Arc<dyn Clock> = cluster.clock();
         let config = TaskConfig {
@@ -103,7 +107,7 @@ impl Fleet {
             scratch: None,
             live: false,
         };
-        let client = cluster.job_client().unwrap();
+        let client = cluster.job_client().expect("the cluster has a job store");
         let functions = Arc::new(JobRuntime::new(config, |_| false));
         let ports = HostPorts { node: format!("host-{number}").into(), store: client.ports().store.clone(), functions };
         self.hosts.insert(number, JobHost::start(client, ports, registry.job_types()));
