@@ -19,7 +19,7 @@ mod versus;
 use futures_util::future::{LocalBoxFuture, join_all};
 use std::time::{Duration, Instant};
 
-/// How many jobs may run at the same time on all hosts together, and how many clients submit them.
+/// The concurrency limit across all hosts, which is also the number of clients.
 const CONCURRENCY: u32 = 64;
 /// The number of jobs in one round of the latency measurement.
 const LATENCY_JOBS: u32 = 100;
@@ -31,6 +31,11 @@ trait Candidate {
 
     /// Submits jobs one after another through one of the hosts, and then waits for all of their results.
     fn run<'a>(&'a self, client: u32, jobs: u32, text: &'a str) -> LocalBoxFuture<'a, ()>;
+
+    /// Submits one job, and waits until its result is stored.
+    fn run_until_stored<'a>(&'a self, client: u32, text: &'a str) -> LocalBoxFuture<'a, ()> {
+        self.run(client, 1, text)
+    }
 
     fn stop(self: Box<Self>) -> LocalBoxFuture<'static, ()>;
 }
@@ -76,7 +81,7 @@ async fn measure(candidate: &dyn Candidate, workload: &Workload, samples: &mut S
 
     for client in 0..LATENCY_JOBS {
         let start = Instant::now();
-        candidate.run(client, 1, &text).await;
+        candidate.run_until_stored(client, &text).await;
         samples.latencies.push(start.elapsed());
         tokio::time::sleep(Duration::from_millis(5)).await;
     }

@@ -1,7 +1,8 @@
 //! apalis, in memory or on PostgreSQL with `LISTEN`/`NOTIFY`.
 //!
 //! Its in-memory backend cannot return results, and its PostgreSQL backend polls for them every 500 ms. So its jobs hand
-//! their results to the client through a channel, before they are stored. That favours apalis.
+//! their results to the client through a channel. To measure latency, the client then reads the job's row until the
+//! result is there.
 
 use crate::{CONCURRENCY, Candidate};
 use apalis::prelude::*;
@@ -28,7 +29,7 @@ async fn add(job: Job) -> Result<usize, BoxDynError> {
     Ok(result)
 }
 
-/// What one host submits to.
+/// One host's connection to its queue.
 enum Backend {
     Memory(mpsc::UnboundedSender<Job>),
     Postgres(PgPool),
@@ -38,6 +39,11 @@ enum Backend {
 struct Apalis {
     hosts: Vec<Backend>,
     workers: Vec<AbortHandle>,
+}
+
+/// Formats an ID as a ULID, which apalis requires on PostgreSQL.
+fn ulid(id: u64) -> String {
+    format!("{id:026}")
 }
 
 fn storage(pool: &PgPool, batch_size: usize) -> PostgresStorage<Job> {
@@ -74,6 +80,28 @@ pub(crate) async fn start(url: Option<&str>, hosts: u32) -> Box<dyn Candidate> {
     Box::new(apalis)
 }
 
+impl Apalis {
+    fn host(&self, client: u32) -> &Backend {
+        &self.hosts[client as usize % self.hosts.len()]
+    }
+
+    /// Submits a job, and returns its ID and the channel for its result.
+    async fn submit(&self, client: u32, number: u32, text: &str) -> (u64, oneshot::Receiver<usize>) {
+        let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
+        let (reply, result) = oneshot::channel();
+        REPLIES.lock().expect("not poisoned").insert(id, reply);
+        let job = (id, number, text.to_owned());
+        match self.host(client) {
+            Backend::Memory(sender) => sender.send(job).expect("the worker is running"),
+            Backend::Postgres(pool) => {
+                let task = TaskBuilder::new(job).task_id(TaskId::String(ulid(id))).build();
+                storage(pool, 1).push_task(task).await.expect("the job is accepted");
+            }
+        }
+        (id, result)
+    }
+}
+
 impl Candidate for Apalis {
     fn name(&self) -> &'static str {
         "apalis"
@@ -83,18 +111,25 @@ impl Candidate for Apalis {
         Box::pin(async move {
             let mut results = Vec::new();
             for number in 0..jobs {
-                let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
-                let (reply, result) = oneshot::channel();
-                REPLIES.lock().expect("not poisoned").insert(id, reply);
-                results.push(result);
-                let job = (id, number, text.to_owned());
-                match &self.hosts[client as usize % self.hosts.len()] {
-                    Backend::Memory(sender) => sender.send(job).expect("the worker is running"),
-                    Backend::Postgres(pool) => storage(pool, 1).push(job).await.expect("the job is accepted"),
-                }
+                results.push(self.submit(client, number, text).await.1);
             }
             for (number, result) in results.into_iter().enumerate() {
                 assert_eq!(result.await, Ok(number + text.len()));
+            }
+        })
+    }
+
+    fn run_until_stored<'a>(&'a self, client: u32, text: &'a str) -> LocalBoxFuture<'a, ()> {
+        Box::pin(async move {
+            let (id, result) = self.submit(client, 0, text).await;
+            assert_eq!(result.await, Ok(text.len()));
+            let Backend::Postgres(pool) = self.host(client) else { return };
+            let mut connection = pool.acquire().await.expect("PostgreSQL is running");
+            loop {
+                let query = sqlx::query_scalar("SELECT status = 'Done' FROM apalis.jobs WHERE id = $1");
+                if query.bind(ulid(id)).fetch_one(&mut *connection).await.expect("the job has a row") {
+                    return;
+                }
             }
         })
     }
