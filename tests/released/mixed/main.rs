@@ -5,6 +5,7 @@
 
 mod cluster;
 mod images;
+mod jobs;
 mod volumes;
 mod workloads;
 mod writer;
@@ -14,12 +15,14 @@ use workloads::Workloads;
 use writer::Writer;
 
 /// All scenarios by name. Each panics when something does not work.
-const SCENARIOS: [(&str, fn()); 5] = [
+const SCENARIOS: [(&str, fn()); 7] = [
     ("new servers join an old one", new_servers_join_an_old_one),
     ("old servers join a new one", old_servers_join_a_new_one),
     ("a rolling update and its rollback lose nothing", a_rolling_update_and_its_rollback_lose_nothing),
     ("volumes of an old agent are saved and move", volumes::volumes_of_an_old_agent_are_saved_and_move),
     ("images are copied in both directions", images::loaded_images_are_copied_in_both_directions),
+    ("jobs on PostgreSQL survive a rolling upgrade", jobs::jobs_on_postgres_survive_a_rolling_upgrade),
+    ("jobs on Raft survive a rolling upgrade", jobs::jobs_on_raft_survive_a_rolling_upgrade),
 ];
 
 /// Runs the scenarios whose names contain the first argument, or all.

@@ -1,8 +1,9 @@
 //! `released`: the servers and agents of this tree beside those of the current release. See `docs/compatibility.md`.
 
 use crate::binaries::{TASK_PROGRAMS, build_steer};
-use crate::files::{recreate_dir, user_cache_dir};
+use crate::files::{recreate_dir, user_cache_dir, write};
 use crate::kubectl::kubectls;
+use crate::postgres::postgres;
 use crate::run::{cargo, root, run, target_dir};
 use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
@@ -10,6 +11,9 @@ use std::process::Command;
 
 /// The commit of the current release.
 pub(crate) const CURRENT: &str = "83577051";
+
+/// A program that embeds the library. It is built for both versions.
+const JOB_HOST: &str = "job_host";
 
 /// Runs the servers and agents of the current release beside those of this tree, in one cluster.
 ///
@@ -22,29 +26,38 @@ pub(crate) fn mixed(options: &[&str]) -> Result<()> {
         _ => bail!("cannot read {:?}: the only option is --filter NAME", options.join(" ")),
     };
     println!("-- building steer and the scenarios");
-    let steer = build_steer(&["--bin", "mixed", TASK_PROGRAMS])?;
+    let steer = build_steer(&["--bin", "mixed", "--example", JOB_HOST, TASK_PROGRAMS])?;
     let kubectls = std::env::join_paths(kubectls()?).context("a path to kubectl holds a colon")?;
     let mut scenarios = Command::new(steer.with_file_name("mixed"));
     scenarios.args(filter).env("STEERSMAN_KUBECTLS", &kubectls).env("STEERSMAN_BIN", &steer);
+    scenarios.env("STEERSMAN_POSTGRES", postgres()?);
     run(scenarios.env("STEERSMAN_RELEASED", released_binary(CURRENT)?))
 }
 
-/// Returns `steer` of a commit. It is built once on a machine, since a release does not change.
+/// Returns a commit's `steer`, which has the job host next to it. They are cached until the job host's source changes.
 fn released_binary(commit: &str) -> Result<PathBuf> {
     let dir = user_cache_dir()?.join("released").join(commit);
-    let binary = dir.join("steer");
-    if binary.is_file() {
-        return Ok(binary);
+    let file_name = format!("{JOB_HOST}.rs");
+    let job_host =
+        std::fs::read(root()?.join("tests/released").join(&file_name)).context("cannot read the job host")?;
+    let built_from = dir.join(&file_name);
+    if std::fs::read(&built_from).is_ok_and(|source| source == job_host) {
+        return Ok(dir.join("steer"));
     }
     println!("-- building steer of {commit} once into {}, which takes some minutes", dir.display());
     let target = target_dir()?.join("released/build");
-    let mut build = cargo(&["build", "--quiet", "--locked", "--package", "steersman", "--bin", "steer"])?;
-    run(build.current_dir(clean_source(commit, &target)?).env("CARGO_TARGET_DIR", &target))?;
-    std::fs::create_dir_all(&dir).with_context(|| format!("cannot make {}", dir.display()))?;
-    let unfinished = dir.join("steer.new");
-    std::fs::copy(target.join("debug/steer"), &unfinished).context("cannot copy the steer that cargo has built")?;
-    std::fs::rename(&unfinished, &binary).with_context(|| format!("cannot write {}", binary.display()))?;
-    Ok(binary)
+    let source = clean_source(commit, &target)?;
+    write(&source.join("facade/src/bin").join(&file_name), &job_host)?;
+    let mut build = cargo(&["build", "--quiet", "--locked", "--package=steersman", "--bin=steer", "--bin", JOB_HOST])?;
+    run(build.current_dir(source).env("CARGO_TARGET_DIR", &target))?;
+    recreate_dir(&dir)?;
+    for program in ["steer", JOB_HOST] {
+        std::fs::copy(target.join("debug").join(program), dir.join(program))
+            .with_context(|| format!("cannot copy {program} to {}", dir.display()))?;
+    }
+    // Written last, so that an interrupted copy is not mistaken for a complete one.
+    write(&built_from, &job_host)?;
+    Ok(dir.join("steer"))
 }
 
 /// Returns the source of a commit, after removing the crates of its workspace from a target directory. Commits share that
