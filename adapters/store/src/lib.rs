@@ -44,7 +44,7 @@ pub use repository::{InMemoryNodeRepository, InMemoryPodRepository, InMemoryRepo
 pub use reserve::Reserve;
 pub use single_member::SingleMemberGroup;
 #[cfg(feature = "postgres")]
-pub use sql::{DatabaseGroup, InsertedJob, PostgresJobs, insert_jobs};
+pub use sql::{DatabaseGroup, InsertTarget, InsertedJob, PostgresJobs, insert_jobs};
 #[cfg(feature = "sql")]
 pub use sql::{SqlError, SqlStore};
 pub use state_file::{SavedObject, StateFile, StateFileError, StateText};

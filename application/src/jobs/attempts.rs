@@ -1,4 +1,4 @@
-//! What the end of a run means for its job.
+//! Decides whether a job succeeds, fails or is retried when a run ends.
 
 use super::submission::MAX_DELAY;
 use std::time::Duration;

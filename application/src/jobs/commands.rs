@@ -1,4 +1,4 @@
-//! What users and operators can do to jobs and queues.
+//! The commands that users and operators apply to jobs and queues.
 
 use super::attempts::set_state;
 use super::draft::Draft;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use steersman_domain::jobs::{JobOptions, JobRecord, QueueChanges, QueueState, QueueView};
 use steersman_domain::{Str, Time};
 
-/// What a decision has done to a job.
+/// The kind of change that a decision made to a job.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Edit {
     None,

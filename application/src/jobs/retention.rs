@@ -1,4 +1,4 @@
-//! How long finished jobs are kept.
+//! Retention rules for finished jobs.
 
 use std::time::Duration;
 use steersman_domain::Time;

@@ -75,7 +75,7 @@ impl NewJob {
     }
 }
 
-/// What happened to a submitted job.
+/// The result of adding a job to its queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Admission {
     /// The job was added.

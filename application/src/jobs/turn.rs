@@ -40,7 +40,7 @@ pub struct Report {
     pub outcome: RunOutcome,
 }
 
-/// Which jobs a runner wants.
+/// The jobs that a runner wants to claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Demand {
     /// The next jobs in the queue. The number is how many to read, which is the previous turn's `wanted`.
@@ -49,7 +49,7 @@ pub enum Demand {
     Only(Vec<Str>),
 }
 
-/// What a runner brings to a turn.
+/// The input to a turn.
 #[derive(Debug)]
 pub struct Turn<'a> {
     /// The runner's ID, which is new for each start.
@@ -80,7 +80,7 @@ pub struct Turn<'a> {
     pub seed: u64,
 }
 
-/// What a turn tells its runner, once the changes are stored.
+/// The result of a turn. The runner acts on it once the changes are stored.
 #[derive(Debug, Default)]
 pub struct TurnResult {
     /// The queue's state after the turn. `None` if the queue does not exist.
@@ -145,7 +145,7 @@ impl Turn<'_> {
         }
         // Jobs behind the last one that was read must wait, or they could overtake the ones that were not read.
         let is_cut_off = matches!(self.demand, Demand::Next(count) if view.due.len() >= count);
-        let horizon = view.due.last().filter(|_| is_cut_off).map(JobRecord::position);
+        let horizon = if is_cut_off { view.due.last().map(JobRecord::position) } else { None };
         let mut draft = Draft::new(view, self.options);
         result.was_lease_lost = !self.held.is_empty() && !draft.state.leases.contains_key(self.runner);
         if self.is_first {

@@ -1,9 +1,9 @@
-//! What is stored about one job. The serde names are part of the data format.
+//! The stored record of a job. The serde names are part of the data format.
 
 use crate::{MicroTime, Str};
 use serde::{Deserialize, Serialize};
 
-/// Where a job is in its life.
+/// A job's lifecycle state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum JobState {

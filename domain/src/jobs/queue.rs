@@ -1,4 +1,4 @@
-//! What is stored about a queue. The serde names are part of the data format.
+//! The stored state of a queue. The serde names are part of the data format.
 
 use crate::{MicroTime, Str};
 use serde::{Deserialize, Serialize};

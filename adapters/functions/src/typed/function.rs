@@ -11,7 +11,7 @@ use std::time::Duration;
 use steersman_domain::Str;
 use steersman_domain::jobs::{MAX_PAYLOAD_BYTES, RunOutcome};
 
-/// What a function returned. An error is classified later, because that depends on the state of the run.
+/// A function's return value. An error is classified later, because that depends on the state of the run.
 pub(crate) enum Returned {
     Outcome(RunOutcome),
     Error { error: BoxError, retry_after: Option<Duration> },
@@ -69,30 +69,37 @@ where
     R: Serialize + DeserializeOwned,
     E: Serialize + DeserializeOwned,
 {
-    let outcome = match result {
-        Ok(result) => to_json("result", &result).map(RunOutcome::Succeeded),
-        Err(Failure(Cause::Permanent(error))) => to_json("permanent error", &error).map(RunOutcome::Rejected),
+    let (description, outcome) = match result {
+        Ok(result) => ("result", to_json(&result).map(RunOutcome::Succeeded)),
+        Err(Failure(Cause::Permanent(error))) => ("permanent error", to_json(&error).map(RunOutcome::Rejected)),
         Err(Failure(Cause::Retryable { error, retry_after })) => return Returned::Error { error, retry_after },
     };
-    Returned::Outcome(outcome.unwrap_or_else(|problem| RunOutcome::InvalidResult(shortened(problem).into())))
+    let invalid = |problem| RunOutcome::InvalidResult(shortened(format!("the job's {description} {problem}")).into());
+    Returned::Outcome(outcome.unwrap_or_else(invalid))
+}
+
+/// The reason that a job's result or permanent error cannot be stored.
+#[derive(Debug, thiserror::Error)]
+enum InvalidOutput {
+    #[error("cannot be converted to JSON: {0}")]
+    Unserializable(serde_json::Error),
+    #[error(
+        "is {0} bytes of JSON, but the limit is {MAX_PAYLOAD_BYTES}: store it elsewhere, and return a reference to it"
+    )]
+    TooLarge(usize),
+    #[error("cannot be read back from JSON: {0}")]
+    Unreadable(serde_json::Error),
 }
 
 /// Converts a value to JSON. The JSON is parsed again, because some values, such as NaN, serialize to something that the
 /// caller could not read.
-fn to_json<T: Serialize + DeserializeOwned>(description: &str, value: &T) -> Result<Str, String> {
-    let json = serde_json::to_string(value)
-        .map_err(|error| format!("the job's {description} cannot be converted to JSON: {error}"))?;
+fn to_json<T: Serialize + DeserializeOwned>(value: &T) -> Result<Str, InvalidOutput> {
+    let json = serde_json::to_string(value).map_err(InvalidOutput::Unserializable)?;
     if json.len() > MAX_PAYLOAD_BYTES {
-        return Err(format!(
-            "the job's {description} is {} bytes of JSON, but the limit is {MAX_PAYLOAD_BYTES}: store it elsewhere, and \
-                return a reference to it",
-            json.len()
-        ));
+        return Err(InvalidOutput::TooLarge(json.len()));
     }
-    match serde_json::from_str::<T>(&json) {
-        Ok(_) => Ok(json.into()),
-        Err(error) => Err(format!("the job's {description} cannot be read back from JSON: {error}")),
-    }
+    serde_json::from_str::<T>(&json).map_err(InvalidOutput::Unreadable)?;
+    Ok(json.into())
 }
 
 /// Returns the message of a job's error.

@@ -225,7 +225,10 @@ impl JobNotices for Notices {
                 }
                 Change::Delete { .. } => true,
             };
-            queues.entry(queue).or_default().extend(id.filter(|_| has_ended).map(Str::from));
+            let ended = queues.entry(queue).or_default();
+            if has_ended {
+                ended.extend(id.map(Str::from));
+            }
         }
         Ok(queues.into_iter().map(|(queue, ended)| Notice { queue, ended }).collect())
     }

@@ -73,9 +73,11 @@ impl Failures {
     /// Returns the failure to repeat if it is too soon to try this subject again. That applies only to controllers, which
     /// retry so quickly that their attempts would keep the repository busy all the time.
     pub(super) fn too_soon(&self, subject: &Subject, now: Duration) -> Option<&Failure> {
+        if !matches!(subject, Subject::Controller(_)) {
+            return None;
+        }
         let is_recent = |failure: &&Failure| failure.was_slow && now < failure.tried_at + RETRY_PAUSE;
-        let failure = self.current(now).find(|failure| failure.subject == *subject).filter(is_recent);
-        failure.filter(|_| matches!(subject, Subject::Controller(_)))
+        self.current(now).find(|failure| failure.subject == *subject).filter(is_recent)
     }
 
     /// Records an abandoned attempt. It does not extend the failure's lifetime, so the subject gets the full timeout again.

@@ -65,7 +65,7 @@ fn describe(key: &Key, error: &CallError) -> String {
     message
 }
 
-/// Which changes from failed writes to take back.
+/// Selects the changes to revert after failed writes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Settle {
     /// Those that have not been tried yet.

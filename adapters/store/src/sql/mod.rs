@@ -22,7 +22,7 @@ use self::migration::{Target, WriteNote};
 #[cfg(feature = "postgres")]
 pub(crate) use self::postgres::CREATE_SCHEMA;
 #[cfg(feature = "postgres")]
-pub use self::postgres::{DatabaseGroup, InsertedJob, PostgresJobs, insert_jobs};
+pub use self::postgres::{DatabaseGroup, InsertTarget, InsertedJob, PostgresJobs, insert_jobs};
 use self::writer::{Writer, WriterMetrics, WriterRequest, WriterState};
 use crate::keys::{KeyError, KeyRing};
 use crate::lines::JournalError;

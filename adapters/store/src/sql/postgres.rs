@@ -29,7 +29,7 @@ use crate::keys::KeyRing;
 use crate::memory::TimedChange;
 use async_trait::async_trait;
 pub use election::DatabaseGroup;
-pub use jobs::{InsertedJob, PostgresJobs, insert_jobs};
+pub use jobs::{InsertTarget, InsertedJob, PostgresJobs, insert_jobs};
 pub(super) use replace::{old_schemas, replace};
 use sqlx::postgres::{PgConnectOptions, PgConnection};
 use sqlx::{ConnectOptions as _, Connection as _, Executor as _, Row as _};

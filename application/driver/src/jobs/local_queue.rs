@@ -1,4 +1,4 @@
-//! What one process knows about a queue: who is waiting for its results, and who wants to hear when it changes.
+//! One process's state for a queue: the callers that wait for results, and the tasks that subscribe to changes.
 
 use super::meter::QueueMeter;
 use parking_lot::Mutex;

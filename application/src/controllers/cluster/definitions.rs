@@ -73,7 +73,7 @@ fn has_name_conflict(definition: &Object) -> bool {
 
 /// Returns the definition whose absence deletes the objects of a kind. Job records go with their JobQueue instead.
 fn definition_of(kind: &DynamicKind) -> Option<Key> {
-    definition::key_for(&kind.key("", "")).filter(|_| *kind != JOB_RECORD)
+    if *kind == JOB_RECORD { None } else { definition::key_for(&kind.key("", "")) }
 }
 
 /// Returns the objects of the definition with a key.

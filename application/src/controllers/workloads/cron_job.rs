@@ -244,7 +244,7 @@ impl CronJobPass<'_> {
             let begin = i64::try_from(deadline.as_micros()).unwrap_or(i64::MAX);
             after = after.max(Time::from_micros(now.micros().saturating_sub(begin).saturating_sub(1)));
         }
-        let skipped = schedule.skipped(after, now, &zone).filter(|_| self.runs_skipped_times());
+        let skipped = if self.runs_skipped_times() { schedule.skipped(after, now, &zone) } else { None };
         let last = schedule.last(after, now, &zone, MISSED_TIMES_WARNING);
         let Some((due, too_many)) = last.or(skipped.map(|(change, _)| (change, false))) else {
             return outcome.why.push("no Job is due".into());

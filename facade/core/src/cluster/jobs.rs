@@ -53,7 +53,7 @@ impl Cluster {
             adopt_records(&core.jobs, &*core.client()).await?;
         }
         let runs_functions = options.runtimes.as_ref().is_none_or(|offered| offered.iter().any(|name| name == "task"));
-        if let Some(node) = self.names.first().filter(|_| runs_functions) {
+        if runs_functions && let Some(node) = self.names.first() {
             let environment = FunctionEnvironment {
                 clock: core.clock.clone(),
                 entropy: core.entropy.clone(),

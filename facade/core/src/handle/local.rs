@@ -1,5 +1,5 @@
-//! What a handle can only do in the same process as its cluster: use background jobs, read logs, and notice
-//! that the cluster has stopped.
+//! Features that need the handle to be in the same process as its cluster: background jobs, logs, and noticing that the
+//! cluster has stopped.
 
 use super::{Handle, key};
 use std::future::pending;

@@ -11,7 +11,7 @@ use steersman_application::jobs::Start;
 use steersman_domain::Time;
 use steersman_domain::jobs::QueueId;
 use steersman_domain::ports::{Clock as _, Entropy as _};
-use steersman_store::{InsertedJob, insert_jobs};
+use steersman_store::{InsertTarget, InsertedJob, insert_jobs};
 use steersman_system::{OsEntropy, SystemClock};
 
 /// Submits jobs to a cluster whose store is PostgreSQL, without starting a cluster. It needs only a connection to that
@@ -140,7 +140,8 @@ impl<P: Serialize + DeserializeOwned, R, E> Producer<P, R, E> {
 
     async fn insert(&self, connection: &mut PgConnection, jobs: &[InsertedJob]) -> Result<Vec<String>, SubmitError> {
         let keep_for = self.job_type.options().keep_for;
-        insert_jobs(connection, self.schema.as_deref(), &self.queue, keep_for, jobs).await.map_err(|error| {
+        let target = InsertTarget { schema: self.schema.as_deref(), queue: &self.queue, keep_for };
+        insert_jobs(connection, target, jobs).await.map_err(|error| {
             // undefined_table
             match error.as_database_error().and_then(|error| error.code()).is_some_and(|code| code == "42P01") {
                 true => SubmitError::NoTable,

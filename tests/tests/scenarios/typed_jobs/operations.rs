@@ -63,7 +63,7 @@ fn failed_jobs_can_be_listed_and_retried_the_next_day() {
             ["nobody", "cy", "bob", "$$ann"]
         );
         assert_eq!((failed[1].attempt(), failed[1].last_error()), (11, Some("cannot reach cy")));
-        assert!(cluster.diagnose().await.to_string().contains("3 jobs ran out of retries"));
+        assert!(cluster.diagnose().await.to_string().contains("3 jobs failed and will not be retried"));
 
         is_down.store(false, Ordering::Relaxed);
         let again = mail.submit_once("cy", "cy".into()).await.unwrap();

@@ -74,7 +74,10 @@ fn failed_runs_are_kept_like_other_jobs() {
         cluster.sleep(10 * MINUTE + 30 * SECOND).await;
         assert_eq!(cluster.jobs(BROKEN).list(JobPhase::Failed, 100).await.unwrap().len(), 10);
         let findings = cluster.diagnose().await.findings;
-        assert!(matches!(&findings[..], [one] if one.cause == "10 jobs ran out of retries"), "{findings:?}");
+        assert!(
+            matches!(&findings[..], [one] if one.cause == "10 jobs failed and will not be retried"),
+            "{findings:?}"
+        );
     });
 }
 

@@ -6,14 +6,14 @@ use std::time::Duration;
 use steersman_application::jobs::queue_object::QueueStatus;
 use steersman_domain::{Key, Object};
 
-/// How long a job may be due while no host holds a place. A host that can run it claims it within three seconds, and the
-/// status is a few seconds old.
+/// The grace period before a due job is reported as unclaimed. A host that can run the job claims it within three seconds,
+/// and the status is a few seconds old.
 const UNCLAIMED_GRACE: Duration = Duration::from_secs(10);
 
-/// How long a job may seem to run past its timeout. On a very long queue, the status can be 30 seconds old.
+/// The grace period before a job is reported as overdue. On a very long queue, the status can be 30 seconds old.
 const OVERDUE_GRACE: Duration = Duration::from_secs(40);
 
-/// How long unreadable parameters are reported after a host last tried them. It tries at least every 75 seconds.
+/// Unreadable parameters are reported for this long after a host last tried them. Hosts retry at least every 75 seconds.
 const UNREADABLE_WINDOW: Duration = Duration::from_secs(180);
 
 fn jobs(count: u64) -> String {
@@ -83,6 +83,7 @@ fn failed(key: &Key, status: &QueueStatus) -> Option<Finding> {
         command("delete", key)
     );
     let error = latest.error.as_deref().unwrap_or_default();
-    let finding = Finding::warning(key, "JobsFailed", format!("{} ran out of retries", jobs(status.failed)));
+    let finding =
+        Finding::warning(key, "JobsFailed", format!("{} failed and will not be retried", jobs(status.failed)));
     Some(finding.evidence(format!("{} failed on attempt {}: {error}", latest.id, latest.attempt)).remedy(remedy))
 }

@@ -18,7 +18,7 @@ pub use submit::Submission;
 pub(super) use submit::create_queue_object;
 use tokio::sync::watch;
 
-/// What a [`JobClient`] needs.
+/// The dependencies of a [`JobClient`].
 #[derive(Clone)]
 pub struct JobPorts {
     /// The store of the jobs.

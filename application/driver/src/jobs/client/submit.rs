@@ -189,7 +189,7 @@ impl JobClient {
     }
 }
 
-/// What became of a submitted job.
+/// The outcome of a submission.
 enum Outcome {
     Stored(Admission),
     /// A Job object with the same idempotency key is still on its way to the queue. If it has finished, this is how.

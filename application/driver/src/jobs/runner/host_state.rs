@@ -1,4 +1,4 @@
-//! What the runners of one host share.
+//! The state that all runners on a host share.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use steersman_domain::Str;
 use steersman_domain::jobs::{JobFunctions, JobStore};
 use tokio::sync::{Semaphore, watch};
 
-/// What a host needs to run jobs.
+/// The dependencies that a host needs to run jobs.
 #[derive(Clone)]
 pub struct HostPorts {
     /// The host's node. A host takes over the jobs of earlier hosts with the same node name right away.
@@ -23,7 +23,7 @@ impl std::fmt::Debug for HostPorts {
     }
 }
 
-/// How far a host is with its shutdown.
+/// The stage of a host's shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::jobs) enum HostPhase {
     Running,

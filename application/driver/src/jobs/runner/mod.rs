@@ -30,7 +30,7 @@ const MAX_REPORTS: usize = 256;
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const MAX_AWAITED: usize = 256;
 
-/// What the runner keeps about a held run, besides what its turns need.
+/// The runner's own state for a held run. Turns do not need it.
 struct Run {
     log: RunKey,
     started_at: Duration,

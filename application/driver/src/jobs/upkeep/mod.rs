@@ -16,7 +16,7 @@ use steersman_domain::ports::{Clock, Task, WatchStream};
 /// The delay after an error.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the upkeep needs.
+/// The upkeep task's dependencies.
 #[derive(Clone)]
 pub struct Upkeep {
     /// The jobs.

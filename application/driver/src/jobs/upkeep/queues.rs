@@ -19,7 +19,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 const COUNT_PAUSE_FACTOR: u32 = 20;
 const MAX_COUNT_PAUSE: Duration = Duration::from_secs(30);
 
-/// What the upkeep remembers about a queue.
+/// The upkeep task's state for one queue.
 #[derive(Default)]
 struct Visits {
     leases: LeaseObserver,

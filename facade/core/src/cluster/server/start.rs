@@ -70,7 +70,7 @@ pub(in crate::cluster) async fn start(options: ClusterBuilder) -> Result<Cluster
         // Other servers join through the API.
         membership: membership.clone().filter(|_| socket.is_some()),
         meters: core.meters.clone(),
-        jobs: Some(core.jobs.clone()).filter(|_| !core.is_mirror),
+        jobs: (!core.is_mirror).then(|| core.jobs.clone()),
         tokens: options.server.tokens.clone(),
         ..ServiceConfig::default()
     };

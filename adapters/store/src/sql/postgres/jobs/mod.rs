@@ -16,7 +16,7 @@ use super::url::parse_url;
 use async_trait::async_trait;
 use connections::Connections;
 use notices::{Listener, payloads};
-pub use producer::{InsertedJob, insert_jobs};
+pub use producer::{InsertTarget, InsertedJob, insert_jobs};
 use queries::{MAX_DELETED_PER_STEP, Notify};
 use sqlx::Executor as _;
 use sqlx::postgres::PgConnection;

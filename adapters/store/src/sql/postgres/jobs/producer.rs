@@ -23,7 +23,18 @@ pub struct InsertedJob {
     pub not_before: Time,
 }
 
-/// Inserts jobs, and returns the IDs of those that were new. `keep_for` is how long a finished job keeps its key.
+/// The queue that jobs are inserted into.
+#[derive(Clone, Copy, Debug)]
+pub struct InsertTarget<'a> {
+    /// The schema that contains the jobs table. `None` uses the connection's search path.
+    pub schema: Option<&'a str>,
+    /// The queue.
+    pub queue: &'a QueueId,
+    /// How long a finished job keeps its idempotency key.
+    pub keep_for: Duration,
+}
+
+/// Inserts jobs, and returns the IDs of those that were new.
 ///
 /// The statements are unnamed and run inside a transaction, so they work through any connection pooler.
 ///
@@ -31,27 +42,24 @@ pub struct InsertedJob {
 /// Fails if the database rejects a statement, for example because no host has created the table yet.
 pub async fn insert_jobs(
     connection: &mut PgConnection,
-    schema: Option<&str>,
-    queue: &QueueId,
-    keep_for: Duration,
+    target: InsertTarget<'_>,
     jobs: &[InsertedJob],
 ) -> Result<Vec<String>, sqlx::Error> {
     if connection.is_in_transaction() {
-        return insert(connection, schema, queue, keep_for, jobs).await;
+        return insert(connection, target, jobs).await;
     }
     let mut transaction = connection.begin().await?;
-    let inserted = insert(&mut transaction, schema, queue, keep_for, jobs).await?;
+    let inserted = insert(&mut transaction, target, jobs).await?;
     transaction.commit().await?;
     Ok(inserted)
 }
 
 async fn insert(
     connection: &mut PgConnection,
-    schema: Option<&str>,
-    queue: &QueueId,
-    keep_for: Duration,
+    target: InsertTarget<'_>,
     jobs: &[InsertedJob],
 ) -> Result<Vec<String>, sqlx::Error> {
+    let InsertTarget { schema, queue, keep_for } = target;
     let table = match schema {
         Some(schema) => format!("\"{}\".steersman_job", schema.replace('"', "\"\"")),
         None => "steersman_job".to_owned(),
