@@ -8,6 +8,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use steersman::Cluster;
+use steersman::http::JoinToken;
 use steersman::jobs::JobType;
 use tokio::sync::mpsc;
 
@@ -54,7 +55,7 @@ async fn start(arguments: &[String]) -> Result<(Cluster, PathBuf), Error> {
         builder = builder.encryption_keys(dir.join("encryption.keys"));
     }
     if let [url, token] = join {
-        builder = builder.join(url, Some(token.parse()?));
+        builder = builder.join(url, JoinToken::parse(token)?);
     }
     let cluster = builder.start().await?;
     let ledger = dir.join("ledger");

@@ -25,13 +25,14 @@ pub(crate) fn mixed(options: &[&str]) -> Result<()> {
         ["--filter", name] => Some(name),
         _ => bail!("cannot read {:?}: the only option is --filter NAME", options.join(" ")),
     };
+    let released = released_binary(CURRENT)?;
     println!("-- building steer and the scenarios");
     let steer = build_steer(&["--bin", "mixed", "--example", JOB_HOST, TASK_PROGRAMS])?;
     let kubectls = std::env::join_paths(kubectls()?).context("a path to kubectl holds a colon")?;
     let mut scenarios = Command::new(steer.with_file_name("mixed"));
     scenarios.args(filter).env("STEERSMAN_KUBECTLS", &kubectls).env("STEERSMAN_BIN", &steer);
     scenarios.env("STEERSMAN_POSTGRES", postgres()?);
-    run(scenarios.env("STEERSMAN_RELEASED", released_binary(CURRENT)?))
+    run(scenarios.env("STEERSMAN_RELEASED", released))
 }
 
 /// Returns a commit's `steer`, which has the job host next to it. They are cached until the job host's source changes.
