@@ -39,6 +39,15 @@ impl Hosts {
         self.wait_for_new_line(&format!("accepted {}-", self.running[&number].id()));
     }
 
+    /// Copies the first host's certificate authority, which all servers on one database must share.
+    fn share_authority(&self, number: usize) {
+        let [from, to] = [0, number].map(|number| self.dir.path().join(format!("host-{number}")));
+        std::fs::create_dir(&to).expect("the data directory is created");
+        for file in ["ca.crt", "ca.key"] {
+            std::fs::copy(from.join(file), to.join(file)).expect("the file is copied");
+        }
+    }
+
     fn upgrade(&mut self, number: usize) {
         let status = self.running.remove(&number).expect("the host is running").wait().expect("the host exits");
         assert!(status.success(), "host-{number}: {status}");
@@ -108,7 +117,9 @@ impl Hosts {
 pub(crate) fn jobs_on_postgres_survive_a_rolling_upgrade() {
     let postgres = Postgres::start();
     let mut hosts = Hosts::new(&postgres.url("public"));
-    for number in 0..3 {
+    hosts.start(0, Release::Old, &[]);
+    for number in [1, 2] {
+        hosts.share_authority(number);
         hosts.start(number, Release::Old, &[]);
     }
     // The first host is the leader, so an old leader serves the new hosts until the last step.
