@@ -26,6 +26,20 @@ pub const SERVICE_LABEL: &str = "app.kubernetes.io/name";
 /// On a workload: its service name in the Compose file, if that differs from the workload's name.
 pub const SERVICE_KEY: &str = "steersman.io/service";
 
+/// On a workload: how many seconds a container has to become ready after it starts. After that it counts as unhealthy,
+/// and waiting for the workload fails.
+pub const HEALTHY_WITHIN: &str = "steersman.io/healthy-within";
+
+/// On a Secret that holds a bind mount's files: their path within the Compose project directory.
+pub const CARRIED_FROM: &str = "steersman.io/carried-from";
+
+/// On such a Secret: a comma-separated list of the keys that hold source code. Findings and logs may quote those files,
+/// for example in a stack trace.
+pub const SOURCE_CODE_KEYS: &str = "steersman.io/source-code-keys";
+
+/// The start of the name of a volume that holds a bind mount's files. Its Secret's name contains this too.
+pub const CARRIED_VOLUME_PREFIX: &str = "files-";
+
 /// On a Job created by `steer compose run`: the name of the Compose service.
 pub const ONE_OFF: &str = "steersman.io/one-off";
 

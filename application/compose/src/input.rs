@@ -33,7 +33,14 @@ pub struct Input {
     /// The names of all of the project's deployment targets, whose variables files must stay apart.
     pub known_variants: BTreeSet<String>,
     pub purpose: Purpose,
+    /// The name of the preview, if that is the purpose.
+    pub preview: Option<String>,
 }
+
+/// The variable that holds a preview's name. It is unset outside previews.
+pub const PREVIEW_VARIABLE: &str = "STEERSMAN_PREVIEW";
+/// The variable that holds what a preview puts in front of each hostname, such as `pr7.`. It is unset outside previews.
+pub const PREVIEW_PREFIX_VARIABLE: &str = "STEERSMAN_PREVIEW_PREFIX";
 
 /// What a project is loaded for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -27,7 +27,7 @@ pub mod model;
 mod text;
 mod translate;
 
-pub use input::{Entry, EntryKind, Files, Input, Purpose};
+pub use input::{Entry, EntryKind, Files, Input, PREVIEW_PREFIX_VARIABLE, PREVIEW_VARIABLE, Purpose};
 pub use load::{LoadError, configuration, default_files, files_of_directory, is_compose, load};
 pub use text::{EncodingError, decode_text};
 pub use translate::{

@@ -3,6 +3,7 @@
 //! The entries that services share come first. Then each service becomes a `Pod`, on its own. The workloads come last,
 //! since they name each other, and share a node if they share a claim.
 
+mod access;
 mod carried;
 mod databases;
 mod escape;

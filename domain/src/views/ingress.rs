@@ -5,6 +5,19 @@ use crate::Str;
 use serde::Deserialize;
 use serde_json::Value;
 
+/// The ingress-nginx annotations that ask visitors for a password, or admit only some addresses.
+pub const AUTH_TYPE: &str = "nginx.ingress.kubernetes.io/auth-type";
+/// See [`AUTH_TYPE`].
+pub const AUTH_SECRET: &str = "nginx.ingress.kubernetes.io/auth-secret";
+/// See [`AUTH_TYPE`].
+pub const ALLOWLIST: &str = "nginx.ingress.kubernetes.io/allowlist-source-range";
+
+/// Returns whether an Ingress annotation restricts who may visit the site.
+pub fn restricts_access(annotation: &str) -> bool {
+    let name = annotation.strip_prefix("nginx.ingress.kubernetes.io/");
+    name.is_some_and(|name| name.starts_with("auth-") || name.ends_with("list-source-range"))
+}
+
 /// On an Ingress: the path that a release requests to check the site, such as `/up`. It has to return a 2xx or 3xx
 /// status. Without it, a release requests the path of each rule, and compares the response with the old version's.
 pub const CHECK_PATH: &str = "steersman.io/check-path";

@@ -8,7 +8,7 @@ use super::node::Node;
 use super::preview::LiveVariables;
 use super::reader::{Reader, Source, directory_of, join};
 use super::yaml;
-use crate::input::{Files, Input, Purpose};
+use crate::input::{Files, Input, PREVIEW_PREFIX_VARIABLE, PREVIEW_VARIABLE, Purpose};
 use crate::model::{Place, VariableFiles, Warning};
 use crate::text::decode_text;
 use std::io::ErrorKind;
@@ -67,10 +67,16 @@ pub(crate) fn discover(input: &Input, reader: &mut Reader<'_>) -> Result<Found, 
     let directory = chosen.clone().or_else(|| paths.first().map(|first| directory_of(first)));
     let directory = directory.unwrap_or_else(|| input.directory.clone());
     let live = (input.purpose == Purpose::Preview).then(|| LiveVariables::read(&directory, input, reader.files));
-    let outer = match &live {
+    let mut outer: Variables = match &live {
         Some(live) => live.outer(input),
         None => input.environment.clone().into_iter().chain(input.variant_variables.clone()).collect(),
     };
+    if let Some(name) = &input.preview {
+        let own =
+            [(PREVIEW_VARIABLE.to_owned(), name.clone()), (PREVIEW_PREFIX_VARIABLE.to_owned(), format!("{name}."))];
+        reader.budget.public_variables.extend(own.clone());
+        outer.extend(own);
+    }
     let mut variables = variables_in(&directory, input, &outer, reader)?;
     if paths.is_empty() {
         paths = unnamed_files(&directory, input, &variables, reader);

@@ -12,10 +12,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use std::io;
 use std::path::{Path, PathBuf};
+use steersman_domain::compose::SOURCE_CODE_KEYS;
 use steersman_domain::{KeyToPath, Map, Secret, SecretVolumeSource, Str, Volume};
 
 /// On a Secret that holds a bind mount's files: their path within the Compose project directory.
-pub const CARRIED_FROM: &str = "steersman.io/carried-from";
+pub const CARRIED_FROM: &str = steersman_domain::compose::CARRIED_FROM;
 
 /// The path of the file or folder within the volume. A mount of the whole volume would show the links by which a node
 /// swaps its files, and a program that walks the folder would find each file twice.
@@ -24,6 +25,12 @@ pub(super) const CONTENT: &str = "content";
 const PLACEHOLDER: &str = ".keep";
 /// The files and folders of one mount. Each is a line of the pod template, and the limit also ends a circle of links.
 const MAX_ENTRIES: usize = 500;
+
+/// The extensions of the files that stack traces quote. Any other file may be a key or a list of passwords.
+const SOURCE_CODE_EXTENSIONS: [&str; 14] =
+    ["cjs", "ex", "exs", "go", "js", "jsx", "lua", "mjs", "php", "pl", "py", "rb", "ts", "tsx"];
+/// A source file with one of these words in its name tends to hold credentials, like `settings.py` or `wp-config.php`.
+const SETTINGS_WORDS: [&str; 6] = ["conf", "cred", "env", "key", "secret", "setting"];
 
 /// The reason why a bind mount cannot be carried. The text completes a sentence that begins with its path.
 #[derive(Debug, thiserror::Error)]
@@ -76,6 +83,7 @@ impl Obstacle {
 pub(super) struct Carried {
     items: Vec<KeyToPath>,
     data: Map<Str>,
+    source_code_keys: Vec<Str>,
     bytes: usize,
     entries: usize,
     /// The variables files of other environments, which are left out.
@@ -120,7 +128,11 @@ impl Carried {
             }
             EntryKind::File { bytes, .. } if bytes > MAX_FILE_BYTES as u64 => Err(Obstacle::TooLarge),
             EntryKind::File { mode, .. } => {
-                self.add_file(target, mode, &files.read(&entry.real_path).map_err(unreadable(source))?)
+                self.add_file(target, mode, &files.read(&entry.real_path).map_err(unreadable(source))?)?;
+                if is_source_code(source) {
+                    self.source_code_keys.extend(self.items.last().map(|item| item.key.clone()));
+                }
+                Ok(())
             }
             EntryKind::Directory(names) if names.is_empty() => {
                 self.add_file(&format!("{target}/{PLACEHOLDER}"), 0o644, &[])
@@ -157,12 +169,36 @@ impl Carried {
         let name = format!("{}-{}", names::dns_label(hint), names::checksum(&format!("{salt}{text}")));
         let mut secret = Object::new(place, &Secret { metadata: named(&name), data: self.data, ..Secret::default() });
         secret.annotate(CARRIED_FROM, origin);
+        if !self.source_code_keys.is_empty() {
+            secret.annotate(SOURCE_CODE_KEYS, &self.source_code_keys.join(","));
+        }
         secret.record_salt(salt);
         let source = SecretVolumeSource { secret_name: name.into(), items: self.items, ..Default::default() };
         (secret, Volume { secret: Some(source), ..Volume::default() })
     }
 }
 
+fn is_source_code(file: &Path) -> bool {
+    let name = file.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+    let has_extension = name.rsplit_once('.').is_some_and(|(_, extension)| SOURCE_CODE_EXTENSIONS.contains(&extension));
+    has_extension && !SETTINGS_WORDS.iter().any(|word| name.contains(word))
+}
+
 fn unreadable(path: &Path) -> impl FnOnce(io::Error) -> Obstacle {
     move |error| Obstacle::Unreadable { path: path.to_owned(), error }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_that_may_hold_credentials_are_not_source_code() {
+        for name in ["app.py", "src/Index.TSX", "config/routes.rb"] {
+            assert!(is_source_code(Path::new(name)), "{name}");
+        }
+        for name in ["settings.py", "wp-config.php", "secrets.js", "tls.key", "users.txt", ".pgpass", "py"] {
+            assert!(!is_source_code(Path::new(name)), "{name}");
+        }
+    }
 }

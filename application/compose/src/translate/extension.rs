@@ -1,5 +1,6 @@
 //! The syntax of the `x-steersman` extension: a service's site and its scheduled commands.
 
+use super::access::{self, InvalidAccess, Login};
 use super::one_off::split_command;
 use super::other_keys::EXTENSION;
 use crate::load::scalars::{parse_bytes, parse_duration};
@@ -16,6 +17,10 @@ use steersman_domain::views::ingress::is_check_path;
 const MAX_HOSTS: usize = 100;
 /// Every hostname gets a rule for every path, so this keeps an Ingress well below the gateway's size limit.
 const MAX_PATHS: usize = 20;
+/// Every rule stores its own copy of the allowlist.
+const MAX_RANGES: usize = 100;
+/// The keys that protect a site. Leaving one empty must not leave the site open.
+const ACCESS_KEYS: [&str; 3] = ["username", "password", "allow_from"];
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a mapping such as {host: shop.localhost, port: 8000}")]
@@ -29,6 +34,9 @@ struct Written {
     timeout: Option<Scalar>,
     max_body_size: Option<Scalar>,
     check_path: Option<String>,
+    username: Option<Scalar>,
+    password: Option<Scalar>,
+    allow_from: Option<Texts>,
     #[serde(default)]
     schedules: BTreeMap<String, WrittenSchedule>,
 }
@@ -39,6 +47,7 @@ struct WrittenSchedule {
     cron: String,
     command: Texts,
     timezone: Option<String>,
+    timeout: Option<Scalar>,
 }
 
 #[derive(Deserialize)]
@@ -99,6 +108,10 @@ pub(super) enum Invalid {
     Timeout(String),
     #[error("max_body_size {0:?} is not a size such as 512k or 20m")]
     BodySize(String),
+    #[error(transparent)]
+    Access(#[from] InvalidAccess),
+    #[error("{0} has no value: set it, or remove the key")]
+    Empty(&'static str),
     #[error("schedule {name} is invalid: {reason}")]
     Schedule { name: String, reason: String },
 }
@@ -123,6 +136,9 @@ pub(super) struct Site {
     pub(super) max_body_bytes: Option<u64>,
     /// The path that a release requests.
     pub(super) check_path: Option<String>,
+    pub(super) login: Option<Login>,
+    /// The client addresses and ranges that may visit. If it is empty, all may.
+    pub(super) allow_from: Vec<String>,
 }
 
 /// A command that runs on a schedule, in a new container of the service.
@@ -131,6 +147,8 @@ pub(super) struct Schedule {
     pub(super) cron: String,
     pub(super) timezone: Option<String>,
     pub(super) command: Vec<String>,
+    /// The time after which a run is stopped.
+    pub(super) timeout_seconds: Option<u32>,
 }
 
 impl Extension {
@@ -138,6 +156,9 @@ impl Extension {
     pub(super) fn of(service: &Service) -> Result<Self, Invalid> {
         let Some(extension) = service.extensions.get(EXTENSION) else { return Ok(Self::default()) };
         let mut written = Written::deserialize(&extension.value)?;
+        if let Some(key) = ACCESS_KEYS.into_iter().find(|key| extension.value.get(key).is_some_and(|it| it.is_null())) {
+            return Err(Invalid::Empty(key));
+        }
         let mut schedules = Vec::new();
         for (name, schedule) in std::mem::take(&mut written.schedules) {
             schedules.push(Schedule::new(&name, schedule).map_err(|reason| Invalid::Schedule { name, reason })?);
@@ -163,7 +184,10 @@ impl Site {
         if let Some(path) = written.check_path.as_ref().filter(|path| !is_check_path(path)) {
             return Err(Invalid::CheckPath(path.clone()));
         }
+        let allow_from = written.allow_from.map(|ranges| limited("allow_from", ranges, MAX_RANGES)).transpose()?;
         Ok(Site {
+            login: Login::new(written.username.map(Scalar::into_text), written.password.map(Scalar::into_text))?,
+            allow_from: access::ranges(&allow_from.unwrap_or_default())?,
             hosts,
             port,
             paths: written.path.map_or_else(|| Ok(vec!["/".to_owned()]), prefixes)?,
@@ -193,7 +217,8 @@ impl Schedule {
         if command.is_empty() {
             return Err("its command is empty".to_owned());
         }
-        Ok(Schedule { name: name.to_owned(), cron: written.cron, timezone: written.timezone, command })
+        let timeout_seconds = written.timeout.map(seconds).transpose().map_err(|error| error.to_string())?;
+        Ok(Schedule { name: name.to_owned(), cron: written.cron, timezone: written.timezone, command, timeout_seconds })
     }
 }
 

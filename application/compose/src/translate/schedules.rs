@@ -33,6 +33,7 @@ pub(super) fn cron_jobs(pod: &Pod<'_>, template: &PodTemplateSpec, report: &mut 
         cron_job.spec.time_zone = schedule.timezone.as_deref().map(Into::into);
         cron_job.spec.concurrency_policy = "Forbid".into();
         cron_job.spec.job_template.spec.backoff_limit = Some(0);
+        cron_job.spec.job_template.spec.active_deadline_seconds = schedule.timeout_seconds.map(i64::from);
         let mut job_template = one_off_template(template, &name, &command);
         if let Some(arguments) = pod.schedule_arguments.get(&schedule.name) {
             Shared::make_mut(&mut job_template.spec.containers[0]).args.clone_from(arguments);

@@ -1,5 +1,6 @@
 //! Compose files and their objects. `tests/system/tests/processes/compose.rs` gives such objects to a cluster.
 
+mod access;
 mod binds;
 mod default_network;
 mod reports;
@@ -395,9 +396,10 @@ fn services_share_host_names_by_path_and_one_of_them_holds_the_certificate() {
 #[test]
 fn a_schedule_runs_with_the_settings_of_its_service_but_gets_none_of_its_traffic() {
     let shop = objects(&web("environment: {A: b}\n    ports: ['80:80']\n    healthcheck: {test: [CMD, up]}\n    \
-         x-steersman: {schedules: {tidy_up: {cron: '0 3 * * *', command: \"rake 'a b'\"}}}"));
+         x-steersman: {schedules: {tidy_up: {cron: '0 3 * * *', timeout: 5m, command: \"rake 'a b'\"}}}"));
     let spec = &shop.get("CronJob", "web-tidy-up")["spec"];
     assert_eq!([&spec["schedule"], &spec["concurrencyPolicy"]], ["0 3 * * *", "Forbid"]);
+    assert_eq!(spec["jobTemplate"]["spec"]["activeDeadlineSeconds"], 300);
     let template = &spec["jobTemplate"]["spec"]["template"];
     let container = &template["spec"]["containers"][0];
     assert_eq!(template["metadata"]["labels"]["app.kubernetes.io/name"], "web-tidy-up");

@@ -14,7 +14,7 @@ use steersman_domain::{
 
 /// On a workload: how many seconds a container has to become ready after it starts. After that it counts as unhealthy,
 /// and waiting for the workload fails.
-pub const HEALTHY_WITHIN: &str = "steersman.io/healthy-within";
+pub const HEALTHY_WITHIN: &str = steersman_domain::compose::HEALTHY_WITHIN;
 /// On a workload: the name of its service in the Compose file, if that differs from its own.
 pub const SERVICE_KEY: &str = steersman_domain::compose::SERVICE_KEY;
 /// On a workload: its Compose service's `container_name`.

@@ -146,3 +146,14 @@ fn a_preview_shares_only_the_projects_name_and_hostnames() {
     preview.env_files = vec![".env.production".into()];
     assert_eq!(environment(&preview, keys, &FILES), "DB=of-production HOST=shop.example.com URL=of-production");
 }
+
+#[test]
+fn a_preview_can_build_its_own_url() {
+    let keys =
+        "environment: {URL: 'https://${STEERSMAN_PREVIEW_PREFIX:-}shop.example.com', PR: '${STEERSMAN_PREVIEW:-}'}";
+    let preview = Input { preview: Some("pr7".to_owned()), ..input(Purpose::Preview, None) };
+    assert_eq!(environment(&preview, keys, &[]), "PR=pr7 URL=https://pr7.shop.example.com");
+    assert_eq!(environment(&input(Purpose::Release, None), keys, &[]), "PR= URL=https://shop.example.com");
+    let own_file = [(".env.preview", "URL=https://${STEERSMAN_PREVIEW}.example.com")];
+    assert_eq!(environment(&preview, "environment: [URL]", &own_file), "URL=https://pr7.example.com");
+}

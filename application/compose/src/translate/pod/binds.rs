@@ -7,10 +7,14 @@ use crate::model::Mount;
 use crate::translate::carried::{CONTENT, Carried, Obstacle};
 use crate::translate::{Carry, traefik};
 use std::path::{Path, PathBuf};
+use steersman_domain::compose::CARRIED_VOLUME_PREFIX;
 use steersman_domain::{Preserved, VolumeMount};
 
 /// The sockets through which programs control a container engine.
 const ENGINE_SOCKETS: [&str; 4] = ["docker.sock", "docker.sock.raw", "podman.sock", "containerd.sock"];
+
+/// The files that give a container its host's time zone.
+const TIME_ZONE_FILES: [&str; 2] = ["/etc/localtime", "/etc/timezone"];
 
 impl Pod<'_> {
     pub(super) fn add_bind_mount(&mut self, written: &Mount, path: &str, read_only: bool) {
@@ -53,18 +57,25 @@ impl Pod<'_> {
 
     fn report_obstacle(&mut self, written: &Mount, path: &str, obstacle: &Obstacle) {
         let place = &written.keys.place;
-        let remedy = obstacle.remedy();
+        let is_time_zone = TIME_ZONE_FILES.contains(&path);
+        let remedy =
+            if is_time_zone { "remove this mount, and set the variable TZ instead" } else { obstacle.remedy() };
         if self.options.node.is_some() {
             if !obstacle.is_intended() {
                 self.report
                     .warn(place, format!("{path} {obstacle}, so a rollback does not restore its files: {remedy}"));
             }
         } else if self.options.carry == Carry::Always {
-            self.report.refuse(place, format!("no node was found on this machine, and {path} {obstacle}: {remedy}"));
+            self.report.refuse(
+                place,
+                format!("the target cluster has no node on this machine, and {path} {obstacle}: {remedy}"),
+            );
         } else {
             let effect = "so the pod mounts whatever is at that path on its node";
-            self.report
-                .warn(place, format!("no node was found on this machine, and {path} {obstacle}, {effect}: {remedy}"));
+            self.report.warn(
+                place,
+                format!("the target cluster has no node on this machine, and {path} {obstacle}, {effect}: {remedy}"),
+            );
         }
     }
 
@@ -82,7 +93,7 @@ impl Pod<'_> {
         let origin = Path::new(path).strip_prefix(&self.project.directory).unwrap_or(Path::new(path));
         // Another checkout of the project has another folder, whose name must not replace the pods.
         let origin = format!("./{}", origin.display());
-        let hint = format!("files-{}", last_part(&origin));
+        let hint = format!("{CARRIED_VOLUME_PREFIX}{}", last_part(&origin));
         let (secret, source) =
             carried.into_secret(place, &format!("{}-{hint}", self.name), &origin, &self.options.salt);
         if !self.objects.iter().any(|other| other.manifest == secret.manifest) {

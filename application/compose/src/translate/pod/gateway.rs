@@ -10,7 +10,7 @@ use crate::translate::traefik;
 use crate::translate::variables::secret_parts;
 use serde_json::{Value, json};
 use steersman_domain::compose::SITE_SERVICE_SUFFIX;
-use steersman_domain::views::ingress::CHECK_PATH;
+use steersman_domain::views::ingress::{ALLOWLIST, AUTH_SECRET, AUTH_TYPE, CHECK_PATH};
 use steersman_domain::{ServicePort, ServiceSpec, Str};
 
 const EXAMPLE: &str = "write `x-steersman: {host: shop.localhost, port: 8000}`";
@@ -58,6 +58,17 @@ impl Pod<'_> {
         if let Some(bytes) = site.max_body_bytes {
             ingress.annotate(BODY_SIZE, &bytes.to_string());
         }
+        if !site.allow_from.is_empty() {
+            ingress.annotate(ALLOWLIST, &site.allow_from.join(","));
+        }
+        if let Some(login) = &site.login {
+            let name = format!("{}-auth", self.name);
+            ingress.annotate(AUTH_TYPE, "basic");
+            ingress.annotate(AUTH_SECRET, &name);
+            let mut secret = Object::new(place, &login.secret(&name, &self.options.salt));
+            secret.record_salt(&self.options.salt);
+            self.objects.push(secret);
+        }
         self.objects.push(ingress);
 
         if let ([_, ..], [target, ..]) = (site.redirect_from.as_slice(), site.hosts.as_slice()) {
@@ -77,8 +88,9 @@ impl Pod<'_> {
         let project = self.context.project;
         if let Some(label) = traefik::restriction(project, &service.labels) {
             let message = format!(
-                "the site would be public, because no proxy reads the label {label}: replace {EXTENSION} with an \
-                 Ingress that has the access rules, or remove the label"
+                "the site would be public, because no proxy reads the label {label}: replace the label with \
+                 `password` or `allow_from` in {EXTENSION}, or replace {EXTENSION} with an Ingress that has the access \
+                 rules"
             );
             self.report.refuse(service.keys.of("labels"), message);
         }
