@@ -4,8 +4,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use steersman_domain::compose::FILES;
 use steersman_domain::compose::variables::IN_SECRETS;
+use steersman_domain::compose::{FILES, SOURCE_CODE_KEYS, items};
 use steersman_domain::{Container, EnvVar, ObjectMeta, PodSpec, Secret};
 
 /// The text in place of a hidden value.
@@ -96,6 +96,20 @@ pub fn secret_values(secret: &Secret) -> Vec<(String, String)> {
         values.extend(decoded(encoded).map(|text| (key.to_string(), text)));
     }
     values.extend(secret.string_data.iter().map(|(key, text)| (key.to_string(), text.to_string())));
+    values
+}
+
+/// Returns the keys of a Secret that need no masking. A Compose project's mounted source files travel in a Secret too,
+/// and masking each of their lines would blank out every stack trace.
+pub fn unmasked_keys(secret: &Secret) -> BTreeSet<&str> {
+    items(&secret.metadata, SOURCE_CODE_KEYS).into_iter().collect()
+}
+
+/// Returns the [values](secret_values) of a Secret that must be masked.
+pub fn masked_values(secret: &Secret) -> Vec<(String, String)> {
+    let unmasked = unmasked_keys(secret);
+    let mut values = secret_values(secret);
+    values.retain(|(key, _)| !unmasked.contains(key.as_str()));
     values
 }
 

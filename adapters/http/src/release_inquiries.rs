@@ -13,8 +13,8 @@ use steersman_application::client::ApiError;
 use steersman_application::controllers::cluster::api_access::ApiBoard;
 use steersman_application::gateway::visit::{Response, Visit, VisitResult};
 use steersman_application::network::trial::{NO_NETWORK, Outcome, Trial, TrialRequest};
-use steersman_application::releases::{Inquiry, NotVisited};
-use steersman_diagnosis::{Reader as _, Subject, examine};
+use steersman_application::releases::{Inquiry, NotVisited, ReleaseDiagnosis};
+use steersman_diagnosis::{Reader as _, examine_release};
 use steersman_domain::inspection::Query;
 use steersman_domain::{Object, Pod, Protocol, Resource as _, Str};
 
@@ -37,7 +37,7 @@ pub fn answer_inquiries(service: ApiService, board: Arc<ApiBoard>) -> BoxFuture<
 async fn answer(service: &ApiService, inquiry: Inquiry) {
     match inquiry {
         Inquiry::Visit { pod, visit, reply } => reply.send(make_visit(service, &pod, visit).await),
-        Inquiry::Diagnosis { namespace, objects, reply } => reply.send(diagnose(service, &namespace, objects).await),
+        Inquiry::Diagnosis { namespace, objects, reply } => reply.send(diagnose(service, namespace, objects).await),
     }
 }
 
@@ -71,15 +71,12 @@ async fn tcp_listeners(service: &ApiService, pod: &Pod) -> Option<Vec<SocketAddr
     Some(tcp.map(|listener| listener.address).take(MAX_LISTED_ADDRESSES).collect())
 }
 
-async fn diagnose(service: &ApiService, namespace: &Str, objects: Vec<Object>) -> Vec<String> {
+async fn diagnose(service: &ApiService, namespace: Str, objects: Vec<Object>) -> Option<ReleaseDiagnosis> {
     // Each namespace gets its own turn at the workers.
     let viewer = User::viewer(&format!("releases:{namespace}"));
-    let reader = reader_within(service, namespace, viewer.clone());
+    let reader = reader_within(service, &namespace, viewer.clone());
     let now = service.api().now();
-    let work = Box::pin(async move { examine(&reader, &Subject::Selection(objects), now).await });
-    let diagnosis = service.run_diagnosis(&viewer, work).await.unwrap_or_default();
-    // The old pods are expected to have the old settings while a release is in progress.
-    let relevant =
-        diagnosis.findings.iter().filter(|it| !["OutdatedFile", "OutdatedVariables"].contains(&it.reason.as_str()));
-    relevant.map(|finding| format!("{finding:#}").trim_end().to_owned()).collect()
+    let work = Box::pin(async move { examine_release(&reader, &namespace, objects, now).await });
+    let result = service.run_diagnosis(&viewer, work).await;
+    result.inspect_err(|error| tracing::warn!(?error, "cannot diagnose a release")).ok()
 }

@@ -4,7 +4,7 @@ use crate::cost::BYTES_PER_STEP;
 use crate::finding::{named, one_line, shortened};
 use serde::Deserialize;
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use steersman_application::hiding::{Mask, confidential_part, is_confidential, outline};
 use steersman_domain::compose::variables::{involves_stored_value, is_secret_name, variable_of_key};
 use steersman_domain::compose::{ALIASES, IMAGE_ID, IMAGE_SOURCE, REQUIRES_VOLUMES};
@@ -127,6 +127,13 @@ impl Edit {
             BTreeSet::from_iter(values.into_iter().filter_map(Value::as_str).flat_map(|it| it.split(',')))
         });
         before == after && (hostname.from.is_null() || hostname.to.is_null())
+    }
+
+    /// Returns whether the edit puts back every field that an earlier one changed.
+    pub(crate) fn undoes(&self, earlier: &Edit) -> bool {
+        let restored: BTreeMap<&str, &Value> = self.intended().map(|field| (field.path.as_str(), &field.to)).collect();
+        let mut changed = earlier.intended().peekable();
+        changed.peek().is_some() && changed.all(|field| restored.get(field.path.as_str()) == Some(&&field.from))
     }
 
     /// Returns whether the edit removes a field, and puts nothing in its place.

@@ -7,7 +7,7 @@ use crate::traffic::Traffic;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use steersman_application::gateway::{ENTRY_TYPE, Entry, Problem};
-use steersman_application::hiding::secret_values;
+use steersman_application::hiding::masked_values;
 use steersman_application::snapshot::Snapshot;
 use steersman_application::trends::Trend;
 use steersman_domain::inspection::{Inspection, Query};
@@ -195,7 +195,7 @@ impl Scene {
             {
                 self.problems.insert(entry.source.key(), entry.problems);
             }
-            self.secrets.0.insert(secret.key(), secret_values(secret));
+            self.secrets.0.insert(secret.key(), masked_values(secret));
             let secret = Arc::make_mut(secret);
             for value in secret.data.values_mut().chain(secret.string_data.values_mut()) {
                 *value = Str::default();

@@ -1,7 +1,9 @@
 //! The terminated state of a container, as the pod status reports it.
 
+use std::time::Duration;
+use steersman_domain::compose::PROJECT_LABEL;
 use steersman_domain::ports::{ContainerRecord, ExitCause, ExitRecord};
-use steersman_domain::{AlwaysI32, ContainerStateTerminated, Str, Time};
+use steersman_domain::{AlwaysI32, ContainerStateTerminated, Pod, Str, Time};
 
 /// Termination reason of containers that a graceful agent shutdown has stopped. Whatever their exit
 /// code, their work is not done: they restart with the next agent, or fail their pod. See [`has_finished_work`] for the
@@ -16,6 +18,27 @@ pub(crate) const STATUS_UNKNOWN: &str = "ContainerStatusUnknown";
 
 /// The runtime of functions.
 const FUNCTIONS: &str = "task";
+
+/// The shortest run that counts as work. A program that forks into the background or has nothing to do exits sooner.
+const MIN_WORK: Duration = Duration::from_secs(5);
+
+/// Returns how long a container ran before an exit.
+pub fn length_of_run(exit: &ContainerStateTerminated) -> Duration {
+    match (exit.started_at, exit.finished_at) {
+        // containerd dates the start of a container that could not start at the epoch.
+        (Some(started), Some(finished)) if exit.reason != "StartError" => finished.since(started),
+        _ => Duration::ZERO,
+    }
+}
+
+/// Returns whether a Compose service's worker exited in order to start afresh, as after `--max-jobs` or `--max-memory`.
+/// That is a clean exit after some work. A container with ports does not qualify, because its clients would notice the
+/// gap. Neither does a pod from a manifest, for which Kubernetes treats every exit as a crash.
+pub fn is_recycling(pod: &Pod, container: &str, exit: &ContainerStateTerminated) -> bool {
+    let is_worker = pod.spec.containers.iter().any(|it| it.name == container && it.ports.is_empty());
+    let is_clean = exit.exit_code.0 == 0 && length_of_run(exit) >= MIN_WORK;
+    is_clean && is_worker && pod.metadata.labels.contains_key(PROJECT_LABEL)
+}
 
 /// Returns whether a terminated container was a function.
 pub(crate) fn is_function(end: &ContainerStateTerminated) -> bool {

@@ -109,6 +109,7 @@ pub(crate) use backoff::BACKOFF_RESET_AFTER;
 pub use compose::stop_delay;
 pub use container_run::{ContainerPhase, ContainerRun, ProbeState, ProbeStates, Running};
 pub(crate) use exits::{INTERRUPTED, REPLACED, STATUS_UNKNOWN, is_function};
+pub use exits::{is_recycling, length_of_run};
 pub use merge::{merge, update_transition_times, was_overwritten};
 pub use next::{deletion_grace, grace, next};
 pub use observation::{Block, Observation, StartFailure};

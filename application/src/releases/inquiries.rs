@@ -3,6 +3,7 @@
 //! A controller does no I/O. So it posts an [`Inquiry`], an adapter answers it, and a later reconciliation reads the
 //! [`Reply`]. A simulation can answer them too.
 
+use super::ReleaseDiagnosis;
 use crate::gateway::visit::{Visit, VisitResult};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -29,8 +30,8 @@ pub enum Inquiry {
         namespace: Str,
         /// The objects that the release affects.
         objects: Vec<Object>,
-        /// The text of each finding, worst first.
-        reply: Reply<Vec<String>>,
+        /// The result, or `None` if the diagnosis failed.
+        reply: Reply<Option<ReleaseDiagnosis>>,
     },
 }
 

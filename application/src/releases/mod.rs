@@ -4,6 +4,7 @@
 //! Secrets, since they include the values of Secrets. Both kinds are custom resources, which a cluster gets with its
 //! first release.
 
+mod findings;
 mod inquiries;
 mod record;
 mod requests;
@@ -11,6 +12,7 @@ pub(crate) mod sites;
 
 pub use crate::traffic::Count;
 use crate::traffic::Outcomes;
+pub use findings::{FindingKey, ReleaseDiagnosis, ReleaseFinding};
 pub use inquiries::{Inquiries, Inquiry, NotVisited, Reply};
 pub(crate) use record::compose_service;
 pub use record::{Entry, KINDS, MAX_RECORD_BYTES, Record, RecordName, Reference, ReleasedKind, TooLarge, content};
@@ -42,8 +44,8 @@ pub const PREVIEW_OF: &str = "steersman.io/preview-of";
 /// On a Release: a comma-separated list of hostnames that it may stop serving even though they still get traffic. Set
 /// by `steer deploy --drop-host`.
 pub const DROP_HOSTS: &str = "steersman.io/drop-hosts";
-/// On a Release: if `true`, the result depends only on its pods, and its sites and their traffic are ignored. Set by
-/// `--no-site-checks`.
+/// On a Release: if `true`, the result depends only on its pods. Its sites and their traffic are ignored, and new
+/// findings are only reported. Set by `--no-site-checks`.
 pub const NO_SITE_CHECKS: &str = "steersman.io/no-site-checks";
 
 /// On a rollback's Release: the client sends the objects, because they keep some current values. Set by
@@ -180,6 +182,13 @@ pub struct Status {
     /// The same requests by route and Service, which a space separates.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub baselines: BTreeMap<String, Outcomes>,
+    /// The flows that were already failing when the rollout began, with their requests since the failures started. The
+    /// keys are those of `baselines`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub failing_flows: BTreeMap<String, Count>,
+    /// The findings from just before the rollout, which cannot fail the release. They are dropped when it ends.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub known_findings: BTreeSet<FindingKey>,
     /// The Services whose requests count: those of the changed workloads and their dependents.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub affected_services: BTreeSet<Str>,
@@ -195,7 +204,7 @@ pub struct Status {
     /// True if the release was kept although its site is down, because the previous version was no better.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_site_down: bool,
-    /// What `steer why` found just before a failed release was rolled back.
+    /// What `steer why` found just before a failed release was rolled back, or the new findings of a successful one.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<Message>,
     /// The fields that a failed release changed, one line per object and without their values.
@@ -252,7 +261,7 @@ impl Release {
         format!("{}/{}", self.metadata.name, self.metadata.uid.as_str())
     }
 
-    /// Returns whether its sites and their traffic decide its result.
+    /// Returns whether its sites, their traffic and the diagnosis decide its result.
     pub(crate) fn checks_sites(&self) -> bool {
         self.metadata.annotations.get(NO_SITE_CHECKS).is_none_or(|value| value != "true")
     }

@@ -84,6 +84,11 @@ impl Reference {
         self.kind == "Secret" && is_secret_name(&self.name)
     }
 
+    /// Returns whether the object is one of the workloads that a release can contain, including Jobs and CronJobs.
+    pub fn is_workload(&self) -> bool {
+        self.released_kind().is_some_and(|kind| matches!(kind.group, "apps" | "batch"))
+    }
+
     /// Returns its kind, if that is among the [`KINDS`].
     pub fn released_kind(&self) -> Option<&'static ReleasedKind> {
         KINDS.iter().find(|released| released.kind == self.kind)

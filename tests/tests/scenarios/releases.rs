@@ -4,6 +4,7 @@ mod grants;
 mod previews;
 mod project;
 mod sites;
+mod verdict;
 
 use crate::fixture::{Setup, TestEnv, check};
 use crate::history::{History, State, image};

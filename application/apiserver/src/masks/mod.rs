@@ -14,7 +14,7 @@ use crate::status::Failure;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use steersman_application::client::ApiError;
-use steersman_application::hiding::{Mask, decoded};
+use steersman_application::hiding::{Mask, decoded, unmasked_keys};
 use steersman_diagnosis::Collection;
 use steersman_domain::ports::{Change, Scope};
 use steersman_domain::{Key, Kind, Pod, Secret, Stored, Str};
@@ -97,7 +97,7 @@ impl<'a> Masks<'a> {
         }
         let stored = list(self.server.api(), Kind::Secret, namespace).await?;
         let secrets = stored.iter().filter(|it| is_wanted(&it.key.name, names)).filter_map(|it| it.typed::<Secret>());
-        let mut current = shortest(secrets.flat_map(|secret| secret.data.values()).collect());
+        let mut current = shortest(secrets.flat_map(|secret| masked_data(secret)).map(|(_, value)| value).collect());
         let mut replaced = shortest(replaced.iter().collect());
         if knows_current {
             replaced.retain(|value| !current.contains(value));
@@ -133,6 +133,12 @@ fn is_wanted(name: &Str, names: Option<&BTreeSet<Str>>) -> bool {
     names.is_none_or(|names| names.contains(name))
 }
 
+/// Returns the entries of a Secret that must be masked, in base64.
+fn masked_data(secret: &Secret) -> impl Iterator<Item = (&Str, &Str)> {
+    let unmasked = unmasked_keys(secret);
+    secret.data.iter().filter(move |(key, _)| !unmasked.contains(key.as_str()))
+}
+
 /// Returns the values that a change of a Secret has overwritten or deleted. A container keeps those of its start.
 fn replaced_by(change: &Change) -> Vec<Str> {
     let (before, after) = match change {
@@ -141,7 +147,7 @@ fn replaced_by(change: &Change) -> Vec<Str> {
     };
     let Some(before) = before.and_then(|stored| stored.typed::<Secret>()) else { return Vec::new() };
     let replaced =
-        before.data.iter().filter(|(key, value)| after.is_none_or(|after| after.data.get(key) != Some(value)));
+        masked_data(before).filter(|(key, value)| after.is_none_or(|after| after.data.get(key) != Some(value)));
     replaced.map(|(_, value)| value.clone()).collect()
 }
 

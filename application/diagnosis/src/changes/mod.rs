@@ -10,6 +10,7 @@ mod author;
 mod host_files;
 mod nearby;
 mod rank;
+mod recent_release;
 mod related;
 mod same_apply;
 mod way_back;
@@ -22,7 +23,7 @@ use crate::view::View;
 use author::Signature;
 use host_files::host_files;
 use rank::{Change, Clues, Verb, is_of_other_namespace};
-use related::Candidate;
+use related::{Candidate, Relation};
 use std::cmp::Reverse;
 use steersman_domain::Key;
 
@@ -65,7 +66,9 @@ pub(crate) fn add_change(view: &View<'_>, finding: &mut Finding) {
             finding.evidence.push(format!("another change: {}", describe(view, finding, other, sentence)));
         }
     }
-    if let Some(remedy) = way_back::remedy(view, finding, likeliest) {
+    if let Some(advice) = recent_release::rollback_advice(view, finding, likeliest) {
+        finding.remedy = format!("{} {advice}", finding.remedy).trim_start().to_owned();
+    } else if let Some(remedy) = way_back::remedy(view, finding, likeliest) {
         finding.remedy = one_line(&remedy);
     }
 }
@@ -80,14 +83,36 @@ fn changes_of(view: &View<'_>, finding: &Finding, clues: &Clues, candidates: &[C
         }
         let before = changes.len();
         // Of the edits of one second with the same score, the last one is in effect.
-        changes.extend(edits.iter().rev().filter_map(|edit| clues.weigh(view, candidate, edit)));
+        let effective = effective_edits(view, finding, candidate, edits);
+        changes.extend(effective.iter().rev().filter_map(|edit| clues.weigh(view, candidate, edit)));
         // Kubernetes keeps no history, and that of Steersman ends. The revisions of a workload remain.
-        if changes.len() == before {
+        if changes.len() == before && effective.len() == edits.len() {
             let rollout = history::last_rollout(view, &candidate.key, candidate.before);
             changes.extend(rollout.and_then(|edit| clues.weigh(view, candidate, &edit)));
         }
     }
     changes
+}
+
+/// Returns the edits that the next one did not undo. An undo counts only if it has reached the failing pod.
+fn effective_edits<'e>(view: &View<'_>, finding: &Finding, candidate: &Candidate, edits: &'e [Edit]) -> Vec<&'e Edit> {
+    let pod_created = view.witness(finding).and_then(|pod| pod.metadata.creation_timestamp);
+    let has_reached_pod = |undo: &Edit| match candidate.before {
+        Some(before) => undo.time.truncated() <= before,
+        None => candidate.relation != Relation::Used || Some(undo.time.truncated()) <= pod_created,
+    };
+    let mut effective = Vec::new();
+    let mut next_intended: Option<&Edit> = None;
+    for edit in edits.iter().rev() {
+        if !next_intended.is_some_and(|next| next.undoes(edit) && has_reached_pod(next)) {
+            effective.push(edit);
+        }
+        if edit.intended().next().is_some() {
+            next_intended = Some(edit);
+        }
+    }
+    effective.reverse();
+    effective
 }
 
 /// Shows all fields of a change. One of them is singled out only if the evidence points to it.

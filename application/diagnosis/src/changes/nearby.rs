@@ -5,6 +5,7 @@ use super::rank::Clues;
 use super::related::{Candidate, MAX_RELATED, Relation};
 use crate::history;
 use crate::view::View;
+use steersman_application::releases::RecordName;
 use steersman_domain::dynamic::builtin::{NETWORK_POLICY, ROLE, ROLE_BINDING};
 use steersman_domain::{Key, Kind, Time};
 
@@ -42,7 +43,12 @@ pub(super) fn changed_since(
     candidates
 }
 
-/// Returns whether a Job comes or goes by itself: a CronJob has created it, or it has been removed after its end.
+/// Returns whether an object comes and goes by itself. That is true of a release's records, and of a Job that a CronJob
+/// created or that was removed after its end.
 fn is_routine(view: &View<'_>, key: &Key) -> bool {
-    key.kind == Kind::Job && view.peek(key).is_none_or(|job| job.meta().controller().is_some())
+    match key.kind {
+        Kind::Job => view.peek(key).is_none_or(|job| job.meta().controller().is_some()),
+        Kind::Secret => RecordName::of_secret(&key.name).is_some(),
+        _ => false,
+    }
 }

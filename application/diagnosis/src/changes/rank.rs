@@ -11,6 +11,7 @@ use crate::messages::mentions;
 use crate::view::{GRACE, View, last_seen};
 use std::cmp::Reverse;
 use std::time::Duration;
+use steersman_domain::compose::CARRIED_VOLUME_PREFIX;
 use steersman_domain::compose::variables::is_secret_name;
 use steersman_domain::meta::condition;
 use steersman_domain::{Key, Kind, Pod, Str, Time};
@@ -129,10 +130,15 @@ pub(super) fn is_of_other_namespace(key: &Key, namespace: &str) -> bool {
     !namespace.is_empty() && !key.namespace.is_empty() && key.namespace.as_str() != namespace
 }
 
-/// Returns whether an object is the Secret with one revision's Compose variables. Those Secrets come and go with the
-/// revisions, and the workload's own edit already names the changed variables.
-pub(super) fn holds_variables(key: &Key) -> bool {
-    key.kind == Kind::Secret && is_secret_name(&key.name)
+/// Returns whether an object is a Secret with one revision's Compose variables or mounted files. Those Secrets come and go
+/// with the revisions, and the workload's own edit already says what changed.
+pub(super) fn is_of_revision(key: &Key) -> bool {
+    let has_checksum = key
+        .name
+        .rsplit_once('-')
+        .is_some_and(|(_, last)| last.len() == 16 && last.bytes().all(|it| it.is_ascii_hexdigit()));
+    let holds_files = has_checksum && key.name.contains(&format!("-{CARRIED_VOLUME_PREFIX}"));
+    key.kind == Kind::Secret && (is_secret_name(&key.name) || holds_files)
 }
 
 /// Returns whether a field only matters to a finding that speaks of it. The number of pods and the labels of an object
@@ -205,7 +211,7 @@ impl Clues {
         if is_too_late || (is_too_early && !edit.is_deletion()) {
             return None;
         }
-        if holds_variables(key) && (edit.is_creation() || *relation == Relation::Nearby) {
+        if is_of_revision(key) && (edit.is_creation() || *relation == Relation::Nearby) {
             return None;
         }
         let Gist { verb, words, has_evident_field } = self.gist(view, candidate, edit)?;

@@ -1,7 +1,7 @@
 //! The edits of other objects that belong to the same apply or release as a change.
 
 use super::author::Signature;
-use super::rank::{Change, Clues, ONE_APPLY, holds_variables, is_of_other_namespace};
+use super::rank::{Change, Clues, ONE_APPLY, is_of_other_namespace, is_of_revision};
 use super::related::Candidate;
 use super::{MAX_FIELDS, nearby};
 use crate::edit::Edit;
@@ -39,7 +39,7 @@ pub(super) fn other_objects(view: &View<'_>, clues: &Clues, related: &[Candidate
     let mut seen = BTreeSet::from([&change.key]);
     for Candidate { key, .. } in related.iter().chain(&nearby) {
         if key.namespace.as_str() != namespace
-            || holds_variables(key)
+            || is_of_revision(key)
             || !seen.insert(key)
             || !view.has_budget(namespace)
         {

@@ -37,18 +37,12 @@ pub(super) fn keys(finding: &Finding) -> Keys {
         "SysctlForbidden" => &["sysctls"],
         "PodSecurity" => &["privileged", "cap_add", "network_mode", "pid", "ipc", "volumes", "ports"],
         "Stopped" => REPLICAS,
-        _ if finding.object.kind == "Ingress" || lacks_certificate(finding) => &["x-steersman", "labels"],
+        _ if finding.object.kind == "Ingress" || finding.lacks_certificate() => &["x-steersman", "labels"],
         reason if reason.contains("Image") || reason.starts_with("Registry") || reason == "ExecFormat" => IMAGE,
         reason if reason.contains("Volume") || reason == "FailedMount" => MOUNTS,
         _ if matches!(finding.object.kind.as_str(), "PersistentVolumeClaim" | "Secret" | "ConfigMap") => MOUNTS,
         _ => &[],
     }
-}
-
-fn lacks_certificate(finding: &Finding) -> bool {
-    finding.object.kind == "Secret"
-        && finding.affected.iter().any(|object| object.kind == "Ingress")
-        && finding.witness.is_none()
 }
 
 /// Returns the remedy for a service, where the one for a manifest cannot be reworded.
@@ -80,7 +74,7 @@ fn for_reason(finding: &Finding) -> Option<&'static str> {
         "NotReady" => {
             "See its log. Check `healthcheck`, and that the program listens on the container's side of `ports`."
         }
-        "NotFound" if lacks_certificate(finding) => {
+        "NotFound" if finding.lacks_certificate() => {
             "The site has no certificate. Start the server with `--acme-directory`, which orders one, or create that \
              Secret."
         }

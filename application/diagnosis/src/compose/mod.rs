@@ -6,6 +6,7 @@
 
 mod advice;
 mod keys;
+mod schedule;
 mod service;
 mod words;
 
@@ -13,6 +14,7 @@ use crate::finding::{Finding, ObjectRef, listed, one_line, summary};
 use crate::near;
 use crate::scene::Subject;
 use crate::view::View;
+use schedule::Schedule;
 pub(crate) use service::ComposeService;
 use std::collections::BTreeSet;
 use steersman_domain::compose::Lines;
@@ -25,7 +27,9 @@ const MAX_LISTED: usize = 12;
 
 /// Gives a finding about a service the place and the words of its file. Any finding names the services that it affects.
 pub(crate) fn reword(view: &View<'_>, finding: &mut Finding) {
-    let own = service_of(view, &finding.object);
+    let schedule = Schedule::of(view, &finding.object);
+    schedule.iter().for_each(|schedule| schedule.reword(finding));
+    let own = schedule.as_ref().map(|schedule| schedule.service).or_else(|| service_of(view, &finding.object));
     let entry = words::shared_entry(view, &finding.object);
     let is_unknown_name = finding.reason == "NotFound" && finding.object.kind == "Service";
     let service = if own.is_none() && (entry.is_some() || is_unknown_name) { user_of(view, finding) } else { own };
@@ -66,8 +70,13 @@ pub(crate) fn reword(view: &View<'_>, finding: &mut Finding) {
             None => words.sentences(line),
         };
     }
-    let place = place(&words, finding).map(|place| format!("{place}: ")).unwrap_or_default();
-    finding.place = one_line(&format!("{place}{}", title(view, service)));
+    let (place, title) = match schedule {
+        Some(schedule) => {
+            (words.lines.place(schedule::KEY), format!("schedule {} of {}", schedule.name(), title(view, service)))
+        }
+        None => (place(&words, finding), title(view, service)),
+    };
+    finding.place = one_line(&format!("{}{title}", place.map(|place| format!("{place}: ")).unwrap_or_default()));
 }
 
 /// Names the service in a line that begins with its workload, as in `statefulset/db in shop is rolling out: …`.

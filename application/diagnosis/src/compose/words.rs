@@ -4,7 +4,7 @@ use super::keys;
 use super::service::ComposeService;
 use crate::finding::ObjectRef;
 use crate::view::View;
-use steersman_domain::compose::{Lines, PROJECT_LABEL};
+use steersman_domain::compose::{CARRIED_FROM, CARRIED_VOLUME_PREFIX, Lines, PROJECT_LABEL};
 use steersman_domain::dynamic::builtin::{INGRESS, NETWORK_POLICY};
 use steersman_domain::{Key, Kind};
 
@@ -96,6 +96,18 @@ pub(super) fn shared_entry(view: &View<'_>, object: &ObjectRef) -> Option<String
     let existing = view.scene.snapshot.object(&Key::new(kind, &object.namespace, &object.name));
     let is_of_project = existing.is_none_or(|it| it.meta().labels.contains_key(PROJECT_LABEL));
     is_of_project.then(|| format!("{noun} {}", object.name))
+}
+
+/// Returns the name and the target of the bind mount whose files a field selects. A user who may not read Secrets gets
+/// only the path in the container.
+fn mounted_file<'a>(view: &View<'a>, service: ComposeService<'a>, path: &str) -> Option<(String, &'a str)> {
+    let (_, name) = path.strip_suffix("].secret.secretName")?.rsplit_once(".volumes[")?;
+    let spec = &service.template.spec;
+    let volume = spec.volumes.iter().find(|volume| volume.name == name && name.starts_with(CARRIED_VOLUME_PREFIX))?;
+    let target = &spec.containers.first()?.volume_mounts.iter().find(|mount| mount.name == name)?.mount_path;
+    let secret = view.peek(&Key::new(Kind::Secret, service.namespace(), &volume.secret.as_ref()?.secret_name));
+    let source = secret.and_then(|secret| secret.meta().annotations.get(CARRIED_FROM));
+    Some((source.map_or_else(|| format!("the mounted {target}"), ToString::to_string), target))
 }
 
 /// Replaces the words of a text, without the punctuation around them.
@@ -236,6 +248,12 @@ impl Words<'_, '_> {
         let lines = changed.lines(self.view);
         let path =
             if subject.starts_with("the image ") { "image" } else { subject.split(' ').next().unwrap_or_default() };
+        if what.starts_with("changed")
+            && let Some((file, target)) = mounted_file(self.view, changed, path)
+        {
+            let place = keys::place("volumes", target, &lines).map(|place| format!("{place}: ")).unwrap_or_default();
+            return format!("{place}{file} of service {} was changed", changed.name());
+        }
         let place = keys::of_field(path, &lines).and_then(|key| keys::place(&key, &format!("{path} {what}"), &lines));
         let subject = replace_words(subject, |word| self.object(word).or_else(|| self.field(word, &lines)));
         // The values of annotations and of whole fields have a form that the file does not have. One entry of `volumes`

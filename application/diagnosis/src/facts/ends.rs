@@ -1,7 +1,5 @@
 //! The meaning of the code, the reason and the times with which a container has ended.
 
-use std::time::Duration;
-use steersman_domain::ContainerStateTerminated;
 use steersman_domain::compose::STOPPED;
 
 /// A process that a signal has killed has the number of the signal plus this as its exit code.
@@ -22,12 +20,4 @@ pub(crate) fn signal_of(code: i32) -> Option<i32> {
 /// Returns whether an exit code is that of a program which has obeyed its stop signal, or was killed after it.
 pub(crate) fn looks_stopped(code: i32) -> bool {
     code == 0 || matches!(signal_of(code), Some(SIGKILL | SIGTERM))
-}
-
-pub(crate) fn length_of_run(end: &ContainerStateTerminated) -> Duration {
-    match (end.started_at, end.finished_at) {
-        // containerd dates the start of a container that could not start at the epoch.
-        (Some(started), Some(finished)) if end.reason != "StartError" => finished.since(started),
-        _ => Duration::ZERO,
-    }
 }

@@ -64,6 +64,11 @@ pub(crate) fn has_failing_requests(view: &View<'_>, pod: &Pod) -> bool {
     entrances.any(|entrance| entrance.is_failing(view))
 }
 
+/// Returns whether an Ingress or a route leads to a pod.
+pub(crate) fn is_behind_route(view: &View<'_>, pod: &Pod) -> bool {
+    view.scene.traffic.as_ref().is_some_and(|traffic| !entrances(view, traffic, pod).is_empty())
+}
+
 fn are_as_usual(view: &View<'_>, entrances: &[Entrance<'_>]) -> bool {
     entrances.iter().any(|entrance| entrance.recent_requests() >= MIN_REQUESTS)
         && !entrances.iter().any(|entrance| entrance.is_failing(view))

@@ -57,6 +57,8 @@ fn absorb(kept: &mut Finding, mut other: Finding) {
     kept.severity = kept.severity.min(other.severity);
     kept.since = kept.since.into_iter().chain(other.since).min();
     kept.onset = kept.onset.into_iter().chain(other.onset).min();
+    kept.last_occurred = kept.last_occurred.zip(other.last_occurred).map(|(one, other)| one.max(other));
+    kept.is_about_site_requests |= other.is_about_site_requests;
     // Moving the smaller set into the larger one keeps this cheap for a workload with thousands of pods.
     if other.affected.len() > kept.affected.len() {
         swap(&mut kept.affected, &mut other.affected);

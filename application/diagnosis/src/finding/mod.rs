@@ -82,6 +82,12 @@ pub struct Finding {
     /// The time of the first error, if a log or a measurement shows it.
     #[serde(skip)]
     pub(crate) onset: Option<Time>,
+    /// The time of the latest crash, failed probe or logged error that shows it.
+    #[serde(skip)]
+    pub(crate) last_occurred: Option<Time>,
+    /// It rests on failed requests in the log of a pod that a gateway sends requests to.
+    #[serde(skip)]
+    pub(crate) is_about_site_requests: bool,
     /// The failure is older than the part of the log that was read, so another source may know an earlier `onset`.
     #[serde(skip)]
     pub(crate) is_onset_cut: bool,
@@ -133,6 +139,8 @@ impl Finding {
             witness: None,
             quoted: BTreeSet::new(),
             onset: None,
+            last_occurred: None,
+            is_about_site_requests: false,
             is_onset_cut: false,
             changed: None,
             is_expected: false,
@@ -242,6 +250,17 @@ impl Finding {
     pub(crate) fn quoting(mut self, pod: &Pod) -> Self {
         self.quoted.insert(pod.key());
         self
+    }
+
+    /// Gives the time of the latest crash, failed probe or logged error. A cause that was found by following one of those
+    /// is a state, and must not get a time.
+    pub(crate) fn last_occurred(self, last_occurred: Option<Time>) -> Self {
+        Finding { last_occurred, ..self }
+    }
+
+    /// Returns whether it is about a missing Secret that should hold an Ingress's certificate.
+    pub(crate) fn lacks_certificate(&self) -> bool {
+        self.object.kind == "Secret" && self.affected.iter().any(|it| it.kind == "Ingress") && self.witness.is_none()
     }
 
     /// Gives the time of the first error.

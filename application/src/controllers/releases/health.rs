@@ -1,17 +1,16 @@
 //! The state of one workload or Job of a release.
 
+use crate::pod::is_recycling;
 use crate::pod::{INTERRUPTED, STATUS_UNKNOWN};
 use crate::releases::{ContainerName, Reference};
 use crate::rollout::{Obstacle, RolloutState, RolloutStatus, current_pods};
 use crate::snapshot::Snapshot;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_domain::compose::{DEPENDENCIES_MET, RestartLimit, STOPPED};
+use steersman_domain::compose::{DEPENDENCIES_MET, HEALTHY_WITHIN, RestartLimit, STOPPED};
 use steersman_domain::meta::condition;
 use steersman_domain::{ContainerStateTerminated, ContainerStatus, Job, Kind, Object, Pod, Time};
 
-// The translation of Compose files writes and documents this annotation.
-const HEALTHY_WITHIN: &str = "steersman.io/healthy-within";
 /// The age of a pod from which an obstacle fails its release. A failed pull is repeated once within that time.
 const OBSTACLE_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -79,7 +78,7 @@ fn of_job(job: &Job, name: &Reference, snapshot: &Snapshot, now: Time) -> Health
     let mut pods: Vec<&Arc<Pod>> = snapshot.controlled::<Pod>(&job.metadata.uid).collect();
     pods.sort_by_key(|pod| std::cmp::Reverse(pod.metadata.creation_timestamp));
     let last_exit = pods.iter().find_map(|pod| {
-        let (status, exit) = containers(pod).find_map(|status| Some((status, failed_exit(status)?)))?;
+        let (status, exit) = containers(pod).find_map(|status| Some((status, failed_exit(pod, status)?)))?;
         Some(exit_problem(pod, status, exit))
     });
     match RolloutStatus::of_job(job).state {
@@ -117,7 +116,7 @@ impl Problem {
     }
 }
 
-fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
+pub(super) fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
     pod.status.init_container_statuses.iter().chain(&pod.status.container_statuses)
 }
 
@@ -132,15 +131,24 @@ fn refusal(workload: &Object) -> Option<&str> {
     Some(&failure.message)
 }
 
+fn was_stopped(exit: &ContainerStateTerminated) -> bool {
+    [INTERRUPTED, STATUS_UNKNOWN, STOPPED].contains(&exit.reason.as_str())
+}
+
+/// Returns whether a container exited with an error by itself.
+pub(super) fn is_crash(exit: &ContainerStateTerminated) -> bool {
+    exit.exit_code.0 != 0 && !was_stopped(exit)
+}
+
 /// Returns the last exit of a container that does not run, unless it has succeeded or was stopped.
-fn failed_exit(status: &ContainerStatus) -> Option<&ContainerStateTerminated> {
+fn failed_exit<'a>(pod: &Pod, status: &'a ContainerStatus) -> Option<&'a ContainerStateTerminated> {
     if status.state.running.is_some() {
         return None;
     }
     let exit = status.state.terminated.as_ref().or(status.last_state.terminated.as_ref())?;
     let is_looping = status.state.waiting.as_ref().is_some_and(|waiting| waiting.reason == "CrashLoopBackOff");
-    let was_stopped = [INTERRUPTED, STATUS_UNKNOWN, STOPPED].contains(&exit.reason.as_str());
-    ((exit.exit_code.0 != 0 || is_looping) && !was_stopped).then_some(exit)
+    let is_intended = was_stopped(exit) || is_recycling(pod, &status.name, exit);
+    (is_crash(exit) || (is_looping && !is_intended)).then_some(exit)
 }
 
 fn exit_problem(pod: &Pod, status: &ContainerStatus, exit: &ContainerStateTerminated) -> Problem {
@@ -166,7 +174,7 @@ fn was_interrupted(status: &ContainerStatus) -> bool {
 /// Finds a container that has ended for good with an error, or for the second time.
 fn crash(pod: &Pod, since: Time) -> Option<Failure> {
     containers(pod).find_map(|status| {
-        let exit = failed_exit(status).filter(|exit| exit.finished_at.is_none_or(|end| end >= since))?;
+        let exit = failed_exit(pod, status).filter(|exit| exit.finished_at.is_none_or(|end| end >= since))?;
         let restarts = u32::try_from(status.restart_count.0).unwrap_or(0);
         let problem = exit_problem(pod, status, exit);
         if RestartLimit::of(pod).is_some_and(|limit| !limit.allows(exit.exit_code.0, restarts)) {
@@ -205,7 +213,7 @@ fn why_unready(pod: &Pod) -> Problem {
     let Some(status) = containers(pod).find(|status| !status.ready.0) else {
         return Problem::of_pod(pod, "is starting");
     };
-    match (failed_exit(status), &status.state.waiting) {
+    match (failed_exit(pod, status), &status.state.waiting) {
         (Some(exit), _) => exit_problem(pod, status, exit),
         (None, Some(waiting)) if waiting.message.is_empty() => Problem::of_pod(pod, "is starting"),
         (None, Some(waiting)) => Problem::of_pod(pod, &format!("cannot start yet: {}", waiting.message)),

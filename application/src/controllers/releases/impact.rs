@@ -18,6 +18,8 @@ use steersman_domain::{Key, Kind, Object, Pod, PodTemplateSpec, Service, Str};
 pub(super) struct Impact {
     /// The objects that the release writes, and the workloads that read one of them.
     pub(super) changed: BTreeSet<Key>,
+    /// Those objects, and the workloads that depend on them.
+    pub(super) reached: BTreeSet<Key>,
     /// The changed Services, and the Services of the changed workloads and their dependents.
     pub(super) services: BTreeSet<Str>,
     /// The changed workloads that no other workload is known to use, and any changed NetworkPolicy. An image can still
@@ -37,17 +39,29 @@ struct Member<'a> {
 }
 
 impl Impact {
+    /// Returns the impact of a release that has not written anything yet.
     pub(super) fn of(target: &Target, namespace: &str, snapshot: &Snapshot) -> Self {
+        let mut changed = target.changed(snapshot);
+        changed.extend(target.removed().iter().filter(|key| snapshot.object(key).is_some()).cloned());
+        Impact::of_changes(changed, target, namespace, snapshot)
+    }
+
+    /// Returns the impact of writing or deleting some objects.
+    pub(super) fn of_changes(
+        mut changed: BTreeSet<Key>,
+        target: &Target,
+        namespace: &str,
+        snapshot: &Snapshot,
+    ) -> Self {
         let planned = target.applied_to(snapshot);
         let members = members(target, namespace, &planned);
-        let mut changed = target.changed(snapshot);
         let readers = members.iter().filter(|it| it.references.iter().any(|reference| changed.contains(reference)));
         changed.extend(readers.map(|member| member.key.clone()).collect::<Vec<_>>());
-        changed.extend(target.removed().iter().filter(|key| snapshot.object(key).is_some()).cloned());
 
         // A removed Service can still be mentioned, so the names come from both states.
         let services = [&planned, snapshot].into_iter().flat_map(|state| state.in_namespace::<Service>(namespace));
-        let names: BTreeSet<&str> = services.map(|service| service.metadata.name.as_str()).collect();
+        let mut names: BTreeSet<&str> = services.map(|service| service.metadata.name.as_str()).collect();
+        names.extend(target.removed().iter().filter(|key| key.kind == Kind::Service).map(|key| key.name.as_str()));
         let mut users: BTreeMap<Key, Vec<&Member<'_>>> = BTreeMap::new();
         for member in &members {
             for used in uses(member, &names, namespace, &planned) {
@@ -81,7 +95,7 @@ impl Impact {
             }
             queue.extend(dependents.into_iter().map(|it| it.key.clone()).filter(|key| reached.insert(key.clone())));
         }
-        Impact { changed, ..impact }
+        Impact { changed, reached, ..impact }
     }
 }
 

@@ -11,11 +11,12 @@
 //!
 //! | Step | Modules |
 //! |---|---|
-//! | Before anything changes | `start` saves the current state. `preflight` tries the new `routing`, and visits the sites that `impact` finds at risk. `pulls` fetches images |
+//! | Before anything changes | `start` saves the current state. `preflight` tries the new `routing`, and visits and diagnoses what `impact` finds at risk. `pulls` fetches images |
 //! | Writing | `target` has the writes that lead to a state, which are the same for a release, a rollback and an undo |
-//! | Judging | `health` judges the pods, `site_checks` makes `visits` to the `backends` and opens their `gate`, and `requests` compares the visitors' traffic |
+//! | Judging | `health` and `restarts` judge the pods, and `diagnosis` looks for new errors. `site_checks` makes `visits` to the `backends` and opens their `gate`, and `requests` compares the visitors' traffic |
 
 mod backends;
+mod diagnosis;
 pub(crate) mod gate;
 mod health;
 mod impact;
@@ -25,6 +26,7 @@ mod previews;
 mod pulls;
 mod records;
 mod requests;
+mod restarts;
 mod routing;
 mod run;
 mod site_checks;

@@ -1,8 +1,11 @@
-//! The checks before a release changes anything: a dry run of its routes, and a visit of each site that it can break.
+//! The checks before a release changes anything: a dry run of its routes, a visit of each site that it can break, and a
+//! diagnosis that records the existing problems.
 
 use super::backends::{backing_workloads, selected_pods, site_stage};
+use super::diagnosis::{Answer, PendingDiagnosis, live_objects};
 use super::impact::Impact;
 use super::of_project;
+use super::requests::baseline_key;
 use super::routing::{Routing, Site};
 use super::target::Target;
 use super::visits::{MAX_IN_FLIGHT, PendingVisit};
@@ -25,6 +28,11 @@ const MAX_SITES: usize = 100;
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The wait for an unreachable node, as after a restart of the server. The release may be what replaces its pods.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The wait for the diagnosis. A rollback waits less, because the site may be down.
+const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(15);
+const ROLLBACK_DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(3);
+/// The existing problems that a status keeps, worst first.
+const MAX_KNOWN_FINDINGS: usize = 200;
 /// The problems of an Ingress that keep requests from their Service.
 const FATAL_PROBLEMS: [&str; 5] =
     ["HostConflict", "BackendNotFound", "InvalidPath", "RouteDisabled", "RefNotPermitted"];
@@ -53,6 +61,9 @@ pub(super) struct Preflight {
     live: Routing,
     planned: Routing,
     baselines: Vec<Baseline>,
+    diagnosis: Option<PendingDiagnosis>,
+    /// The monotonic time of its request, until the reply has arrived.
+    diagnosis_asked: Option<Duration>,
     began: Duration,
 }
 
@@ -97,11 +108,62 @@ impl Preflight {
         baselines.sort_by_key(|baseline| !baseline.is_changed);
         baselines.truncate(MAX_SITES);
         let live = Routing::live(&target, namespace, snapshot, now.time);
-        Preflight { target, impact, live, planned, baselines, began: now.monotonic }
+        Preflight {
+            target,
+            impact,
+            live,
+            planned,
+            baselines,
+            diagnosis: None,
+            diagnosis_asked: None,
+            began: now.monotonic,
+        }
     }
 
     /// Takes the next step. Returns true once `status` has everything that the rollout needs.
     pub(super) fn advance(
+        &mut self,
+        release: &Release,
+        snapshot: &Snapshot,
+        board: &ApiBoard,
+        now: Duration,
+        status: &mut Status,
+    ) -> Result<bool, Objection> {
+        let is_diagnosed = self.diagnose(release, snapshot, board, now, status);
+        Ok(self.check_sites(release, snapshot, board, now, status)? && is_diagnosed)
+    }
+
+    /// Records the problems that exist already. Returns false while it waits for them.
+    fn diagnose(
+        &mut self,
+        release: &Release,
+        snapshot: &Snapshot,
+        board: &ApiBoard,
+        now: Duration,
+        status: &mut Status,
+    ) -> bool {
+        if !board.inquiries().is_served() {
+            return true;
+        }
+        let pending = self.diagnosis.get_or_insert_with(|| {
+            let objects = live_objects(&self.impact.reached, snapshot);
+            PendingDiagnosis::ask(board.inquiries(), &release.metadata.namespace, objects, now)
+        });
+        let timeout = if release.spec.rollback_to.is_some() { ROLLBACK_DIAGNOSIS_TIMEOUT } else { DIAGNOSIS_TIMEOUT };
+        let answer = pending.answer(now, timeout);
+        self.diagnosis_asked = matches!(answer, Answer::Awaited).then_some(pending.asked);
+        // Without an answer, every error counts as new. That can undo a good release, but never keeps a bad one.
+        if let Answer::Received(diagnosis) = answer {
+            status.known_findings =
+                diagnosis.findings.iter().take(MAX_KNOWN_FINDINGS).map(|it| it.key.clone()).collect();
+            let failing = diagnosis.failing_flows.iter().take(MAX_KNOWN_FINDINGS);
+            status.failing_flows = failing.map(|(flow, count)| (baseline_key(flow), *count)).collect();
+        }
+        self.diagnosis_asked.is_none()
+    }
+
+    /// Checks the routes, and visits the sites. Returns false while it waits for a result.
+    fn check_sites(
         &mut self,
         release: &Release,
         snapshot: &Snapshot,
@@ -151,13 +213,13 @@ impl Preflight {
         Ok(true)
     }
 
-    /// Returns the time of the latest visit that is still in flight.
+    /// Returns the time of the latest inquiry that is still in flight.
     pub(super) fn last_asked(&self) -> Option<Duration> {
         let asked = self.baselines.iter().filter_map(|baseline| match &baseline.visit {
             BaselineVisit::Asked(pending) => Some(pending.asked),
             BaselineVisit::Due | BaselineVisit::Done(_) => None,
         });
-        asked.max()
+        asked.chain(self.diagnosis_asked).max()
     }
 
     /// Refuses routes that the gateway could not serve, unless they have that problem already.

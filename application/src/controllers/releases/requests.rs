@@ -55,12 +55,12 @@ fn service_name(flow: &Flow) -> &str {
     flow.service.split_once('/').map_or("", |(_, name)| name)
 }
 
-fn baseline_key(flow: &Flow) -> String {
+pub(super) fn baseline_key(flow: &Flow) -> String {
     format!("{} {}", flow.route, flow.service)
 }
 
-/// The requests since all pods became ready. Earlier ones do not count, since a service with a volume has a gap in every
-/// rollout.
+/// The requests since some point in a release. Only those since all pods became ready decide its result, because a
+/// service with a volume has a gap in every rollout.
 #[derive(Debug)]
 pub(super) struct Observation {
     first_sample: u64,
@@ -98,7 +98,12 @@ pub(super) struct Rise {
 impl Observation {
     /// Begins after the sample with this number.
     pub(super) fn after(number: u64) -> Self {
-        Observation { first_sample: number + FIRST_FRESH_SAMPLE, last: None, seen: BTreeMap::new(), is_partial: false }
+        Observation::starting_with(number + FIRST_FRESH_SAMPLE)
+    }
+
+    /// Counts the requests that follow the sample with this number.
+    pub(super) fn starting_with(number: u64) -> Self {
+        Observation { first_sample: number, last: None, seen: BTreeMap::new(), is_partial: false }
     }
 
     /// Adds the requests since the last sample. A repeated sample adds nothing.
@@ -132,13 +137,19 @@ impl Observation {
         }
     }
 
-    /// Judges each flow by itself, so that a busy site cannot hide the failure of a quiet one.
-    pub(super) fn rise_above(&self, baselines: &BTreeMap<String, Outcomes>) -> Option<Rise> {
+    /// Judges each flow by itself, so that a busy site cannot hide the failure of a quiet one. A flow that was already
+    /// `failing` is compared with that period alone, because the successes before it would dilute its error rate.
+    pub(super) fn rise_above(
+        &self,
+        baselines: &BTreeMap<String, Outcomes>,
+        failing: &BTreeMap<String, Count>,
+    ) -> Option<Rise> {
         self.seen.iter().find_map(|(flow, Seen { outcomes, examples })| {
             let baseline = baselines.get(&baseline_key(flow)).copied().unwrap_or_default();
-            let (outcome, before, now) = if has_risen(baseline.errors(), outcomes.errors(), &ERRORS) {
+            let errors_before = failing.get(&baseline_key(flow)).copied().unwrap_or(baseline.errors());
+            let (outcome, before, now) = if has_risen(errors_before, outcomes.errors(), &ERRORS) {
                 let errors = [Outcome::Unanswered, Outcome::ServerError].into_iter();
-                (errors.max_by_key(|outcome| outcomes.of(*outcome))?, baseline.errors(), outcomes.errors())
+                (errors.max_by_key(|outcome| outcomes.of(*outcome))?, errors_before, outcomes.errors())
             } else if has_risen(baseline.regressions(), outcomes.regressions(), &REGRESSIONS) {
                 (Outcome::Regressed, baseline.regressions(), outcomes.regressions())
             } else {
@@ -163,17 +174,38 @@ impl Observation {
         errors.is_down(&ERRORS)
     }
 
-    /// Returns what the visitors got, for the message of a successful release.
-    pub(super) fn summary(&self) -> String {
+    /// Returns all requests, and those that failed in any way.
+    fn total(&self) -> Count {
         let mut all = Outcomes::default();
         self.seen.values().for_each(|seen| all.add(seen.outcomes));
-        let failures = all.errors().failures + all.regressions().failures;
+        Count { requests: all.requests(), failures: all.errors().failures + all.regressions().failures }
+    }
+
+    /// Returns what the visitors got, for the message of a successful release.
+    pub(super) fn summary(&self, failing: &BTreeMap<String, Count>) -> String {
+        let mut before = Count::default();
+        self.seen.keys().filter_map(|flow| failing.get(&baseline_key(flow))).for_each(|count| before.add(*count));
         let gap = if self.is_partial { " (a server did not report its gateway's counts)" } else { "" };
-        match all.requests() {
+        let comparison = match before {
+            Count { failures: 0, .. } => String::new(),
+            Count { requests, failures } => format!(", but {failures} of {requests} were failing before the release"),
+        };
+        match self.total() {
             _ if self.last.is_none() => "no gateway reported its requests".to_owned(),
-            0 => format!("there were no visitors{gap}"),
-            requests => format!("{failures} of {requests} requests from visitors failed since the rollout{gap}"),
+            Count { requests: 0, .. } => format!("there were no visitors{gap}"),
+            Count { requests, failures } => {
+                format!("{failures} of {requests} requests from visitors failed since the rollout{gap}{comparison}")
+            }
         }
+    }
+
+    /// Describes the requests that failed before a `later` observation began, if there were any.
+    pub(super) fn losses_before(&self, later: Option<&Observation>) -> Option<String> {
+        let all = self.total();
+        let later = later.map(Observation::total).unwrap_or_default();
+        let failures = all.failures.saturating_sub(later.failures);
+        let requests = all.requests.saturating_sub(later.requests).max(failures);
+        (failures > 0).then(|| format!("{failures} of {requests} requests failed during the rollout"))
     }
 }
 
@@ -238,21 +270,34 @@ mod tests {
 
     fn rise(seen: Outcomes, before: Outcomes) -> Option<Rise> {
         let observation = observe(&[Outcomes::default(), Outcomes::default(), seen], false);
-        observation.rise_above(&[(baseline_key(&flow("web")), before)].into())
+        observation.rise_above(&[(baseline_key(&flow("web")), before)].into(), &BTreeMap::new())
     }
 
     #[test]
     fn the_gap_of_the_rollout_does_not_count_even_if_it_is_reported_late() {
         let live = observe(&[[100, 0], [120, 20], [150, 20]].map(errors), false);
-        assert_eq!(live.summary(), "0 of 30 requests from visitors failed since the rollout");
+        assert_eq!(live.summary(&BTreeMap::new()), "0 of 30 requests from visitors failed since the rollout");
         let delayed = observe(&[[100, 0], [100, 0], [100, 0], [150, 20], [170, 21]].map(errors), true);
-        assert_eq!(delayed.summary(), "1 of 20 requests from visitors failed since the rollout");
+        assert_eq!(delayed.summary(&BTreeMap::new()), "1 of 20 requests from visitors failed since the rollout");
+    }
+
+    #[test]
+    fn an_error_rate_that_rose_before_the_release_does_not_fail_it() {
+        let key = baseline_key(&flow("web"));
+        let baselines = [(key.clone(), errors([797, 24]))].into();
+        let failing = [(key, Count { requests: 72, failures: 24 })].into();
+        let unchanged = observe(&[[0, 0], [0, 0], [90, 30]].map(errors), false);
+        assert!(unchanged.rise_above(&baselines, &BTreeMap::new()).is_some());
+        assert!(unchanged.rise_above(&baselines, &failing).is_none());
+        assert!(unchanged.summary(&failing).ends_with("but 24 of 72 were failing before the release"));
+        let worse = observe(&[[0, 0], [0, 0], [90, 80]].map(errors), false);
+        assert!(worse.rise_above(&baselines, &failing).is_some());
     }
 
     #[test]
     fn a_gateway_that_restarts_counts_from_its_new_totals() {
         let observation = observe(&[[0, 0], [100, 50], [110, 50], [3, 0], [13, 1]].map(errors), false);
-        assert_eq!(observation.summary(), "1 of 20 requests from visitors failed since the rollout");
+        assert_eq!(observation.summary(&BTreeMap::new()), "1 of 20 requests from visitors failed since the rollout");
     }
 
     #[test]

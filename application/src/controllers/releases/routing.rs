@@ -52,6 +52,8 @@ pub(super) struct Routing {
     pub(super) sites: Vec<Site>,
     /// The entries of all Ingresses in the namespace.
     table: Table<()>,
+    /// The hostnames for which any of them declares a certificate. Ingresses that split a hostname by path share it.
+    secured_hosts: BTreeSet<Str>,
     /// The state from which they were compiled.
     snapshot: Snapshot,
 }
@@ -71,14 +73,17 @@ impl Routing {
     fn compile(own: &BTreeSet<Key>, namespace: &str, snapshot: Snapshot, now: Time) -> Self {
         let mut table = Table::default();
         let mut entries = Vec::new();
+        let mut secured_hosts = BTreeSet::new();
         for key in snapshot.dynamic_in(&INGRESS, namespace).map(Object::key) {
             let entry = if own.contains(&key) { dry_run(&snapshot, &key, now) } else { published(&key, &snapshot) };
             if own.contains(&key) {
                 entries.extend(entry.clone());
             }
+            let declared = entry.iter().flat_map(|entry| &entry.certificates).filter(|it| it.is_declared);
+            secured_hosts.extend(declared.flat_map(|it| &it.hosts).filter(|name| !name.is_empty()).cloned());
             table.set(&key.name, entry);
         }
-        let mut routing = Routing { entries, sites: Vec::new(), table, snapshot };
+        let mut routing = Routing { entries, sites: Vec::new(), table, secured_hosts, snapshot };
         let mut seen = BTreeSet::new();
         let sites = routing.entries.iter().flat_map(|entry| routing.sites_of(entry));
         routing.sites = sites.filter(|site| seen.insert((site.host.clone(), site.service.clone()))).collect();
@@ -118,7 +123,6 @@ impl Routing {
         if !entry.listeners.is_empty() {
             return None;
         }
-        let mut declared = entry.certificates.iter().filter(|it| it.is_declared).flat_map(|it| &it.hosts);
         Some(Site {
             rule_host: rule_host.into(),
             host: example_host(rule_host),
@@ -126,7 +130,7 @@ impl Routing {
             ingress: entry.source.key(),
             service: backend.service.clone(),
             is_secure: entry.filters.contains(&Filter::RequireTls(true))
-                || declared.any(|name| !name.is_empty() && hosts::covers(name, rule_host)),
+                || self.secured_hosts.iter().any(|name| hosts::covers(name, rule_host)),
             is_http2: backend.is_http2,
             is_chosen: false,
         })

@@ -97,7 +97,9 @@ impl SiteChecks {
             let site = routing.sites.iter().find(|site| site.host == recorded.host && site.path == recorded.path);
             let Some(site) = site else { continue };
             let mut held = vec![site.service_key(), site.ingress.clone()];
-            held.retain(|key| recorded.is_protected && target.updates(key, snapshot));
+            // A new Ingress can take over a path that another one serves today.
+            let is_new_route = |key: &Key| *key == site.ingress && snapshot.object(key).is_none();
+            held.retain(|key| recorded.is_protected && (target.updates(key, snapshot) || is_new_route(key)));
             checks.push(Check {
                 index,
                 stage: site_stage(target, &routing, site),
@@ -270,7 +272,9 @@ impl Check {
             recorded.after.get_or_insert(result);
             return;
         }
-        let (since, visits) = self.failure.as_ref().map_or((asked, 0), |earlier| (earlier.since, earlier.visits));
+        // The time without any open port was an ordinary start, and must not count against the next stage of that start.
+        let earlier = self.failure.as_ref().filter(|it| !is_silent(&it.result.response) || is_silent(&result.response));
+        let (since, visits) = earlier.map_or((asked, 0), |earlier| (earlier.since, earlier.visits));
         self.paused_until = now + (now.saturating_sub(since) / 10).clamp(MIN_RETRY_DELAY, MAX_RETRY_DELAY);
         self.failure = Some(Failure { since, visits: visits + 1, pod: Arc::clone(pod), result });
     }
@@ -327,4 +331,9 @@ impl Check {
         let message = format!("pod {}: GET {} {}{comparison}", pod.metadata.name, self.site.url(), failure.result);
         Problem { message, container: ContainerName::serving(pod) }
     }
+}
+
+/// Returns whether a pod does not listen on any port.
+fn is_silent(response: &Response) -> bool {
+    matches!(response, Response::Refused { listening, .. } if listening.is_empty())
 }

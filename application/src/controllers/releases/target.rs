@@ -153,6 +153,12 @@ impl Target {
         changed.map(Object::key).collect()
     }
 
+    /// Returns the objects that a release has written or deleted, given its mark.
+    pub(super) fn written(&self, mark: &str, snapshot: &Snapshot) -> BTreeSet<Key> {
+        let keys = self.positions.keys().filter(|key| snapshot.object(key).is_some_and(|live| has_mark(live, mark)));
+        keys.chain(&self.removed).cloned().collect()
+    }
+
     /// Returns the snapshot as it would be in this state, apart from the workloads.
     pub(super) fn applied_to(&self, snapshot: &Snapshot) -> Snapshot {
         let mut planned = snapshot.clone();
@@ -182,10 +188,11 @@ impl Target {
         wanted.filter_map(|staged| snapshot.object(&staged.object.key())).collect()
     }
 
-    /// Returns an object up to a stage that does not exist.
-    pub(super) fn absent(&self, stage: u32, snapshot: &Snapshot) -> Option<Key> {
-        let mut keys = self.objects.iter().filter(|staged| staged.stage <= stage).map(|staged| staged.object.key());
-        keys.find(|key| snapshot.object(key).is_none_or(|object| object.meta().is_deleting()))
+    /// Returns an object up to a stage that does not exist, apart from the `held` ones.
+    pub(super) fn absent(&self, stage: u32, held: &BTreeSet<Key>, snapshot: &Snapshot) -> Option<Key> {
+        let keys = self.objects.iter().filter(|staged| staged.stage <= stage).map(|staged| staged.object.key());
+        keys.filter(|key| !held.contains(key))
+            .find(|key| snapshot.object(key).is_none_or(|object| object.meta().is_deleting()))
     }
 
     /// Returns the writes that the objects of a stage still need, apart from the `held` ones. Services and Ingresses may

@@ -1,8 +1,9 @@
 //! What a rule does with a request: its filters, and the pods of its backends.
 
 use super::Tracer;
-use crate::gateway::{Backend, Entry, Filter, PathChange, PathMatch, Problem, Rule, path};
+use crate::gateway::{Backend, Entry, Filter, Options, PathChange, PathMatch, Problem, Rule, path};
 use crate::network::connection::ready_endpoints;
+use steersman_domain::Secret;
 
 /// The reasons of problems that fail only the requests of some rules or hosts.
 const OF_SOME_RULES: [&str; 6] =
@@ -57,6 +58,14 @@ impl Tracer<'_> {
     pub(super) fn explain_rule(&mut self, entry: &Entry, rule: &Rule) {
         self.step(true, "Rule", format!("{} serves {}", entry.source, describe_requests(rule)));
         let is_for_challenges = rule.matches.iter().all(|alternative| alternative.path.is_for_challenges());
+        if self.is_in_maintenance(entry) && !is_for_challenges {
+            let remedy = format!("turn it off with `steer maintenance off -n {}`", entry.source.namespace);
+            return self.step(
+                false,
+                "Maintenance",
+                format!("the maintenance page is on, so visitors get 503: {remedy}"),
+            );
+        }
         for filter in entry.filters.iter().chain(&rule.filters) {
             match filter {
                 Filter::Fail(status, reason) => {
@@ -81,6 +90,12 @@ impl Tracer<'_> {
             }
         }
         self.explain_backends(rule);
+    }
+
+    fn is_in_maintenance(&self, entry: &Entry) -> bool {
+        let key = entry.source.entry_key();
+        let secret = self.snapshot.get::<Secret>(&key.namespace, &key.name);
+        secret.and_then(|secret| Options::decode(secret).ok()).is_some_and(|options| options.maintenance_page.is_some())
     }
 
     fn explain_backends(&mut self, rule: &Rule) {

@@ -5,6 +5,7 @@ use super::{PodRuntimeState, SandboxState, Termination, VolumesState};
 use crate::pod::container_run::{ContainerPhase, ContainerRun, ProbeStates, Running};
 use crate::pod::deadlines::Deadline;
 use crate::pod::exits::{INTERRUPTED, REPLACED, container_id, has_finished_work, terminated, unknown_exit};
+use crate::pod::is_recycling;
 use crate::pod::observation::{Block, Observation, StartFailure};
 use crate::pod::roles::find_container;
 use crate::pod::step::{EVICTION_GRACE_PERIOD, Progress, Step, TerminationCause};
@@ -317,6 +318,9 @@ impl PodRuntimeState {
             end.reason = REPLACED.into();
         } else if is_stopped(pod) {
             end.reason = STOPPED.into();
+        }
+        if is_recycling(pod, &record.name, &end) {
+            run.crashes = 0;
         }
         self.deadlines.after_exit(&record.name, run.record_exit(end));
         if is_replaced || is_stopped(pod) {

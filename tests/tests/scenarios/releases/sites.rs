@@ -12,7 +12,8 @@ use steersman_application::client::{Client as _, DeleteOptions, WriteOptions};
 use steersman_application::controllers::cluster::api_access::ApiBoard;
 use steersman_application::gateway::visit::{Response, Visit, VisitResult};
 use steersman_application::releases::{
-    Flow, GatewayCounts, Inquiry, NotVisited, Phase, RELEASE, Record, Reference, RequestSample, Spec, Status, content,
+    Flow, GatewayCounts, Inquiry, NotVisited, Phase, RELEASE, Record, Reference, ReleaseDiagnosis, ReleaseFinding,
+    RequestSample, Spec, Status, content,
 };
 use steersman_application::traffic::{Outcome, Outcomes};
 use steersman_domain::dynamic::builtin::INGRESS;
@@ -24,6 +25,10 @@ fn response(pod: &Pod, visit: &Visit, now: Time) -> Result<Response, NotVisited>
     let port = visit.address.port();
     let listening = vec!["0.0.0.0:8080".parse().expect("an address")];
     Ok(match image(pod) {
+        "late" if age < Duration::from_secs(115) => Response::Refused { port, listening: Vec::new() },
+        "late" if age < Duration::from_secs(123) => {
+            Response::Refused { port, listening: vec!["0.0.0.0:2222".parse().expect("an address")] }
+        }
         _ if port != 8080 => Response::Refused { port, listening },
         _ if visit.entries.concat().contains("RewritePath") => Response::Status(404),
         "rejecting" => Response::Status(400),
@@ -42,6 +47,7 @@ fn outcome(state: &State, app: &str) -> Outcome {
     let has = |wanted| state.active(app).iter().any(|pod| pod.is_ready() && image(pod) == wanted);
     match app {
         _ if has("errors") => Outcome::ServerError,
+        "web" if has("lossy") && has("v1") => Outcome::ServerError,
         _ if has("lost-pages") => Outcome::Regressed,
         // The neighbour starts to fail whenever `web` has this image.
         "blog" if state.rolled_out("web", "noisy-neighbour", 2) => Outcome::ServerError,
@@ -79,7 +85,9 @@ fn answer_inquiries(env: &TestEnv, board: Arc<ApiBoard>) -> impl Future<Output =
                 }
                 Inquiry::Visit { pod, visit, reply } => reply.send(response(&pod, &visit, clock.now()).map(Into::into)),
                 Inquiry::Diagnosis { objects, reply, .. } => {
-                    reply.send(vec![format!("about {}", objects[0].meta().name)])
+                    let text = format!("about {}", objects[0].meta().name);
+                    let findings = vec![ReleaseFinding { text, ..ReleaseFinding::default() }];
+                    reply.send(Some(ReleaseDiagnosis { findings, ..ReleaseDiagnosis::default() }));
                 }
             }
         }
@@ -190,6 +198,52 @@ fn a_route_changes_only_after_it_has_been_tried() {
             assert!(!step.state.json(&INGRESS.key("default", "web")).to_string().contains("rewrite-target"));
         });
     });
+}
+
+#[test]
+fn a_new_route_takes_over_a_path_only_after_its_backend_has_passed() {
+    let with_api = |image: &str| {
+        let renamed =
+            |object: Value| serde_json::from_str(&object.to_string().replace("\"web\"", "\"api\"")).expect("JSON");
+        let mut route = ingress("api");
+        route["spec"]["rules"][0]["host"] = "web.example".into();
+        route["spec"]["rules"][0]["http"]["paths"][0]["path"] = "/api".into();
+        let mut record = site("v1");
+        record.objects.extend([renamed(web(image)), renamed(Web::service()), route].map(|object| entry(0, object)));
+        record
+    };
+    let scenario = async |env: &mut TestEnv| {
+        assert_ends(&deploy(env, 2, &with_api("rejecting")).await, Phase::Undone, "/api returned 400");
+        assert_ends(&deploy(env, 3, &with_api("v1")).await, Phase::Succeeded, "/api returned 200");
+        assert!(!env.state().await.json(&INGRESS.key("default", "api")).is_null());
+    };
+    with_gateway(scenario, |history| {
+        history.each(|step| {
+            let has_route = !step.state.json(&INGRESS.key("default", "api")).is_null();
+            assert!(!has_route || step.state.available("api") > 0);
+        });
+    });
+}
+
+#[test]
+fn a_port_that_opens_shortly_before_the_right_one_does_not_fail_a_slow_start() {
+    let scenario = async |env: &mut TestEnv| {
+        let slow = create(env, &Spec { timeout_seconds: Some(300), ..spec(2) }).await;
+        project::send_record(env, &slow, &site("late")).await;
+        assert_ends(&result(env, 2).await, Phase::Succeeded, "http://web.example/ returned 200");
+    };
+    with_gateway(scenario, |_| {});
+}
+
+#[test]
+fn the_result_reports_the_requests_that_the_rollout_lost() {
+    let scenario = async |env: &mut TestEnv| {
+        let clean = deploy(env, 2, &site_with_unchanged_blog(env, "v1")).await;
+        assert!(!clean.message.contains("during the rollout"), "{clean:?}");
+        let status = deploy(env, 3, &site_with_unchanged_blog(env, "lossy")).await;
+        assert_ends(&status, Phase::Succeeded, "requests failed during the rollout");
+    };
+    with_gateway(scenario, |_| {});
 }
 
 #[test]

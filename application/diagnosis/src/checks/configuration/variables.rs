@@ -8,6 +8,7 @@ use crate::logs::lines::{is_failed_connection, is_failed_lookup};
 use crate::messages::mentions;
 use crate::near;
 use crate::view::View;
+use std::collections::BTreeMap;
 use steersman_application::hiding::{URL_DELIMITERS, is_confidential, url_password};
 use steersman_domain::{Key, Kind, Resource as _, Service};
 
@@ -41,6 +42,7 @@ pub(super) fn explain(view: &View<'_>, container: Observed<'_>, line: &str) -> O
     let environment = Environment::of(view, container.pod, container.spec);
     injected(view, container, &environment, line)
         .or_else(|| environment.variables().find_map(|variable| of_value(&environment, variable, line)))
+        .or_else(|| defined_too_late(container, line))
         .or_else(|| passwords::explain(view, container, line))
         .or_else(|| unset(view, container, &environment, line))
 }
@@ -134,6 +136,28 @@ fn unexpanded(variable: &Variable<'_>, line: &str) -> Option<Explanation> {
         });
     }
     None
+}
+
+/// Explains a rejected login by a reference to a variable that `env` defines only further down. The program then gets the
+/// reference itself as its password, and does not log it.
+fn defined_too_late(container: Observed<'_>, line: &str) -> Option<Explanation> {
+    if !passwords::is_refused_login(line) {
+        return None;
+    }
+    let env = &container.spec.env;
+    let first_index: BTreeMap<&str, usize> =
+        env.iter().enumerate().rev().map(|(index, it)| (it.name.as_str(), index)).collect();
+    env.iter().enumerate().find_map(|(index, variable)| {
+        let mut references = variable.value.split("$(").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
+        let name = references.find(|name| first_index.get(name).is_some_and(|defined| *defined > index))?;
+        Some(Explanation {
+            why: format!(
+                "the reference to {name} in {} is not expanded, because {name} comes later in env",
+                variable.name
+            ),
+            remedy: format!("Move {name} above {}.", variable.name),
+        })
+    })
 }
 
 /// Explains a URL whose password has a character at which parsers end it.

@@ -4,10 +4,11 @@ use super::routes::{self, TOO_LARGE, TOO_LARGE_REMEDY};
 use super::{acme, unmatched};
 use crate::checks::network::network_policies;
 use crate::finding::{Finding, named};
+use crate::history;
 use crate::view::{GRACE, View, last_seen};
 use steersman_application::gateway::{ENTRY_NAMESPACE, INGRESS_SERVICE, Problem};
 use steersman_domain::dynamic::builtin::INGRESS_CLASS;
-use steersman_domain::views::ingress::{IngressSpec, IngressTls, StoredIngressStatus};
+use steersman_domain::views::ingress::{IngressSpec, IngressTls, MAINTENANCE, StoredIngressStatus};
 use steersman_domain::views::{spec_of, status_of};
 use steersman_domain::{Key, Kind, Object, Service};
 
@@ -34,6 +35,7 @@ pub(crate) fn check_ingress(view: &View<'_>, object: &Object) -> Vec<Finding> {
     let key = object.key();
     let spec: IngressSpec = spec_of(object);
     let status: StoredIngressStatus = status_of(object);
+    note_maintenance(view, object);
     let mut findings = reported_by_gateway(view, object);
     // None of its rules is served, so their backends do not matter.
     if findings.iter().any(|finding| finding.reason == TOO_LARGE) {
@@ -75,6 +77,23 @@ pub(crate) fn check_ingress(view: &View<'_>, object: &Object) -> Vec<Finding> {
         findings.extend(unserved(view, object, spec.ingress_class_name.as_deref()));
     }
     findings
+}
+
+/// Notes that visitors get the maintenance page. It is not a finding, because someone turned it on deliberately.
+fn note_maintenance(view: &View<'_>, ingress: &Object) {
+    if !ingress.meta().annotations.contains_key(MAINTENANCE) {
+        return;
+    }
+    let key = ingress.key();
+    let turned_on = history::edits(view, &key).iter().rfind(|edit| edit.new_annotation(MAINTENANCE).is_some());
+    let since = turned_on.map(|edit| format!(" for {}", view.age(Some(edit.time)))).unwrap_or_default();
+    let text = format!(
+        "{} has been showing the maintenance page{since}, so visitors get 503. To turn it off, run `steer maintenance \
+         off -n {}`",
+        named(&key),
+        key.namespace
+    );
+    view.note(None, &text);
 }
 
 /// Returns whether the Secrets of an Ingress should exist by now. A controller needs some time to issue them.

@@ -139,6 +139,26 @@ fn wrong_pods(view: &View<'_>, service: &Service, pod: &Pod) -> Option<Explanati
     Some(Explanation { why: cause, remedy })
 }
 
+/// Explains a Service that also selects another workload, whose pods do listen on the target port.
+fn mixed_pods(view: &View<'_>, service: &Service, port: &ServicePort, pod: &Pod) -> Option<Explanation> {
+    let wrong = view.workload(pod);
+    let selected = view.selected(&service.metadata.namespace, &service.spec.selector);
+    let other = selected.into_iter().find(|other| is_serving(other) && view.workload(other) != wrong)?;
+    if !is_open(other, view.sockets(other)?, port) {
+        return None;
+    }
+    let right = named(&view.workload(other));
+    let cause = format!(
+        "its selector {} matches the pods of {} as well as those of {right}, and only the latter have the target port",
+        near::text(&service.spec.selector),
+        named(&wrong),
+    );
+    Some(Explanation {
+        why: cause,
+        remedy: format!("Narrow the selector, so that it matches only the pods of {right}."),
+    })
+}
+
 fn leads_nowhere(view: &View<'_>, service: &Service, port: &ServicePort, pod: &Pod, target: &str) -> Finding {
     let mut cause = format!("its port {} leads to {target}", port.port);
     let declared: Vec<String> = declared_ports(pod).map(title).collect();
@@ -152,7 +172,8 @@ fn leads_nowhere(view: &View<'_>, service: &Service, port: &ServicePort, pod: &P
 
 fn wrong_target(view: &View<'_>, service: &Service, port: &ServicePort, pod: &Pod, usual: Explanation) -> Finding {
     let key = service.key();
-    let Explanation { why, remedy } = wrong_pods(view, service, pod).unwrap_or(usual);
+    let Explanation { why, remedy } =
+        wrong_pods(view, service, pod).or_else(|| mixed_pods(view, service, port, pod)).unwrap_or(usual);
     blame::template(view, Finding::error(&key, "TargetPort", why).remedy(remedy).part(port.port).suspect(&key), pod)
 }
 

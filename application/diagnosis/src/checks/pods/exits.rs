@@ -4,7 +4,7 @@ use super::logs::with_log;
 use super::probe_kills::Verdict;
 use super::{logs, probe_kills, restarts};
 use crate::checks::configuration::explanations;
-use crate::facts::ends::{ENDED_BY_NODE, SIGSEGV, length_of_run, looks_stopped, signal_of};
+use crate::facts::ends::{ENDED_BY_NODE, SIGSEGV, looks_stopped, signal_of};
 use crate::facts::observed::Observed;
 use crate::facts::{intended, observed};
 use crate::finding::{Finding, shortened};
@@ -13,6 +13,7 @@ use crate::messages::mentions;
 use crate::view::{Run, View, last_seen};
 use std::time::Duration;
 use steersman_application::hiding::outline;
+use steersman_application::pod::{is_recycling, length_of_run};
 use steersman_domain::compose::RestartLimit;
 use steersman_domain::meta::condition;
 use steersman_domain::{ContainerStateTerminated, Node, Pod, Resource as _, RestartPolicy};
@@ -163,6 +164,9 @@ pub(super) fn check_exit(view: &View<'_>, container: Observed<'_>) -> Vec<Findin
     }
     let code = exit.end.exit_code.0;
     let log = view.log(container.pod, &container.spec.name, exit.run, &code.to_string());
+    if is_recycling(container.pod, &container.spec.name, exit.end) && last_words(exit.end, &log).is_empty() {
+        return Vec::new();
+    }
     let restarts = container.status.restart_count.0;
     let summary = format!("{} ended with code {code}; restarts: {restarts}", container.title());
     let causes = causes_of_exit(view, container, exit.end, &log);
@@ -240,7 +244,7 @@ fn causes_of_exit(
     log: &[&str],
 ) -> Vec<Finding> {
     if end.reason == "OOMKilled" {
-        return vec![out_of_memory(view, container)];
+        return vec![out_of_memory(view, container).last_occurred(end.finished_at)];
     }
     let by_probe = probe_kills::killed_by_probe(view, container, end, log);
     if let Some(Verdict::Certain(finding)) = by_probe {
@@ -312,5 +316,5 @@ fn crash(view: &View<'_>, container: Observed<'_>, end: &ContainerStateTerminate
         remedy: if detail.is_empty() { "Check its command, its arguments and its configuration." } else { "" }.into(),
     });
     let finding = observed::of_container(view, container, crash.reason, &crash.what).remedy(crash.remedy);
-    explanations::with_line(view, container, finding.since(end.finished_at), &detail)
+    explanations::with_line(view, container, finding.since(end.finished_at).last_occurred(end.finished_at), &detail)
 }

@@ -1,10 +1,10 @@
 //! Containers that keep a Job from ending after its work is done.
 
-use crate::facts::ends::length_of_run;
 use crate::facts::observed;
 use crate::facts::observed::Observed;
 use crate::finding::{Finding, ObjectRef};
 use crate::view::{GRACE, LONG_GRACE, View};
+use steersman_application::pod::length_of_run;
 use steersman_domain::cron::{Cron, time_zone};
 use steersman_domain::{CronJob, Key, Kind, Pod, Time};
 

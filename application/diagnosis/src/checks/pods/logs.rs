@@ -249,13 +249,15 @@ fn logs_errors(view: &View<'_>, container: Observed<'_>, failures: &[&Failure]) 
     let earlier =
         began_in_earlier_run(view, container, first).or_else(|| began_in_earlier_pod(view, container, &first.line));
     let began = began.into_iter().chain(earlier).min();
-    let mut finding = finding.logged(&first.line).began(began);
+    let mut finding =
+        finding.logged(&first.line).began(began).last_occurred(failures.iter().filter_map(|it| it.last).max());
     // Many programs log a few errors while they start.
     finding.is_expected = started_at(container).is_some_and(|started| view.scene.now.since(started) < GRACE);
     for other in others.iter().take(MAX_QUOTED) {
         finding = finding.evidence(format!("log: {}", other.line));
     }
     let serves_nothing = failures.iter().any(|failure| failure.weight == Weight::Request && failure.served == 0);
+    finding.is_about_site_requests = serves_nothing && served::is_behind_route(view, container.pod);
     Some(finding.warning_if(!serves_nothing))
 }
 

@@ -6,7 +6,7 @@
 
 use super::probes;
 use super::probes::Action;
-use crate::facts::ends::{length_of_run, looks_stopped};
+use crate::facts::ends::looks_stopped;
 use crate::facts::observed;
 use crate::facts::observed::Observed;
 use crate::finding::Finding;
@@ -14,6 +14,7 @@ use crate::logs::lines::{FATAL_WORDS, is_error, last_lines, telling_line};
 use crate::messages::mentions;
 use crate::view::{View, last_seen};
 use std::time::Duration;
+use steersman_application::pod::length_of_run;
 use steersman_domain::{ContainerStateTerminated, Event, Kind, Probe, ProbeKind, Time};
 
 /// The time for which Kubernetes keeps an Event by default.

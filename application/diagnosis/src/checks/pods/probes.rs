@@ -17,7 +17,7 @@ use crate::scene::Subject;
 use crate::view::{GRACE, LONG_GRACE, Run, View, last_seen};
 use std::time::Duration;
 use steersman_application::hiding::outline;
-use steersman_domain::compose::HEALTH_CHECK;
+use steersman_domain::compose::{HEALTH_CHECK, HEALTHY_WITHIN};
 use steersman_domain::meta::condition;
 use steersman_domain::{Container, IntOrString, Pod, Probe, ProbeKind, Protocol, Time};
 
@@ -174,6 +174,16 @@ fn time_to_get_ready(container: &Container) -> Duration {
     }
 }
 
+/// Returns the end of a Compose health check's `start_period`, during which failures do not count.
+fn end_of_start_period(view: &View<'_>, container: Observed<'_>) -> Option<Time> {
+    if !container.pod.metadata.annotations.contains_key(HEALTH_CHECK) {
+        return None;
+    }
+    let seconds = view.peek(&view.workload(container.pod))?.meta().annotations.get(HEALTHY_WITHIN)?.parse().ok()?;
+    let start_period = Duration::from_secs(seconds).saturating_sub(time_to_get_ready(container.spec));
+    Some(container.status.state.running.as_ref()?.started_at?.after(start_period))
+}
+
 /// Explains a probe that has failed as often as its threshold, and at least once since a time.
 pub(super) fn failed_probe(
     view: &View<'_>,
@@ -204,7 +214,8 @@ pub(super) fn failed_probe(
     let cause = format!("{effect} because its {} probe, {action}, fails: {error}", kind.name().to_lowercase());
     let finding = observed::of_container(view, container, &format!("{}Probe", kind.name()), &cause)
         .remedy(remedy_for(container.spec, kind, probe, error))
-        .since(last.first_timestamp);
+        .since(last.first_timestamp)
+        .last_occurred(Some(last_seen(last)));
     Some(if let Some(explanation) = listens_elsewhere(view, container, probe, error) {
         explanation.added_to(finding)
     } else if mentions(error, &["program not found", ": not found", "executable file not found"]) {
@@ -240,7 +251,11 @@ pub(super) fn faltering_probe(view: &View<'_>, container: Observed<'_>, kind: Pr
     let seen = Some(last_seen(last));
     // Failures before the pod became ready belong to its start. A kubelet repeats an Event only every few minutes.
     let is_current = seen > ready.last_transition_time.map(|time| time.after(probe.period()));
-    if last.count < 3 || !is_current || view.is_older(seen, LONG_GRACE * 2) {
+    if last.count < 3
+        || !is_current
+        || seen <= end_of_start_period(view, container)
+        || view.is_older(seen, LONG_GRACE * 2)
+    {
         return None;
     }
     let error = after(&last.message, ": ");
@@ -271,7 +286,7 @@ pub(super) fn unready(view: &View<'_>, container: Observed<'_>) -> Vec<Finding> 
     let since = running.started_at.max(containers_ready.and_then(|ready| ready.last_transition_time));
     let unready_since = containers_ready.and_then(|ready| ready.last_transition_time);
     let symptom = failed_readiness(view, container, running.started_at, unready_since);
-    let symptom = symptom.or_else(|| overdue(view, container, since));
+    let symptom = symptom.or_else(|| overdue(view, container, since.max(end_of_start_period(view, container))));
     let Some(symptom) = symptom else { return Vec::new() };
 
     let log = view.log(container.pod, &container.spec.name, Run::Current, "unready");
@@ -327,6 +342,11 @@ fn failed_readiness(
     unready_since: Option<Time>,
 ) -> Option<Finding> {
     let finding = failed_probe(view, container, ProbeKind::Readiness, started)?;
+    // A command that cannot even run is wrong however long the program takes to start.
+    if Some(view.scene.now) < end_of_start_period(view, container) {
+        let is_wrong = mentions(after(&finding.cause, ", fails: "), WRONG_COMMAND);
+        return (is_wrong && !is_awaited(view)).then(|| finding.into_warning());
+    }
     let is_late = view.is_older(started, time_to_get_ready(container.spec) + GRACE);
     if is_late || mentions(&finding.cause, WRONG_REQUEST) {
         return Some(finding);

@@ -1,11 +1,12 @@
 //! Compares the restart rate of a container that exits occasionally with its workload's history.
 
-use crate::facts::ends::{ENDED_BY_NODE, length_of_run};
+use crate::facts::ends::ENDED_BY_NODE;
 use crate::facts::observed;
 use crate::facts::observed::Observed;
 use crate::finding::{Finding, ObjectRef};
 use crate::view::View;
 use std::time::Duration;
+use steersman_application::pod::length_of_run;
 use steersman_application::trends::Point;
 use steersman_domain::{ContainerStateTerminated, RestartPolicy, Time};
 use steersman_kubernetes::human_duration;

@@ -5,6 +5,7 @@ use super::ingress::{annotated, ingress};
 use crate::client::Write;
 use crate::network::trace::{Subject, trace};
 use serde_json::json;
+use steersman_domain::views::ingress::MAINTENANCE;
 use steersman_domain::{Kind, Object};
 
 /// Returns a world in which the Service `a/web` has a ready endpoint, and `a/other` has none.
@@ -37,6 +38,17 @@ fn a_problem_fails_only_the_urls_that_it_concerns() {
     assert_eq!(failures(&world, false, "shop.x", "/"), [""; 0]);
     assert_eq!(failures(&world, false, "shop.x", "/lost"), ["BackendNotFound"]);
     assert_eq!(failures(&world, true, "safe.x", "/"), ["NoCertificate", "InvalidCertificate"]);
+}
+
+#[test]
+fn a_maintenance_page_fails_the_urls_of_its_ingress() {
+    let mut world = with_endpoint();
+    let mut shop = ingress(&["shop.x/=web"]);
+    shop["metadata"]["annotations"][MAINTENANCE] = "true".into();
+    world.put("Ingress/a/shop", shop);
+    world.put("Ingress/a/blog", ingress(&["blog.x/=web"]));
+    assert_eq!(failures(&world, false, "shop.x", "/"), ["Maintenance"]);
+    assert_eq!(failures(&world, false, "blog.x", "/"), [""; 0]);
 }
 
 #[test]

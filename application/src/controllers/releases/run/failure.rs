@@ -2,10 +2,11 @@
 
 use super::memory::Unexplained;
 use super::{MAX_MESSAGE_CHARS, Run};
+use crate::controllers::releases::diagnosis::{Answer, PendingDiagnosis};
 use crate::controllers::releases::health::Problem;
 use crate::controllers::releases::pulls;
 use crate::controllers::releases::target::unfinished_jobs;
-use crate::releases::{Inquiry, Message, Phase, RecordName, Reply};
+use crate::releases::{Message, Phase, RecordName};
 use std::time::Duration;
 
 /// The longest that a rollback waits for the diagnosis. The site may be down meanwhile.
@@ -22,25 +23,30 @@ impl Run<'_> {
         };
         let workloads = self.judged(&target.workloads(self.status.stage, self.snapshot));
         let objects = workloads.into_iter().cloned().collect();
-        let [reply, findings] = Reply::pair();
-        let namespace = self.release.metadata.namespace.clone();
-        self.board.inquiries().post(Inquiry::Diagnosis { namespace, objects, reply });
-        self.memory.failure = Some(Unexplained { problem, asked: self.now.monotonic, findings });
+        let namespace = &self.release.metadata.namespace;
+        let diagnosis = PendingDiagnosis::ask(self.board.inquiries(), namespace, objects, self.now.monotonic);
+        self.memory.failure = Some(Unexplained { problem, diagnosis });
     }
 
     /// Returns whether the release has failed. It then waits for its diagnosis, or has just started its undo.
     pub(super) fn await_diagnosis(&mut self) -> bool {
-        let Some(Unexplained { problem, asked, findings }) = &self.memory.failure else { return false };
-        let findings = findings.get().cloned();
-        if findings.is_some() || self.now.monotonic >= *asked + DIAGNOSIS_TIMEOUT {
-            self.begin_undo(problem.clone(), &findings.unwrap_or_default());
-        }
+        let Some(Unexplained { problem, diagnosis }) = &self.memory.failure else { return false };
+        let findings = match diagnosis.answer(self.now.monotonic, DIAGNOSIS_TIMEOUT) {
+            Answer::Awaited => return true,
+            Answer::Received(diagnosis) => Vec::from_iter(diagnosis.findings.iter().map(|it| it.text.clone())),
+            Answer::Unavailable => Vec::new(),
+        };
+        self.begin_undo(problem.clone(), &findings);
         true
     }
 
-    pub(super) fn begin_undo(&mut self, problem: Problem, findings: &[String]) {
+    pub(super) fn record_findings(&mut self, findings: &[String]) {
         let findings = findings.iter().take(MAX_FINDINGS);
         self.status.findings = findings.map(|text| Message { message: shortened(text) }).collect();
+    }
+
+    pub(super) fn begin_undo(&mut self, problem: Problem, findings: &[String]) {
+        self.record_findings(findings);
         if let Ok(target) = self.target(RecordName::Manifests) {
             self.status.changes = target.changes.iter().take(MAX_CHANGES).map(|line| shortened(line)).collect();
             let more = target.changes.len().saturating_sub(MAX_CHANGES);

@@ -1,13 +1,14 @@
 //! What the leader remembers about a release between two reconciliations.
 
 use crate::controllers::Moment;
+use crate::controllers::releases::diagnosis::{Diagnoses, PendingDiagnosis};
 use crate::controllers::releases::health::Problem;
 use crate::controllers::releases::preflight::Preflight;
 use crate::controllers::releases::pulls::Pull;
 use crate::controllers::releases::requests::Observation;
 use crate::controllers::releases::site_checks::SiteChecks;
 use crate::controllers::releases::target::Target;
-use crate::releases::{Phase, Release, Reply};
+use crate::releases::{Phase, Release};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +36,10 @@ pub(in crate::controllers::releases) struct Memory {
     pub(super) pulls: Option<Vec<Pull>>,
     /// These last from the first stage to the end of the observation.
     pub(super) site_checks: Option<SiteChecks>,
+    /// The requests since the rollout began. These last just as long.
+    pub(super) all_requests: Option<Observation>,
     pub(super) observation: Option<Observation>,
+    pub(super) diagnoses: Option<Diagnoses>,
     pub(super) failure: Option<Unexplained>,
     /// The error of a write that the API has refused.
     pub(in crate::controllers::releases) rejection: Option<String>,
@@ -45,8 +49,7 @@ pub(in crate::controllers::releases) struct Memory {
 #[derive(Debug)]
 pub(super) struct Unexplained {
     pub(super) problem: Problem,
-    pub(super) asked: Duration,
-    pub(super) findings: Reply<Vec<String>>,
+    pub(super) diagnosis: PendingDiagnosis,
 }
 
 impl Memory {
@@ -55,19 +58,20 @@ impl Memory {
         let uid = release.metadata.uid.clone();
         let phase = release.phase();
         let stage = release.status.as_ref().map_or(0, |status| status.stage);
-        let site_checks = match earlier.filter(|memory| memory.uid == uid) {
+        let Memory { site_checks, all_requests, .. } = match earlier.filter(|memory| memory.uid == uid) {
             Some(memory) if memory.phase == phase && memory.stage == stage => return memory,
-            Some(memory) if phase != Phase::Undoing => memory.site_checks,
-            Some(_) | None => None,
+            Some(memory) if phase != Phase::Undoing => memory,
+            Some(_) | None => Memory::default(),
         };
         let unsettled_at = now.time.truncated();
-        Memory { uid, phase, stage, began: now.monotonic, unsettled_at, site_checks, ..Memory::default() }
+        Memory { uid, phase, stage, began: now.monotonic, unsettled_at, site_checks, all_requests, ..Memory::default() }
     }
 
     /// Returns the time of the latest inquiry whose reply is still awaited.
     pub(in crate::controllers::releases) fn last_asked(&self) -> Option<Duration> {
         let of_preflight = self.preflight.as_ref().and_then(Preflight::last_asked);
         let of_sites = self.site_checks.as_ref().and_then(SiteChecks::last_asked);
-        self.failure.as_ref().map(|failure| failure.asked).or(of_preflight).or(of_sites)
+        let of_diagnoses = self.diagnoses.as_ref().and_then(Diagnoses::last_asked);
+        self.failure.as_ref().map(|failure| failure.diagnosis.asked).or(of_preflight).or(of_sites.max(of_diagnoses))
     }
 }

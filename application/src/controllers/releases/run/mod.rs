@@ -2,6 +2,7 @@
 
 mod failure;
 mod memory;
+mod observation;
 mod rollout;
 mod workloads;
 
@@ -90,6 +91,7 @@ impl<'a> Run<'a> {
         self.status.message = message.chars().take(MAX_MESSAGE_CHARS).collect();
         if phase.is_final() {
             self.status.finished_at = Some(self.now.time.truncated());
+            self.status.known_findings.clear();
         }
     }
 

@@ -1,4 +1,4 @@
-//! The phases in which a release can still fail: the rollout and the observation.
+//! The rollout of a release, stage by stage.
 
 use super::{Run, Verdict, plain};
 use crate::controllers::releases::health::Problem;
@@ -6,21 +6,18 @@ use crate::controllers::releases::pulls::{self, PullsVerdict};
 use crate::controllers::releases::requests::{Observation, Scope};
 use crate::controllers::releases::site_checks::{Progress, SiteChecks, SitesVerdict};
 use crate::controllers::releases::target::{Target, has_mark};
-use crate::gateway::visit::Response;
-use crate::releases::{ContainerName, Count, Message, Phase, RecordName, Reference};
-use crate::rollout::{current_pods, template_of};
-use std::sync::Arc;
+use crate::releases::{Count, Message, Phase, RecordName, Reference};
 use std::time::Duration;
-use steersman_domain::selector::Selector;
-use steersman_domain::{Kind, Object, Pod, Service};
+use steersman_domain::{Kind, Object};
 
 impl Run<'_> {
     pub(super) fn proceed(&mut self) -> Result<(), Problem> {
         let target = self.target(RecordName::Manifests)?;
         self.record_baseline(&target);
+        self.count_requests(&target);
         let is_written = self.memory.is_written || self.status.phase == Phase::Observing;
         // An undo would bring back a project that its user is taking down.
-        if is_written && let Some(key) = target.absent(self.status.stage, self.snapshot) {
+        if is_written && let Some(key) = target.absent(self.status.stage, &self.memory.held, self.snapshot) {
             let message =
                 format!("{} was deleted during the release, so the release is not rolled back", Reference::of(&key));
             self.enter(Phase::Failed, &message);
@@ -45,6 +42,16 @@ impl Run<'_> {
         self.status.baseline = Some(sum);
     }
 
+    /// Counts the requests from the start of the rollout, so that the result can report those that it lost.
+    fn count_requests(&mut self, target: &Target) {
+        if !self.has_visitors(target) {
+            return;
+        }
+        let (number, Some(sample)) = self.board.requests().read() else { return };
+        let scope = Scope { routes: &target.routes, services: &self.status.affected_services };
+        self.memory.all_requests.get_or_insert_with(|| Observation::starting_with(number)).add(number, &sample, &scope);
+    }
+
     fn roll_out(&mut self, target: &Target) -> Result<(), Problem> {
         let stage = self.status.stage;
         let next_stage = target.stage_after(stage);
@@ -62,7 +69,7 @@ impl Run<'_> {
         } else if seconds > 0 {
             self.enter(Phase::Observing, &format!("the pods are ready; observing them for {seconds}s"));
         } else {
-            self.succeed(target, "the pods are ready".to_owned());
+            self.enter(Phase::Observing, "");
         }
         Ok(())
     }
@@ -136,78 +143,16 @@ impl Run<'_> {
         })
     }
 
-    fn check_sites(&mut self, target: &Target, are_workloads_ready: bool, is_rolled_out: bool) -> SitesVerdict {
+    pub(super) fn check_sites(
+        &mut self,
+        target: &Target,
+        are_workloads_ready: bool,
+        is_rolled_out: bool,
+    ) -> SitesVerdict {
         let is_starting = self.memory.site_checks.is_some() && !are_workloads_ready && self.is_any_starting(target);
         let Some(checks) = &mut self.memory.site_checks else { return SitesVerdict::Passed };
         let progress = Progress { are_workloads_ready, is_rolled_out, is_starting, now: self.now };
         checks.advance(&mut self.status, self.snapshot, self.board.inquiries(), progress, &mut self.outcome.writes)
-    }
-
-    fn observe(&mut self, target: &Target) -> Result<(), Problem> {
-        let window = Duration::from_secs(self.release.spec.observe_seconds);
-        let workloads = self.judge(target, self.status.stage);
-        let are_ready = matches!(workloads, Verdict::Ready);
-        let verdict = match (workloads, self.check_sites(target, are_ready, true)) {
-            (Verdict::Failed(problem), _) | (_, SitesVerdict::Failed(problem)) => Verdict::Failed(problem),
-            (Verdict::Ready, SitesVerdict::Waiting(problem)) => {
-                Verdict::Waiting(problem.unwrap_or_else(|| plain("checking the sites".to_owned())))
-            }
-            (workloads, _) => workloads,
-        };
-        let is_ready = self.is_ready(&verdict, window + self.timeout())?;
-        let mut result = format!("the pods have run for {}s", window.as_secs());
-        if !target.routes.is_empty() && !self.status.affected_services.is_empty() {
-            result = format!("{result}, and {}", self.observe_visitors(target)?);
-        }
-        if is_ready && self.elapsed() >= window {
-            self.succeed(target, result);
-        }
-        Ok(())
-    }
-
-    /// Returns what the visitors have got so far, or an error if their requests clearly fail more often than before.
-    fn observe_visitors(&mut self, target: &Target) -> Result<String, Problem> {
-        let (number, sample) = self.board.requests().read();
-        let observation = self.memory.observation.get_or_insert_with(|| Observation::after(number));
-        if let Some(sample) = sample {
-            observation.add(
-                number,
-                &sample,
-                &Scope { routes: &target.routes, services: &self.status.affected_services },
-            );
-        }
-        let Some(rise) = observation.rise_above(&self.status.baselines) else { return Ok(observation.summary()) };
-        let hosts = self.memory.site_checks.as_ref().map(|checks| checks.hosts_of(&rise.service)).unwrap_or_default();
-        Err(Problem { message: rise.message(&hosts), container: self.container_behind(target, &rise.service) })
-    }
-
-    /// Returns the container whose log has the errors of a Service: one of its own, or else any new one of the release.
-    fn container_behind(&self, target: &Target, service: &str) -> Option<ContainerName> {
-        let service = self.snapshot.get::<Service>(&self.release.metadata.namespace, service);
-        let selector = service.map(|service| Selector::from_map(&service.spec.selector));
-        let all = target.workloads(self.status.stage, self.snapshot);
-        let own = all.iter().copied().filter(|workload| {
-            selector
-                .as_ref()
-                .zip(template_of(workload))
-                .is_some_and(|(it, template)| it.matches(&template.metadata.labels))
-        });
-        let pod: &Arc<Pod> =
-            own.chain(self.judged(&all)).find_map(|workload| current_pods(workload, self.snapshot).pop())?;
-        ContainerName::serving(pod)
-    }
-
-    fn succeed(&mut self, target: &Target, result: String) {
-        let mut responses = self.status.sites.iter().filter_map(|site| site.after.as_ref());
-        self.status.is_site_down = self.memory.observation.as_ref().is_some_and(Observation::is_down)
-            || responses.any(|after| !after.accepts_websocket && matches!(after.response, Response::Status(502..=504)));
-        let mut parts = vec![result];
-        parts.extend(self.memory.site_checks.iter().flat_map(|checks| checks.summary(&self.status)));
-        parts.extend(self.status.warning.take().map(|warning| warning.message));
-        let workloads = target.workloads(self.status.stage, self.snapshot);
-        let unready = workloads.into_iter().find_map(|workload| self.health(workload).waits);
-        parts.extend(unready.map(|problem| format!("an unchanged workload is not ready: {}", problem.message)));
-        self.enter(Phase::Succeeded, &parts.join("; "));
     }
 }
 
