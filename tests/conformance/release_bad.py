@@ -24,6 +24,7 @@ from release_projects import (
     node,
     script,
     site,
+    worker,
 )
 from release_trials import ORDER, PAGE, Row
 from release_visitors import WEBSOCKET_HEADERS, Request
@@ -43,6 +44,7 @@ PROXY = nginx(OLD, f"proxy_pass http://api:{PORT}; proxy_hide_header X-Version;"
 MIGRATED = {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
 WEBSOCKET = Request("/", 101, headers=WEBSOCKET_HEADERS)
 BLOG = f"blog.{HOST}"
+POLL = f"while sleep 2; do wget -qO- http://{{host}}:{PORT}/; done"
 LOOPBACK = f"127.0.0.1:{PORT}"
 
 GET = f"GET https://{HOST}/"
@@ -177,6 +179,36 @@ STARTS = [
     ),
     caught("missing-tag", NGINX, compose(nginx(NEW) | {"image": f"{REGISTRY}/nginx:1.82"}), "1.82", options=DEFAULTS),
     undone("crashes-later", NODE, compose(node(NEW, CRASH_AFTER=8)), "the connection pool is exhausted"),
+    undone("crashes-after-15s", NODE, compose(node(NEW, CRASH_AFTER=15)), "the connection pool is exhausted"),
+    undone(
+        "worker-crashes-after-20s",
+        compose(nginx(OLD), worker=worker("sleep 3600")),
+        compose(nginx(NEW), worker=worker("sleep 20; exit 1")),
+        "exited with 1|exits with code 1",
+    ),
+]
+
+# Only the diagnosis finds these. No site check or visitor reaches the broken part.
+DIAGNOSED = [
+    undone(
+        "published-port-on-loopback",
+        compose(nginx(OLD), cache=node(OLD) | INTERNAL | {"ports": [f"16390:{PORT}"]}),
+        compose(nginx(NEW), cache=node(NEW, BIND="127.0.0.1") | INTERNAL | {"ports": [f"16390:{PORT}"]}),
+        "service cache.*127.0.0.1",
+        is_admin=True,
+    ),
+    undone(
+        "worker-calls-unknown-service",
+        compose(nginx(OLD), worker=worker(POLL.format(host="api")), api=node(OLD) | INTERNAL),
+        compose(nginx(NEW), worker=worker(POLL.format(host="aip")), api=node(OLD) | INTERNAL),
+        "service worker.*aip",
+    ),
+    undone(
+        "unchanged-worker-loses-its-service",
+        compose(nginx(OLD), worker=worker(POLL.format(host="api")), api=node(OLD) | INTERNAL),
+        compose(nginx(NEW), worker=worker(POLL.format(host="api"))),
+        "service worker.*api",
+    ),
 ]
 
 VOLUMES = [
@@ -331,4 +363,4 @@ ROUTING = [
     undone("ingress-path-narrowed", MANIFESTS, manifests(UPDATED, ingress(path="/api")), HOST),
 ]
 
-BAD = [*PORTS, *RESPONSES, *STARTS, *VOLUMES, *HOSTNAMES, *TRAFFIC, *ROUTING]
+BAD = [*PORTS, *RESPONSES, *STARTS, *DIAGNOSED, *VOLUMES, *HOSTNAMES, *TRAFFIC, *ROUTING]

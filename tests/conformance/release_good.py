@@ -4,7 +4,7 @@ from dataclasses import replace
 from typing import Any
 
 from life_machines import OWN_ADDRESS
-from release_bad import BLOG, DEFAULTS, GUNICORN, MANIFESTS, MIGRATED, NGINX, NODE, PROXY, SHOP, WEBSOCKET
+from release_bad import BLOG, DEFAULTS, GUNICORN, MANIFESTS, MIGRATED, NGINX, NODE, POLL, PROXY, SHOP, WEBSOCKET
 from release_images import NEWER_NGINX
 from release_projects import (
     HOST,
@@ -26,6 +26,7 @@ from release_projects import (
     postgres,
     script,
     site,
+    worker,
 )
 from release_trials import ORDER, PAGE, Row
 from release_visitors import Request
@@ -301,4 +302,68 @@ ROUTING = [
     ),
 ]
 
-GOOD = [*SLOW, *PLAIN, *ROOTS, *NOISE, *VOLUMES, *ADDRESSES, *ROUTING]
+REJECTED = """while sleep 2; do echo 'FATAL: password authentication failed for user "shop"' >&2; done"""
+CLIENT = worker(POLL.format(host="api"))
+LOST_CLIENT = POLL.format(host="aip")
+FINDINGS = [
+    good(
+        "recycling-worker",
+        compose(nginx(OLD), worker=worker("sleep 3600")),
+        compose(nginx(NEW), worker=worker("sleep 8")),
+        r"restarted \d times",
+        options=DEFAULTS,
+    ),
+    good(
+        "new-warning",
+        compose(nginx(OLD), worker=worker("sleep 3600")),
+        compose(nginx(NEW), worker=worker(REJECTED)),
+        "Warning .*service worker",
+        "password authentication failed",
+        options=DEFAULTS,
+    ),
+    good(
+        "existing-error",
+        compose(nginx(OLD), worker=worker(LOST_CLIENT), api=node(OLD) | INTERNAL),
+        compose(nginx(NEW), worker=worker(f"{LOST_CLIENT} # changed"), api=node(OLD) | INTERNAL),
+        "this problem was there before",
+        options=DEFAULTS,
+        first_options=("--no-site-checks",),
+        lead_time=20,
+    ),
+    good(
+        "client-logs-the-downtime",
+        compose(nginx(OLD), worker=CLIENT, api=node(OLD) | INTERNAL | VOLUME),
+        compose(nginx(NEW), worker=CLIENT, api=node(NEW, START_DELAY=15) | INTERNAL | VOLUME),
+        options=DEFAULTS,
+    ),
+    good(
+        "client-crashes-in-the-downtime",
+        compose(
+            nginx(OLD),
+            worker=worker(f"set -e; {POLL.format(host='api')}"),
+            api=node(OLD) | INTERNAL | VOLUME | healthcheck(),
+        ),
+        compose(
+            nginx(NEW),
+            worker=worker(f"set -e; {POLL.format(host='api')}"),
+            api=node(NEW, START_DELAY=20) | INTERNAL | VOLUME | healthcheck(),
+        ),
+        options=DEFAULTS,
+    ),
+    good(
+        "path-moves-to-slow-service",
+        NODE,
+        compose(node(OLD), api=node(NEW, START_DELAY=8) | site(path="/api")),
+        f"https://{HOST}/api returned 200",
+        new_probe=ORDER,
+    ),
+    good(
+        "adds-password",
+        NODE,
+        compose(node(NEW) | site(username="team", password="sesame")),
+        visitors=(),
+        new_probe=Request(headers=(("Authorization", "Basic dGVhbTpzZXNhbWU="),)),
+    ),
+]
+
+GOOD = [*SLOW, *FINDINGS, *PLAIN, *ROOTS, *NOISE, *VOLUMES, *ADDRESSES, *ROUTING]

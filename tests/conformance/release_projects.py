@@ -88,6 +88,11 @@ def script(text: str) -> Service:
     return {"image": NGINX, "init": True, "command": ["sh", "-c", text], "stop_signal": "SIGTERM"}
 
 
+def worker(text: str) -> Service:
+    """Returns a script that is restarted whenever it exits."""
+    return script(text) | {"restart": "unless-stopped"}
+
+
 def compose(web: Service, **others: Service) -> Project:
     files: Project = {}
     services, configs, volumes = {}, {}, dict[str, object]()

@@ -78,7 +78,8 @@ class Site:
         server.host.start_until("listening", "registry", *python, SCRIPTS / "stock_registry.py", registry, port)
         server.host.start_until("listening", "webhook", *python, SCRIPTS / "release_webhook.py", str(WEBHOOK_PORT))
         self.webhook_log = server.host.directory / "webhook.log"
-        server.boot("--max-pods=250", f"--findings-webhook=slack+http://127.0.0.1:{WEBHOOK_PORT}/hook")
+        webhook = f"--findings-webhook=slack+http://127.0.0.1:{WEBHOOK_PORT}/hook"
+        server.boot("--max-pods=250", f"--insecure-registry={REGISTRY}", webhook)
         server.await_ready()
         archive = directory / "image.tar"
         files = str([(row.first, row.second, row.neighbour) for row in rows])

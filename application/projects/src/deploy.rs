@@ -247,7 +247,7 @@ impl<'a> Candidate<'a> {
         let environment = options.compose.environment.as_ref();
         let requested = named_namespace(api, options.namespace.as_deref());
         let purpose = if options.preview.is_some() { Purpose::Preview } else { Purpose::Release };
-        let compose = ComposeOptions { purpose, ..options.compose.clone() };
+        let compose = ComposeOptions { purpose, preview: options.preview.clone(), ..options.compose.clone() };
         let mut sources = Sources::read(host, &options.files, options.recursive, &compose, requested.as_deref())?;
         let project = options.project_name(host, &sources)?;
         let mut namespace = options.namespace(&sources, api)?;

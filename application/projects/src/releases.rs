@@ -1,10 +1,12 @@
 //! A project's releases: their `history`, the `progress` of a running one, the `diff` between two, and `rollback`
-//! with its `kept_values`, which the `undo` of a single workload keeps too. `guard` protects a released project from
+//! with its `kept_access` and `kept_values`. The `undo` of a single workload keeps those values too.
+//! `guard` protects a released project from
 //! development commands, and `one_off` runs a command in it.
 
 pub(crate) mod diff;
 pub mod guard;
 pub mod history;
+mod kept_access;
 mod kept_values;
 pub mod one_off;
 pub(crate) mod progress;

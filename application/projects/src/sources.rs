@@ -34,6 +34,8 @@ pub struct ComposeOptions {
     pub known_environments: BTreeSet<String>,
     /// [`deploy()`](crate::deploy()) sets this itself.
     pub purpose: Purpose,
+    /// The name of the preview to release. [`deploy()`](crate::deploy()) sets this too.
+    pub preview: Option<String>,
 }
 
 impl ComposeOptions {
@@ -430,6 +432,7 @@ impl ProjectSources {
         }
         input.known_variants = options.known_environments.clone();
         input.purpose = options.purpose;
+        input.preview.clone_from(&options.preview);
         match self.only_directory {
             // The loader then chooses the files as `docker compose` does there, also by `COMPOSE_FILE`.
             Some(directory) => input.directory = directory,

@@ -6,6 +6,8 @@ mod closing_ports;
 mod explanations;
 mod omissions;
 mod production;
+mod protection;
+mod restarts;
 mod variables;
 
 use crate::fixture::{Setup, TestEnv, check, slow_to_open};

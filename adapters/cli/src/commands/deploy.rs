@@ -27,8 +27,8 @@ pub struct Deploy {
     /// How long to wait for migrations to finish, and then again for pods to become ready
     #[arg(long, value_name = "SPAN", default_value = "5m", value_parser = spans::read)]
     timeout: Duration,
-    /// How long to watch the release after the rollout. A crash, a failed site check or a clear rise in errors during
-    /// this time rolls it back
+    /// How long to watch the release after the rollout. A repeated crash, a failed site check, a clear rise in failed
+    /// requests or a new error in the diagnosis rolls it back
     #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = spans::read)]
     observe: Duration,
     /// Allow the release to stop serving a hostname, or some of its paths, even though it still gets traffic; can be
@@ -49,7 +49,8 @@ pub struct Deploy {
     /// Do not build images. Services with `build` run the image that the cluster or its registry already has
     #[arg(long)]
     no_build: bool,
-    /// Judge the release by its pods alone: send no test requests, and ignore routing errors and failed requests
+    /// Judge the release by its pods alone: send no test requests, ignore routing errors and failed requests, and only
+    /// report what the diagnosis finds
     #[arg(long)]
     no_site_checks: bool,
     #[command(flatten)]

@@ -54,7 +54,8 @@ pub struct Rollback {
     /// How long to wait for pods to become ready before undoing the rollback
     #[arg(long, value_name = "SPAN", default_value = "5m", value_parser = steersman_domain::spans::read)]
     timeout: Duration,
-    /// Skip the test requests that are sent to sites before they receive traffic
+    /// Skip the test requests that are sent to sites before they receive traffic, and only report what the diagnosis
+    /// finds
     #[arg(long)]
     no_site_checks: bool,
     /// Keep the current secrets without asking, including values from variables and env files. This is the default if
@@ -70,6 +71,9 @@ pub struct Rollback {
     /// Restore this variable's old value, even if the other secrets are kept; can be repeated
     #[arg(long, value_name = "NAME")]
     restore_variable: Vec<String>,
+    /// Restore the release's old access rules without asking, even if that removes a site's password or allowlist
+    #[arg(long)]
+    restore_access: bool,
     /// How long to watch the rollback after its pods are ready. Default: 30s if it restores old secrets, otherwise 0
     #[arg(long, value_name = "SPAN", value_parser = steersman_domain::spans::read)]
     observe: Option<Duration>,
@@ -183,6 +187,7 @@ pub async fn roll_back(args: Rollback) -> anyhow::Result<()> {
         secrets,
         kept_variables: args.keep_variable,
         restored_variables: args.restore_variable,
+        restores_access: args.restore_access,
         observe: args.observe,
         dry_run: args.dry_run,
         allow_volume_change: args.volumes.allow_volume_change,

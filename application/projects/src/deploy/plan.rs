@@ -56,10 +56,6 @@ pub(super) fn rank(manifest: &Value) -> Option<usize> {
     KINDS.iter().position(|released| (released.api_version, released.kind) == object_kind(manifest))
 }
 
-fn is_workload(reference: &Reference) -> bool {
-    reference.released_kind().is_some_and(|kind| matches!(kind.group, "apps" | "batch"))
-}
-
 /// Returns whether updating a `live` object to `manifest` leaves a running workload without any pod for a while.
 fn causes_downtime(live: &Value, manifest: &Value) -> bool {
     let kind = match object_kind(manifest).1 {
@@ -242,7 +238,7 @@ impl Planner<'_> {
     async fn dropped_manifests(&self, running: Option<&Release>, kept: &BTreeSet<Reference>) -> Result<Vec<Reference>> {
         let Some(running) = running else { return Ok(Vec::new()) };
         let earlier = self.history.record(running).await?.unwrap_or_default().objects;
-        let keeps_a_workload = earlier.iter().any(|it| is_workload(&it.reference) && kept.contains(&it.reference));
+        let keeps_a_workload = earlier.iter().any(|it| it.reference.is_workload() && kept.contains(&it.reference));
         let mut dropped = Vec::new();
         for Entry { reference, manifest, .. } in earlier {
             let Some(kind) = reference.released_kind() else { continue };
@@ -256,7 +252,7 @@ impl Planner<'_> {
             }
         }
         // The folders of two applications may have one name, such as `k8s`.
-        let lost: Vec<String> = dropped.iter().filter(|it| is_workload(it)).map(Reference::to_string).collect();
+        let lost: Vec<String> = dropped.iter().filter(|it| it.is_workload()).map(Reference::to_string).collect();
         if !keeps_a_workload && !lost.is_empty() {
             return Err(Error::Refused(format!(
                 "these files contain none of the workloads in project {}, so deploying would delete {}: choose another \

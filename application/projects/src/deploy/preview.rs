@@ -1,6 +1,7 @@
 //! A preview: the same files in a namespace of their own, without anything that the project's release would share.
 
 mod adapt;
+mod live_hosts;
 mod live_secrets;
 
 use crate::api::{ApiClient, ApiRequest, MERGE_PATCH};
@@ -57,6 +58,7 @@ impl Preview {
             }
             compose.options.namespace = Some(self.namespace.clone());
             compose.translate()?;
+            live_hosts::warnings(compose).iter().for_each(|warning| host.note(warning));
         }
         adapt::all(host, self, &mut sources.documents())?.iter().for_each(|note| host.note(format!("note: {note}")));
         Ok(())

@@ -8,7 +8,7 @@ use crate::errors::Result;
 use crate::{lists, typed};
 use serde_json::Value;
 use std::collections::BTreeSet;
-use steersman_application::hiding::{Mask, secret_values, url_password};
+use steersman_application::hiding::{Mask, masked_values, url_password};
 use steersman_domain::{Kind, Pod, Secret};
 
 /// The size of the values that are kept. The shortest ones stay, since a long one is rarely a password.
@@ -118,7 +118,7 @@ impl KnownSecrets {
         self.add_name(&metadata.name);
         self.add_name(&metadata.namespace);
         if object["kind"] == "Secret" {
-            let values = secret_values(&typed::resource::<Secret>(&object));
+            let values = masked_values(&typed::resource::<Secret>(&object));
             // Certificates are public, and their many lines would displace other values.
             values.iter().filter(|(key, _)| !key.ends_with(".crt")).for_each(|(_, value)| self.add(value));
             return;

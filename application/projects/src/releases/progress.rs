@@ -82,6 +82,7 @@ async fn show_progress(history: History<'_>, release: &Release) -> Result<()> {
                 }
             }
             Phase::Succeeded if status.is_site_down => {
+                print_findings(history, &status, &filter);
                 return Err(Error::NotReady(format!(
                     "release {name} is running, but its site is still down: {}",
                     status.message
@@ -89,6 +90,7 @@ async fn show_progress(history: History<'_>, release: &Release) -> Result<()> {
             }
             Phase::Succeeded => {
                 history.api.host.show(&format!("release {name} succeeded: {}", status.message));
+                print_findings(history, &status, &filter);
                 return Ok(());
             }
             Phase::Undoing | Phase::Undone | Phase::Failed => {
@@ -101,6 +103,7 @@ async fn show_progress(history: History<'_>, release: &Release) -> Result<()> {
                 has_shown_cause = true;
                 if status.phase == Phase::Undone {
                     history.api.host.note(format!("release {name} was undone. Changes to data are not rolled back."));
+                    note_unrestored_routes(history, release).await;
                 }
                 if status.phase.is_final() {
                     return Err(AlreadyPrinted(1).into());
@@ -113,15 +116,32 @@ async fn show_progress(history: History<'_>, release: &Release) -> Result<()> {
 /// Prints the diagnosis of a failed release, the log of the container at fault, and what the release changed.
 async fn explain(history: History<'_>, status: &Status, filter: &Filter) {
     let host = &history.api.host;
-    for finding in &status.findings {
-        filter.text(&finding.message).lines().for_each(|line| host.note(line));
-    }
+    print_findings(history, status, filter);
     if let Some(container) = &status.failed_container {
         print_log(history, container, filter).await;
     }
     if !status.changes.is_empty() {
         host.note("the release:");
         status.changes.iter().for_each(|change| host.note(format!("  {change}")));
+    }
+}
+
+/// Ends the output of an undone release with its Gateway API routes, which were applied before it started.
+async fn note_unrestored_routes(history: History<'_>, release: &Release) {
+    let routes = history.record(release).await.ok().flatten().unwrap_or_default().routes;
+    let routes = Vec::from_iter(routes.iter().filter(|it| it.released_kind().is_none()).map(ToString::to_string));
+    if !routes.is_empty() && release.spec.rollback_to.is_none() {
+        history.api.host.note(format!(
+            "Warning: the undo did not restore {}. If you changed a route, its site may still be down: fix the route, and \
+             deploy again.",
+            routes.join(", ")
+        ));
+    }
+}
+
+fn print_findings(history: History<'_>, status: &Status, filter: &Filter) {
+    for finding in &status.findings {
+        filter.text(&finding.message).lines().for_each(|line| history.api.host.note(line));
     }
 }
 

@@ -1,6 +1,7 @@
 //! Returns a project to an earlier release, by creating a new release with the same objects.
 
 use super::history::{History, Waivers, author, next_number};
+use super::kept_access::{AccessChoice, keep_access, with_removed_ingresses};
 use super::kept_values::{Keep, RevertedValues, configs, sets_variable};
 use super::verdict::verify_release;
 use super::{DATA_NOTE, diff, numbered, progress};
@@ -37,6 +38,8 @@ pub struct RollbackOptions {
     pub kept_variables: Vec<String>,
     /// Variables that get their old values, even if the other secrets keep their current ones.
     pub restored_variables: Vec<String>,
+    /// True to give the sites their old access rules without asking, even if that removes a password or an allowlist.
+    pub restores_access: bool,
     /// How long a crash or a rise in errors can still undo the rollback. By default, a rollback is observed only if it
     /// restores old secrets.
     pub observe: Option<Duration>,
@@ -67,6 +70,7 @@ impl Default for RollbackOptions {
             secrets: SecretChoice::Ask,
             kept_variables: Vec::new(),
             restored_variables: Vec::new(),
+            restores_access: false,
             observe: None,
             dry_run: false,
             allow_volume_change: false,
@@ -78,8 +82,18 @@ impl RollbackOptions {
     /// Returns whether a rollback that is already in progress treats the secrets as these options ask.
     fn agrees_with(&self, other: &Release) -> bool {
         let keeps_values = self.secrets == SecretChoice::Keep || !self.kept_variables.is_empty();
-        let restores_values = self.secrets == SecretChoice::Restore || !self.restored_variables.is_empty();
+        let restores_values =
+            self.secrets == SecretChoice::Restore || !self.restored_variables.is_empty() || self.restores_access;
         if other.metadata.annotations.contains_key(KEEPS_VALUES) { !restores_values } else { !keeps_values }
+    }
+
+    /// A caller that has already decided about secrets does not expect a question.
+    fn access(&self) -> AccessChoice {
+        match self.secrets {
+            _ if self.restores_access => AccessChoice::Restore,
+            SecretChoice::Ask if !self.dry_run => AccessChoice::Ask,
+            _ => AccessChoice::Keep,
+        }
     }
 
     fn keep(&self, secrets: bool) -> Keep<'_> {
@@ -96,6 +110,8 @@ struct RollbackPlan {
     is_edited: bool,
     /// Says which secrets are kept.
     note: Option<String>,
+    /// Says which sites keep their access rules.
+    access_note: Option<String>,
     /// Says which secrets get their old values.
     warning: Option<String>,
 }
@@ -136,17 +152,27 @@ impl RollbackPlan {
         let reverted = RevertedValues::find(if is_aborting { &running } else { &live }, &record);
         let undecided = &reverted.secrets(options.keep(true)).kept - &reverted.secrets(options.keep(false)).kept;
         let keep = options.keep(wants_to_keep(&history.api.host, &undecided, number, options)?);
-        let is_edited = reverted.keep(&mut record, keep) || has_moved_configs;
+        let current =
+            if is_aborting { running.clone() } else { with_removed_ingresses(history, &live, &record).await? };
+        let access_note = keep_access(&history.api.host, &current, &running, &mut record, options.access())?;
+        let is_edited = reverted.keep(&mut record, keep) || has_moved_configs || access_note.is_some();
         if is_edited {
             history.api.require_0_1_5("a rollback that keeps current values").await?;
         }
-        let mut plan = RollbackPlan { changes: diff::of_rollback(&live, &record), is_edited, ..Self::default() };
+        // The record may have gained a password Secret.
+        let live = if access_note.is_some() { history.live_objects(&record).await? } else { live };
+        let is_futile = !is_aborting && !options.dry_run && !diff::has_effect(&live, &record);
+        if is_futile && let Some(note) = &access_note {
+            return Err(Error::Refused(format!("nothing was rolled back, because {note}")));
+        }
+        let changes = diff::of_rollback(&live, &record);
+        let mut plan = RollbackPlan { changes, is_edited, access_note, ..Self::default() };
         let secrets = reverted.secrets(keep);
         if !secrets.kept.is_empty() {
             let kept = listed(&secrets.kept);
             let remedy = "To get the old values back, repeat this command with --restore-secrets, or with \
                  --restore-variable NAME for one variable";
-            if !is_aborting && !options.dry_run && !diff::has_effect(&live, &record) {
+            if is_futile {
                 return Err(Error::Refused(format!(
                     "nothing was rolled back: release {number} differs only in secrets, which keep their current \
                      values because the old ones may have been revoked: {kept}. {remedy}"
@@ -188,6 +214,7 @@ impl RollbackPlan {
 
     fn show(&self, host: &Host) {
         self.changes.iter().for_each(|line| host.show(&format!("  {line}")));
+        self.access_note.iter().for_each(|text| host.note(format!("note: {text}")));
         self.note.iter().chain(&self.warning).for_each(|text| host.note(text));
     }
 }
@@ -238,11 +265,16 @@ pub async fn rollback(
 ) -> Result<()> {
     let host = &history.api.host;
     history.api.announce(history.namespace, &[]);
+    // The releases from this number on started while this command was running.
+    let mut first_concurrent = None;
     loop {
         let all = history.list().await?;
+        let first_concurrent = *first_concurrent.get_or_insert(next_number(&all));
         let unfinished: Vec<&Release> = all.iter().filter(|release| !release.phase().is_final()).collect();
         // During an incident, two people often run the same command.
-        if let Some(other) = unfinished.last().filter(|other| other.phase() != Phase::Undoing)
+        if let Some(other) =
+            all.last().filter(|other| !other.phase().is_final() || other.spec.number >= first_concurrent)
+            && !matches!(other.phase(), Phase::Undoing | Phase::Undone | Phase::Failed)
             && let Some(target) = other.spec.rollback_to
             && options.number.is_none_or(|number| number == target)
             && !options.waivers.no_site_checks
@@ -288,8 +320,8 @@ pub async fn rollback(
     }
 }
 
-/// Starts a rollback to `target` that keeps the current secrets, and does not wait for it. Returns the note that lists
-/// those secrets, if any have changed.
+/// Starts a rollback to `target` that keeps the current secrets, and does not wait for it. Returns the notes that list
+/// the secrets and access rules that it keeps, if any have changed.
 ///
 /// The rollback becomes release `number`, so it cannot override a release that the user has not seen. A dry run fails for
 /// the same reasons as a real one.
@@ -312,7 +344,8 @@ pub async fn start_rollback(
     if !is_dry_run {
         plan.start(history, target, number, &options).await?.ok_or_else(|| Error::Conflict(busy()))?;
     }
-    Ok(plan.note)
+    let notes = Vec::from_iter(plan.access_note.map(|text| format!("note: {text}")).into_iter().chain(plan.note));
+    Ok((!notes.is_empty()).then(|| notes.join("\n")))
 }
 
 /// Waits for a rollback, and then checks its sites as a deploy does.
@@ -329,7 +362,19 @@ async fn conclude(
     let documents =
         record.objects.into_iter().map(|it| Document { origin: it.reference.to_string(), object: it.manifest });
     let documents: Vec<Document> = documents.collect();
-    verify_release(history.api, release, &documents, !waivers.no_site_checks, interrupt).await
+    verify_release(history.api, release, &documents, !waivers.no_site_checks, interrupt).await?;
+    let all = history.list().await?;
+    let mut later = all
+        .iter()
+        .filter(|it| it.spec.number > release.spec.number && !matches!(it.phase(), Phase::Undone | Phase::Failed));
+    match later.find(|it| it.spec.rollback_to.is_some_and(|target| Some(target) != release.spec.rollback_to)) {
+        Some(other) => Err(Error::Conflict(format!(
+            "rollback {} by {} has already replaced this one: see `steer releases`",
+            other.metadata.name,
+            author(other)
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Returns the last release that differs from the current one and was never rolled back. If the workloads were changed

@@ -6,19 +6,18 @@ use std::future::pending;
 use std::sync::Arc;
 use steersman_application::controllers::cluster::api_access::ApiBoard;
 use steersman_application::releases::Inquiry;
-use steersman_diagnosis::{Subject, examine};
+use steersman_diagnosis::examine_release;
 use steersman_projects::diagnosis::ApiReader;
 use steersman_projects::memory::MemoryOutput;
 use steersman_projects::ports::NoImageStore;
 use steersman_projects::{ApiClient, DeployOptions, deploy};
 
-/// Diagnoses failed releases, as a server does.
-async fn answer_inquiries(api: ApiClient, board: Arc<ApiBoard>) {
+/// Diagnoses releases, as a server does.
+pub(super) async fn answer_inquiries(api: ApiClient, board: Arc<ApiBoard>) {
     loop {
-        if let Inquiry::Diagnosis { objects, reply, .. } = board.inquiries().next().await {
+        if let Inquiry::Diagnosis { namespace, objects, reply } = board.inquiries().next().await {
             let reader = ApiReader::new(&api, &api);
-            let diagnosis = examine(&reader, &Subject::Selection(objects), reader.now).await;
-            reply.send(diagnosis.findings.iter().map(|finding| format!("{finding:#}")).collect());
+            reply.send(Some(examine_release(&reader, &namespace, objects, reader.now).await));
         }
     }
 }
@@ -59,12 +58,10 @@ fn releases_within_one_second_are_told_apart() {
         let change = text.lines().find(|line| line.contains("Change:")).unwrap_or_default();
         assert!(change.contains(r#"from "web:2" to "web:broken""#), "{text}");
         assert!(change.contains(&format!("in release shop-{number},")), "{text}");
-        for (_, undo) in text.lines().filter_map(|line| line.split_once("(undo of release ")) {
-            let (undone, author) = undo.split_once(')').expect("a number");
-            assert!(author.contains(&format!("in release shop-{undone},")), "{text}");
-        }
+        // The earlier attempts were undone, so they are not offered as causes.
+        let mut other_changes = text.lines().filter(|line| line.contains("another change"));
+        assert!(other_changes.all(|line| !line.contains("broken") && !line.contains("undo of")), "{text}");
     }
-    assert!(printed.iter().any(|text| text.contains("(undo of release")), "{printed:?}");
 }
 
 #[test]

@@ -23,8 +23,8 @@ pub(super) fn check_host_paths(compose: &Compose, intent: &ReconcileOptions) -> 
     if compose.options.node.is_none() {
         if let Some(place) = &compose.translation.host_path {
             compose.host().note(format!(
-                "Warning: {place}: no node was found on this machine, so these paths refer to the pod's node: apply \
-                 the file on a cluster host, or use `configs` and named volumes"
+                "Warning: {place}: the target cluster has no node on this machine, so these paths refer to the pod's \
+                 node: apply the file on a cluster host, or use `configs` and named volumes"
             ));
         }
         return Ok(());
