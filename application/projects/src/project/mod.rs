@@ -2,7 +2,7 @@
 //!
 //! A [`Project`] reads the workloads and pods as `services`. `stage` says how far each has come, `control` stops and
 //! starts containers, `waiting` follows a start to its end, and `ports` reads the reports on published ports.
-//! `published` fails a command whose ports are not served, and `schedules` suspends a stopped service's CronJobs.
+//! `published` fails a command whose ports are not served, and `schedules` suspends and runs a service's CronJobs.
 //! `containers` and `volumes` find the objects of all projects by their Docker names.
 
 pub mod containers;
@@ -10,6 +10,7 @@ pub mod control;
 pub mod created;
 mod migrations;
 mod node_stops;
+mod one_off;
 pub mod ports;
 pub(crate) mod published;
 pub mod schedules;

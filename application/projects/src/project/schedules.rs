@@ -1,12 +1,12 @@
-//! Suspends a service's scheduled commands while the service is stopped.
+//! Suspends a service's scheduled commands while the service is stopped, and runs them on demand.
 
 use super::Project;
 use super::services::{Service, is_running};
 use crate::api::{ApiRequest, MERGE_PATCH, path_of};
-use crate::errors::{Result, WithContext as _};
+use crate::errors::{Error, Result, WithContext as _};
 use serde_json::json;
 use std::collections::BTreeSet;
-use steersman_compose::SERVICE_LABEL;
+use steersman_compose::{OneOffCommand, SERVICE_LABEL, object_name};
 use steersman_domain::{CronJob, Kind};
 
 /// On a CronJob, with the value `true`: it was suspended because its Compose service stopped, and resumes when that
@@ -42,6 +42,45 @@ impl Project {
         let mut running = self.services().await?;
         running.retain(|service| workloads.contains(service.name()) && service.staying_pods().any(is_running));
         self.resume_schedules(&running.iter().map(|service| service.name().to_owned()).collect()).await
+    }
+
+    /// Runs a service's schedule now, in a one-off container called `name`. The schedule may be suspended. If
+    /// `is_attached`, the container waits for a client to attach before it starts.
+    ///
+    /// # Errors
+    /// If the service has no such schedule, a scheduled run is in progress, or the server rejects the Job.
+    pub async fn run_schedule(
+        &self,
+        service: &str,
+        schedule: &str,
+        name: &str,
+        command: &OneOffCommand,
+        is_attached: bool,
+    ) -> Result<()> {
+        let cron_job = self.find_schedule(service, schedule).await?;
+        if let Some(run) = cron_job.status.active.first() {
+            return Err(Error::Refused(format!(
+                "the schedule {schedule} is already running: wait for it, or stop it with `steer delete job/{} -n {}`",
+                run.name, self.namespace
+            )));
+        }
+        self.create_one_off(service, name, cron_job.spec.job_template.spec, command, is_attached).await
+    }
+
+    async fn find_schedule(&self, service: &str, schedule: &str) -> Result<CronJob> {
+        let workload = object_name(service);
+        let prefix = format!("{workload}-");
+        let mut names = Vec::new();
+        for cron_job in self.list::<CronJob>().await? {
+            let is_of_service = cron_job.metadata.labels.get(SERVICE_LABEL).is_some_and(|name| *name == workload);
+            let Some(name) = cron_job.metadata.name.strip_prefix(&prefix).filter(|_| is_of_service) else { continue };
+            if object_name(name) == object_name(schedule) {
+                return Ok(cron_job);
+            }
+            names.push(name.to_owned());
+        }
+        let others = if names.is_empty() { String::new() } else { format!(", only {}", names.join(", ")) };
+        Err(Error::NotFound(format!("service {service} has no schedule {schedule} in the cluster{others}")))
     }
 
     async fn schedules_of(&self, workloads: &BTreeSet<String>) -> Result<Vec<CronJob>> {

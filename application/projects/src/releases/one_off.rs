@@ -4,18 +4,11 @@ use super::guard::releases_of;
 use super::history::History;
 use super::kept_values::{Keep, RevertedValues};
 use super::numbered;
-use crate::api::{ApiRequest, encode, path_of};
 use crate::errors::{Error, Result};
 use crate::project::Project;
-use serde_json::json;
 use steersman_application::releases::{Entry, KEEPS_VALUES, Record, Release, current};
-use steersman_compose::{
-    CURRENT_EDITION, EDITION, ONE_OFF, OneOffCommand, PROJECT_LABEL, SERVICE_KEY, SERVICE_LABEL, add_secret_variables,
-    object_name, one_off_policy, one_off_template, policy_name, project_label,
-};
-use steersman_domain::compose::AWAIT_ATTACH;
-use steersman_domain::compose::variables::SALT;
-use steersman_domain::{Job, Kind, PodTemplateSpec, Shared};
+use steersman_compose::{OneOffCommand, object_name};
+use steersman_domain::{JobSpec, PodTemplateSpec, Shared};
 
 /// A project that has a current release.
 pub struct ReleasedProject {
@@ -46,63 +39,9 @@ impl ReleasedProject {
             .pointer("/spec/template")
             .ok_or_else(|| Error::NotFound("the released service has no pod template".to_owned()))?;
         let template: PodTemplateSpec = serde_json::from_str(&template.to_string())?;
-        let job_name = object_name(name);
-        let mut template = one_off_template(&template, &job_name, command);
-        if is_attached {
-            template.metadata.annotations.insert(AWAIT_ATTACH, "true".into());
-        }
-        self.store_variables(&mut template, &job_name, command).await?;
-        self.copy_policy(service, name).await?;
-
-        let mut job = Job::default();
-        job.metadata.name = job_name.as_str().into();
-        job.metadata.labels.insert(PROJECT_LABEL, project_label(&self.project.name).into());
-        job.metadata.labels.insert(SERVICE_LABEL, job_name.into());
-        job.metadata.annotations.insert(ONE_OFF, service.into());
-        job.metadata.annotations.insert(SERVICE_KEY, name.into());
-        job.metadata.annotations.insert(EDITION, CURRENT_EDITION.into());
-        job.spec.backoff_limit = Some(0);
-        job.spec.template = Shared::new(template);
-        let call = ApiRequest::post(path_of(Kind::Job, Some(&self.project.namespace)), &json!(job));
-        self.project.api.json(call.idempotent().query("fieldManager", "steer")).await.map(drop)
-    }
-
-    /// Gives the Job a copy of its service's NetworkPolicy, which does not select the Job's pod. The copy has the labels
-    /// of the Job, so it is removed with it.
-    async fn copy_policy(&self, service: &str, name: &str) -> Result<()> {
-        let api = &self.project.api;
-        let mut policies = "/apis/networking.k8s.io/v1/namespaces/".to_owned();
-        encode(&self.project.namespace, &mut policies);
-        let path = |owner: &str| format!("{policies}/networkpolicies/{}", policy_name(owner));
-        let Some(policy) = api.find(ApiRequest::get(path(service))).await? else { return Ok(()) };
-        // A Job that was deleted by hand leaves its policy behind, so the name may be taken.
-        let copy = one_off_policy(&policy, &self.project.name, name);
-        let call = ApiRequest::patch(path(name), "application/apply-patch+yaml", &copy);
-        api.json(call.idempotent().query("fieldManager", "steer").query("force", "true")).await.map(drop)
-    }
-
-    /// Adds the command's own variables to its pod. Their Secret has the labels of the Job, so it is removed with it.
-    async fn store_variables(
-        &self,
-        template: &mut PodTemplateSpec,
-        job_name: &str,
-        command: &OneOffCommand,
-    ) -> Result<()> {
-        let Project { api, name, namespace } = &self.project;
-        let container = template
-            .spec
-            .containers
-            .first_mut()
-            .ok_or_else(|| Error::NotFound("the released service has no container".to_owned()))?;
-        let salt = api.host.workspace.random_text()?;
-        let secret = add_secret_variables(Shared::make_mut(container), job_name, &command.variables, &salt);
-        let Some(mut secret) = secret else { return Ok(()) };
-        // The next deploy must not take this salt for the project's.
-        secret.metadata.annotations.remove(SALT);
-        secret.metadata.labels.insert(PROJECT_LABEL, project_label(name).into());
-        secret.metadata.labels.insert(SERVICE_LABEL, job_name.into());
-        let call = ApiRequest::post(path_of(Kind::Secret, Some(namespace)), &json!(secret));
-        api.json(call.idempotent().query("fieldManager", "steer")).await.map(drop)
+        let mut job = JobSpec::default();
+        job.template = Shared::new(template);
+        self.project.create_one_off(service, name, job, command, is_attached).await
     }
 
     /// Returns a service's workload. A rollback contains no Jobs, so those come from the release that it returned to.

@@ -136,6 +136,44 @@ fn a_schedule_that_someone_else_suspended_does_not_resume_with_its_service() {
 }
 
 #[test]
+fn a_schedule_runs_on_demand_unless_a_scheduled_run_is_in_progress() {
+    let scenario = async |env: &mut TestEnv| {
+        let schedules = "{New_Year: {cron: '0 3 1 1 *', command: tick twice, timeout: 2m}, \
+                         hang: {cron: '* * * * *', command: wait}}";
+        let compose = format!(
+            "services: {{db: {{image: 'web:1'}}, web: {{image: 'web:1', x-steersman: {{schedules: {schedules}}}}}}}"
+        );
+        let api = client(env, &compose, &Arc::default());
+        release(&api).await.expect("released");
+        let project =
+            steersman_projects::project::Project { api: api.clone(), name: "shop".into(), namespace: "shop".into() };
+        let run =
+            async |service, schedule| project.run_schedule(service, schedule, "now", &<_>::default(), false).await;
+
+        let error = run("web", "yearly").await.expect_err("there is no such schedule");
+        assert_eq!(error.to_string(), "service web has no schedule yearly in the cluster, only hang, new-year");
+        let error = run("db", "hang").await.expect_err("the schedule belongs to another service");
+        assert_eq!(error.to_string(), "service db has no schedule hang in the cluster");
+        api.host.clock.sleep(Duration::from_secs(70)).await;
+        let error = run("web", "hang").await.expect_err("runs must not overlap");
+        assert!(error.to_string().contains("steer delete job/web-hang-"), "{error}");
+
+        run("web", "New_Year").await.expect("started");
+        let job = get(&api, "/apis/batch/v1/namespaces/shop/jobs/now", "/spec").await;
+        assert_eq!(job["template"]["spec"]["containers"][0]["args"], serde_json::json!(["tick", "twice"]));
+        assert_eq!(job["activeDeadlineSeconds"], 120);
+        let services = project.services().await.expect("listed");
+        assert!(services.iter().any(|service| service.name() == "now" && service.one_off_of() == Some("web")));
+        // The cluster never becomes idle while a schedule is active.
+        for name in ["web-new-year", "web-hang"] {
+            let path = format!("/apis/batch/v1/namespaces/shop/cronjobs/{name}");
+            api.json(ApiRequest::delete(path, &serde_json::json!({}))).await.expect("deleted");
+        }
+    };
+    check(Setup { life, ..Setup::default() }, scenario, |_| {});
+}
+
+#[test]
 fn neither_a_release_nor_a_rollback_changes_maintenance_mode() {
     let scenario = async |env: &mut TestEnv| {
         let output = Arc::<MemoryOutput>::default();

@@ -35,6 +35,9 @@ pub(super) struct Run {
     /// Override the image's entrypoint
     #[arg(long, value_name = "COMMAND")]
     entrypoint: Option<String>,
+    /// Run this schedule of the service now, with the command and timeout that it has in the cluster
+    #[arg(long, value_name = "NAME", conflicts_with = "entrypoint")]
+    schedule: Option<String>,
     /// Set an environment variable for the command; can be repeated
     #[arg(short, long = "env", value_name = "NAME[=VALUE]")]
     environment: Vec<String>,
@@ -68,9 +71,12 @@ impl Run {
         let (key, _) = service_and_command(&self.words);
         let name = self.name.clone().map_or_else(|| generated_name(key), Ok)?;
         let streams = if self.detach { Streams::default() } else { self.streams.streams() };
-        let (project, started) = match flags.released(key).await? {
-            Some(released) => Box::pin(self.create_in_release(released, key, &name, streams)).await?,
-            None => Box::pin(self.create_from_files(flags, key, &name, streams, images)).await?,
+        let (project, started) = if let Some(schedule) = &self.schedule {
+            Box::pin(self.create_from_schedule(flags, schedule, &name, streams)).await?
+        } else if let Some(released) = flags.released(key).await? {
+            Box::pin(self.create_in_release(released, key, &name, streams)).await?
+        } else {
+            Box::pin(self.create_from_files(flags, key, &name, streams, images)).await?
         };
 
         OneOff { project, name, streams, is_detached: self.detach, is_removed: self.rm, prints_id: false }
@@ -114,39 +120,60 @@ impl Run {
         let project = &released.project;
         let release = &released.release.metadata.name;
         project.api.announce(&project.namespace, &[]);
+        if let Some(flag) = self.local_flag() {
+            bail!("{flag} cannot be used here, because one-off commands run with the settings of release {release}");
+        }
+        check_name_is_free(project, name).await?;
+
+        released.start(key, name, &self.command(streams)?, !self.detach).await?;
+        out::eprintln(format!("running with the image and variables of release {release}"));
+        Ok((released.project, wait_for_start(name)))
+    }
+
+    /// Creates the container from a schedule's CronJob, and leaves everything else alone. Returns the wait for its start.
+    async fn create_from_schedule(
+        &self,
+        flags: &ProjectFlags,
+        schedule: &str,
+        name: &str,
+        streams: Streams,
+    ) -> anyhow::Result<(Project, Wait)> {
+        let (key, arguments) = service_and_command(&self.words);
+        ensure!(arguments.is_empty(), "--schedule runs the schedule's own command, so specify only the service");
+        if let Some(flag) = self.local_flag() {
+            bail!("{flag} cannot be used with --schedule, which runs with the settings in the cluster");
+        }
+        let project = flags.in_cluster(key).await?.context("there is no cluster: start the project first")?;
+        project.api.announce(&project.namespace, &[]);
+        check_name_is_free(&project, name).await?;
+
+        project.run_schedule(key, schedule, name, &self.command(streams)?, !self.detach).await?;
+        Ok((project, wait_for_start(name)))
+    }
+
+    /// Returns a flag that works only for a container from the local files.
+    fn local_flag(&self) -> Option<&'static str> {
         let own_flags = [
             ("--user", self.user.is_some()),
             ("--volume", !self.volumes.is_empty()),
             ("--publish", !self.publish.is_empty()),
             ("--service-ports", self.service_ports),
         ];
-        let own_flag = own_flags.into_iter().find(|(_, is_set)| *is_set).map(|(flag, _)| flag);
-        if let Some(flag) = own_flag.or(self.start.local_flag()) {
-            bail!("{flag} cannot be used here, because one-off commands run with the settings of release {release}");
-        }
-        check_name_is_free(project, name).await?;
+        own_flags.into_iter().find(|(_, is_set)| *is_set).map(|(flag, _)| flag).or(self.start.local_flag())
+    }
 
+    fn command(&self, streams: Streams) -> anyhow::Result<OneOffCommand> {
         let assignments = self.environment.iter().filter_map(|written| assignment(written));
         let variables =
             assignments.filter_map(|it| it.split_once('=').map(|(name, value)| (name.into(), value.into())));
-        let command = OneOffCommand {
+        Ok(OneOffCommand {
             entrypoint: self.entrypoint.as_deref().map(split_command).transpose().context("--entrypoint")?,
             arguments: service_and_command(&self.words).1.to_vec(),
             variables: variables.collect(),
             working_dir: self.workdir.clone(),
             has_input: streams.has_input,
             has_terminal: streams.has_terminal,
-        };
-        released.start(key, name, &command, !self.detach).await?;
-        out::eprintln(format!("running with the image and variables of release {release}"));
-        let started = Wait {
-            services: BTreeSet::from([object_name(name)]),
-            until: Until::Started,
-            resting: BTreeSet::new(),
-            ignores_other_services: false,
-            on_stall: OnStall::GiveUp,
-        };
-        Ok((released.project, started))
+        })
     }
 
     /// Returns the project with a further service for the container.
@@ -212,6 +239,16 @@ impl Run {
         service["volumes"] = mounts.into();
         file["services"][key] = service;
         Ok(file)
+    }
+}
+
+fn wait_for_start(name: &str) -> Wait {
+    Wait {
+        services: BTreeSet::from([object_name(name)]),
+        until: Until::Started,
+        resting: BTreeSet::new(),
+        ignores_other_services: false,
+        on_stall: OnStall::GiveUp,
     }
 }
 

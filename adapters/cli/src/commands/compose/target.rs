@@ -207,9 +207,15 @@ impl ProjectFlags {
         self.released.confirm(project, effect).await
     }
 
-    /// Returns the project if it has a current release. An environment's files need not load for that, because a laptop
-    /// may lack production's variables.
+    /// Returns the project if it has a current release.
     pub(super) async fn released(&self, service: &str) -> anyhow::Result<Option<ReleasedProject>> {
+        let Some(project) = self.in_cluster(service).await? else { return Ok(None) };
+        Ok(ReleasedProject::find(project).await?)
+    }
+
+    /// Returns the project if there is a cluster. An environment's files need not load for that, because a laptop may
+    /// lack production's variables.
+    pub(super) async fn in_cluster(&self, service: &str) -> anyhow::Result<Option<Project>> {
         let (input, disk) = self.input(&[service.to_owned()])?;
         let name = match (&self.project_name, steersman_compose::load(&input, &disk)) {
             (Some(name), _) => Some(name.clone()),
@@ -222,7 +228,7 @@ impl ProjectFlags {
             Some(name) => name,
             None => scope::only_project(&api, &self.namespace_of("")).await?.unwrap_or_default(),
         };
-        Ok(ReleasedProject::find(Project { api, namespace: self.namespace_of(&name), name }).await?)
+        Ok(Some(Project { api, namespace: self.namespace_of(&name), name }))
     }
 
     /// Like [`find`](Self::find), for a verb that needs the container of a service.
