@@ -39,8 +39,7 @@ impl ReleasedProject {
             .pointer("/spec/template")
             .ok_or_else(|| Error::NotFound("the released service has no pod template".to_owned()))?;
         let template: PodTemplateSpec = serde_json::from_str(&template.to_string())?;
-        let mut job = JobSpec::default();
-        job.template = Shared::new(template);
+        let job = JobSpec { template: Shared::new(template), ..JobSpec::default() };
         self.project.create_one_off(service, name, job, command, is_attached).await
     }
 
