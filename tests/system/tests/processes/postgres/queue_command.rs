@@ -31,7 +31,7 @@ fn an_operator_sees_and_repairs_a_queue() {
     k.wait_for(TIMEOUT, "jobqueue/mail", "{.status.failed}", "250");
     k.wait_for_output(TIMEOUT, &["get", "jobqueues"], &["FAILED", "mail", "250"]);
     let why = steer.run(&["why"]).stdout;
-    assert!(why.contains("250 jobs ran out of retries") && !why.contains('\u{1b}'), "{why}");
+    assert!(why.contains("250 jobs failed and will not be retried") && !why.contains('\u{1b}'), "{why}");
     assert!(k.ok(&["get", "--raw", "/metrics"]).contains(r#"queue="mail",state="failed"} 250"#));
     let table = steer.run(&["queue", "jobs", "mail"]);
     assert!(
