@@ -45,6 +45,7 @@ use nodes::{node_lifecycle::NodeLifecycle, overdue::Overdue, pod_ranges::PodRang
 pub use outcome::{Heal, Note, Outcome};
 pub use ownership::LOST_OWNER;
 pub use reconciler::{Moment, Reconciler};
+pub use releases::{check_routes, route_check_selections};
 use set_aside::{Bounded, SetAside};
 pub use settings::Settings;
 use std::sync::Arc;

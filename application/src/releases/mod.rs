@@ -8,6 +8,8 @@ mod findings;
 mod inquiries;
 mod record;
 mod requests;
+mod route_check;
+mod routes;
 pub(crate) mod sites;
 
 pub use crate::traffic::Count;
@@ -17,6 +19,8 @@ pub use inquiries::{Inquiries, Inquiry, NotVisited, Reply};
 pub(crate) use record::compose_service;
 pub use record::{Entry, KINDS, MAX_RECORD_BYTES, Record, RecordName, Reference, ReleasedKind, TooLarge, content};
 pub use requests::{Flow, GatewayCounts, RequestBoard, RequestSample};
+pub use route_check::{DroppedSite, RouteCheck};
+pub use routes::{GRPC_ROUTES, HTTP_ROUTES, ROUTE_KINDS, RouteChecksums};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 pub use sites::{SITE_CHECKED, SiteCheck};
@@ -54,7 +58,7 @@ pub const KEEPS_VALUES: &str = "steersman.io/keeps-values";
 /// On a Release: a JSON list of the manifests and env files that it was made from. `steer deploy` stops if it cannot
 /// read one of them the next time, instead of removing what the file defined.
 pub const SOURCE_FILES: &str = "steersman.io/source-files";
-/// On a Release: a JSON list of the objects in its manifests that a release cannot undo or delete, such as RoleBindings.
+/// On a Release: a JSON list of the objects in its manifests that the role `edit` cannot release, such as RoleBindings.
 /// The next `steer deploy` uses it to find those that were removed from the files.
 pub const OTHER_OBJECTS: &str = "steersman.io/other-objects";
 /// On a Job's pod template: the UID of the completed Job that it replaces because a dependency got a new volume.
@@ -189,6 +193,9 @@ pub struct Status {
     /// The findings from just before the rollout, which cannot fail the release. They are dropped when it ends.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub known_findings: BTreeSet<FindingKey>,
+    /// The checksums of the Gateway API routes in the saved state, which an undo restores.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub saved_routes: RouteChecksums,
     /// The Services whose requests count: those of the changed workloads and their dependents.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub affected_services: BTreeSet<Str>,

@@ -1,6 +1,7 @@
 //! The objects of a release, and their storage in Secrets.
 
-use super::{Release, WRITTEN_BY};
+use super::{ROUTE_KINDS, Release, WRITTEN_BY};
+use crate::gateway::kind_of;
 use crate::rollout::REVISION;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -9,9 +10,10 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use steersman_domain::compose::variables::is_secret_name;
 use steersman_domain::compose::{PROJECT_LABEL, SERVICE_LABEL};
-use steersman_domain::dynamic::builtin;
+use steersman_domain::dynamic::{DynamicKind, builtin};
 use steersman_domain::network_policy::FALLBACK_POLICY;
 use steersman_domain::object::{DecodeError, from_value};
+use steersman_domain::views::gateway_api::GATEWAY_GROUP;
 use steersman_domain::views::ingress::MAINTENANCE;
 use steersman_domain::{Key, Kind, Object, ObjectMeta, Secret, Str};
 
@@ -37,7 +39,7 @@ pub struct ReleasedKind {
     pub plural: &'static str,
 }
 
-const fn released(
+pub(super) const fn released(
     group: &'static str,
     api_version: &'static str,
     kind: &'static str,
@@ -46,8 +48,9 @@ const fn released(
     ReleasedKind { group, api_version, kind, plural }
 }
 
-/// The kinds of a release, those that others use first. The controller writes them with its own rights, so the list
-/// must stay within the role `edit`. Claims are left out, since an undo must never delete data.
+/// The kinds that any release can have, those that others use first. The controller writes them with its own rights, so
+/// the list must stay within the role `edit`. Claims are left out, since an undo must never delete data. See also
+/// [`ROUTE_KINDS`].
 pub const KINDS: [ReleasedKind; 13] = [
     released("", "v1", "ServiceAccount", "serviceaccounts"),
     released("", "v1", "Secret", "secrets"),
@@ -63,6 +66,22 @@ pub const KINDS: [ReleasedKind; 13] = [
     released("policy", "policy/v1", "PodDisruptionBudget", "poddisruptionbudgets"),
     released("networking.k8s.io", "networking.k8s.io/v1", "Ingress", "ingresses"),
 ];
+
+impl ReleasedKind {
+    /// Returns the [`KINDS`] and the [`ROUTE_KINDS`], in the order in which a release writes them.
+    pub fn all() -> impl Iterator<Item = &'static ReleasedKind> {
+        KINDS.iter().chain(ROUTE_KINDS.iter().map(|(released, _)| released))
+    }
+
+    /// Returns `None` if the kind has a Rust type.
+    fn dynamic(&self) -> Option<DynamicKind> {
+        if self.group == GATEWAY_GROUP {
+            Some(kind_of(self.kind))
+        } else {
+            builtin::find(self.group, self.kind).cloned()
+        }
+    }
+}
 
 /// An object in the namespace of a release.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -89,15 +108,15 @@ impl Reference {
         self.released_kind().is_some_and(|kind| matches!(kind.group, "apps" | "batch"))
     }
 
-    /// Returns its kind, if that is among the [`KINDS`].
+    /// Returns its kind, if a release can contain that kind.
     pub fn released_kind(&self) -> Option<&'static ReleasedKind> {
-        KINDS.iter().find(|released| released.kind == self.kind)
+        ReleasedKind::all().find(|released| released.kind == self.kind)
     }
 
-    /// Returns its key, if its kind is among the [`KINDS`].
+    /// Returns its key, if a release can contain its kind.
     pub fn key(&self, namespace: &str) -> Option<Key> {
-        let ReleasedKind { group, kind, .. } = self.released_kind()?;
-        match builtin::find(group, kind) {
+        let released @ ReleasedKind { group, kind, .. } = self.released_kind()?;
+        match released.dynamic() {
             Some(dynamic) => Some(dynamic.key(namespace, &self.name)),
             None => Some(Key::new(Kind::find(group, kind)?, namespace, &self.name)),
         }
@@ -134,14 +153,14 @@ impl Entry {
     /// Decodes the object, whatever name and namespace its manifest claims.
     ///
     /// # Errors
-    /// When the manifest is malformed, its kind is not among the [`KINDS`], or it would replace a release's record.
+    /// When the manifest is malformed, a release cannot contain its kind, or it would replace a release's record.
     pub fn object(&self, namespace: &str) -> Result<Object, DecodeError> {
         let unknown = || DecodeError(format!("a release cannot include objects of kind {}", self.reference.kind));
-        let ReleasedKind { group, kind, .. } = self.reference.released_kind().ok_or_else(unknown)?;
+        let released @ ReleasedKind { group, kind, .. } = self.reference.released_kind().ok_or_else(unknown)?;
         if *kind == "Secret" && RecordName::of_secret(&self.reference.name).is_some() {
             return Err(DecodeError(format!("{} has a name that is reserved for releases: rename it", self.reference)));
         }
-        let mut object = match builtin::find(group, kind) {
+        let mut object = match released.dynamic() {
             Some(dynamic) => dynamic.object(self.manifest.clone())?,
             None => Object::from_value(Kind::find(group, kind).ok_or_else(unknown)?, self.manifest.clone())?,
         };
@@ -254,7 +273,8 @@ impl Record {
         let objects: Vec<Entry> = entries.map(|entry| Entry { stage: 0, ..entry.clone() }).collect();
         let kept: BTreeSet<&Reference> = objects.iter().map(|entry| &entry.reference).collect();
         let added = running.state().map(|entry| &entry.reference).filter(|reference| !kept.contains(reference));
-        let removed = added.filter(|reference| !reference.holds_variables()).cloned().collect();
+        // A release can list a route without having its manifest, if its author could not change that route.
+        let removed = added.filter(|it| !it.holds_variables() && !self.routes.contains(it)).cloned().collect();
         Record { objects, removed, routes: self.routes.clone(), changes: Vec::new() }
     }
 
@@ -349,7 +369,7 @@ mod tests {
             secret.reference.name = name.to_owned();
             assert_eq!(secret.object("shop").is_err(), is_record, "{name}");
         }
-        for ReleasedKind { kind, plural, .. } in KINDS {
+        for &ReleasedKind { kind, plural, .. } in ReleasedKind::all() {
             let entry = entry(kind, manifest.clone());
             let key = entry.object("shop").unwrap().key();
             assert_eq!((key.namespace.as_str(), key.name.as_str(), key.kind_names().plural), ("shop", "a", plural));

@@ -135,6 +135,8 @@ impl WriteRequest<'_> {
         let errors = if let Some(version) = self.address.wire.custom_version() {
             if old.is_none() && self.address.wire.is(&RELEASE) {
                 object = Box::pin(self.admit_release(object)).await?;
+            } else if self.address.wire.is(&RELEASE) {
+                Box::pin(self.admit_release_routes(&object, old)).await?;
             } else if old.is_none() && self.address.wire.is(&PREVIEW) {
                 Box::pin(self.admit_preview(&object)).await?;
             }

@@ -7,7 +7,7 @@ use crate::server::ApiServer;
 use crate::status::Failure;
 use serde_json::json;
 use steersman_application::client::{ApiError, Client as _, Selection, WriteOptions};
-use steersman_application::releases::{self, KINDS, Phase, RELEASE, Release};
+use steersman_application::releases::{self, KINDS, Phase, RELEASE, ROUTE_KINDS, Release, ReleasedKind};
 use steersman_domain::Object;
 use steersman_domain::dynamic::Dynamic;
 use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;
@@ -21,7 +21,10 @@ impl WriteRequest<'_> {
     /// Completes a new Release with its author, and a rollback with the commit and the images to which it returns.
     pub(super) async fn admit_release(&self, object: Object) -> Result<Object, Failure> {
         let Release { metadata, mut spec, .. } = Release::of(&object);
-        self.require_rights_of_release(&metadata.namespace).await?;
+        for kind in &KINDS {
+            self.require_write_access(kind, &metadata.namespace, "a release needs the role `edit`").await?;
+        }
+        self.admit_release_routes(&object, None).await?;
         self.require_room(&object, MAX_UNFINISHED_RELEASES, "releases in progress", is_unfinished).await?;
         spec.author = self.identity.user.name.to_string();
         if let Some(number) = spec.rollback_to {
@@ -37,6 +40,16 @@ impl WriteRequest<'_> {
         let mut value = Dynamic::of(&object).map(Dynamic::value).unwrap_or_default();
         value["spec"] = json!(spec);
         RELEASE.object(value).map_err(|error| Failure::bad_request(error.to_string()))
+    }
+
+    /// Lets only a user who may change a kind of route set the checksum that allows a release to write it.
+    pub(super) async fn admit_release_routes(&self, new: &Object, old: Option<&Object>) -> Result<(), Failure> {
+        for (kind, annotation) in &ROUTE_KINDS {
+            if new.meta().annotations.get(annotation) != old.and_then(|old| old.meta().annotations.get(annotation)) {
+                self.require_write_access(kind, &new.meta().namespace, "the release includes such a route").await?;
+            }
+        }
+        Ok(())
     }
 
     /// Refuses a new Preview if its namespace has many.
@@ -64,15 +77,13 @@ impl WriteRequest<'_> {
     }
 
     /// The controller writes the objects of a release with its own rights, so the author needs those rights too.
-    async fn require_rights_of_release(&self, namespace: &str) -> Result<(), Failure> {
+    async fn require_write_access(&self, kind: &ReleasedKind, namespace: &str, hint: &str) -> Result<(), Failure> {
         let user = &self.identity.user;
-        for kind in KINDS {
-            for verb in ["create", "update", "delete"] {
-                let attributes =
-                    Attributes { verb, group: kind.group, resource: kind.plural, namespace, ..Attributes::default() };
-                if let Decision::Denied(_) = self.server.decide(user, &attributes).await? {
-                    return Err(user.forbidden(&attributes, "a release needs the role `edit`"));
-                }
+        for verb in ["create", "update", "delete"] {
+            let attributes =
+                Attributes { verb, group: kind.group, resource: kind.plural, namespace, ..Attributes::default() };
+            if let Decision::Denied(_) = self.server.decide(user, &attributes).await? {
+                return Err(user.forbidden(&attributes, hint));
             }
         }
         Ok(())

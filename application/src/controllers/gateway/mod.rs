@@ -80,6 +80,11 @@ pub(super) fn dry_run(snapshot: &Snapshot, ingress: &Key, now: Time) -> Option<E
     ingress::dry_run(&mut View::new(snapshot, ingress, now, None))
 }
 
+/// Returns the problems that the backends of a Gateway API route in a snapshot would have.
+pub(super) fn unresolved_references(snapshot: &Snapshot, route: &Key, now: Time) -> Vec<crate::gateway::Problem> {
+    routes::unresolved_references(&mut View::new(snapshot, route, now, None))
+}
+
 impl Gateways {
     pub(crate) fn new(board: Arc<ApiBoard>) -> Self {
         Gateways { board, ..Gateways::default() }

@@ -52,6 +52,16 @@ pub(super) fn reconcile(view: &mut View<'_>) {
     view.set_shared_status(&route, SharedList::Parents, reports);
 }
 
+/// Returns the problems of a route's backends. There are none if another controller serves the route.
+pub(super) fn unresolved_references(view: &mut View<'_>) -> Vec<Problem> {
+    match view.own::<RouteSpec>() {
+        Some(route) if !attach_to_parents(view, &route, &mut Vec::new()).is_empty() => {
+            rules::compile(view, &route).unresolved
+        }
+        _ => Vec::new(),
+    }
+}
+
 /// Adds the attachments of a route, and returns its parents that belong to this controller. `steer why` gets the reason
 /// for each other parent.
 fn attach_to_parents(

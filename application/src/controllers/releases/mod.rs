@@ -11,13 +11,15 @@
 //!
 //! | Step | Modules |
 //! |---|---|
-//! | Before anything changes | `start` saves the current state. `preflight` tries the new `routing`, and visits and diagnoses what `impact` finds at risk. `pulls` fetches images |
+//! | Before anything changes | `start` saves the current state. `preflight` tries the new `routing` and `gateway_routes`, and visits and diagnoses what `impact` finds at risk. `pulls` fetches images. `dry_run` checks the routes for `steer deploy --dry-run` |
 //! | Writing | `target` has the writes that lead to a state, which are the same for a release, a rollback and an undo |
 //! | Judging | `health` and `restarts` judge the pods, and `diagnosis` looks for new errors. `site_checks` makes `visits` to the `backends` and opens their `gate`, and `requests` compares the visitors' traffic |
 
 mod backends;
 mod diagnosis;
+mod dry_run;
 pub(crate) mod gate;
+mod gateway_routes;
 mod health;
 mod impact;
 mod preflight;
@@ -40,6 +42,7 @@ use super::{Moment, Outcome, Reconciler};
 use crate::client::{ApiError, Part, Write};
 use crate::releases::{RELEASE, RecordName, Release, current};
 use crate::snapshot::Snapshot;
+pub use dry_run::{check_routes, route_check_selections};
 pub(super) use previews::Previews;
 use run::{Memory, Run};
 use serde_json::json;

@@ -3,6 +3,7 @@
 
 use super::backends::{backing_workloads, selected_pods, site_stage};
 use super::diagnosis::{Answer, PendingDiagnosis, live_objects};
+use super::gateway_routes;
 use super::impact::Impact;
 use super::of_project;
 use super::requests::baseline_key;
@@ -11,9 +12,12 @@ use super::target::Target;
 use super::visits::{MAX_IN_FLIGHT, PendingVisit};
 use crate::controllers::Moment;
 use crate::controllers::cluster::api_access::ApiBoard;
+use crate::gateway::Problem;
 use crate::gateway::visit::VisitResult;
 use crate::releases::sites::is_working;
-use crate::releases::{NotVisited, Phase, Reference, Release, RequestSample, SiteCheck, Status, current};
+use crate::releases::{
+    DroppedSite, NotVisited, Phase, Reference, Release, RequestSample, RouteCheck, SiteCheck, Status, current,
+};
 use crate::rollout::has_downtime;
 use crate::snapshot::Snapshot;
 use crate::traffic::Outcome;
@@ -40,8 +44,8 @@ const FATAL_PROBLEMS: [&str; 5] =
 /// The reason why a release would take a site down.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Objection {
-    #[error("the gateway could not serve ingress/{ingress}: {message}")]
-    Unservable { ingress: Str, message: String },
+    #[error("the gateway could not serve {route}: {message}")]
+    Unservable { route: Reference, message: String },
     #[error(
         "the release would stop serving {url}, which answered {requests} requests in the last few minutes: fix the \
          hostname or the path, or confirm with `--drop-host {host}`"
@@ -60,6 +64,8 @@ pub(super) struct Preflight {
     impact: Impact,
     live: Routing,
     planned: Routing,
+    /// A Gateway API route that the release would break.
+    route_problem: Option<(Reference, Problem)>,
     baselines: Vec<Baseline>,
     diagnosis: Option<PendingDiagnosis>,
     /// The monotonic time of its request, until the reply has arrived.
@@ -109,6 +115,7 @@ impl Preflight {
         baselines.truncate(MAX_SITES);
         let live = Routing::live(&target, namespace, snapshot, now.time);
         Preflight {
+            route_problem: gateway_routes::new_problem(&target, snapshot, now.time),
             target,
             impact,
             live,
@@ -222,6 +229,23 @@ impl Preflight {
         asked.chain(self.diagnosis_asked).max()
     }
 
+    /// Returns the results of the checks that need neither a visit nor the gateways' request counts.
+    pub(super) fn route_check(&self, snapshot: &Snapshot) -> RouteCheck {
+        let dropped = self.dropped_sites().map(|site| DroppedSite {
+            url: site.url(),
+            host: site.host.clone(),
+            rule_host: site.rule_host.clone(),
+            ingress: site.ingress.name.as_str().into(),
+            service: format!("{}/{}", site.service.namespace, site.service.name),
+        });
+        let objection = self.check_routes(snapshot).err().map(|objection| objection.to_string());
+        RouteCheck { objection, dropped_sites: dropped.collect() }
+    }
+
+    fn dropped_sites(&self) -> impl Iterator<Item = &Site> {
+        self.live.sites.iter().filter(|site| !self.planned.serves(site))
+    }
+
     /// Refuses routes that the gateway could not serve, unless they have that problem already.
     fn check_routes(&self, snapshot: &Snapshot) -> Result<(), Objection> {
         let known = self.live.entries.iter().flat_map(|entry| &entry.problems);
@@ -229,9 +253,12 @@ impl Preflight {
         for entry in &self.planned.entries {
             let mut fatal = entry.problems.iter().filter(|problem| FATAL_PROBLEMS.contains(&problem.reason.as_str()));
             if let Some(problem) = fatal.find(|problem| !known.contains(problem.message.as_str())) {
-                let ingress = entry.source.name.clone();
-                return Err(Objection::Unservable { ingress, message: problem.message.clone() });
+                let route = Reference::of(&entry.source.key());
+                return Err(Objection::Unservable { route, message: problem.message.clone() });
             }
+        }
+        if let Some((route, problem)) = &self.route_problem {
+            return Err(Objection::Unservable { route: route.clone(), message: problem.message.clone() });
         }
         if let Some((entry, path)) = self.planned.unusable_check_path() {
             return Err(Objection::CheckPath { ingress: entry.source.name.clone(), path: path.clone() });
@@ -251,8 +278,8 @@ impl Preflight {
     fn check_dropped_sites(&self, release: &Release, board: &ApiBoard, now: Duration) -> Result<bool, Objection> {
         // This also starts the sampling for the baseline of the observation.
         let (_, sample) = board.requests().read();
-        let dropped = self.live.sites.iter().filter(|site| !self.planned.serves(site));
-        let mut dropped = dropped.filter(|site| !release.may_drop(&site.host) && !release.may_drop(&site.rule_host));
+        let mut dropped =
+            self.dropped_sites().filter(|site| !release.may_drop(&site.host) && !release.may_drop(&site.rule_host));
         let Some(sample) = sample else { return Ok(dropped.next().is_none() || now >= self.began + SAMPLE_TIMEOUT) };
         for site in dropped {
             let requests = recent_successes(&sample, site);

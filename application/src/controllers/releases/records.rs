@@ -12,9 +12,9 @@ fn secrets<'a>(release: &'a Release, name: RecordName, snapshot: &'a Snapshot) -
     names.map_while(|name| snapshot.get::<Secret>(&release.metadata.namespace, &name).map(|secret| &**secret))
 }
 
-/// Returns a record of a release, if it is complete.
+/// Returns a record of a release, if it is complete and has only the release's own routes.
 pub(super) fn read(release: &Release, name: RecordName, snapshot: &Snapshot) -> Option<Record> {
-    Record::from_secrets(secrets(release, name, snapshot))
+    Record::from_secrets(secrets(release, name, snapshot)).filter(|record| release.authorizes_routes(record, name))
 }
 
 /// Returns the manifests that were sent for this very release. A copy of a Release, as a restore into another

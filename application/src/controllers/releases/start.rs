@@ -3,7 +3,7 @@
 use super::target::{Target, manifest_of};
 use super::{of_project, records};
 use crate::client::Write;
-use crate::releases::{Entry, Phase, Record, RecordName, Release, TooLarge, current};
+use crate::releases::{Entry, Phase, Record, RecordName, Release, RouteChecksums, TooLarge, current};
 use crate::snapshot::Snapshot;
 use steersman_domain::object::DecodeError;
 
@@ -15,8 +15,8 @@ pub(super) enum Start {
     AwaitManifests,
     /// These writes store its records.
     Save(Vec<Write>),
-    /// Its records are stored, and it has this state to reach.
-    Ready(Target),
+    /// Its records are stored, and it has this state to reach. The checksums are for the routes in the saved state.
+    Ready(Target, RouteChecksums),
 }
 
 /// The reason why a release cannot start.
@@ -26,6 +26,8 @@ pub(super) enum Refusal {
     NoSource(u64),
     #[error("one of its objects is malformed: {0}")]
     Malformed(#[from] DecodeError),
+    #[error("its Gateway API routes differ from those that it was created with: update `steer`, and try again")]
+    OtherRoutes,
     #[error(transparent)]
     TooLarge(#[from] TooLarge),
 }
@@ -44,17 +46,16 @@ pub(super) fn next_step(release: &Release, snapshot: &Snapshot) -> Result<Start,
         manifests
     } else {
         let Some(manifests) = records::read_sent(release, snapshot) else { return Ok(Start::AwaitManifests) };
+        if !release.authorizes_routes(&manifests, RecordName::Manifests) {
+            return Err(Refusal::OtherRoutes);
+        }
         manifests
     };
     let namespace = &release.metadata.namespace;
     let target = Target::decode(&manifests, namespace)?;
-    writes.extend(records::save(
-        &state_before(&manifests, namespace, snapshot),
-        release,
-        RecordName::Before,
-        snapshot,
-    )?);
-    Ok(if writes.is_empty() { Start::Ready(target) } else { Start::Save(writes) })
+    let before = state_before(&manifests, namespace, snapshot);
+    writes.extend(records::save(&before, release, RecordName::Before, snapshot)?);
+    Ok(if writes.is_empty() { Start::Ready(target, before.route_checksums()) } else { Start::Save(writes) })
 }
 
 /// Returns whether `release` has to wait for `other`, which is either in progress or pending with a lower number.
@@ -70,7 +71,10 @@ fn of_rollback(number: u64, all: &[Release], snapshot: &Snapshot) -> Option<Reco
     let source = all.iter().find(|other| other.spec.number == number && other.phase() == Phase::Succeeded)?;
     let source = records::read(source, RecordName::Manifests, snapshot)?;
     let running = current(all).and_then(|running| records::read(running, RecordName::Manifests, snapshot));
-    Some(source.for_rollback(&running.unwrap_or_default()))
+    let mut rollback = source.for_rollback(&running.unwrap_or_default());
+    // A client that may change routes sends the objects itself.
+    rollback.remove_gateway_routes();
+    Some(rollback)
 }
 
 /// Returns the present state of all objects that a release may change. It includes changes by hand since the last

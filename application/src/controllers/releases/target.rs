@@ -29,6 +29,8 @@ pub(super) struct Target {
     objects: Vec<Staged>,
     /// The position of each object in `objects`.
     positions: BTreeMap<Key, usize>,
+    /// The positions of the HTTPRoutes and GRPCRoutes.
+    gateway_routes: Vec<usize>,
     removed: Vec<Key>,
     /// The Ingresses and routes, as `KIND/NAMESPACE/NAME`.
     pub(super) routes: Vec<String>,
@@ -114,7 +116,9 @@ impl Target {
         let removed = record.removed.iter().filter_map(|reference| reference.key(namespace)).collect();
         let routes = record.routes.iter().map(|Reference { kind, name }| format!("{kind}/{namespace}/{name}"));
         let positions = objects.iter().enumerate().map(|(position, staged)| (staged.object.key(), position)).collect();
-        Ok(Target { objects, positions, removed, routes: routes.collect(), changes: record.changes.clone() })
+        let gateway_routes = (0..objects.len()).filter(|it| record.objects[*it].reference.is_gateway_route()).collect();
+        let changes = record.changes.clone();
+        Ok(Target { objects, positions, gateway_routes, removed, routes: routes.collect(), changes })
     }
 
     /// Returns the objects of this state, each with its stage.
@@ -124,6 +128,11 @@ impl Target {
 
     pub(super) fn objects(&self) -> impl Iterator<Item = &Object> {
         self.staged().map(|(_, object)| object)
+    }
+
+    /// Returns its HTTPRoutes and GRPCRoutes.
+    pub(super) fn gateway_routes(&self) -> impl Iterator<Item = &Object> {
+        self.gateway_routes.iter().map(|position| &self.objects[*position].object)
     }
 
     pub(super) fn removed(&self) -> &[Key] {
@@ -195,7 +204,7 @@ impl Target {
             .find(|key| snapshot.object(key).is_none_or(|object| object.meta().is_deleting()))
     }
 
-    /// Returns the writes that the objects of a stage still need, apart from the `held` ones. Services and Ingresses may
+    /// Returns the writes that the objects of a stage still need, apart from the `held` ones. Services and routes may
     /// have been held since an earlier stage.
     pub(super) fn missing(&self, stage: u32, held: &BTreeSet<Key>, stamp: &Stamp, snapshot: &Snapshot) -> Missing {
         let mut missing = Missing::default();
@@ -294,7 +303,7 @@ fn is_workload(kind: Kind) -> bool {
 }
 
 fn can_be_held(object: &Object) -> bool {
-    matches!(object.key().kind_names().kind, "Service" | "Ingress")
+    matches!(object.key().kind_names().kind, "Service" | "Ingress" | "HTTPRoute" | "GRPCRoute")
 }
 
 /// Returns the live object with the wanted content, unless it has that already.

@@ -8,7 +8,7 @@ use crate::controllers::releases::pulls::Pull;
 use crate::controllers::releases::requests::Observation;
 use crate::controllers::releases::site_checks::SiteChecks;
 use crate::controllers::releases::target::Target;
-use crate::releases::{Phase, Release};
+use crate::releases::{Phase, Release, RouteChecksums};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,8 +29,12 @@ pub(in crate::controllers::releases) struct Memory {
     /// True once the snapshot has had all objects of the stage except the `held` ones, so that they need no further
     /// comparison.
     pub(super) is_written: bool,
-    /// The Services and Ingresses that wait for a site check.
+    /// The Services and Ingresses that wait for a site check, and the Gateway API routes that wait for the workloads.
     pub(super) held: BTreeSet<Key>,
+    /// True once all workloads have been ready, so that no Gateway API route has to wait.
+    pub(super) are_routes_due: bool,
+    /// The checksums for the status, which is written later and may need several attempts.
+    pub(super) saved_routes: RouteChecksums,
     pub(super) preflight: Option<Preflight>,
     /// The pulls that the rollout waits for. It is `None` until they are planned.
     pub(super) pulls: Option<Vec<Pull>>,

@@ -112,6 +112,7 @@ impl<'a> Run<'a> {
             let Some(target) = self.await_turn() else { return };
             self.memory.preflight = Some(Preflight::new(Arc::new(target), self.release, self.snapshot, self.now));
         }
+        self.status.saved_routes.clone_from(&self.memory.saved_routes);
         let Some(preflight) = &mut self.memory.preflight else { return };
         match preflight.advance(self.release, self.snapshot, self.board, self.now.monotonic, &mut self.status) {
             Ok(true) => self.enter(Phase::RollingOut, ""),
@@ -123,7 +124,10 @@ impl<'a> Run<'a> {
     /// Returns the state to reach, once it is this release's turn and its records are stored.
     fn await_turn(&mut self) -> Option<Target> {
         match start::next_step(self.release, self.snapshot) {
-            Ok(Start::Ready(target)) => return Some(target),
+            Ok(Start::Ready(target, saved_routes)) => {
+                self.memory.saved_routes = saved_routes;
+                return Some(target);
+            }
             Ok(Start::After(first)) => self.enter(Phase::Pending, &format!("waiting for release {first}")),
             Ok(Start::AwaitManifests) if self.elapsed() < MANIFESTS_TIMEOUT => {}
             Ok(Start::AwaitManifests) => self.refuse("its manifests have not arrived"),
@@ -142,7 +146,10 @@ impl<'a> Run<'a> {
             let target = record.and_then(|record| Target::decode(&record, &self.release.metadata.namespace).ok());
             self.memory.target = target.map(Arc::new);
         }
-        self.memory.target.clone().ok_or_else(|| plain("a Secret that holds the release record is missing".to_owned()))
+        self.memory
+            .target
+            .clone()
+            .ok_or_else(|| plain("a Secret that holds the release record is missing or was replaced".to_owned()))
     }
 
     fn stamp(&self) -> Stamp {

@@ -1,14 +1,16 @@
 //! The rollout of a release, stage by stage.
 
 use super::{Run, Verdict, plain};
+use crate::controllers::releases::gateway_routes;
 use crate::controllers::releases::health::Problem;
 use crate::controllers::releases::pulls::{self, PullsVerdict};
 use crate::controllers::releases::requests::{Observation, Scope};
 use crate::controllers::releases::site_checks::{Progress, SiteChecks, SitesVerdict};
 use crate::controllers::releases::target::{Target, has_mark};
 use crate::releases::{Count, Message, Phase, RecordName, Reference};
+use std::collections::BTreeSet;
 use std::time::Duration;
-use steersman_domain::{Kind, Object};
+use steersman_domain::{Key, Kind, Object};
 
 impl Run<'_> {
     pub(super) fn proceed(&mut self) -> Result<(), Problem> {
@@ -111,7 +113,7 @@ impl Run<'_> {
     /// Writes the objects of the stage, and judges its workloads and its sites. The last stage also deletes the objects
     /// that the project no longer has, once nothing needs them.
     fn write_and_check(&mut self, target: &Target, is_last_stage: bool) -> Result<Verdict, Problem> {
-        let held = self.memory.site_checks.as_ref().map(SiteChecks::held).unwrap_or_default();
+        let held = self.held(target);
         if held != self.memory.held {
             self.memory.held = held;
             self.memory.is_written = false;
@@ -121,6 +123,7 @@ impl Run<'_> {
             return Ok(workloads);
         }
         let are_workloads_ready = is_last_stage && matches!(workloads, Verdict::Ready);
+        self.memory.are_routes_due |= are_workloads_ready;
         let mut is_rolled_out = are_workloads_ready && self.memory.held.is_empty();
         if is_rolled_out {
             let removals = target.removals(&self.stamp(), self.snapshot);
@@ -128,7 +131,7 @@ impl Run<'_> {
             self.outcome.writes.extend(removals);
         }
         let sites = self.check_sites(target, are_workloads_ready, is_rolled_out);
-        if self.memory.site_checks.as_ref().is_some_and(|checks| checks.held() != self.memory.held) {
+        if self.held(target) != self.memory.held {
             self.outcome.requeue_after(Duration::ZERO);
         }
         Ok(match (workloads, sites) {
@@ -141,6 +144,15 @@ impl Run<'_> {
             (Verdict::Ready, SitesVerdict::Waiting(None)) => Verdict::Waiting(plain("checking the sites".to_owned())),
             (workloads, _) => workloads,
         })
+    }
+
+    /// Returns the objects that must not be written yet, because no new pod could take their requests.
+    fn held(&self, target: &Target) -> BTreeSet<Key> {
+        let mut held = self.memory.site_checks.as_ref().map(SiteChecks::held).unwrap_or_default();
+        if !self.memory.are_routes_due {
+            held.extend(gateway_routes::moving_requests(target, self.snapshot));
+        }
+        held
     }
 
     pub(super) fn check_sites(
