@@ -59,3 +59,37 @@ async fn a_namespace_has_a_limited_number_of_unfinished_releases() {
     env.patch(&format!("{RELEASES}/app-1/status"), "merge", &json!({"status": {"phase": "Failed"}})).await.expect(200);
     env.post(RELEASES, &release(21)).await.expect(201);
 }
+
+#[tokio::test]
+async fn only_a_user_who_may_change_routes_can_put_them_in_a_release() {
+    let env = TestEnv::new().await;
+    env.post(KINDS, &json!({})).await.expect(200);
+    bind(&env, "ann", "ClusterRole", "edit").await;
+    let routes = json!({"steersman.io/httproutes": "a"});
+    let mut with_routes = release(1);
+    with_routes["metadata"]["annotations"] = routes.clone();
+    assert!(post_as(&env, "ann", RELEASES, &with_routes).await.failure(403, "Forbidden").contains("httproutes"));
+    env.post(RELEASES, &with_routes).await.expect(201);
+
+    post_as(&env, "ann", RELEASES, &release(2)).await.expect(201);
+    let other = json!({"steersman.io/httproutes": "b"});
+    for (name, annotations, status) in
+        [("app-1", other, 403), ("app-2", routes, 403), ("app-1", json!({"note": "x"}), 200)]
+    {
+        let patch = json!({"metadata": {"annotations": annotations}}).to_string();
+        let request = env.request_as(User::new("ann", &[]), Method::PATCH, &format!("{RELEASES}/{name}"));
+        request.body("application/merge-patch+json", patch).send().await.expect(status);
+    }
+}
+
+#[tokio::test]
+async fn a_route_check_needs_the_right_to_release_in_that_namespace() {
+    let env = TestEnv::new().await;
+    bind(&env, "ann", "ClusterRole", "edit").await;
+    bind(&env, "bob", "ClusterRole", "view").await;
+    let path = |namespace| format!("/apis/steersman.io/v1/namespaces/{namespace}/routechecks");
+    post_as(&env, "bob", &path("default"), &json!({})).await.failure(403, "Forbidden");
+    post_as(&env, "ann", &path("kube-system"), &json!({})).await.failure(403, "Forbidden");
+    post_as(&env, "ann", &path("default"), &json!({"objects": 1})).await.failure(400, "BadRequest");
+    assert_eq!(post_as(&env, "ann", &path("default"), &json!({})).await.expect(200)["droppedSites"], json!([]));
+}

@@ -6,11 +6,10 @@ use crate::routing::path::PathParams;
 use crate::wire::body::Body;
 use bytes::Bytes;
 use flate2::read::GzDecoder;
-use futures_util::stream;
+use futures_util::{TryStreamExt as _, stream};
 use http::{HeaderValue, Method, Response, StatusCode, header};
 use serde_json::{Value, json};
 use std::io::Read as _;
-use steersman_apiserver::access::attributes::{Attributes, Decision};
 use steersman_apiserver::status::Failure;
 use steersman_application::client::ApiError;
 use steersman_application::image_sharing::sent::{LookupPull, Upload};
@@ -46,10 +45,7 @@ impl Call<'_> {
     /// Serves the list, or the step that follows it in the path.
     pub(crate) async fn images(&self, path: &PathParams, body: Body) -> Result<Response<Body>, Failure> {
         let namespace = path.get("namespace");
-        let attributes = Attributes { verb: "create", resource: "pods", namespace, ..Attributes::default() };
-        if let Decision::Denied(reason) = self.server().decide(self.user, &attributes).await? {
-            return Err(self.user.forbidden(&attributes, &reason));
-        }
+        self.require_in_namespace("create", "", "pods", namespace).await?;
         if steersman_domain::names::label(namespace).is_err() {
             return Err(Failure::bad_request(format!("{namespace:?} is not a valid namespace name")));
         }
@@ -59,7 +55,25 @@ impl Call<'_> {
             (false, "") => images.list().await.map(|list| json!(list)),
             (false, "used") => images.in_use().await.map(|names| names.iter().map(ToString::to_string).collect()),
             (false, "details") => images.details(self.query.get("id")).await.map(|details| json!(details)),
-            (true, "begin") => images.begin(&read_upload(body).await?).await.map(|begun| json!(begun)),
+            (false, "describe") => images.describe_own(self.query.get("name")).await.map(|image| json!(image)),
+            (false, "blob") => {
+                let chunks =
+                    images.download(self.query.get("name"), self.query.get("digest")).await.map_err(failure)?;
+                let mut response = Response::new(Body::stream(chunks.err_into()));
+                response
+                    .headers_mut()
+                    .insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+                return Ok(response);
+            }
+            (true, "begin") => {
+                let parent = match images.previewed_namespace().await {
+                    Some(parent) if self.require_in_namespace("create", "", "pods", &parent).await.is_ok() => {
+                        Some(parent)
+                    }
+                    Some(_) | None => None,
+                };
+                images.begin(&read_upload(body).await?, parent.as_deref()).await.map(|begun| json!(begun))
+            }
             (true, "write") => {
                 let blob = ImageBlob::new(self.query.get("digest"), self.byte_count("size")?);
                 let offset = self.byte_count("offset")?;

@@ -113,7 +113,7 @@ impl Call<'_> {
         if record.in_use(Setting::Acme).is_empty() { Vec::new() } else { orders }
     }
 
-    async fn list_into(&self, snapshot: &mut Snapshot, selections: Vec<Selection>) -> Result<(), Failure> {
+    pub(super) async fn list_into(&self, snapshot: &mut Snapshot, selections: Vec<Selection>) -> Result<(), Failure> {
         for selection in selections {
             self.api().list(&selection).await?.items.iter().for_each(|stored| snapshot.put(stored));
         }

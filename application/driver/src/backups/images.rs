@@ -210,7 +210,7 @@ impl Images<'_> {
         let images = self.of(&image.namespace);
         let mut archive = Buffered { reader: self.store.read_image(&image.snapshot).await?, buffer: BytesMut::new() };
         let upload = Upload { name: image.name.clone(), ..archive.header().await? };
-        let begun = images.begin(&upload).await?;
+        let begun = images.begin(&upload, None).await?;
         let mut missing: BTreeSet<&Str> = begun.missing.iter().map(|missing| &missing.blob.digest).collect();
         for blob in &upload.blobs {
             if missing.is_empty() {

@@ -40,6 +40,13 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         handler: |call, _, _| Box::pin(call.define_releases()),
     },
     Endpoint {
+        paths: &["/apis/steersman.io/v1/namespaces/{namespace}/routechecks"],
+        methods: POST,
+        access: Access::HANDLER,
+        label: ["steersman.io", "v1", "routechecks", ""],
+        handler: |call, path, body| Box::pin(async move { call.check_routes(path.get("namespace"), body).await }),
+    },
+    Endpoint {
         paths: &[
             "/apis/steersman.io/v1/namespaces/{namespace}/logs",
             "/apis/steersman.io/v1/namespaces/{namespace}/logs/{pod}",

@@ -48,6 +48,15 @@ impl NamespaceImages {
     /// Returns the uploaded images among those `in_use`, and the images of releases that were built or loaded on a
     /// trusted node. The newest comes first.
     pub(crate) async fn local_images(&self, in_use: &BTreeSet<ImageReference>) -> Reply<Vec<LocalImage>> {
+        self.find_local(in_use, self.released_names().await?).await
+    }
+
+    /// Returns the uploaded images among those `in_use`, and the `released` ones that a trusted node has not pulled.
+    pub(super) async fn find_local(
+        &self,
+        in_use: &BTreeSet<ImageReference>,
+        released: BTreeSet<Str>,
+    ) -> Reply<Vec<LocalImage>> {
         let inventory = self.trusted_inventory().await?;
         let mut found = Vec::new();
         for (node, held) in inventory.latest().into_values() {
@@ -56,7 +65,7 @@ impl NamespaceImages {
                 found.push(LocalImage { name: name.to_string().into(), node: node.into(), held: held.clone() });
             }
         }
-        for name in self.released_names().await? {
+        for name in released {
             for entry in &inventory.nodes {
                 if found.iter().all(|image| image.name != name)
                     && let Some(held) = self.describe(&entry.node, &name).await.filter(|held| held.image.is_loaded)
@@ -70,7 +79,7 @@ impl NamespaceImages {
     }
 
     /// Returns the pinned names of the images in the namespace's releases.
-    async fn released_names(&self) -> Reply<BTreeSet<Str>> {
+    pub(super) async fn released_names(&self) -> Reply<BTreeSet<Str>> {
         let all = releases(&self.api).await.map_err(super::unavailable)?;
         let images = all.iter().filter(|it| it.metadata.namespace == self.namespace).flat_map(|it| &it.spec.images);
         let names = images.filter_map(|image| pinned_name(&image.name.parse().ok()?, &self.namespace, &image.id));

@@ -100,7 +100,8 @@ impl<'a> ImageInventory<'a> {
         let copying = async {
             let begin = SentCommand::Begin { namespace: self.namespace.into(), blobs: image.blobs.clone(), quota };
             for missing in begin.run::<Vec<MissingBlob>>(self.api, target).await? {
-                within(self.api, target, WORK_TIMEOUT, self.copy_blob(source, target, image, missing.blob)).await?;
+                let copying = self.copy_blob(source, image, missing.blob, target, self.namespace);
+                within(self.api, target, WORK_TIMEOUT, copying).await?;
             }
             SentCommand::Finish { image: image.clone() }.run::<()>(self.api, target).await
         };
@@ -109,11 +110,30 @@ impl<'a> ImageInventory<'a> {
             .map_err(|error| UploadError::Unavailable(format!("cannot copy the image to node {target}: {error}")))
     }
 
-    async fn copy_blob(&self, source: &str, target: &str, image: &HeldImage, blob: ImageBlob) -> Reply<()> {
+    /// Copies those of the `wanted` blobs that are in this inventory to another namespace's upload on the node `target`.
+    pub(super) async fn share(&self, wanted: &[MissingBlob], target: &str, namespace: &str) -> Reply<()> {
+        let images = self.latest();
+        for MissingBlob { blob, .. } in wanted {
+            if let Some((source, image)) = images.values().find(|(_, image)| image.blobs.contains(blob)) {
+                self.copy_blob(source, image, blob.clone(), target, namespace).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies one of an image's blobs from the node `source` to an upload for `namespace` on the node `target`.
+    async fn copy_blob(
+        &self,
+        source: &str,
+        image: &HeldImage,
+        blob: ImageBlob,
+        target: &str,
+        namespace: &str,
+    ) -> Reply<()> {
         let secrets = vec![namespace_secret(self.namespace)];
         let send = ImageCommand::Send { image: image.image.name.clone(), secrets, digest: blob.digest.clone() };
         let mut from = self.api.command_node(source, &send).await.map_err(|error| unreachable(source, error))?;
-        let write = SentCommand::Write { namespace: self.namespace.into(), blob, offset: 0 };
+        let write = SentCommand::Write { namespace: namespace.into(), blob, offset: 0 };
         let mut to = write.open(self.api, target).await?;
         while let StreamOutput::Data(bytes) = from.output.next().await.map_err(|error| unreachable(source, error))? {
             to.input.send(StreamInput::Data(bytes)).await;

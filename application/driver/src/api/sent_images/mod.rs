@@ -6,6 +6,7 @@
 
 mod backup;
 pub(crate) mod command;
+mod download;
 mod in_use;
 mod inventory;
 pub(crate) mod lookup;
@@ -23,13 +24,16 @@ use std::time::Duration;
 use steersman_application::client::{ApiError, Client as _};
 use steersman_application::image_sharing::sent::{Begun, Finished, GRACE_WITHOUT_ROOM, SentImages, Upload, is_garbage};
 use steersman_application::image_sharing::{Suppliers, TRUST_LABEL, TRUSTED};
+use steersman_application::releases::PREVIEW_OF;
 use steersman_domain::ports::{HeldImage, Image, ImageBlob, ImageDetails, ImageOrigin, StreamInput};
-use steersman_domain::sent_images::{IMAGE_QUOTA, UploadError, audience, stored_name, written_name};
+use steersman_domain::sent_images::{IMAGE_QUOTA, MissingBlob, UploadError, audience, stored_name, written_name};
 use steersman_domain::{ImageReference, Key, Kind, MicroTime, Quantity, Str};
 pub use upkeep::keep_up;
 
 /// The quota of a namespace without [`IMAGE_QUOTA`]: ten revisions of a large application, on a small disk.
 const DEFAULT_QUOTA: u64 = 10 << 30;
+/// The time for copying a project's layers to its preview. The client waits only half a minute for the response.
+const SHARING_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum number of blobs of an image: its configuration, and the most layers that a node takes.
 const MAX_BLOBS: usize = 257;
 
@@ -75,8 +79,15 @@ impl NamespaceImages {
         SentCommand::Details { image: image.clone() }.run(&self.api, node).await
     }
 
-    /// Chooses the node for an upload, and reserves the quota there.
-    pub async fn begin(&self, upload: &Upload) -> Reply<Begun> {
+    /// Returns the namespace of the project that this one is a preview of.
+    pub async fn previewed_namespace(&self) -> Option<Str> {
+        let stored = self.api.get(&Key::cluster(Kind::Namespace, &self.namespace)).await.ok()?;
+        stored.object.meta().labels.get(PREVIEW_OF).cloned()
+    }
+
+    /// Chooses the node for an upload, and reserves the quota there. Blobs that the namespace `parent` has are copied
+    /// from there, so the caller must have checked the user's rights in that namespace too.
+    pub async fn begin(&self, upload: &Upload, parent: Option<&str>) -> Reply<Begun> {
         self.check(upload)?;
         let quota = self.quota_for_uploads().await?;
         let mut inventory = self.trusted_inventory().await?;
@@ -90,7 +101,19 @@ impl NamespaceImages {
         {
             missing = begin.run(&self.api, &node).await;
         }
-        Ok(Begun { node, missing: missing? })
+        let mut missing: Vec<MissingBlob> = missing?;
+        if let (Some(parent), false) = (parent, missing.is_empty()) {
+            let sharing = async {
+                let parent = NamespaceImages::new(Arc::clone(&self.api), parent);
+                parent.trusted_inventory().await?.share(&missing, &node, &self.namespace).await
+            };
+            // The client sends whatever is still missing.
+            if let Err(error) = within(&self.api, &node, SHARING_TIMEOUT, sharing).await {
+                tracing::warn!(%error, namespace = %self.namespace, "cannot reuse the project's image layers");
+            }
+            missing = begin.run(&self.api, &node).await?;
+        }
+        Ok(Begun { node, missing })
     }
 
     /// Passes a part of a blob to the node of its upload.
