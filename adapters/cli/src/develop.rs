@@ -6,6 +6,7 @@
 
 mod changes;
 mod containers;
+mod download;
 mod node_dir;
 mod plan;
 mod remote_images;

@@ -88,6 +88,11 @@ impl ApiClient {
         self.transport.send(call).await
     }
 
+    /// Sends a request and returns the response body as it arrives.
+    pub(crate) async fn stream(&self, call: &ApiRequest) -> Result<crate::ports::ByteStream> {
+        self.transport.stream(call).await
+    }
+
     /// Sends a request and parses the response as JSON.
     ///
     /// # Errors

@@ -161,7 +161,7 @@ async fn apply_known(
 }
 
 /// Loads the resource types as soon as they include those of the definitions, or the time is up.
-async fn discover(api: &ApiClient, definitions: &[&Value]) -> Result<Discovery> {
+pub(crate) async fn discover(api: &ApiClient, definitions: &[&Value]) -> Result<Discovery> {
     let deadline = api.host.monotonic() + DEFINITION_TIMEOUT;
     loop {
         let discovery = Discovery::load(api).await?;

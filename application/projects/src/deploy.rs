@@ -3,43 +3,46 @@
 //! The client builds, and makes a `plan` from the dry runs of an apply, in `stages` around the migrations. The controller
 //! of releases writes that plan, judges it and undoes it, so none of that depends on this process.
 
+mod candidate;
 mod changes;
 mod checkout;
+mod dry_run;
 mod images;
 mod leftovers;
 mod migrations;
 mod omissions;
 mod plan;
 mod preview;
+mod promotion;
+mod routes;
 mod stages;
 mod variables;
 
-use crate::api::{ApiClient, ApiRequest, Discovery, path_of};
+use crate::api::ApiClient;
 use crate::apply::project;
 use crate::errors::{Error, Result};
 use crate::host::Host;
-use crate::images::{Builds, build_for_release, keep_builds};
+use crate::images::Builds;
 use crate::maintenance;
 use crate::ports::NodeImages;
 use crate::project::Project;
-use crate::releases::history::{History, Waivers, define_kinds, next_number};
-use crate::releases::progress::{follow, wait_for_earlier_releases};
-use crate::releases::scope::{named_namespace, project_of_folder};
+use crate::releases::history::{Waivers, next_number};
+use crate::releases::progress::follow;
+use crate::releases::scope::project_of_folder;
 use crate::releases::verdict::verify_release;
 use crate::sources::{ComposeOptions, Sources};
 use crate::typed;
+use candidate::Candidate;
 pub use changes::Changes;
 pub use plan::Plan;
-use plan::Planner;
-use preview::Preview;
+pub use promotion::PromotionSource;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
-use steersman_application::releases::{Image, OTHER_OBJECTS, Release, SOURCE_FILES, Spec, preview_namespace};
-use steersman_compose::{Purpose, namespace_of};
-use steersman_domain::{Kind, Namespace};
+use steersman_application::releases::{OTHER_OBJECTS, SOURCE_FILES, Spec};
+use steersman_compose::namespace_of;
 
 const START_FIRST_HINT: &str = "if two copies of a service can share its volumes, which a database cannot, set \
                                 `deploy.update_config.order: start-first` to avoid the downtime";
@@ -80,6 +83,8 @@ pub struct DeployOptions {
     pub dropped_variables: Vec<String>,
     /// The objects that may stay in the cluster although the files no longer have them, such as `rolebinding/bob`.
     pub kept_objects: Vec<String>,
+    /// True to print the plan and run the checks, without building or changing anything.
+    pub dry_run: bool,
 }
 
 impl Default for DeployOptions {
@@ -102,6 +107,7 @@ impl Default for DeployOptions {
             dropped_files: Vec::new(),
             dropped_variables: Vec::new(),
             kept_objects: Vec::new(),
+            dry_run: false,
         }
     }
 }
@@ -162,7 +168,32 @@ pub async fn deploy(
     options: &DeployOptions,
     interrupt: impl Future<Output = ()>,
 ) -> Result<()> {
-    let mut candidate = Box::pin(Candidate::prepare(api, store, options)).await?;
+    let candidate = Box::pin(Candidate::prepare(api, store, options, None)).await?;
+    Box::pin(release(candidate, options, interrupt)).await
+}
+
+/// Like [`deploy()`], but releases the images that another environment is running instead of building any. `store` must
+/// support [`NodeImages::copy_from`].
+///
+/// # Errors
+/// Also when the source has no successful release, or the local files may differ from that release's.
+pub async fn promote(
+    api: &ApiClient,
+    store: &dyn NodeImages,
+    source: PromotionSource<'_>,
+    options: &DeployOptions,
+    interrupt: impl Future<Output = ()>,
+) -> Result<()> {
+    let candidate = Box::pin(Candidate::prepare(api, store, options, Some(source))).await?;
+    Box::pin(release(candidate, options, interrupt)).await
+}
+
+async fn release(
+    mut candidate: Candidate<'_>,
+    options: &DeployOptions,
+    interrupt: impl Future<Output = ()>,
+) -> Result<()> {
+    let Candidate { api, store, .. } = candidate;
     let commit = api.host.workspace.commit(options.folder(&api.host)).await;
     // A plan holds only for the state from which it was made, so a client that loses its turn makes another one.
     let (release, plan) = loop {
@@ -176,9 +207,13 @@ pub async fn deploy(
             observe_seconds: if plan.changes.is_empty() { 0 } else { options.observe.as_secs() },
             ..Spec::default()
         };
+        if options.dry_run {
+            return Box::pin(dry_run::report(candidate.history(), &spec, &plan, options)).await;
+        }
         let files = json!(omissions::source_files(&api.host, options, &candidate.sources)).to_string();
         let others = json!(leftovers::other_objects(&candidate.sources)).to_string();
-        let annotations = [(SOURCE_FILES, files), (OTHER_OBJECTS, others)].into();
+        let mut annotations = plan.record.route_checksums();
+        annotations.extend([(SOURCE_FILES.to_owned(), files), (OTHER_OBJECTS.to_owned(), others)]);
         if let Some(release) = candidate.history().create_annotated(&spec, &options.waivers, annotations).await? {
             break (release, plan);
         }
@@ -203,113 +238,12 @@ pub async fn deploy(
 
 /// Returns the plan that [`deploy()`] would release, without creating a release.
 ///
-/// This is not a dry run. It builds images, starts stopped services, and applies the objects that no release can undo,
+/// Unless [`DeployOptions::dry_run`] is set, it builds images, starts stopped services, and applies the objects that no release can undo,
 /// such as the namespace and volume claims.
 ///
 /// # Errors
 /// When a file has a mistake, a build fails, or the cluster refuses an object.
 pub async fn plan(api: &ApiClient, store: &dyn NodeImages, options: &DeployOptions) -> Result<Plan> {
-    let (plan, _) = Box::pin(Candidate::prepare(api, store, options)).await?.plan(options).await?;
+    let (plan, _) = Box::pin(Candidate::prepare(api, store, options, None)).await?.plan(options).await?;
     Ok(plan)
-}
-
-/// Creates an environment's namespace if it is missing. A user whose grant covers only that namespace may not even look.
-async fn create_namespace(api: &ApiClient, name: &str) -> Result<()> {
-    let collection = path_of(Kind::Namespace, None);
-    match api.json(ApiRequest::get(format!("{collection}/{name}"))).await {
-        Err(error) if error.has_status(404) => {}
-        _ => return Ok(()),
-    }
-    let mut namespace = Namespace::default();
-    namespace.metadata.name = name.into();
-    match api.json(ApiRequest::post(collection, &json!(namespace)).idempotent()).await {
-        Err(error) if !error.has_status(409) => Err(error.context(format!("cannot create the namespace {name}"))),
-        _ => Ok(()),
-    }
-}
-
-/// A project that has been loaded and built, and is ready to be planned.
-struct Candidate<'a> {
-    api: &'a ApiClient,
-    store: &'a dyn NodeImages,
-    sources: Sources,
-    project: String,
-    namespace: String,
-    discovery: Discovery,
-    preview: Option<Preview>,
-    /// The locally built images that the manifests use.
-    pinned: Vec<Image>,
-}
-
-impl<'a> Candidate<'a> {
-    async fn prepare(api: &'a ApiClient, store: &'a dyn NodeImages, options: &DeployOptions) -> Result<Self> {
-        let host = &api.host;
-        let environment = options.compose.environment.as_ref();
-        let requested = named_namespace(api, options.namespace.as_deref());
-        let purpose = if options.preview.is_some() { Purpose::Preview } else { Purpose::Release };
-        let compose = ComposeOptions { purpose, preview: options.preview.clone(), ..options.compose.clone() };
-        let mut sources = Sources::read(host, &options.files, options.recursive, &compose, requested.as_deref())?;
-        let project = options.project_name(host, &sources)?;
-        let mut namespace = options.namespace(&sources, api)?;
-        let shown = options.preview.as_ref().map_or(namespace.clone(), |name| preview_namespace(&namespace, name));
-        api.announce(&shown, &sources.file_names(host, &options.files));
-        omissions::note_override_file(host, options, &sources);
-        let discovery = Discovery::load(api).await?;
-        sources.take_adjacent(host, &discovery, &namespace)?;
-        if environment.is_some_and(|environment| environment.namespace == namespace) {
-            create_namespace(api, &namespace).await?;
-        }
-        define_kinds(api, &namespace).await?;
-        let preview = options.preview.as_deref().map(|name| Preview::new(name, &namespace)).transpose()?;
-        if let Some(preview) = &preview {
-            preview.separate(host, &mut sources)?;
-            preview.check_secrets(api, &sources, &options.shared_files).await?;
-            namespace = preview.provide(api, options.expires).await?;
-        }
-        if let Some(compose) = &mut sources.compose {
-            compose.note_devices();
-            compose.is_followed = true;
-            compose.dropped_files = options.dropped_files.clone();
-        }
-        build_for_release(&mut sources, store, options.builds).await?;
-        let pinned = images::pin_builds(host, &mut sources.manifests, &namespace, store).await?;
-        if let Some(compose) = &sources.compose {
-            images::note_unused_builds(host, compose, store).await;
-        }
-        variables::add_salts(api, &namespace, &mut sources.manifests).await?;
-        variables::add_checksums(&mut sources.manifests);
-        Ok(Candidate { api, store, sources, project, namespace, discovery, preview, pinned })
-    }
-
-    fn history(&self) -> History<'_> {
-        History { api: self.api, namespace: &self.namespace, project: &self.project }
-    }
-
-    /// Waits until no other release is in progress. Returns the plan, and the releases that it follows.
-    async fn plan(&mut self, options: &DeployOptions) -> Result<(Plan, Vec<Release>)> {
-        let api = self.api;
-        let history = History { api, namespace: &self.namespace, project: &self.project };
-        // A preview's volumes are disposable: they start empty, and expire with it.
-        let allows_volume_change = options.allow_volume_change || self.preview.is_some();
-        let preview = self.preview.as_ref();
-        let planner =
-            Planner { api, discovery: &self.discovery, images: self.store, history, preview, allows_volume_change };
-        loop {
-            let earlier = wait_for_earlier_releases(history).await?;
-            checkout::check_commit(&api.host, options, &earlier).await?;
-            Box::pin(omissions::check(history, options, &self.sources, &earlier)).await?;
-            Box::pin(leftovers::check(history, &self.discovery, options, &self.sources, &earlier)).await?;
-            Box::pin(keep_builds(&api.host, &mut self.sources, self.store, options.builds)).await?;
-            if let Some(plan) = Box::pin(planner.plan(&mut self.sources, &earlier)).await? {
-                return Ok((plan, earlier));
-            }
-        }
-    }
-
-    /// Returns the images whose IDs are known, for the release's record.
-    fn known_images(&self) -> Vec<Image> {
-        let of_services = self.sources.compose.iter().flat_map(images::of_services);
-        let known: BTreeSet<Image> = of_services.chain(self.pinned.clone()).collect();
-        known.into_iter().collect()
-    }
 }

@@ -68,7 +68,7 @@ pub mod watchdog;
 
 pub use api::ApiClient;
 pub use apply::{ApplyOptions, apply};
-pub use deploy::{DeployOptions, deploy, plan};
+pub use deploy::{DeployOptions, PromotionSource, deploy, plan, promote};
 pub use environment::Environment;
 pub use errors::{Error, Result};
 pub use host::Host;

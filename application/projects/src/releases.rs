@@ -7,6 +7,7 @@ pub(crate) mod diff;
 pub mod guard;
 pub mod history;
 mod kept_access;
+mod kept_routes;
 mod kept_values;
 pub mod one_off;
 pub(crate) mod progress;

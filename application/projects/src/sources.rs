@@ -73,6 +73,8 @@ pub struct Compose {
     pub translation: Translation,
     /// The images that this command has built or would build, by their names.
     pub built: BTreeMap<ImageReference, Image>,
+    /// The images that services must run, whatever their names refer to in the cluster or its registry.
+    pub(crate) fixed_images: BTreeMap<ImageReference, FixedImage>,
     /// True if the command goes on to show the pods, and with them the warnings of their nodes.
     pub is_followed: bool,
     /// True if the command waits until the services are ready, and names their published ports only then.
@@ -81,6 +83,14 @@ pub struct Compose {
     /// The Compose files of earlier applies that the user has dropped, so that their services are removed.
     pub dropped_files: Vec<PathBuf>,
     disk: ProjectFiles,
+}
+
+/// An image that another environment runs.
+#[derive(Debug)]
+pub(crate) struct FixedImage {
+    pub(crate) id: String,
+    /// The name by which a node that lacks it can get it, which includes the digest of an image from a registry.
+    pub(crate) source: String,
 }
 
 /// The workspace's files, overlaid with contents that exist only in memory.
@@ -257,6 +267,7 @@ impl Compose {
             options,
             translation,
             built: BTreeMap::new(),
+            fixed_images: BTreeMap::new(),
             is_followed: false,
             is_awaited: false,
             pulls_quietly: false,

@@ -3,11 +3,13 @@
 
 mod attached_data;
 mod closing_ports;
+mod dry_run;
 mod explanations;
 mod omissions;
 mod production;
 mod protection;
 mod restarts;
+mod routes;
 mod variables;
 
 use crate::fixture::{Setup, TestEnv, check, slow_to_open};

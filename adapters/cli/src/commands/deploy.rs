@@ -2,15 +2,16 @@
 
 use crate::client::{Api, ClientFlags, TargetFlags};
 use crate::compose_flags::{ComposeFlags, VolumeChangeFlag};
-use crate::host;
+use crate::{environments, host};
+use anyhow::Context as _;
 use clap::Args;
 use std::path::PathBuf;
 use std::time::Duration;
 use steersman_domain::spans;
-use steersman_projects::DeployOptions;
 use steersman_projects::images::Builds;
 use steersman_projects::ports::NodeImages;
 use steersman_projects::releases::history::Waivers;
+use steersman_projects::{DeployOptions, Environment, PromotionSource};
 
 /// The arguments of `deploy`.
 #[derive(Debug, Args)]
@@ -46,6 +47,16 @@ pub struct Deploy {
     /// repeated
     #[arg(long, value_name = "KIND/NAME,...", value_delimiter = ',')]
     keep_object: Vec<String>,
+    /// Print the changes and check whether the cluster would accept them, without building or changing anything
+    #[arg(long, conflicts_with = "preview")]
+    dry_run: bool,
+    /// Promote this environment's current release: deploy its images and files with the target's variables, without
+    /// building. Your checkout must be at that release's commit
+    #[arg(long, value_name = "ENVIRONMENT", value_parser = environments::find, conflicts_with_all = ["preview", "no_build"])]
+    from: Option<Environment>,
+    /// Promote the images even if your files may differ from that release's
+    #[arg(long, requires = "from")]
+    allow_other_files: bool,
     /// Do not build images. Services with `build` run the image that the cluster or its registry already has
     #[arg(long)]
     no_build: bool,
@@ -80,6 +91,11 @@ impl Deploy {
     pub fn client(&self) -> &ClientFlags {
         &self.target.client
     }
+
+    /// Returns whether the images come from another environment.
+    pub fn is_promotion(&self) -> bool {
+        self.from.is_some()
+    }
 }
 
 /// Runs `deploy`. `images` receives the results of builds.
@@ -105,7 +121,19 @@ pub async fn run(deploy: Deploy, images: &dyn NodeImages) -> anyhow::Result<()> 
         dropped_files: deploy.drop_file,
         dropped_variables: deploy.drop_variable,
         kept_objects: deploy.keep_object,
+        dry_run: deploy.dry_run,
         waivers: Waivers { dropped_hosts: deploy.drop_host, no_site_checks: deploy.no_site_checks },
     };
-    Ok(steersman_projects::deploy(&api, images, &options, host::ctrl_c()).await?)
+    let Some(from) = &deploy.from else {
+        return Ok(steersman_projects::deploy(&api, images, &options, host::ctrl_c()).await?);
+    };
+    let flags = ClientFlags { environment: Some(from.clone()), ..ClientFlags::default() };
+    let source_api = Api::new(&flags).with_context(|| format!("cannot connect to {}", from.name))?;
+    let source = PromotionSource {
+        name: &from.name,
+        api: &source_api,
+        namespace: &from.namespace,
+        allow_other_files: deploy.allow_other_files,
+    };
+    Ok(steersman_projects::promote(&api, images, source, &options, host::ctrl_c()).await?)
 }

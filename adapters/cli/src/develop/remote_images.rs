@@ -1,10 +1,11 @@
 //! The images of a namespace, for a machine that has no node of its cluster (ADR 0063).
 
-use super::upload;
+use super::download::Download;
+use super::upload::{self, Blobs};
 use crate::client::{Api, ApiRequest, ClientFlags};
 use crate::errors::tool_error;
 use crate::out;
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use std::io::Read;
 use std::path::Path;
@@ -13,7 +14,7 @@ use steersman_domain::ImageReference;
 use steersman_domain::compose::pinned_name;
 use steersman_domain::ports::{HeldImage, Image, ImageDetails, ImageError};
 use steersman_projects::images::ImageEndpoint;
-use steersman_projects::ports::NodeImages;
+use steersman_projects::ports::{BlobReader, NodeImages};
 use steersman_projects::{Error, Result};
 
 /// The architecture of this machine, as images and nodes name it.
@@ -112,12 +113,34 @@ impl RemoteImages {
             }
             let pinned = pinned.and_then(|name| pinned_name(name, &self.namespace, &held.image.id));
             for stored_name in pinned.iter().map(ToString::to_string).chain([name.to_string()]) {
-                let sent = upload::send(endpoint, &held, &stored_name, Some(&blobs)).await;
+                let sent = upload::send(endpoint, &held, &stored_name, Blobs::Directory(&blobs)).await;
                 sent.with_context(|| format!("cannot send the image {name} to the namespace {}", self.namespace))?;
             }
             images.push(held.image);
         }
         Ok(images)
+    }
+
+    /// Copies an image from another namespace. It downloads only the layers that this namespace lacks, unless the other
+    /// one stores them compressed: their digests in this namespace are then known only after unpacking.
+    async fn copy(&self, source: &dyn BlobReader, image: &HeldImage, name: &ImageReference) -> anyhow::Result<Image> {
+        let endpoint = self.endpoint()?;
+        let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
+        let download = Download { source, image, blobs: directory.path() };
+        let config = download.config().await?;
+        if let Some(of_nodes) = endpoint.list().await?.architecture {
+            let own = &config.architecture;
+            ensure!(own.is_empty() || of_nodes == *own, "it is for {own}, but the nodes are {of_nodes}");
+        }
+        if !download.is_uncompressed(&config) {
+            return Ok(self.load(Box::new(download.archive().await?), name).await?);
+        }
+        let mut copy = image.clone();
+        copy.image.name = name.to_string().into();
+        for stored_name in pinned_name(name, &self.namespace, &image.image.id).iter().chain([name]) {
+            upload::send(endpoint, &copy, &stored_name.to_string(), Blobs::Download(&download)).await?;
+        }
+        Ok(copy.image)
     }
 
     async fn held(&self, name: &ImageReference) -> Result<Option<HeldImage>> {
@@ -166,7 +189,7 @@ impl NodeImages for RemoteImages {
             return Ok(());
         }
         let held = with_id.pop().ok_or_else(|| Error::Conflict(format!("{name} no longer refers to image {id}")))?;
-        upload::send(self.endpoint()?, &held, &further.to_string(), None).await.map_err(tool_error)
+        upload::send(self.endpoint()?, &held, &further.to_string(), Blobs::None).await.map_err(tool_error)
     }
 
     async fn remove(&self, name: &ImageReference) -> Result<bool> {
@@ -177,6 +200,10 @@ impl NodeImages for RemoteImages {
     async fn load(&self, archive: Box<dyn Read + Send>, name: &ImageReference) -> Result<Image> {
         let mut sent = self.send_as(archive, Some(name), Some(name)).await.map_err(tool_error)?;
         sent.pop().ok_or_else(|| Error::Invalid("the archive has no image".to_owned()))
+    }
+
+    async fn copy_from(&self, source: &dyn BlobReader, image: &HeldImage, name: &ImageReference) -> Result<Image> {
+        self.copy(source, image, name).await.map_err(tool_error)
     }
 
     async fn add_layer(&self, _: &ImageReference, _: Vec<u8>, _: &ImageReference) -> Result<Image> {

@@ -2,9 +2,10 @@
 //!
 //! Every request may be repeated, and a later upload continues an interrupted one.
 
+use super::download::Download;
 use crate::client::ApiRequest;
 use crate::out;
-use anyhow::Context as _;
+use anyhow::{Context as _, bail};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -29,7 +30,7 @@ struct Part {
     offset: u64,
 }
 
-fn file_of(blobs: &Path, digest: &str) -> PathBuf {
+pub(super) fn file_of(blobs: &Path, digest: &str) -> PathBuf {
     blobs.join(digest.trim_start_matches("sha256:"))
 }
 
@@ -43,13 +44,21 @@ pub(super) fn architecture(image: &HeldImage, blobs: &Path) -> Option<String> {
     Some(config.architecture).filter(|name| !name.is_empty())
 }
 
-/// Adds an image to a namespace, under `stored_name`. `blobs` is the directory of its blobs, unless the namespace has them
-/// all.
+/// Where an upload finds the blobs that the namespace lacks.
+#[derive(Clone, Copy)]
+pub(super) enum Blobs<'a> {
+    /// The namespace should have all of them.
+    None,
+    Directory(&'a Path),
+    Download(&'a Download<'a>),
+}
+
+/// Adds an image to a namespace, under `stored_name`.
 pub(super) async fn send(
     endpoint: ImageEndpoint<'_>,
     image: &HeldImage,
     stored_name: &str,
-    blobs: Option<&Path>,
+    blobs: Blobs<'_>,
 ) -> anyhow::Result<()> {
     let name = &image.image.name;
     let upload = Upload { name: stored_name.into(), digest: image.image.digest.clone(), blobs: image.blobs.clone() };
@@ -57,7 +66,6 @@ pub(super) async fn send(
     let Begun { node, missing } =
         endpoint.call(ApiRequest::post(endpoint.path("/begin"), &upload).idempotent()).await?;
     if !missing.is_empty() {
-        let blobs = blobs.with_context(|| format!("the layers of {name} were just removed: try again"))?;
         let layers = missing.iter().filter(|missing| missing.blob.digest != image.image.id).count();
         let bytes: u64 = missing.iter().map(|missing| missing.blob.size.saturating_sub(missing.offset)).sum();
         let all = image.blobs.len().saturating_sub(1);
@@ -67,7 +75,17 @@ pub(super) async fn send(
             format!("{:.1} MB", bytes as f64 / 1e6)
         };
         out::eprintln(format!("sending {name}: {layers} of {all} layers, {size}"));
-        send_blobs(endpoint, &node, &missing, blobs).await?;
+        let directory = match blobs {
+            Blobs::None => bail!("the layers of {name} were just removed: try again"),
+            Blobs::Directory(directory) => directory,
+            Blobs::Download(download) => {
+                for missing in &missing {
+                    download.fetch(&missing.blob).await?;
+                }
+                download.blobs
+            }
+        };
+        send_blobs(endpoint, &node, &missing, directory).await?;
     }
     let finish = ApiRequest::post(endpoint.path("/finish"), &upload).query("node", node.as_str()).idempotent();
     for warning in endpoint.call::<Result<Finished, UploadError>>(finish).await??.warnings {

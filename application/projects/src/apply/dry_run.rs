@@ -23,6 +23,11 @@ impl<'a> DryRun<'a> {
         self.0.write(manifest).await
     }
 
+    /// Returns a new object as its manifest has it, without asking the server.
+    pub(crate) fn unchecked(manifest: &Value) -> AppliedObject {
+        AppliedObject { effect: Effect::Created, object: manifest.clone(), earlier: Value::Null, line: String::new() }
+    }
+
     /// Returns a Job as it would be created. The server checks it under another name, since a Job is replaced and
     /// cannot be patched.
     pub(crate) async fn of_job(&self, manifest: &Value) -> Result<AppliedObject> {

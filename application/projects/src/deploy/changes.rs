@@ -81,6 +81,11 @@ impl Changes {
         !self.downtime.is_empty()
     }
 
+    /// Returns one line for each such workload.
+    pub(super) fn downtime(&self) -> impl Iterator<Item = String> {
+        self.downtime.iter().map(|it| format!("downtime for {it}: its old pod stops before the new one starts"))
+    }
+
     /// Returns whether the release changes nothing.
     pub fn is_empty(&self) -> bool {
         self.objects.is_empty()
@@ -107,10 +112,7 @@ impl fmt::Display for Changes {
             }
             write!(f, "\n{line}")?;
         }
-        for workload in &self.downtime {
-            write!(f, "\n  downtime for {workload}: its old pod stops before the new one starts")?;
-        }
-        Ok(())
+        self.downtime().try_for_each(|line| write!(f, "\n  {line}"))
     }
 }
 

@@ -7,17 +7,40 @@ use crate::images::{PinnedImage, note_unused_build, pin_built_image};
 use crate::manifest::{containers, pod_spec};
 use crate::ports::NodeImages;
 use crate::sources::Compose;
+use crate::typed;
 use futures_util::future::join_all;
-use serde::Deserialize;
+use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use steersman_application::releases::Image;
 use steersman_compose::image_name;
+use steersman_domain::ImageReference;
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Container {
-    image: String,
-    image_pull_policy: Option<String>,
+/// A container in a manifest.
+pub(super) struct ContainerImage<'a>(&'a mut Value);
+
+impl ContainerImage<'_> {
+    pub(super) fn image(&self) -> &str {
+        typed::text(&self.0["image"])
+    }
+
+    pub(super) fn is_always_pulled(&self) -> bool {
+        self.0["imagePullPolicy"] == "Always"
+    }
+
+    /// Makes the container run the image with a pinned name.
+    pub(super) fn pin(self, pinned: &ImageReference) {
+        self.0["image"] = pinned.to_string().into();
+        // The tag `latest` may have given the live object the policy `Always`.
+        if self.0["imagePullPolicy"].is_null() {
+            self.0["imagePullPolicy"] = "IfNotPresent".into();
+        }
+    }
+}
+
+/// Returns the containers in the manifests that have an image.
+pub(super) fn container_images(manifests: &mut [Document]) -> impl Iterator<Item = ContainerImage<'_>> {
+    let all = manifests.iter_mut().filter_map(|document| pod_spec(&mut document.object)).flat_map(containers);
+    all.filter(|container| container.get("image").is_some_and(Value::is_string)).map(ContainerImage)
 }
 
 pub(super) fn of_services(compose: &Compose) -> impl Iterator<Item = Image> {
@@ -48,24 +71,23 @@ pub(super) async fn pin_builds(
     manifests: &mut [Document],
     namespace: &str,
     store: &dyn NodeImages,
+    is_dry_run: bool,
 ) -> Result<Vec<Image>> {
     let mut pins: BTreeMap<String, Option<PinnedImage>> = BTreeMap::new();
     let mut always_pulled = BTreeSet::new();
-    for container in manifests.iter_mut().filter_map(|document| pod_spec(&mut document.object)).flat_map(containers) {
-        let Ok(Container { image, image_pull_policy }) = Container::deserialize(&*container) else { continue };
-        if image_pull_policy.as_deref() == Some("Always") {
+    for container in container_images(manifests) {
+        let image = container.image().to_owned();
+        if container.is_always_pulled() {
             if always_pulled.insert(image.clone()) {
                 note_unused_build(host, &image, None, "Push it first, or remove `imagePullPolicy: Always`").await;
             }
             continue;
         }
         if !pins.contains_key(&image) {
-            pins.insert(image.clone(), pin_built_image(host, &image, namespace, store).await?);
+            pins.insert(image.clone(), pin_built_image(host, &image, namespace, store, is_dry_run).await?);
         }
         if let Some(Some(pin)) = pins.get(&image) {
-            container["image"] = pin.pinned.to_string().into();
-            // The tag `latest` may have given the live object the policy `Always`.
-            container["imagePullPolicy"] = image_pull_policy.unwrap_or_else(|| "IfNotPresent".to_owned()).into();
+            container.pin(&pin.pinned);
         }
     }
     Ok(pins.into_iter().filter_map(|(name, pin)| Some(Image { name, id: pin?.id })).collect())

@@ -58,7 +58,9 @@ pub(super) fn is_exposing(document: &Document) -> bool {
 
 /// Returns the value for [`OTHER_OBJECTS`].
 pub(super) fn other_objects(sources: &Sources) -> Vec<OtherObject> {
-    let others = sources.manifests.iter().filter(|document| rank(&document.object).is_none());
+    // A release with routes can be followed by one whose author may not change them.
+    let others =
+        sources.manifests.iter().filter(|it| rank(&it.object).is_none() || reference(&it.object).is_gateway_route());
     others.map(OtherObject::of).filter(|object| object.reference.kind != "Namespace").collect()
 }
 
@@ -70,8 +72,14 @@ async fn last_applied(history: History<'_>, earlier: &[Release]) -> Result<Vec<O
     // A release without the annotation has recorded only its routes.
     let Some(running) = current(earlier) else { return Ok(Vec::new()) };
     let routes = history.record(running).await?.unwrap_or_default().routes.into_iter();
-    let routes = routes.filter(|route| route.released_kind().is_none());
+    let routes = routes.filter(Reference::is_gateway_route);
     Ok(routes.map(|reference| OtherObject { api_version: ROUTE_API_VERSION.to_owned(), reference }).collect())
+}
+
+/// Returns whether the current release has written a route.
+async fn is_released(history: History<'_>, earlier: &[Release], route: &Reference) -> Result<bool> {
+    let (Some(running), true) = (current(earlier), route.is_gateway_route()) else { return Ok(false) };
+    Ok(history.record(running).await?.is_some_and(|record| record.objects.iter().any(|it| it.reference == *route)))
 }
 
 /// Fails if a removed object still grants access or serves traffic, and prints a note about the other removed objects.
@@ -92,13 +100,16 @@ pub(super) async fn check(
         if wanted.iter().any(|other| other.is(&object)) {
             continue;
         }
+        let shown = object.reference.to_string();
+        let is_kept = options.kept_objects.contains(&shown);
         let exists = match history.api.find(ApiRequest::get(resource.path(Some(history.namespace), Some(name)))).await {
             // The `edit` role cannot see a RoleBinding that an administrator has deployed.
             Err(error) if error.has_status(403) => true,
+            // The release deletes this route itself.
+            Ok(_) if !is_kept && is_released(history, earlier, &object.reference).await? => continue,
             found => found?.is_some_and(|live| !typed::metadata(&live).is_deleting()),
         };
-        let shown = object.reference.to_string();
-        if exists && object.is_exposing() && !options.kept_objects.contains(&shown) {
+        if exists && object.is_exposing() && !is_kept {
             exposing.push(shell_quote(&resource.object_ref(name)));
             keep_flags.push(shown);
         } else if exists {

@@ -2,14 +2,14 @@
 
 use super::changes::{Changes, Verb};
 use super::leftovers::is_exposing;
-use super::migrations;
 use super::preview::Preview;
 use super::stages::{Stages, take_job_dependencies};
+use super::{DeployOptions, migrations, routes};
 use crate::api::{ApiClient, ApiRequest, Discovery, path_of};
-use crate::apply::{AppliedObject, ApplyOptions, DryRun, Effect, apply_documents, project};
+use crate::apply::{AppliedObject, ApplyOptions, DryRun, Effect, apply_documents, discover, project};
 use crate::data::{Command, Guard};
 use crate::errors::{Error, Result, WithContext as _};
-use crate::files::{Document, object_kind};
+use crate::files::{Document, is_definition, object_kind};
 use crate::host::Host;
 use crate::manifest::reference;
 use crate::ports::NodeImages;
@@ -21,7 +21,7 @@ use crate::typed;
 use futures_util::StreamExt as _;
 use serde_json::Value;
 use std::collections::BTreeSet;
-use steersman_application::releases::{Entry, KINDS, Record, RecordName, Reference, Release, content, current};
+use steersman_application::releases::{Entry, Record, RecordName, Reference, Release, ReleasedKind, content, current};
 use steersman_application::rollout::{RolloutStatus, has_downtime, mounts_claim, template_of};
 use steersman_compose::PROJECT_LABEL;
 use steersman_domain::Kind;
@@ -40,6 +40,18 @@ pub(super) struct Planner<'a> {
     pub(super) history: History<'a>,
     pub(super) preview: Option<&'a Preview>,
     pub(super) allows_volume_change: bool,
+    pub(super) options: &'a DeployOptions,
+    pub(super) mode: Mode,
+}
+
+/// Whether planning may change the cluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    /// The objects that no release can undo are applied.
+    Release,
+    DryRun,
+    /// A dry run for a namespace that does not exist yet, in which the server cannot check any object.
+    DryRunWithoutNamespace,
 }
 
 /// The objects of a release, and how they differ from the cluster.
@@ -53,7 +65,7 @@ pub struct Plan {
 
 /// Returns the place of an object's kind among those of a release.
 pub(super) fn rank(manifest: &Value) -> Option<usize> {
-    KINDS.iter().position(|released| (released.api_version, released.kind) == object_kind(manifest))
+    ReleasedKind::all().position(|released| (released.api_version, released.kind) == object_kind(manifest))
 }
 
 /// Returns whether updating a `live` object to `manifest` leaves a running workload without any pod for a while.
@@ -69,8 +81,26 @@ fn causes_downtime(live: &Value, manifest: &Value) -> bool {
     is_serving && template_of(&old) != template_of(&new) && has_downtime(&new)
 }
 
+/// Adds the effect of an object's dry run. `earlier` is the live object.
+fn add_change(changes: &mut Changes, reference: &Reference, effect: Effect, earlier: Value, manifest: &Value) {
+    match effect {
+        // The changes of a workload already name its variables.
+        _ if reference.holds_variables() => {}
+        Effect::Created if reference.kind == "Job" => changes.add(Verb::Runs, reference),
+        Effect::Created => changes.add(Verb::Creates, reference),
+        Effect::Configured => {
+            if causes_downtime(&earlier, manifest) {
+                changes.add_downtime(reference);
+            }
+            changes.add_fields(reference, &diff::of_objects(&content(earlier), manifest));
+        }
+        Effect::Unchanged => {}
+    }
+}
+
 impl Planner<'_> {
-    /// Plans the release that follows the `earlier` ones. The objects that no release can undo are applied now.
+    /// Plans the release that follows the `earlier` ones. Unless this is a dry run, the objects that no release
+    /// can undo are applied now.
     ///
     /// Returns `None` if that fails and another release has begun meanwhile. Its writes may have come between any two
     /// reads, so the failure says nothing about the files.
@@ -93,7 +123,12 @@ impl Planner<'_> {
         let mut claim_records = None;
         if let Some(compose) = &mut sources.compose {
             let project = Project::of(self.api, compose);
-            let planning = project::plan(&project, compose, self.discovery, self.images, self.allows_volume_change);
+            let options = ApplyOptions {
+                allows_volume_change: self.allows_volume_change,
+                dry_run: self.mode != Mode::Release,
+                ..ApplyOptions::PLAIN
+            };
+            let planning = project::plan(&project, compose, self.discovery, self.images, options);
             let (dropped, records) = Box::pin(planning).await?;
             removed = dropped;
             claim_records = Some((project, records));
@@ -103,7 +138,7 @@ impl Planner<'_> {
             preview.adapt(&self.api.host, &mut documents)?;
         }
         let routes = documents.iter().map(|document| reference(&document.object));
-        let routes = routes.filter(|route| ROUTES.contains(&route.kind.as_str())).collect();
+        let routes: Vec<Reference> = routes.filter(|route| ROUTES.contains(&route.kind.as_str())).collect();
         let (mut documents, others): (Vec<_>, Vec<_>) =
             documents.into_iter().partition(|it| rank(&it.object).is_some());
         let mut references = BTreeSet::new();
@@ -114,50 +149,70 @@ impl Planner<'_> {
             }
         }
         removed.extend(self.dropped_manifests(running, &references).await?);
-        removed.retain(|reference| !references.contains(reference));
+        // A route whose manifest has moved to another API version is among the `others`.
+        removed.retain(|reference| !references.contains(reference) && !routes.contains(reference));
         // A mistake elsewhere in the files must not leave a role binding or a route behind.
         let (exposing, others): (Vec<_>, Vec<_>) = others.into_iter().partition(is_exposing);
-        self.apply_others(&others).await?;
+        let mut changes = Changes::default();
+        let reloaded = self.apply_others(&others, &mut changes).await?;
+        let discovery = reloaded.as_ref().unwrap_or(self.discovery);
 
         migrations::mark_reruns(self.history, &mut documents).await?;
         let stages = Stages::of(&documents);
         documents.iter_mut().for_each(|document| take_job_dependencies(&mut document.object));
         documents.iter_mut().for_each(|document| keep_job(&self.api.host, document));
         documents.sort_by_key(|document| rank(&document.object));
+        let results = self.dry_run(discovery, &documents).await?;
         let mut record = Record { objects: Vec::new(), removed, routes, changes: Vec::new() };
-        let mut changes = Changes::default();
-        for (document, AppliedObject { effect, object, earlier, .. }) in
-            documents.iter().zip(self.dry_run(&documents).await?)
+        self.add_objects(&mut record, &mut changes, &documents, results, &stages).await?;
+        record.to_secrets(&Release::default(), RecordName::Manifests)?;
+        Box::pin(self.check_gateway_routes(&record, &exposing)).await?;
+        self.apply_others(&exposing, &mut changes).await?;
+        if let (Some((project, records)), Mode::Release) = (&claim_records, self.mode) {
+            records.write(project).await?;
+        }
+        Ok(Plan { record, changes, documents })
+    }
+
+    async fn check_gateway_routes(&self, record: &Record, exposing: &[Document]) -> Result<()> {
+        if record.route_checksums().is_empty() {
+            return Ok(());
+        }
+        let waivers = &self.options.waivers;
+        routes::check_dropped_hosts(self.history, record, waivers).await?;
+        // The release checks this too, but by then a Gateway among the `exposing` objects has been changed for good.
+        if self.mode == Mode::Release
+            && !exposing.is_empty()
+            && !waivers.no_site_checks
+            && let Some(objection) = routes::check_on_server(self.history, record).await?.objection
         {
+            return Err(Error::Refused(format!("no release was started, because {objection}")));
+        }
+        Ok(())
+    }
+
+    /// Adds the results of the documents' dry runs to a record and to its changes.
+    async fn add_objects(
+        &self,
+        record: &mut Record,
+        changes: &mut Changes,
+        documents: &[Document],
+        results: Vec<AppliedObject>,
+        stages: &Stages,
+    ) -> Result<()> {
+        for (document, AppliedObject { effect, object, earlier, .. }) in documents.iter().zip(results) {
             let reference = reference(&document.object);
             let manifest = content(object);
-            match effect {
-                // The changes of a workload already name its variables.
-                _ if reference.holds_variables() => {}
-                Effect::Created if reference.kind == "Job" => changes.add(Verb::Runs, &reference),
-                Effect::Created => changes.add(Verb::Creates, &reference),
-                Effect::Configured => {
-                    if causes_downtime(&earlier, &manifest) {
-                        changes.add_downtime(&reference);
-                    }
-                    changes.add_fields(&reference, &diff::of_objects(&content(earlier), &manifest));
-                }
-                Effect::Unchanged => {}
-            }
+            add_change(changes, &reference, effect, earlier, &manifest);
             let stage = stages.of_object(&document.object, effect);
             record.objects.push(Entry { reference, stage, manifest });
         }
-        for workload in self.replaced_with_downtime(&record.removed, &changes).await? {
+        for workload in self.replaced_with_downtime(&record.removed, changes).await? {
             changes.add_downtime(&workload);
         }
         record.removed.iter().filter(|it| !it.holds_variables()).for_each(|it| changes.add(Verb::Deletes, it));
         record.changes = changes.details().to_vec();
-        record.to_secrets(&Release::default(), RecordName::Manifests)?;
-        self.apply_others(&exposing).await?;
-        if let Some((project, records)) = &claim_records {
-            records.write(project).await?;
-        }
-        Ok(Plan { record, changes, documents })
+        Ok(())
     }
 
     /// Fails if the manifests would take data away from a workload. A Compose project checks its own services.
@@ -200,10 +255,15 @@ impl Planner<'_> {
         Ok(replaced)
     }
 
-    async fn dry_run(&self, documents: &[Document]) -> Result<Vec<AppliedObject>> {
-        let dry_run = &DryRun::new(self.api, self.discovery, self.history.namespace);
+    async fn dry_run(&self, discovery: &Discovery, documents: &[Document]) -> Result<Vec<AppliedObject>> {
+        let dry_run = &DryRun::new(self.api, discovery, self.history.namespace);
         let results = futures_util::stream::iter(documents).map(|document| async move {
             let written = match object_kind(&document.object) {
+                // A real release would have created the namespace and the definition by now.
+                _ if self.mode == Mode::DryRunWithoutNamespace => Ok(DryRun::unchecked(&document.object)),
+                (api_version, kind) if self.mode == Mode::DryRun && discovery.of_kind(api_version, kind).is_err() => {
+                    Ok(DryRun::unchecked(&document.object))
+                }
                 (_, "Job") => dry_run.of_job(&document.object).await,
                 _ => dry_run.of_object(&document.object).await,
             };
@@ -221,7 +281,8 @@ impl Planner<'_> {
     }
 
     /// Applies the objects of other kinds with the user's rights. They come before the release, which may need them.
-    async fn apply_others(&self, documents: &[Document]) -> Result<()> {
+    /// A dry run adds them to the `changes` instead. Returns the cluster's kinds if these objects have added any.
+    async fn apply_others(&self, documents: &[Document], changes: &mut Changes) -> Result<Option<Discovery>> {
         let others = documents.iter().map(|document| reference(&document.object));
         let notable: Vec<String> =
             others.filter(|other| !PERMANENT.contains(&other.kind.as_str())).map(|other| other.to_string()).collect();
@@ -230,7 +291,21 @@ impl Planner<'_> {
                 .host
                 .note(format!("note: these objects are not restored by an undo or rollback: {}", notable.join(", ")));
         }
-        apply_documents(self.api, documents, Some(self.history.namespace), ApplyOptions::PLAIN).await
+        if self.mode != Mode::Release {
+            for (document, result) in documents.iter().zip(self.dry_run(self.discovery, documents).await?) {
+                add_change(
+                    changes,
+                    &reference(&document.object),
+                    result.effect,
+                    result.earlier,
+                    &content(result.object),
+                );
+            }
+            return Ok(None);
+        }
+        apply_documents(self.api, documents, Some(self.history.namespace), ApplyOptions::PLAIN).await?;
+        let definitions = Vec::from_iter(documents.iter().filter(|it| is_definition(it)).map(|it| &it.object));
+        if definitions.is_empty() { Ok(None) } else { discover(self.api, &definitions).await.map(Some) }
     }
 
     /// Returns the objects that the running release had from manifests, and that still exist. Those of a Compose file
@@ -241,13 +316,11 @@ impl Planner<'_> {
         let keeps_a_workload = earlier.iter().any(|it| it.reference.is_workload() && kept.contains(&it.reference));
         let mut dropped = Vec::new();
         for Entry { reference, manifest, .. } in earlier {
-            let Some(kind) = reference.released_kind() else { continue };
-            if kept.contains(&reference) || typed::metadata(&manifest).labels.contains_key(PROJECT_LABEL) {
+            let stays = kept.contains(&reference) || self.options.kept_objects.contains(&reference.to_string());
+            if stays || typed::metadata(&manifest).labels.contains_key(PROJECT_LABEL) {
                 continue;
             }
-            let resource = self.discovery.of_kind(kind.api_version, kind.kind)?;
-            let path = resource.path(Some(self.history.namespace), Some(&reference.name));
-            if self.api.find(ApiRequest::get(path)).await?.is_some() {
+            if self.history.live(&reference).await?.is_some() {
                 dropped.push(reference);
             }
         }

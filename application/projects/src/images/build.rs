@@ -56,7 +56,7 @@ pub(crate) async fn build_for_release(sources: &mut Sources, images: &dyn NodeIm
 }
 
 /// Fails if a service has a `build` section that cannot be built on this machine.
-fn check_buildable(host: &Host, project: &Project) -> Result<()> {
+pub(crate) fn check_buildable(host: &Host, project: &Project) -> Result<()> {
     for service in build_order(project) {
         let Some(build) = build_of(project, &service) else { continue };
         let cause = match host.workspace.builder()?.map(|builder| builder.missing_dockerfile(build)) {

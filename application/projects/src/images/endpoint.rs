@@ -2,11 +2,13 @@
 
 use crate::api::{ApiClient, ApiRequest, encode};
 use crate::errors::{Error, Result, WithContext as _};
+use crate::ports::{BlobReader, ByteStream};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use steersman_application::image_sharing::sent::{FoundImage, LookupPull, SentImages};
 use steersman_domain::ImageReference;
+use steersman_domain::ports::HeldImage;
 use steersman_domain::sent_images::UploadError;
 
 /// The endpoint of the images of one namespace.
@@ -49,9 +51,26 @@ impl ImageEndpoint<'_> {
         Ok(self.call::<Result<Option<FoundImage>, UploadError>>(request).await??)
     }
 
+    /// Describes one of the namespace's images, unless it came from a registry.
+    pub(crate) async fn describe(self, name: &ImageReference) -> Result<Option<HeldImage>> {
+        match self.call(ApiRequest::get(self.path("/describe")).query("name", name.to_string())).await {
+            Err(error) if error.has_status(404) => {
+                Err(Error::Unsupported("its cluster does not serve images: update steer on its servers".to_owned()))
+            }
+            described => described,
+        }
+    }
+
     /// Returns the names that the pods and revisions of the namespace refer to, with their pins.
     pub async fn in_use(self) -> Result<BTreeSet<ImageReference>> {
         let names: Vec<String> = self.call(ApiRequest::get(self.path("/used"))).await?;
         Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
+    }
+}
+
+#[async_trait::async_trait]
+impl BlobReader for ImageEndpoint<'_> {
+    async fn read_blob(&self, name: &str, digest: &str) -> Result<ByteStream> {
+        self.api.stream(&ApiRequest::get(self.path("/blob")).query("name", name).query("digest", digest)).await
     }
 }

@@ -19,7 +19,7 @@ pub(crate) struct PinnedImage {
 }
 
 /// Gives a namespace the image that the builder has built under a name in a manifest. Returns `None` if it has built
-/// none, which leaves the name to the nodes.
+/// none, which leaves the name to the nodes. A dry run sends nothing, and returns `None` if it would have to.
 ///
 /// # Errors
 /// When the image cannot be saved, or the cluster refuses it.
@@ -28,6 +28,7 @@ pub(crate) async fn pin_built_image(
     written_name: &str,
     namespace: &str,
     images: &dyn NodeImages,
+    is_dry_run: bool,
 ) -> Result<Option<PinnedImage>> {
     // The node reports a name that is not valid, and a digest is a pin already.
     let name = written_name.parse::<ImageReference>().ok().filter(|name| name.digest().is_none());
@@ -50,6 +51,7 @@ pub(crate) async fn pin_built_image(
     let present = images.find(&name).await.with_context(failed)?;
     let image = match present.filter(|image| image.id == id || image.digest == id) {
         Some(image) => image,
+        None if is_dry_run => return Ok(None),
         None => {
             let image = builder.export(written_name, &id, &name, images).await.with_context(failed)?;
             host.note(format!("image {written_name} loaded from {}", builder.name()));
@@ -57,7 +59,9 @@ pub(crate) async fn pin_built_image(
         }
     };
     let pinned = pinned_name(&name, namespace, &image.id).ok_or_else(|| Error::Invalid(failed()))?;
-    images.add_name(&name, &image.id, &pinned).await.with_context(failed)?;
+    if !is_dry_run {
+        images.add_name(&name, &image.id, &pinned).await.with_context(failed)?;
+    }
     Ok(Some(PinnedImage { id: image.id.to_string(), pinned }))
 }
 

@@ -1,11 +1,12 @@
 //! The ports for building and storing images.
 
+use super::transport::ByteStream;
 use crate::errors::{Error, Result};
 use std::io::Read;
 use std::path::PathBuf;
 use steersman_compose::model::{Build, Project};
 use steersman_domain::ImageReference;
-use steersman_domain::ports::{Image, ImageDetails};
+use steersman_domain::ports::{HeldImage, Image, ImageDetails};
 
 /// The image store that receives builds and pulls, usually that of a node on this machine.
 #[async_trait::async_trait]
@@ -44,8 +45,20 @@ pub trait NodeImages: Send + Sync {
     /// Adds the only image of an archive under a name.
     async fn load(&self, archive: Box<dyn Read + Send>, name: &ImageReference) -> Result<Image>;
 
+    /// Adds an image from another namespace, under a name and under its pinned name.
+    async fn copy_from(&self, _source: &dyn BlobReader, _image: &HeldImage, _name: &ImageReference) -> Result<Image> {
+        Err(Error::Unsupported("this image store cannot copy images from a cluster".to_owned()))
+    }
+
     /// Adds an image that is `base` with a further layer. A missing `base` is pulled.
     async fn add_layer(&self, base: &ImageReference, layer: Vec<u8>, name: &ImageReference) -> Result<Image>;
+}
+
+/// A namespace from which images can be downloaded.
+#[async_trait::async_trait]
+pub trait BlobReader: Send + Sync {
+    /// Opens the configuration or one layer of the image with a name. The content is not verified.
+    async fn read_blob(&self, name: &str, digest: &str) -> Result<ByteStream>;
 }
 
 /// Where a builder's image came from.

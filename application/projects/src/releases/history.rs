@@ -33,6 +33,10 @@ pub struct Waivers {
 }
 
 impl Waivers {
+    pub(crate) fn may_drop(&self, host: &str) -> bool {
+        self.dropped_hosts.iter().any(|dropped| dropped.eq_ignore_ascii_case(host))
+    }
+
     fn annotations(&self) -> BTreeMap<&'static str, String> {
         let mut annotations = BTreeMap::new();
         if !self.dropped_hosts.is_empty() {
@@ -110,17 +114,7 @@ impl History<'_> {
 
     /// Creates a release. Returns `None` if another client has taken its number.
     pub async fn create(&self, spec: &Spec, waivers: &Waivers) -> Result<Option<Release>> {
-        self.create_with_flags(spec, waivers, &[]).await
-    }
-
-    /// Like [`Self::create`], and also sets the `flags` annotations to `true`.
-    pub(crate) async fn create_with_flags(
-        &self,
-        spec: &Spec,
-        waivers: &Waivers,
-        flags: &[&'static str],
-    ) -> Result<Option<Release>> {
-        self.create_annotated(spec, waivers, flags.iter().map(|flag| (*flag, "true".to_owned())).collect()).await
+        self.create_annotated(spec, waivers, BTreeMap::new()).await
     }
 
     /// Like [`Self::create`], with further annotations.
@@ -128,18 +122,26 @@ impl History<'_> {
         &self,
         spec: &Spec,
         waivers: &Waivers,
-        mut annotations: BTreeMap<&'static str, String>,
+        mut annotations: BTreeMap<String, String>,
     ) -> Result<Option<Release>> {
-        annotations.extend(waivers.annotations());
-        let metadata = json!({"name": name_of(self.project, spec.number), "annotations": annotations});
-        let body =
-            json!({"apiVersion": API_VERSION, "kind": RELEASE.kind.as_str(), "metadata": metadata, "spec": spec});
-        let call = ApiRequest::post(collection(&RELEASE, self.namespace), &body);
-        match self.api.json(call.idempotent().query("fieldManager", "steer")).await {
+        annotations.extend(waivers.annotations().into_iter().map(|(key, value)| (key.to_owned(), value)));
+        match self.api.json(self.creation(spec, &annotations)).await {
             Ok(created) => decode(&created).map(Some),
             Err(error) if error.has_status(409) => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// Fails if the user may not create a release. There is nothing to check before the kind and the namespace exist.
+    pub(crate) async fn check_creation(&self, spec: &Spec, annotations: BTreeMap<String, String>) -> Result<()> {
+        self.api.find(self.creation(spec, &annotations).query("dryRun", "All")).await.map(drop)
+    }
+
+    fn creation(&self, spec: &Spec, annotations: &BTreeMap<String, String>) -> ApiRequest {
+        let metadata = json!({"name": name_of(self.project, spec.number), "annotations": annotations});
+        let body =
+            json!({"apiVersion": API_VERSION, "kind": RELEASE.kind.as_str(), "metadata": metadata, "spec": spec});
+        ApiRequest::post(collection(&RELEASE, self.namespace), &body).idempotent().query("fieldManager", "steer")
     }
 
     /// Sends the objects of a new release, which starts it. If that fails, the release is deleted again.
@@ -220,7 +222,7 @@ impl History<'_> {
         self.api.json(ApiRequest::delete(self.path(release), &options)).await.is_ok()
     }
 
-    /// Returns the objects of a release, unless they have never arrived or have been deleted.
+    /// Returns the objects of a release, unless they never arrived, were deleted, or have forged routes.
     pub async fn record(&self, release: &Release) -> Result<Option<Record>> {
         let mut secrets: Vec<Secret> = Vec::new();
         for name in RecordName::Manifests.secret_names(&release.metadata.name) {
@@ -236,6 +238,6 @@ impl History<'_> {
             let Some(secret) = secret else { break };
             secrets.push(from_value(&secret)?);
         }
-        Ok(Record::from_secrets(&secrets))
+        Ok(Record::from_secrets(&secrets).filter(|record| release.authorizes_routes(record, RecordName::Manifests)))
     }
 }

@@ -7,7 +7,7 @@ use crate::hiding::{Filter, KnownSecrets};
 use crate::pod_logs::last_lines;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use steersman_application::releases::{ContainerName, Phase, Release, Status};
+use steersman_application::releases::{ContainerName, Phase, Record, Release, Status};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -126,10 +126,12 @@ async fn explain(history: History<'_>, status: &Status, filter: &Filter) {
     }
 }
 
-/// Ends the output of an undone release with its Gateway API routes, which were applied before it started.
+/// Ends the output of an undone release with the routes that were applied before it started, because their manifests
+/// use another API version than `v1`.
 async fn note_unrestored_routes(history: History<'_>, release: &Release) {
-    let routes = history.record(release).await.ok().flatten().unwrap_or_default().routes;
-    let routes = Vec::from_iter(routes.iter().filter(|it| it.released_kind().is_none()).map(ToString::to_string));
+    let Record { routes, objects, .. } = history.record(release).await.ok().flatten().unwrap_or_default();
+    let unrestored = routes.iter().filter(|route| objects.iter().all(|entry| entry.reference != **route));
+    let routes = Vec::from_iter(unrestored.map(ToString::to_string));
     if !routes.is_empty() && release.spec.rollback_to.is_none() {
         history.api.host.note(format!(
             "Warning: the undo did not restore {}. If you changed a route, its site may still be down: fix the route, and \

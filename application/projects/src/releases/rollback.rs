@@ -2,6 +2,7 @@
 
 use super::history::{History, Waivers, author, next_number};
 use super::kept_access::{AccessChoice, keep_access, with_removed_ingresses};
+use super::kept_routes::keep_forbidden_routes;
 use super::kept_values::{Keep, RevertedValues, configs, sets_variable};
 use super::verdict::verify_release;
 use super::{DATA_NOTE, diff, numbered, progress};
@@ -87,6 +88,19 @@ impl RollbackOptions {
         if other.metadata.annotations.contains_key(KEEPS_VALUES) { !restores_values } else { !keeps_values }
     }
 
+    /// Fails if a flag names a variable that release `number` does not set.
+    fn check_variables(&self, record: &Record, number: u64) -> Result<()> {
+        let named = [("--keep-variable", &self.kept_variables), ("--restore-variable", &self.restored_variables)];
+        for (flag, names) in named {
+            if let Some(name) = names.iter().find(|name| !sets_variable(record, name)) {
+                return Err(Error::Invalid(format!(
+                    "{flag}: no container in release {number} sets the variable {name}"
+                )));
+            }
+        }
+        Ok(())
+    }
+
     /// A caller that has already decided about secrets does not expect a question.
     fn access(&self) -> AccessChoice {
         match self.secrets {
@@ -106,12 +120,12 @@ impl RollbackOptions {
 struct RollbackPlan {
     changes: Vec<String>,
     record: Record,
-    /// True if the objects keep current values, and have to be sent. Otherwise the cluster reads the earlier release.
+    /// True if the objects keep current values or include routes, and so have to be sent. Otherwise the cluster reads the earlier release.
     is_edited: bool,
     /// Says which secrets are kept.
     note: Option<String>,
-    /// Says which sites keep their access rules.
-    access_note: Option<String>,
+    /// These say which sites keep their access rules, and which routes stay as they are.
+    kept_notes: Vec<String>,
     /// Says which secrets get their old values.
     warning: Option<String>,
 }
@@ -128,15 +142,9 @@ impl RollbackPlan {
             source.ok_or_else(|| Error::NotFound(format!("release {number} did not succeed, or is no longer kept")))?;
         let running = history.record(current(all).unwrap_or(target)).await?.unwrap_or_default();
         let mut record = source.for_rollback(&running);
+        let routes_note = keep_forbidden_routes(history, &running, &mut record).await?;
         let has_moved_configs = configs::move_to_secrets(&mut record, &running);
-        let named = [("--keep-variable", &options.kept_variables), ("--restore-variable", &options.restored_variables)];
-        for (flag, names) in named {
-            if let Some(name) = names.iter().find(|name| !sets_variable(&record, name)) {
-                return Err(Error::Invalid(format!(
-                    "{flag}: no container in release {number} sets the variable {name}"
-                )));
-            }
-        }
+        options.check_variables(&record, number)?;
         let live = history.live_objects(&record).await?;
         if let Some(claim) = missing_claim(history, &record).await? {
             return Err(Error::NotFound(format!(
@@ -155,18 +163,20 @@ impl RollbackPlan {
         let current =
             if is_aborting { running.clone() } else { with_removed_ingresses(history, &live, &record).await? };
         let access_note = keep_access(&history.api.host, &current, &running, &mut record, options.access())?;
-        let is_edited = reverted.keep(&mut record, keep) || has_moved_configs || access_note.is_some();
+        let has_routes = !record.route_checksums().is_empty();
+        let is_edited = reverted.keep(&mut record, keep) || has_moved_configs || access_note.is_some() || has_routes;
         if is_edited {
             history.api.require_0_1_5("a rollback that keeps current values").await?;
         }
         // The record may have gained a password Secret.
         let live = if access_note.is_some() { history.live_objects(&record).await? } else { live };
         let is_futile = !is_aborting && !options.dry_run && !diff::has_effect(&live, &record);
-        if is_futile && let Some(note) = &access_note {
+        let kept_notes = Vec::from_iter(access_note.into_iter().chain(routes_note));
+        if is_futile && let Some(note) = kept_notes.first() {
             return Err(Error::Refused(format!("nothing was rolled back, because {note}")));
         }
         let changes = diff::of_rollback(&live, &record);
-        let mut plan = RollbackPlan { changes, is_edited, access_note, ..Self::default() };
+        let mut plan = RollbackPlan { changes, is_edited, kept_notes, ..Self::default() };
         let secrets = reverted.secrets(keep);
         if !secrets.kept.is_empty() {
             let kept = listed(&secrets.kept);
@@ -204,8 +214,11 @@ impl RollbackPlan {
             timeout_seconds: Some(options.timeout.as_secs()),
             ..Spec::default()
         };
-        let flags: &[&str] = if self.is_edited { &[KEEPS_VALUES] } else { &[] };
-        let Some(release) = history.create_with_flags(&spec, &options.waivers, flags).await? else { return Ok(None) };
+        let mut annotations = self.record.route_checksums();
+        annotations.extend(self.is_edited.then(|| (KEEPS_VALUES.to_owned(), "true".to_owned())));
+        let Some(release) = history.create_annotated(&spec, &options.waivers, annotations).await? else {
+            return Ok(None);
+        };
         if self.is_edited {
             history.send(&release, &self.record).await?;
         }
@@ -214,7 +227,7 @@ impl RollbackPlan {
 
     fn show(&self, host: &Host) {
         self.changes.iter().for_each(|line| host.show(&format!("  {line}")));
-        self.access_note.iter().for_each(|text| host.note(format!("note: {text}")));
+        self.kept_notes.iter().for_each(|text| host.note(format!("note: {text}")));
         self.note.iter().chain(&self.warning).for_each(|text| host.note(text));
     }
 }
@@ -344,7 +357,7 @@ pub async fn start_rollback(
     if !is_dry_run {
         plan.start(history, target, number, &options).await?.ok_or_else(|| Error::Conflict(busy()))?;
     }
-    let notes = Vec::from_iter(plan.access_note.map(|text| format!("note: {text}")).into_iter().chain(plan.note));
+    let notes = Vec::from_iter(plan.kept_notes.iter().map(|text| format!("note: {text}")).chain(plan.note));
     Ok((!notes.is_empty()).then(|| notes.join("\n")))
 }
 

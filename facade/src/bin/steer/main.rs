@@ -144,7 +144,7 @@ fn run(command: Command, start: Option<config::Start>) -> anyhow::Result<ExitCod
             run_client(apply::run(*apply, &images))
         }
         Command::Deploy(args) => {
-            let images = NodeStore::of_cluster(args.client().clone());
+            let images = NodeStore::for_deploy(&args);
             run_client(deploy::run(*args, &images))
         }
         Command::Releases(args) => run_client(releases::run(*args)),

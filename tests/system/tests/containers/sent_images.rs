@@ -1,5 +1,6 @@
 //! Images and accounts that reach a cluster from a machine without a node.
 
+mod promotion;
 mod store;
 
 use crate::catalog::busybox;

@@ -20,14 +20,14 @@ const POLICY: &str = "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmet
 const POLICY_PATH: &str = "/apis/networking.k8s.io/v1/namespaces/shop/networkpolicies/closed";
 
 /// Returns a client in a folder with these files.
-fn checkout(env: &TestEnv, files: Files<'_>, output: &Arc<MemoryOutput>) -> ApiClient {
+pub(super) fn checkout(env: &TestEnv, files: Files<'_>, output: &Arc<MemoryOutput>) -> ApiClient {
     let workspace = files.iter().fold(MemoryWorkspace::new("/shop"), |all, (name, text)| all.with_file(name, *text));
     let mut api = client(env, "", output);
     api.host.workspace = Arc::new(workspace);
     api
 }
 
-fn options() -> DeployOptions {
+pub(super) fn options() -> DeployOptions {
     DeployOptions { observe: Duration::ZERO, ..DeployOptions::default() }
 }
 
@@ -36,14 +36,14 @@ fn in_production() -> DeployOptions {
     DeployOptions { compose: ComposeOptions { environment: Some(environment), ..Default::default() }, ..options() }
 }
 
-async fn try_release(env: &TestEnv, files: Files<'_>, options: &DeployOptions) -> Result<(), String> {
+pub(super) async fn try_release(env: &TestEnv, files: Files<'_>, options: &DeployOptions) -> Result<(), String> {
     let output = Arc::default();
     let api = checkout(env, files, &output);
     let result = Box::pin(deploy(&api, &NoImageStore, options, pending())).await;
     result.map_err(|error| output.take() + &format_error(&error))
 }
 
-async fn release(env: &TestEnv, files: Files<'_>, options: &DeployOptions) {
+pub(super) async fn release(env: &TestEnv, files: Files<'_>, options: &DeployOptions) {
     assert_eq!(try_release(env, files, options).await, Ok(()));
 }
 
@@ -57,7 +57,7 @@ async fn assert_refused(env: &TestEnv, files: Files<'_>, options: &DeployOptions
     assert_eq!(api.list(&releases).await.expect("listed").len(), before);
 }
 
-async fn find(env: &TestEnv, path: &str) -> Option<serde_json::Value> {
+pub(super) async fn find(env: &TestEnv, path: &str) -> Option<serde_json::Value> {
     checkout(env, &[], &Arc::default()).find(ApiRequest::get(path)).await.expect("answered")
 }
 

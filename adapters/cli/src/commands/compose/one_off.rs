@@ -10,6 +10,7 @@ use futures_util::future::try_join;
 use std::process::ExitCode;
 use std::time::Duration;
 use steersman_compose::object_name;
+use steersman_domain::Job;
 use steersman_projects::project::Project;
 use steersman_projects::project::containers::Container;
 use steersman_projects::project::services::{Service, is_running};
@@ -84,7 +85,12 @@ impl OneOff {
             match find(project, name).await?.pods.first().map(Stage::of) {
                 Some(Stage::Exited(code) | Stage::Stopped(Some(code))) => return Ok(code),
                 Some(Stage::Running { .. } | Stage::Created) => changes.wait(POLL_INTERVAL).await,
-                _ => bail!("the container stopped without an exit code: see `steer why -n {}`", project.namespace),
+                _ => match exceeded_timeout(project, name).await {
+                    Some(seconds) => bail!("the run was stopped after reaching the schedule's timeout of {seconds}s"),
+                    None => {
+                        bail!("the container stopped without an exit code: see `steer why -n {}`", project.namespace)
+                    }
+                },
             }
         }
     }
@@ -108,6 +114,13 @@ async fn stop(
         signalled = interrupted() => signalled.map(|()| None),
         ended = try_join(stopping, attending) => ended.map(|((), code)| Some(code)),
     }
+}
+
+/// Returns the time limit of a container's Job, in seconds, if the Job has reached it.
+async fn exceeded_timeout(project: &Project, name: &str) -> Option<i64> {
+    let job = project.list::<Job>().await.ok()?.into_iter().find(|job| job.metadata.name == object_name(name))?;
+    let has_expired = job.status.conditions.iter().any(|condition| condition.reason == "DeadlineExceeded");
+    if has_expired { job.spec.active_deadline_seconds } else { None }
 }
 
 pub(super) async fn check_name_is_free(project: &Project, name: &str) -> anyhow::Result<()> {

@@ -179,9 +179,22 @@ pub(super) async fn resolve(
         }
     }
     remote::resolve(api, compose, elsewhere, &mut resolution).await?;
+    use_fixed_images(compose, &mut resolution.images);
     compose.options.images = resolution.images;
     compose.options.unread_images = resolution.unread;
     Ok(())
+}
+
+fn use_fixed_images(compose: &Compose, images: &mut BTreeMap<String, ServiceImage>) {
+    for key in compose.project.services.keys() {
+        let fixed = reference(&compose.project, key).ok().and_then(|name| compose.fixed_images.get(&name));
+        let Some(fixed) = fixed else { continue };
+        let image = images.entry(key.clone()).or_default();
+        if image.id.as_ref() != Some(&fixed.id) {
+            image.id = Some(fixed.id.clone());
+            image.source = Some(fixed.source.clone());
+        }
+    }
 }
 
 fn is_for_this_machine(platform: Option<&str>) -> bool {

@@ -269,28 +269,29 @@ async fn prepare(
 }
 
 /// Translates the project for a release, and starts its stopped services, as an apply does. Returns the objects that the apply
-/// would remove, and the records to write once the claims exist.
+/// would remove, and the records to write once the claims exist. A dry run changes nothing.
 pub(crate) async fn plan(
     project: &Project,
     compose: &mut Compose,
     discovery: &Discovery,
     images: &dyn NodeImages,
-    allows_volume_change: bool,
+    options: ApplyOptions,
 ) -> Result<(Vec<Reference>, Records)> {
     let intent = &ReconcileOptions { always_carries_files: true, ..ReconcileOptions::default() };
-    let options = ApplyOptions { allows_volume_change, ..ApplyOptions::PLAIN };
     let Prepared { existing, before, with_new_files, volumes } =
         prepare(project, compose, discovery, images, options, intent).await?;
-    volumes.take_over(project).await?;
     let mut actions = actions::plan(&existing, compose, &before, &with_new_files, intent);
     file_secrets::keep_for_revisions(project, compose, &existing, &mut actions).await?;
     let with_action = |wanted: &[PlannedAction]| actions::select(&existing, &actions, wanted);
     notes::of_leftovers(compose, &with_action(&[PlannedAction::Unused]), &with_action(&[PlannedAction::Orphan]));
-    old_defaults::mark_remaining(project, compose, &existing, &actions, &before, intent).await;
-    resume(project, compose, &before, &with_new_files).await;
-    let wanted = compose.translation.objects.iter().filter_map(Object::service);
-    project.resume_schedules(&wanted.map(str::to_owned).collect()).await?;
-    project.clear_node_stops(&before).await?;
+    if !options.dry_run {
+        volumes.take_over(project).await?;
+        old_defaults::mark_remaining(project, compose, &existing, &actions, &before, intent).await;
+        resume(project, compose, &before, &with_new_files).await;
+        let wanted = compose.translation.objects.iter().filter_map(Object::service);
+        project.resume_schedules(&wanted.map(str::to_owned).collect()).await?;
+        project.clear_node_stops(&before).await?;
+    }
     let removed = with_action(&[PlannedAction::DeleteFirst, PlannedAction::DeleteLast]).into_iter();
     let removed = removed.map(|object| Reference { kind: object.kind().to_owned(), name: object.name().to_owned() });
     Ok((removed.collect(), volumes.records))

@@ -10,6 +10,7 @@ use steersman::domain::ImageReference;
 use steersman::domain::ports::{Image, ImageDetails, ImageStore as _, PullRequest};
 use steersman::{ImageSettings, LocalImages};
 use steersman_cli::client::ClientFlags;
+use steersman_cli::commands::deploy::Deploy;
 use steersman_cli::develop::{RemoteImages, node_dir_of};
 use steersman_cli::errors::tool_error;
 use steersman_projects::ports::NodeImages;
@@ -35,11 +36,18 @@ pub(crate) enum NodeStore {
     /// The store of the cluster which the flags select.
     /// Reading its settings is slow, so the result is kept. A failure is not, since the cluster may yet be started.
     OfCluster { flags: ClientFlags, found: Box<OnceLock<(PathBuf, ImageSettings)>> },
+    /// The images that are sent through the API, even if this machine has a node of that cluster.
+    ThroughApi(ClientFlags),
 }
 
 impl NodeStore {
     pub(crate) fn of_cluster(flags: ClientFlags) -> Self {
         NodeStore::OfCluster { flags, found: Box::default() }
+    }
+
+    pub(crate) fn for_deploy(deploy: &Deploy) -> Self {
+        let flags = deploy.client().clone();
+        if deploy.is_promotion() { NodeStore::ThroughApi(flags) } else { NodeStore::of_cluster(flags) }
     }
 
     fn open(&self) -> anyhow::Result<LocalImages> {
@@ -55,6 +63,7 @@ impl NodeStore {
                 found.get_or_init(|| (data_dir, settings));
                 Ok(store)
             }
+            NodeStore::ThroughApi(_) => anyhow::bail!("this command does not use the local node's images"),
         }
     }
 }
@@ -64,7 +73,7 @@ impl NodeImages for NodeStore {
     fn is_available(&self) -> bool {
         // Files of root in the store of a user's node would be closed to that node.
         match self {
-            NodeStore::Own { .. } => self.open().is_ok(),
+            NodeStore::Own { .. } | NodeStore::ThroughApi(_) => self.open().is_ok(),
             NodeStore::OfCluster { flags, found } => {
                 let data_dir = found.get().map_or_else(|| node_dir_of(flags), |(data_dir, _)| Ok(data_dir.clone()));
                 let owner = data_dir.ok().and_then(|dir| dir.metadata().ok()).map(|metadata| metadata.uid());
@@ -75,10 +84,10 @@ impl NodeImages for NodeStore {
 
     fn remote_store(&self, namespace: &str) -> Option<Box<dyn NodeImages>> {
         match self {
-            NodeStore::OfCluster { flags, .. } if self.open().is_err() => {
+            NodeStore::OfCluster { flags, .. } | NodeStore::ThroughApi(flags) if self.open().is_err() => {
                 Some(Box::new(RemoteImages::new(flags.clone(), namespace, spool_archive)))
             }
-            NodeStore::OfCluster { .. } | NodeStore::Own { .. } => None,
+            NodeStore::OfCluster { .. } | NodeStore::Own { .. } | NodeStore::ThroughApi(_) => None,
         }
     }
 
