@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use steersman_domain::Str;
 
-/// What the preflight checks say about a release's Ingresses and routes.
+/// The preflight results for a release's Ingresses and routes.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct RouteCheck {

@@ -24,7 +24,7 @@ pub(super) async fn report(history: History<'_>, spec: &Spec, plan: &Plan, optio
     }
     history.check_creation(spec, plan.record.route_checksums()).await?;
     let RouteCheck { objection, dropped_sites } = check_on_server(history, &plan.record).await?;
-    let mut refusals = Vec::from_iter(objection.filter(|_| !options.waivers.no_site_checks));
+    let mut refusals = if options.waivers.no_site_checks { Vec::new() } else { Vec::from_iter(objection) };
     for site in &dropped_sites {
         host.show(&format!("  stops serving {}", site.url));
         let is_waived = options.waivers.may_drop(&site.host) || options.waivers.may_drop(&site.rule_host);

@@ -44,7 +44,7 @@ pub(super) struct Planner<'a> {
     pub(super) mode: Mode,
 }
 
-/// Whether planning may change the cluster.
+/// Distinguishes a real release, whose planning changes the cluster, from a dry run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
     /// The objects that no release can undo are applied.

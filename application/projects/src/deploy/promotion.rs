@@ -47,7 +47,7 @@ pub(super) struct Promotion<'a> {
 }
 
 impl<'a> Promotion<'a> {
-    /// Reads a project's current release in the source. `commit` is that of the local files.
+    /// Reads a project's current release in the source. `commit` is the local checkout's commit.
     pub(super) async fn find(
         source: PromotionSource<'a>,
         project: &str,

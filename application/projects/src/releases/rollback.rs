@@ -120,7 +120,8 @@ impl RollbackOptions {
 struct RollbackPlan {
     changes: Vec<String>,
     record: Record,
-    /// True if the objects keep current values or include routes, and so have to be sent. Otherwise the cluster reads the earlier release.
+    /// True if the objects keep current values or include routes, and so have to be sent. Otherwise the
+    /// cluster reads the earlier release.
     is_edited: bool,
     /// Says which secrets are kept.
     note: Option<String>,

@@ -39,7 +39,7 @@ pub(super) fn moving_requests(target: &Target, snapshot: &Snapshot) -> BTreeSet<
     moving.map(Object::key).collect()
 }
 
-/// A route without hostnames takes all those of its Gateway.
+/// A route without hostnames matches every hostname on its Gateway.
 fn share_a_hostname(one: &Object, other: &Object) -> bool {
     let [one, other] = [one, other].map(|route| spec_of::<RouteSpec>(route).hostnames);
     one.is_empty() || other.is_empty() || one.iter().any(|name| other.contains(name))

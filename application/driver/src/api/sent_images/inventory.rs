@@ -110,7 +110,7 @@ impl<'a> ImageInventory<'a> {
             .map_err(|error| UploadError::Unavailable(format!("cannot copy the image to node {target}: {error}")))
     }
 
-    /// Copies those of the `wanted` blobs that are in this inventory to another namespace's upload on the node `target`.
+    /// Copies any `wanted` blobs that this namespace has to another namespace's upload on the node `target`.
     pub(super) async fn share(&self, wanted: &[MissingBlob], target: &str, namespace: &str) -> Reply<()> {
         let images = self.latest();
         for MissingBlob { blob, .. } in wanted {
