@@ -8,6 +8,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{SocketAddr, TcpListener};
 use std::process::Command;
 use std::sync::{Arc, mpsc};
+use steersman_tests::netns::Hosts;
 use steersman_tests::process::Signal;
 use steersman_tests::steer::{Options, SteerUp, binary, free_address};
 use steersman_tests::wait::{eventually, until};
@@ -196,6 +197,11 @@ fn servers_with_one_database_share_their_settings() {
 
 #[test]
 fn an_apply_tells_an_ordered_certificate_from_a_failed_or_missing_one() {
+    // The site needs ports 80 and 443, which the gateway of a parallel test may hold.
+    Hosts::new("orders").on(0, apply_with_each_state_of_the_certificate);
+}
+
+fn apply_with_each_state_of_the_certificate() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("ingress.yaml");
     std::fs::write(&file, INGRESS.replace("*.", "www.")).expect("written");

@@ -33,6 +33,11 @@ fn has(text: &str, part: &str) {
 
 #[test]
 fn a_pipeline_runs_a_project_with_a_grant_for_its_namespace() {
+    // The site needs ports 80 and 443, which the gateway of a parallel test may hold.
+    Hosts::new("pipeline").on(0, run_a_project_with_a_grant);
+}
+
+fn run_a_project_with_a_grant() {
     let up = SteerUp::start_with(Options::with(&["--default-runtime", "simulated", "--simulated-nodes", "1"]));
     let dir = tempfile::tempdir().expect("a folder");
     let (ci, messages) = grant(&up, dir.path(), "ci --role=edit --namespace=shop");
