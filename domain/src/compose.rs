@@ -55,6 +55,9 @@ pub const NETWORK_LABEL_PREFIX: &str = "network.steersman.io/";
 /// The suffix of the Service through which the gateway reaches a Compose service's site, as in `web-http`.
 pub const SITE_SERVICE_SUFFIX: &str = "-http";
 
+/// On a Service, with the value `true`: its pods use the host's network. Until it has endpoints, no proxy listens on its
+/// ports, so that the first pod can bind them.
+pub const HOST_NETWORK: &str = "steersman.io/host-network";
 /// The suffix of the Secret that holds a config with secret values. It keeps the name apart from a secret's.
 pub const CONFIG_SECRET_SUFFIX: &str = ".config";
 

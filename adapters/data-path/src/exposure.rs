@@ -8,6 +8,7 @@ use std::sync::Arc;
 use steersman_application::gateway::{BROWSER_PORT, SERVICE_LABEL};
 use steersman_application::network::node_addresses::{external_address, internal_address};
 use steersman_application::network::services::{balancer_addresses, further_addresses, yields_to_gateway};
+use steersman_domain::compose::HOST_NETWORK;
 use steersman_domain::container_network::NODE_LOOPBACK;
 use steersman_domain::{Endpoint, EndpointSlice, Node, Service, Str};
 use steersman_network::proxy::{Claim, Clients, Exposure, Protocol, ServiceKey, ServiceSpec};
@@ -114,7 +115,7 @@ pub(crate) fn exposure(
         aliases,
         routed,
         created: service.metadata.creation_timestamp,
-        left_to_pods: ports_of_host_pods(slices, own, local),
+        left_to_pods: ports_of_host_pods(service, slices, own, local),
         last_resort: terminating.filter_map(|found| Some(endpoint(found, 1, local)?.pod)).collect(),
         clients: clients(service),
         outside: differs.then(|| port_specs(service, slices, local, service.is_local_externally())),
@@ -153,10 +154,17 @@ fn still_serves(endpoint: &Endpoint) -> bool {
 /// Returns the ports of the endpoints on the network of this host. The pod of such an endpoint cannot start while the
 /// proxy has its port, so endpoints that are not ready count too.
 fn ports_of_host_pods(
+    service: &Service,
     slices: &[&Arc<EndpointSlice>],
     own: &OwnAddresses,
     local: &LocalNodeNames,
 ) -> Vec<(Protocol, u16)> {
+    // A pod's program can start before its endpoint appears.
+    let expects_host_pod = service.metadata.annotations.get(HOST_NETWORK).is_some_and(|value| value == "true");
+    if expects_host_pod && slices.iter().all(|slice| slice.endpoints.is_empty()) {
+        let ports = service.spec.ports.iter();
+        return ports.filter_map(|port| Some((transport(port.protocol)?, u16::try_from(port.port).ok()?))).collect();
+    }
     let mut ports = Vec::new();
     for slice in slices {
         if slice.endpoints.iter().any(|endpoint| local.has(endpoint) && has_host_address(endpoint, own)) {
@@ -181,4 +189,31 @@ fn lacks_privilege_for_http() -> bool {
         socket.bind((Ipv4Addr::LOCALHOST, 80).into())
     });
     bound.is_err_and(|error| error.kind() == std::io::ErrorKind::PermissionDenied)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    #[test]
+    fn a_port_stays_free_for_a_host_network_pod_unless_that_runs_elsewhere() {
+        let own = OwnAddresses { internal: [[192, 0, 2, 1].into()].into(), ..OwnAddresses::default() };
+        let local = LocalNodeNames(vec!["a".into()], None);
+        let endpoint = |node, address| json!([{"nodeName": node, "addresses": [address]}]);
+        for (annotations, endpoints, is_left) in [
+            (json!({HOST_NETWORK: "true"}), json!([]), true),
+            (json!({HOST_NETWORK: "true"}), endpoint("a", "192.0.2.1"), true),
+            (json!({HOST_NETWORK: "true"}), endpoint("b", "192.0.2.2"), false),
+            (json!({}), endpoint("a", "192.0.2.1"), true),
+            (json!({}), json!([]), false),
+        ] {
+            let ports: Value = json!([{"port": 8000, "protocol": "TCP"}]);
+            let service = json!({"metadata": {"annotations": annotations}, "spec": {"ports": ports}});
+            let service: Service = serde_json::from_value(service).unwrap();
+            let slice = Arc::new(serde_json::from_value(json!({"endpoints": endpoints, "ports": ports})).unwrap());
+            let left = ports_of_host_pods(&service, &[&slice], &own, &local);
+            assert_eq!(left.contains(&(Protocol::Tcp, 8000)), is_left, "{annotations} {endpoints}");
+        }
+    }
 }

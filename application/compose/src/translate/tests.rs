@@ -369,6 +369,12 @@ fn the_extension_gives_a_host_name_with_https() {
     let container = &shop.get("Deployment", "web")["spec"]["template"]["spec"]["containers"][0];
     assert_eq!(container["ports"], json!([{"containerPort": 8000}]));
 
+    for (keys, expected) in [("", None), ("network_mode: host\n    ", Some("true"))] {
+        let shop = objects(&web(&format!("{keys}x-steersman: {{host: shop.localhost, port: 8000}}")));
+        let annotations = &shop.get("Service", "web-http")["metadata"]["annotations"];
+        assert_eq!(annotations["steersman.io/host-network"].as_str(), expected);
+    }
+
     let public = objects(&web("x-steersman: {host: shop.example, port: '${PORT:-80}'}"));
     assert_eq!(public.get("Ingress", "web")["spec"]["tls"][0]["secretName"], "web-tls");
 }

@@ -9,7 +9,7 @@ use crate::translate::other_keys::EXTENSION;
 use crate::translate::traefik;
 use crate::translate::variables::secret_parts;
 use serde_json::{Value, json};
-use steersman_domain::compose::SITE_SERVICE_SUFFIX;
+use steersman_domain::compose::{HOST_NETWORK, SITE_SERVICE_SUFFIX};
 use steersman_domain::views::ingress::{ALLOWLIST, AUTH_SECRET, AUTH_TYPE, CHECK_PATH};
 use steersman_domain::{ServicePort, ServiceSpec, Str};
 
@@ -119,7 +119,11 @@ impl Pod<'_> {
         let app_protocol = published.and_then(|published| published.app_protocol.as_ref()).map(Str::from);
         let ports =
             vec![ServicePort { name: "http".into(), port: port.into(), app_protocol, ..ServicePort::default() }];
-        self.objects.push(self.selecting_service(place, &backend, ServiceSpec { ports, ..ServiceSpec::default() }));
+        let mut object = self.selecting_service(place, &backend, ServiceSpec { ports, ..ServiceSpec::default() });
+        if self.has_host_network() {
+            object.annotate(HOST_NETWORK, "true");
+        }
+        self.objects.push(object);
         backend
     }
 }
