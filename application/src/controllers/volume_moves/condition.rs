@@ -5,7 +5,11 @@ use crate::client::{Part, Write};
 use std::sync::Arc;
 use steersman_domain::meta::set_condition;
 use steersman_domain::volume_copies::{Copies, STANDBY_CONDITION};
-use steersman_domain::{Condition, Object, PersistentVolumeClaim, Time};
+use steersman_domain::volume_settings::OnNodeLoss;
+use steersman_domain::{Condition, Object, PersistentVolumeClaim, Pod, Time};
+
+/// The condition on a claim with `onNodeLoss: promote`. It is true once a promotion would need no operator.
+pub(super) const AUTOMATIC_PROMOTION: &str = "AutomaticPromotion";
 
 fn describe(copies: &Copies, now: Time) -> Condition {
     let Some(standby) = &copies.standby else {
@@ -23,8 +27,21 @@ fn describe(copies: &Copies, now: Time) -> Condition {
     Condition { last_probe_time: standby.taken_at, ..condition }
 }
 
-/// Returns the write that updates the condition of a volume's claim, if it differs.
-pub(super) fn write(member: &Member<'_>, now: Time) -> Option<Write> {
+/// `unfenced` is a pod that its node would keep running after losing its connection.
+fn describe_promotion(copies: &Copies, unfenced: Option<&Pod>, now: Time) -> Condition {
+    let (reason, message) = match (copies.taken_at(), unfenced) {
+        (None, _) => ("NoCopy", "there is no standby with a complete copy yet".to_owned()),
+        (Some(_), Some(pod)) => (
+            "PodNotFenced",
+            format!("pod {} is not fenced, so a promotion would wait for the out-of-service taint", pod.metadata.name),
+        ),
+        (Some(_), None) => ("Ready", "the standby is promoted if the volume's node is lost".to_owned()),
+    };
+    Condition::new(AUTOMATIC_PROMOTION, reason == "Ready", reason, message, now)
+}
+
+/// Returns the write that updates the conditions of a volume's claim, if they differ.
+pub(super) fn write(member: &Member<'_>, unfenced: Option<&Pod>, now: Time) -> Option<Write> {
     let claim = member.claim?;
     let mut changed = PersistentVolumeClaim::clone(claim);
     let conditions = &mut changed.status.conditions;
@@ -32,6 +49,11 @@ pub(super) fn write(member: &Member<'_>, now: Time) -> Option<Write> {
         set_condition(conditions, describe(&member.copies, now.truncated()));
     } else {
         conditions.retain(|condition| condition.kind != STANDBY_CONDITION);
+    }
+    if member.settings.standby.is_some() && member.settings.on_node_loss == OnNodeLoss::Promote {
+        set_condition(conditions, describe_promotion(&member.copies, unfenced, now.truncated()));
+    } else {
+        conditions.retain(|condition| condition.kind != AUTOMATIC_PROMOTION);
     }
     (changed.status != claim.status)
         .then(|| Write::Update(Object::PersistentVolumeClaim(Arc::new(changed)), Part::Status))

@@ -41,6 +41,11 @@ pub(super) fn is_ephemeral(claim: &PersistentVolumeClaim) -> bool {
     claim.metadata.controller().is_some_and(|owner| owner.kind == "Pod")
 }
 
+/// Returns whether a pod's node stops it in time after losing its connection.
+pub(super) fn is_fenced(pod: &Pod) -> bool {
+    pod.is_unique() && pod.patience().is_some()
+}
+
 /// Returns the settings that apply to a volume. A volume that will not be used again needs no standby.
 pub(in crate::controllers) fn settings(snapshot: &Snapshot, volume: &PersistentVolume) -> VolumeSettings {
     let claim = claim_of(snapshot, volume).filter(|claim| !is_ephemeral(claim));

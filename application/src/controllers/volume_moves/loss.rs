@@ -2,6 +2,7 @@
 //!
 //! The standbys stay as they are meanwhile, whatever the settings say, since they may be all that is left.
 
+use super::group::is_fenced;
 use super::obstacle::Obstacle;
 use super::plan::{Plan, check_files};
 use super::standbys::unready_since;
@@ -13,11 +14,7 @@ use steersman_domain::{Pod, Str};
 fn may_still_run(pod: &Pod) -> Obstacle {
     let name = pod.metadata.name.clone();
     let node = pod.spec.node_name.clone();
-    if pod.is_unique() && pod.patience().is_some() {
-        Obstacle::Fence { pod: name, node }
-    } else {
-        Obstacle::Unfenced { pod: name, node }
-    }
+    if is_fenced(pod) { Obstacle::Fence { pod: name, node } } else { Obstacle::Unfenced { pod: name, node } }
 }
 
 impl Plan<'_> {

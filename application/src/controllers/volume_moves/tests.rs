@@ -440,3 +440,20 @@ fn a_pod_that_got_the_former_node_during_a_move_is_deleted() {
     assert_eq!(world.state(), "b a Settled");
     assert!(world.cluster.get::<Pod>("d", "db").metadata.is_deleting());
 }
+
+#[test]
+fn a_claim_shows_whether_its_automatic_promotion_is_in_effect() {
+    let mut world = World::new(&[("data", json!({STANDBY: "5m", "steersman.io/on-node-loss": "promote"}))]);
+    let unreachable = json!({"key": "node.kubernetes.io/unreachable", "operator": "Exists", "effect": "NoExecute"});
+    for (seconds, expected) in [(None, "PodNotFenced"), (Some(300), "Ready")] {
+        world.cluster.edit("d", "db", |pod: &mut Pod| {
+            let mut toleration = unreachable.clone();
+            toleration["tolerationSeconds"] = json!(seconds);
+            pod.spec.tolerations = decoded(json!([toleration]));
+        });
+        world.settle();
+        let claim = world.cluster.get::<PersistentVolumeClaim>("d", "data");
+        let shown = condition(&claim.status.conditions, super::condition::AUTOMATIC_PROMOTION).expect("a condition");
+        assert_eq!((shown.reason.as_str(), shown.is_true()), (expected, expected == "Ready"));
+    }
+}

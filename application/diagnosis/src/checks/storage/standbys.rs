@@ -72,19 +72,23 @@ fn lost_volume(
     let cause = format!(
         "its volume is on node {name}, which {state}. The standby on node {standby} is missing up to {loss} of writes"
     );
-    let remedy = if !view.get::<Node>("", standby).is_some_and(Node::is_ready) {
-        format!("{first_remedy}. A promotion would need node {standby}, which is not ready.")
-    } else if volume.metadata.annotations.contains_key(PROMOTE) {
-        format!("A promotion has been requested. To cancel it, run `steer volume promote {} --cancel`.", argument(&key))
-    } else {
-        format!(
-            "{first_remedy}, or promote the standby and lose those writes with `steer volume promote {}`.",
-            argument(&key)
-        )
+    let promote = format!("steer volume promote {}", argument(&key));
+    let remedy = match &copies.obstacle {
+        _ if !view.get::<Node>("", standby).is_some_and(Node::is_ready) => {
+            format!("{first_remedy}. A promotion would need node {standby}, which is not ready.")
+        }
+        // A manual promotion would wait for the same pod.
+        Some(obstacle) if obstacle.contains("may still be running") => {
+            format!("The promotion is waiting, because {obstacle}.")
+        }
+        _ if volume.metadata.annotations.contains_key(PROMOTE) => {
+            format!("A promotion has been requested. To cancel it, run `{promote} --cancel`.")
+        }
+        _ => format!("{first_remedy}, or promote the standby and lose those writes with `{promote}`."),
     };
-    let mut finding = Finding::error(&key, LOST, cause).remedy(remedy).since(since);
-    if let Some(obstacle) = &copies.obstacle {
-        finding = finding.evidence(format!("the promotion is blocked: {obstacle}"));
+    let mut finding = Finding::error(&key, LOST, cause).remedy(&remedy).since(since);
+    if let Some(obstacle) = copies.obstacle.as_deref().filter(|obstacle| !remedy.contains(obstacle)) {
+        finding = finding.with_clause(&format!("the promotion is blocked: {obstacle}"));
     }
     if copies.stage == Stage::Promoting
         && let Some(failure) = copies.failure()
