@@ -3,15 +3,16 @@
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use steersman_domain::backups::{DataPart, sanitize};
-use steersman_domain::{ConfigMap, Key, Kind, Time};
+use steersman_domain::{ConfigMap, Key, Kind, Str, Time};
 
 const NAMESPACE: &str = "kube-system";
 const NAME: &str = "steersman-backups";
 const REPOSITORY: &str = "repository";
 const SERVERS: &str = "servers";
+const IMAGES: &str = "images";
 /// Maximum number of entries in a list of the record.
 const MAX_ENTRIES: usize = 5;
 /// The name under which an on-demand backup's problem is recorded, instead of a server name.
@@ -52,6 +53,17 @@ pub struct Health {
     pub repository: RepositoryHealth,
     /// The troubles of single servers, by their reason and the name of the server.
     pub servers: BTreeMap<String, ServerTrouble>,
+    /// The images that are being restored from the repository.
+    pub images: Option<ImageRestore>,
+}
+
+/// A restore of the images that only the repository has. Pods cannot pull those in the meantime.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageRestore {
+    /// The names of the images, by namespace.
+    pub names: BTreeMap<Str, BTreeSet<Str>>,
+    /// The time from which a failed pull counts as a failure again, even if the server is gone by then.
+    pub until: Time,
 }
 
 /// The state of the backups in the repository.
@@ -142,7 +154,7 @@ fn part<T: DeserializeOwned + Default>(map: &ConfigMap, name: &str) -> T {
 impl Health {
     /// Reads the record.
     pub fn of(map: &ConfigMap) -> Self {
-        Health { repository: part(map, REPOSITORY), servers: part(map, SERVERS) }
+        Health { repository: part(map, REPOSITORY), servers: part(map, SERVERS), images: part(map, IMAGES) }
     }
 
     /// Edits the record in a ConfigMap, which may be a new one. The ConfigMap stays untouched if nothing changes.
@@ -176,6 +188,7 @@ impl Health {
         map.metadata.name = NAME.into();
         map.data.insert(REPOSITORY, serde_json::json!(self.repository).to_string().into());
         map.data.insert(SERVERS, serde_json::json!(self.servers).to_string().into());
+        map.data.insert(IMAGES, serde_json::json!(self.images).to_string().into());
     }
 
     /// Sets or ends the trouble of a server that has a reason, and forgets those that have expired.

@@ -1,4 +1,4 @@
-//! The things that the cluster does on purpose: a stop, a restart, a drain, an update and a release.
+//! The things that the cluster does on purpose: a stop, a restart, a drain, an update, a release and a restore.
 //!
 //! A container that was stopped on purpose has not failed. Its absence does make others fail for a while: a client logs
 //! errors, and the gateway responds with 503. `steer why` shows those findings, but they are marked as expected, and an
@@ -8,7 +8,7 @@ use super::observed::container_statuses;
 use crate::compose::ComposeService;
 use crate::finding::{Finding, named};
 use crate::view::View;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use steersman_application::releases::{Phase, RELEASE, Release};
 use steersman_domain::compose::{STOPPED, is_stopped};
@@ -22,6 +22,9 @@ const MAX_INTERRUPTION: Duration = Duration::from_secs(120);
 
 /// The reason of the end of a container whose node has shut down in order.
 const SHUTDOWN: &str = "AgentStopped";
+
+/// The reason of the finding for a namespace whose pods are waiting for a restore.
+pub(crate) const RESTORE_IN_PROGRESS: &str = "RestoreInProgress";
 
 /// The reasons of findings that the absence of another workload can cause.
 const SYMPTOMS: &[&str] = &[
@@ -88,6 +91,8 @@ pub(crate) fn mark_expected(view: &View<'_>, findings: &mut [Finding]) {
         return;
     }
     let mut activities: BTreeMap<Str, Activity> = BTreeMap::new();
+    let restores = findings.iter().filter(|finding| finding.reason == RESTORE_IN_PROGRESS);
+    let restoring: BTreeSet<Str> = restores.map(|finding| finding.object.name.clone()).collect();
     for finding in findings {
         let namespace = &finding.object.namespace;
         if namespace.is_empty() {
@@ -95,14 +100,15 @@ pub(crate) fn mark_expected(view: &View<'_>, findings: &mut [Finding]) {
             let is_drained = finding.reason == "Cordoned" && is_within(view, finding.since, SETTLING);
             // A node loses its link to a stopped node before that one is reported itself.
             let is_left = finding.reason == "LinkDown" && is_within(view, finding.since, MAX_INTERRUPTION);
-            finding.is_expected = is_drained || is_left;
+            finding.is_expected = is_drained || is_left || finding.reason == RESTORE_IN_PROGRESS;
             continue;
         }
         let activity = activities.entry(namespace.clone()).or_insert_with(|| activity_in(view, namespace));
         let is_symptom = finding.onset.is_some() || SYMPTOMS.contains(&finding.reason.as_str());
         let began_in_interruption = activity.interrupted_until.is_some_and(|end| finding.since < Some(end));
         let is_moving = finding.reason == "VolumeMoving";
-        finding.is_expected |= activity.is_releasing || is_moving || (is_symptom && began_in_interruption);
+        let is_interrupted = began_in_interruption || restoring.contains(namespace);
+        finding.is_expected |= activity.is_releasing || is_moving || (is_symptom && is_interrupted);
     }
 }
 

@@ -153,18 +153,21 @@ impl Images<'_> {
         if copied == blob.size { Ok(()) } else { Err(ImageError::Incomplete) }
     }
 
+    /// Returns the images that their namespaces lack.
+    pub(super) async fn missing(&self, wanted: &[ImageCopy]) -> Vec<ImageCopy> {
+        let mut missing = wanted.to_vec();
+        for namespace in BTreeSet::from_iter(wanted.iter().map(|image| &image.namespace)) {
+            let present = self.present_names(namespace, wanted).await;
+            missing.retain(|image| image.namespace != *namespace || !present.contains(&image.name));
+        }
+        missing
+    }
+
     /// Uploads the images that their namespaces lack. Returns the number of those that failed.
     pub(super) async fn restore(&self, wanted: &[ImageCopy]) -> usize {
-        let mut present = BTreeMap::new();
         let mut failures = 0;
-        for image in wanted {
+        for image in &self.missing(wanted).await {
             let ImageCopy { namespace, name, .. } = image;
-            if !present.contains_key(namespace) {
-                present.insert(namespace.clone(), self.present_names(namespace, wanted).await);
-            }
-            if present.get(namespace).is_some_and(|names| names.contains(name)) {
-                continue;
-            }
             match self.upload(image).await {
                 Ok(()) => self.report.note(format!("image {name} of {namespace} was restored")),
                 Err(error) => {

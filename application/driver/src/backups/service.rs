@@ -13,17 +13,17 @@ use super::save::{Save, Saved, prune};
 use super::schedule::{self, Scheduled};
 use super::server::{Log, SavedStates, Server};
 use async_trait::async_trait;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 use steersman_application::backups::changes::{RETAINED, SERIES as AFTER_CHANGE};
 use steersman_application::backups::contents::{Contents, Extent};
 use steersman_application::backups::emptied;
-use steersman_application::backups::health::{FAILED, Health, PARTIAL, first_of};
+use steersman_application::backups::health::{FAILED, Health, ImageRestore, PARTIAL, first_of};
 use steersman_application::backups::protocol::RepositoryRequest;
 use steersman_application::backups::timetable::Timetable;
-use steersman_domain::backups::{BackupRetention, BackupStore, Report, RepositoryBackup, StoreFailure};
+use steersman_domain::backups::{BackupRetention, BackupStore, ImageCopy, Report, RepositoryBackup, StoreFailure};
 use steersman_domain::cron::Cron;
 use steersman_domain::ports::{Consensus, Family, Meter, Page, Task, Value};
 use steersman_domain::{Backoff, Str, Time};
@@ -34,6 +34,13 @@ const SCHEDULED: &str = "scheduled";
 
 /// The pauses before each attempt to restore lost images.
 const IMAGE_RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(600));
+/// The attempts during which the diagnosis reports a restore in progress instead of failed pulls. They take about four
+/// minutes.
+const QUIET_IMAGE_ATTEMPTS: u32 = 8;
+/// The longest that one attempt hides failed pulls.
+const MAX_IMAGE_RESTORE: Duration = Duration::from_secs(1800);
+/// The time that pods get to start after their next pull.
+const PULL_MARGIN: Duration = Duration::from_secs(30);
 const AFTER_CHANGE_SUBJECT: &str = "the backup after a release or a revoked grant";
 
 /// Why a backup is written.
@@ -138,14 +145,36 @@ impl RepositoryService {
     /// new machine. Nodes may take a while to connect, so it tries until it succeeds.
     async fn restore_lost_images(&self) {
         let operation = self.operation(Arc::new(Log));
+        let started = self.server.clock.now();
         for attempt in 0.. {
             self.server.clock.sleep(IMAGE_RETRY.delay(attempt)).await;
             let Ok(backups) = operation.own_backups().await else { continue };
             let Ok(wanted) = operation.images().in_use(&backups).await else { continue };
-            if Box::pin(operation.images().restore(&wanted)).await == 0 {
+            let missing = operation.images().missing(&wanted).await;
+            if missing.is_empty() {
                 return;
             }
+            let began = self.server.clock.now();
+            if attempt < QUIET_IMAGE_ATTEMPTS {
+                self.record_image_restore(&missing, began.after(MAX_IMAGE_RESTORE)).await;
+            }
+            if Box::pin(operation.images().restore(&missing)).await == 0 {
+                // A pod's pull backoff has grown to about the time that it has waited.
+                let now = self.server.clock.now();
+                return self.record_image_restore(&missing, now.after(now.since(started) + PULL_MARGIN)).await;
+            }
+            if attempt + 1 == QUIET_IMAGE_ATTEMPTS {
+                self.server.record(&|health| health.images = None).await;
+            }
         }
+    }
+
+    async fn record_image_restore(&self, images: &[ImageCopy], until: Time) {
+        let mut restore = ImageRestore { names: BTreeMap::new(), until };
+        for image in images {
+            restore.names.entry(image.namespace.clone()).or_default().insert(image.name.clone());
+        }
+        self.server.record(&|health| health.images = Some(restore.clone())).await;
     }
 
     fn operation(&self, report: Arc<dyn Report>) -> Operation<'_> {

@@ -16,7 +16,7 @@ use steersman_application::hiding::outline;
 use steersman_application::pod::{is_recycling, length_of_run};
 use steersman_domain::compose::RestartLimit;
 use steersman_domain::meta::condition;
-use steersman_domain::{ContainerStateTerminated, Node, Pod, Resource as _, RestartPolicy};
+use steersman_domain::{ContainerStateTerminated, Job, Kind, Node, Pod, Resource as _, RestartPolicy};
 
 /// The time after which a crash no longer matters, however long the container had run before it.
 const MAX_RECOVERY: Duration = Duration::from_secs(3600);
@@ -162,6 +162,9 @@ pub(super) fn check_exit(view: &View<'_>, container: Observed<'_>) -> Vec<Findin
         view.note(None, &note);
         return Vec::new();
     }
+    if exit.end.reason == "ContainerStatusUnknown" {
+        return vec![lost_container(view, container, exit.end)];
+    }
     let code = exit.end.exit_code.0;
     let log = view.log(container.pod, &container.spec.name, exit.run, &code.to_string());
     if is_recycling(container.pod, &container.spec.name, exit.end) && last_words(exit.end, &log).is_empty() {
@@ -172,6 +175,17 @@ pub(super) fn check_exit(view: &View<'_>, container: Observed<'_>) -> Vec<Findin
     let causes = causes_of_exit(view, container, exit.end, &log);
     let began = telling_line(&log).and_then(|line| logs::began_in_earlier_pod(view, container, line));
     causes.into_iter().map(|cause| with_log(cause.evidence(&summary).began(began), container.pod, &log)).collect()
+}
+
+/// Reports a container that disappeared, as in a power cut. Its exit code is made up, and no change is to blame.
+fn lost_container(view: &View<'_>, container: Observed<'_>, end: &ContainerStateTerminated) -> Finding {
+    let pod = container.pod;
+    let workload = view.workload(pod);
+    let job = view.get::<Job>(&workload.namespace, &workload.name).filter(|job| job.key() == workload);
+    let is_final = job.map_or(workload.kind == Kind::Pod && pod.is_terminal(), |job| job.finished().is_some());
+    let remedy = if is_final { "Run it again." } else { "It runs again by itself. Check that it can resume its work." };
+    let cause = format!("{} was lost when node {} stopped", container.title(), pod.spec.node_name);
+    Finding::error(&workload, "ContainerLost", cause).remedy(remedy).since(end.finished_at).warning_if(!is_final)
 }
 
 /// Returns the last end of a container, if it is a failure that still matters.

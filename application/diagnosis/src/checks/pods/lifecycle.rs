@@ -4,7 +4,7 @@ use super::{certificates, containers, lingering, usage};
 use crate::checks::cluster::nodes;
 use crate::checks::configuration::sources;
 use crate::checks::scheduling::placement;
-use crate::checks::storage::lost_data;
+use crate::checks::storage::{lost_data, restores};
 use crate::checks::workloads::creation::SYSCTL_REMEDY;
 use crate::checks::workloads::dependencies::waits_for_dependency;
 use crate::checks::workloads::{batch, dependencies};
@@ -77,8 +77,9 @@ fn pod_on_node(view: &View<'_>, pod: &Pod) -> Vec<Finding> {
     if !lost_node.is_empty() {
         return lost_node;
     }
-    if let Some(lost) = lost_data::waits_for_lost_directory(view, pod) {
-        return vec![lost];
+    let awaited = restores::awaited_restore(view, pod).or_else(|| lost_data::waits_for_lost_directory(view, pod));
+    if let Some(finding) = awaited {
+        return vec![finding];
     }
     if !pod.is_ready()
         && let Some(finding) = usage::mistyped_memory_limit(view, pod)

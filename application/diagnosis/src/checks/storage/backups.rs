@@ -46,7 +46,7 @@ pub(crate) fn check_backup_record(view: &View<'_>, map: &ConfigMap) -> Vec<Findi
     if key != health::key() {
         return Vec::new();
     }
-    let Health { repository, servers } = Health::of(map);
+    let Health { repository, servers, .. } = Health::of(map);
     let mut findings = check_repository(view, &key, &repository);
     for (name, trouble) in servers.iter().filter(|(_, trouble)| trouble.until > view.scene.now) {
         let finding = match trouble.reason.as_str() {

@@ -6,5 +6,6 @@ pub(super) mod claims;
 mod clones;
 pub(super) mod lost_data;
 pub(super) mod pod_claims;
+pub(super) mod restores;
 pub(super) mod standbys;
 pub(super) mod unkept_volumes;
