@@ -191,7 +191,9 @@ fn run_checks(scene: &Scene, subject: &Subject) -> Round {
     mark_expected(&view, &mut findings);
     let [pending, notes] = [checks::pending_rollouts(&view), view.notes()]
         .map(|lines| Vec::from_iter(lines.iter().map(|line| compose::reword_line(&view, line))));
-    let diagnosis = Diagnosis { findings, unseen: view.unseen(), pending, accepted, notes, steps: view.steps() };
+    let published_ports = view.published_ports.take();
+    let diagnosis =
+        Diagnosis { findings, unseen: view.unseen(), pending, accepted, notes, steps: view.steps(), published_ports };
     Round { diagnosis, checked: view.checked.take(), exhausted: view.exhausted(), wants: view.into_wants() }
 }
 

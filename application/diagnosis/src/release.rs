@@ -6,7 +6,9 @@ use crate::reader::Reader;
 use crate::scene::Subject;
 use crate::traffic::{ErrorRate, Traffic, error_rate_of};
 use std::collections::BTreeMap;
-use steersman_application::releases::{Count, FindingKey, Flow, Reference, ReleaseDiagnosis, ReleaseFinding};
+use steersman_application::releases::{
+    Count, FindingKey, Flow, PublishedPort, Reference, ReleaseDiagnosis, ReleaseFinding,
+};
 use steersman_domain::{Object, Time};
 
 /// Old pods are expected to have the old settings while a release is in progress.
@@ -42,7 +44,11 @@ pub async fn examine_release(
 ) -> ReleaseDiagnosis {
     let Examination { diagnosis, scene, .. } = investigate(reader, &Subject::Selection(objects), now).await;
     let relevant = diagnosis.findings.iter().filter(|finding| !EXPECTED.contains(&finding.reason.as_str()));
+    let ports = diagnosis.published_ports.iter().filter(|((workload, _), _)| workload.namespace == namespace);
+    let ports = ports
+        .map(|((key, number), is_open)| (PublishedPort { workload: Reference::of(key), number: *number }, *is_open));
     ReleaseDiagnosis {
+        published_ports: ports.collect(),
         findings: relevant.map(|finding| for_release(finding, namespace)).collect(),
         failing_flows: scene.traffic.map(|traffic| failing_flows(&traffic, now)).unwrap_or_default(),
     }

@@ -12,6 +12,18 @@ pub struct ReleaseDiagnosis {
     pub findings: Vec<ReleaseFinding>,
     /// The flows whose error rate has recently risen and is still high, with their requests since the rise.
     pub failing_flows: BTreeMap<Flow, Count>,
+    /// The published TCP ports of the ready pods, each with whether the program is listening on it.
+    pub published_ports: BTreeMap<PublishedPort, bool>,
+}
+
+/// A container port that clients reach through a host port, a node port or a load balancer.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PublishedPort {
+    /// The workload whose pods have the port.
+    pub workload: Reference,
+    /// The port number inside the pod.
+    pub number: u16,
 }
 
 /// Identifies a finding across diagnoses. Its text cannot do that, because it contains counts and ages.

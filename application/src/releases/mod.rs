@@ -14,7 +14,7 @@ pub(crate) mod sites;
 
 pub use crate::traffic::Count;
 use crate::traffic::Outcomes;
-pub use findings::{FindingKey, ReleaseDiagnosis, ReleaseFinding};
+pub use findings::{FindingKey, PublishedPort, ReleaseDiagnosis, ReleaseFinding};
 pub use inquiries::{Inquiries, Inquiry, NotVisited, Reply};
 pub(crate) use record::compose_service;
 pub use record::{Entry, KINDS, MAX_RECORD_BYTES, Record, RecordName, Reference, ReleasedKind, TooLarge, content};
@@ -193,6 +193,9 @@ pub struct Status {
     /// The findings from just before the rollout, which cannot fail the release. They are dropped when it ends.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub known_findings: BTreeSet<FindingKey>,
+    /// The published ports that were open at that time. They are dropped too.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub open_ports: BTreeSet<PublishedPort>,
     /// The checksums of the Gateway API routes in the saved state, which an undo restores.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub saved_routes: RouteChecksums,

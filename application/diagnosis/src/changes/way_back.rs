@@ -8,6 +8,7 @@ use crate::finding::{Finding, Severity, argument, named};
 use crate::history;
 use crate::view::View;
 use steersman_application::controllers::FIELD_MANAGER;
+use steersman_application::releases::WRITTEN_BY;
 use steersman_domain::compose::PROJECT_LABEL;
 use steersman_domain::{Key, Kind};
 
@@ -87,8 +88,10 @@ fn is_scaled_by_user(change: &Change, path: &str) -> bool {
 /// Returns the words that name the command, if the change is the last one of a Deployment's template.
 fn command(view: &View<'_>, change: &Change) -> String {
     let is_of_template = matches!(&change.verb, Verb::Changed { path, .. } if path.starts_with("spec.template"));
-    // The next apply of a Compose file would bring the change back.
-    let is_of_file = view.peek(&change.key).is_some_and(|object| ComposeService::of(view, object.meta()).is_some());
+    // The next apply of a Compose file, or the next release, would bring the change back.
+    let is_of_file = view.peek(&change.key).is_some_and(|object| {
+        object.meta().annotations.contains_key(WRITTEN_BY) || ComposeService::of(view, object.meta()).is_some()
+    });
     if change.key.kind != Kind::Deployment || !is_of_template || is_of_file {
         return String::new();
     }

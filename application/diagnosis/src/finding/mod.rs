@@ -6,7 +6,7 @@ mod object_ref;
 mod text;
 
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use steersman_domain::{Key, Pod, Resource as _, Time};
 
 pub(crate) use merge::merge;
@@ -285,6 +285,8 @@ pub struct Diagnosis {
     pub(crate) notes: Vec<String>,
     #[serde(skip)]
     pub(crate) steps: usize,
+    #[serde(skip)]
+    pub(crate) published_ports: BTreeMap<(Key, u16), bool>,
 }
 
 /// Compares `findings` and `unseen`. So the diagnosis of a healthy cluster equals the default, also during a rollout.

@@ -56,6 +56,8 @@ pub(crate) struct View<'a> {
     notes: RefCell<BTreeSet<String>>,
     /// The faults of ready pods that are too young to count.
     pub(crate) unsettled: RefCell<BTreeSet<String>>,
+    /// For a release: the published TCP ports of each workload, with whether all examined pods listen on them.
+    pub(crate) published_ports: RefCell<BTreeMap<(Key, u16), bool>>,
     /// The work that was done for each namespace.
     steps: RefCell<budget::Steps>,
     /// The confidential values of each pod and each namespace.
@@ -98,6 +100,7 @@ impl<'a> View<'a> {
             shallow: RefCell::default(),
             notes: RefCell::default(),
             unsettled: RefCell::default(),
+            published_ports: RefCell::default(),
             steps: RefCell::default(),
             masks: RefCell::default(),
             checked: RefCell::default(),

@@ -3,7 +3,9 @@
 
 use super::health::Problem;
 use crate::controllers::Moment;
-use crate::releases::{FindingKey, Inquiries, Inquiry, Reference, ReleaseDiagnosis, ReleaseFinding, Reply};
+use crate::releases::{
+    FindingKey, Inquiries, Inquiry, PublishedPort, Reference, ReleaseDiagnosis, ReleaseFinding, Reply, Status,
+};
 use crate::snapshot::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -82,6 +84,9 @@ pub(super) struct Diagnoses {
     scope: BTreeSet<Key>,
     /// The findings from just before the rollout.
     known: BTreeSet<FindingKey>,
+    /// The published ports that were open at that time, and those of them that the latest diagnosis found closed.
+    open_ports: BTreeSet<PublishedPort>,
+    closed_ports: Vec<PublishedPort>,
     /// False if new errors are only reported.
     is_deciding: bool,
     began: Moment,
@@ -101,17 +106,13 @@ pub(super) struct Diagnoses {
 }
 
 impl Diagnoses {
-    pub(super) fn new(
-        namespace: Str,
-        scope: BTreeSet<Key>,
-        known: BTreeSet<FindingKey>,
-        is_deciding: bool,
-        now: Moment,
-    ) -> Self {
+    pub(super) fn new(namespace: Str, scope: BTreeSet<Key>, status: &Status, is_deciding: bool, now: Moment) -> Self {
         Diagnoses {
             namespace,
             scope,
-            known,
+            known: status.known_findings.clone(),
+            open_ports: status.open_ports.clone(),
+            closed_ports: Vec::new(),
             is_deciding,
             began: now,
             pending: None,
@@ -163,6 +164,8 @@ impl Diagnoses {
                 self.next_due = now + MIN_PAUSE.max(now.saturating_sub(pending.asked) * PAUSE_FACTOR);
                 self.latest = diagnosis.findings.clone();
                 self.latest_asked = Some(pending.asked);
+                let is_closed = |port: &&PublishedPort| diagnosis.published_ports.get(*port) == Some(&false);
+                self.closed_ports = self.open_ports.iter().filter(is_closed).cloned().collect();
                 self.update_suspects();
             }
         }
@@ -198,6 +201,10 @@ impl Diagnoses {
         }
         let reconnected: Time = self.began.time.after(RECONNECT_TIME);
         let mut waiting = (!is_fresh).then(|| "running the diagnosis".to_owned());
+        // The diagnosis cannot tell such a program from one that is still starting, so the release's timeout decides.
+        if self.is_deciding {
+            waiting = self.closed_port().or(waiting);
+        }
         for finding in &self.latest {
             let (true, Some(is_confirmed)) = (self.is_deciding, self.suspected.get(&finding.key)) else { continue };
             let is_current = finding.last_occurred.is_none_or(|time| time > reconnected);
@@ -209,6 +216,11 @@ impl Diagnoses {
             }
         }
         waiting.map_or(DiagnosisVerdict::Passed, |message| DiagnosisVerdict::Waiting(problem(message)))
+    }
+
+    fn closed_port(&self) -> Option<String> {
+        let PublishedPort { workload, number } = self.closed_ports.first()?;
+        Some(format!("{workload} is not listening on its published port {number}, which was open before the release"))
     }
 
     /// Returns the text of the findings that are open now and were not before the release, worst first.
@@ -225,6 +237,7 @@ impl Diagnoses {
             1 => parts.push("the diagnosis has 1 new finding".to_owned()),
             count => parts.push(format!("the diagnosis has {count} new findings")),
         }
+        parts.extend(self.closed_port());
         let gone = self.seen.iter().filter(|(key, _)| !self.suspected.contains_key(key));
         parts.extend(gone.take(MAX_LISTED).map(|(_, summary)| format!("this error came and went: {summary}")));
         let old = self.latest.iter().filter(|finding| !self.is_new(finding));

@@ -163,6 +163,8 @@ impl Preflight {
         if let Answer::Received(diagnosis) = answer {
             status.known_findings =
                 diagnosis.findings.iter().take(MAX_KNOWN_FINDINGS).map(|it| it.key.clone()).collect();
+            let open = diagnosis.published_ports.iter().filter(|(_, is_open)| **is_open);
+            status.open_ports = open.take(MAX_KNOWN_FINDINGS).map(|(port, _)| port.clone()).collect();
             let failing = diagnosis.failing_flows.iter().take(MAX_KNOWN_FINDINGS);
             status.failing_flows = failing.map(|(flow, count)| (baseline_key(flow), *count)).collect();
         }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::controllers::cluster::api_access::ApiBoard;
 use steersman_application::releases::{
-    FindingKey, Inquiry, Phase, Record, Reference, ReleaseDiagnosis, ReleaseFinding, Spec, Status,
+    FindingKey, Inquiry, Phase, PublishedPort, Record, Reference, ReleaseDiagnosis, ReleaseFinding, Spec, Status,
 };
 use steersman_domain::{Object, Pod, Time};
 
@@ -47,6 +47,16 @@ fn finding_of(pod: &Pod, now: Time) -> Option<ReleaseFinding> {
     Some(finding)
 }
 
+/// Returns `None` if the pod publishes no port.
+fn is_port_open(pod: &Pod, now: Time) -> Option<bool> {
+    match image(pod) {
+        "unpublished" => None,
+        "never-opening" => Some(false),
+        "opening-late" => Some(now.since(pod.metadata.creation_timestamp?).as_secs() > OBSERVE_SECONDS + 15),
+        _ => Some(true),
+    }
+}
+
 fn diagnose(state: &State, objects: &[Object], now: Time) -> Option<ReleaseDiagnosis> {
     let pod = state.active("web").into_iter().max_by_key(|pod| pod.metadata.creation_timestamp);
     if pod.is_some_and(|pod| image(pod) == "undiagnosable") {
@@ -54,7 +64,10 @@ fn diagnose(state: &State, objects: &[Object], now: Time) -> Option<ReleaseDiagn
     }
     let is_selected = objects.iter().any(|object| object.meta().name == "web");
     let finding = if is_selected { pod.and_then(|pod| finding_of(pod, now)) } else { None };
-    Some(ReleaseDiagnosis { findings: Vec::from_iter(finding), ..ReleaseDiagnosis::default() })
+    let port = PublishedPort { workload: deployment("web"), number: 6379 };
+    let published_ports =
+        pod.and_then(|pod| is_port_open(pod, now)).map(|is_open| (port, is_open)).into_iter().collect();
+    Some(ReleaseDiagnosis { findings: Vec::from_iter(finding), published_ports, ..ReleaseDiagnosis::default() })
 }
 
 /// Returns a project in which `client` calls `web`.
@@ -152,5 +165,17 @@ fn a_release_without_an_observation_is_diagnosed_too() {
         let quick = create(env, &Spec { observe_seconds: 0, ..spec(2) }).await;
         send_record(env, &quick, &shop("deaf-2")).await;
         assert_ends(&result(env, 2).await, Phase::Undone, "NotListening");
+    });
+}
+
+#[test]
+fn a_published_port_that_was_open_has_to_open_again() {
+    with_diagnosis(async |env| {
+        let status = deploy(env, 2, &shop("never-opening")).await;
+        assert_ends(&status, Phase::Undone, "deployment/web is not listening on its published port 6379");
+        for (number, image) in (3..).zip(["opening-late", "unpublished", "never-opening"]) {
+            let status = deploy(env, number, &shop(image)).await;
+            assert!(status.phase == Phase::Succeeded && !status.message.contains("6379"), "{image}: {status:?}");
+        }
     });
 }

@@ -57,6 +57,22 @@ pub(super) fn published_ports(view: &View<'_>, pod: &Pod, sockets: &Sockets) -> 
     findings
 }
 
+/// Records which of a pod's published TCP ports are open, so that a release can compare them with the earlier version's.
+pub(super) fn record_published_ports(view: &View<'_>, pod: &Pod, sockets: &Sockets) {
+    let on_host = ports::declared_ports(pod).filter(|port| port.host_port != 0 && port.protocol == Protocol::Tcp);
+    let mut numbers: Vec<u16> = on_host.filter_map(|port| port.container_port.try_into().ok()).collect();
+    for key in view.services_of(pod) {
+        let service = view.peek(&key).and_then(Service::from_object).filter(|service| service.has_node_ports());
+        let tcp = service.iter().flat_map(|it| &it.spec.ports).filter(|port| port.protocol == Protocol::Tcp);
+        numbers.extend(tcp.filter_map(|port| ports::target_port(port, pod)));
+    }
+    for number in numbers {
+        let is_open = Miss::of(pod, sockets, Port { number, protocol: Protocol::Tcp }).is_none();
+        let key = (view.workload(pod), number);
+        *view.published_ports.borrow_mut().entry(key).or_insert(true) &= is_open;
+    }
+}
+
 /// Checks the Services of a pod that listens on its loopback, so that the pod's workload has their finding too.
 pub(super) fn local_behind_services(view: &View<'_>, pod: &Pod, sockets: &Sockets) -> Vec<Finding> {
     view.spend(&pod.metadata.namespace, sockets.listeners.len().pow(2));

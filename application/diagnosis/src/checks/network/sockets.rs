@@ -6,6 +6,7 @@ use crate::facts::calls::Call;
 use crate::facts::observed::Observed;
 use crate::facts::{addresses, calls};
 use crate::finding::{Finding, ObjectRef, named};
+use crate::scene::Subject;
 use crate::view::View;
 use steersman_domain::Pod;
 use steersman_domain::inspection::Sockets;
@@ -21,6 +22,9 @@ pub(crate) fn check_ready(view: &View<'_>, container: Observed<'_>) -> Vec<Findi
         return Vec::new();
     }
     let Some(sockets) = view.sockets(pod) else { return Vec::new() };
+    if matches!(view.subject, Subject::Selection(_)) {
+        listening::record_published_ports(view, pod, sockets);
+    }
     let mut findings = listening::published_ports(view, pod, sockets);
     findings.extend(listening::local_behind_services(view, pod, sockets));
     findings.extend(failed_connections(view, pod, sockets));

@@ -92,6 +92,7 @@ impl<'a> Run<'a> {
         if phase.is_final() {
             self.status.finished_at = Some(self.now.time.truncated());
             self.status.known_findings.clear();
+            self.status.open_ports.clear();
         }
     }
 

@@ -82,9 +82,8 @@ impl<'a> Run<'a> {
             let namespace = self.release.metadata.namespace.clone();
             let written = target.written(&self.release.mark(), self.snapshot);
             let scope = Impact::of_changes(written, target, &namespace, self.snapshot).reached;
-            let known = self.status.known_findings.clone();
             self.memory.diagnoses =
-                Some(Diagnoses::new(namespace, scope, known, self.release.checks_sites(), self.now));
+                Some(Diagnoses::new(namespace, scope, &self.status, self.release.checks_sites(), self.now));
         }
         let Some(diagnoses) = &mut self.memory.diagnoses else { return DiagnosisVerdict::Passed };
         diagnoses.advance(self.snapshot, self.board.inquiries(), is_ready, self.now)
