@@ -97,6 +97,12 @@ impl<'a> Candidate<'a> {
         let is_of_environment = environment.is_some_and(|environment| environment.namespace == namespace);
         let would_create = || is_of_environment || defines_namespace(&sources, &namespace);
         let mut mode = Mode::Release;
+        if !would_create() && is_missing(api, &namespace).await {
+            return Err(Error::NotFound(format!(
+                "the namespace {namespace} was not found: create it with `steer create namespace {namespace}`, or \
+                 choose another with --namespace"
+            )));
+        }
         if options.dry_run && would_create() && is_missing(api, &namespace).await {
             host.note(format!("note: the server cannot validate the objects until the namespace {namespace} exists"));
             mode = Mode::DryRunWithoutNamespace;

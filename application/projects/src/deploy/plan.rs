@@ -180,6 +180,9 @@ impl Planner<'_> {
         }
         let waivers = &self.options.waivers;
         routes::check_dropped_hosts(self.history, record, waivers).await?;
+        if !waivers.no_site_checks {
+            routes::check_new_parents(self.history, record, exposing).await?;
+        }
         // The release checks this too, but by then a Gateway among the `exposing` objects has been changed for good.
         if self.mode == Mode::Release
             && !exposing.is_empty()

@@ -3,6 +3,7 @@
 use crate::api::{ApiRequest, encode};
 use crate::diagnosis::ApiReader;
 use crate::errors::{Error, Result};
+use crate::files::Document;
 use crate::releases::history::{History, Waivers};
 use crate::typed;
 use serde_json::{Value, json};
@@ -62,6 +63,38 @@ pub(super) async fn check_dropped_hosts(history: History<'_>, record: &Record, w
     Ok(())
 }
 
+/// Fails if a route would move to a Gateway that is neither in the cluster nor among the `others`, which are applied
+/// before the release.
+pub(super) async fn check_new_parents(history: History<'_>, record: &Record, others: &[Document]) -> Result<()> {
+    for entry in record.objects.iter().filter(|entry| entry.reference.is_gateway_route()) {
+        let Some(live) = history.live(&entry.reference).await? else { continue };
+        for (namespace, name) in &gateways(&entry.manifest, history.namespace) - &gateways(&live, history.namespace) {
+            let is_applied = |it: &Document| it.object["kind"] == "Gateway" && it.object["metadata"]["name"] == *name;
+            let mut path = "/apis/gateway.networking.k8s.io/v1/namespaces/".to_owned();
+            encode(&namespace, &mut path);
+            path.push_str("/gateways/");
+            encode(&name, &mut path);
+            // A user who may not read the Gateway cannot tell.
+            if !others.iter().any(is_applied) && matches!(history.api.find(ApiRequest::get(path)).await, Ok(None)) {
+                return Err(Error::Refused(format!(
+                    "{} would attach to gateway/{name} in {namespace}, which does not exist: fix its parentRefs",
+                    entry.reference
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the namespaces and names of the Gateways that a route attaches to.
+fn gateways(route: &Value, own_namespace: &str) -> BTreeSet<(String, String)> {
+    let parents = decode::<RouteSpec>(&route["spec"]).parent_refs.into_iter().map(|parent| parent.fields);
+    parents
+        .filter(|parent| parent.kind.as_ref().is_none_or(|kind| kind == "Gateway"))
+        .map(|parent| (parent.namespace.as_deref().unwrap_or(own_namespace).to_owned(), parent.name.text().to_owned()))
+        .collect()
+}
+
 fn route_hosts(route: &Value) -> Vec<Str> {
     decode::<RouteSpec>(&route["spec"]).hostnames
 }
@@ -75,5 +108,50 @@ fn served_hosts(entry: &Entry) -> Vec<Str> {
         decode::<IngressSpec>(&entry.manifest["spec"]).rules.into_iter().map(|rule| rule.host).collect()
     } else {
         Vec::new()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::manifest::reference;
+    use crate::testing::{stub_client, test_response};
+
+    fn route(hosts: &[&str]) -> Value {
+        json!({"apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"name": "shop"},
+            "spec": {"hostnames": hosts}})
+    }
+
+    #[tokio::test]
+    async fn a_route_with_visitors_loses_a_hostname_only_on_request() {
+        for (hosts, successes, dropped, is_refused) in [
+            (&["shpo.example"][..], 5, None, true),
+            (&["shpo.example"], 5, Some("other.example"), true),
+            (&["shpo.example"], 5, Some("shop.example"), false),
+            (&["shpo.example"], 0, None, false),
+            (&["*.example"], 5, None, false),
+            (&[], 5, None, false),
+        ] {
+            let source = json!({"kind": "HTTPRoute", "namespace": "shop", "name": "shop"});
+            let counts = json!({"route": source, "backends": [], "requests": successes + 2, "failures": 2});
+            let api = stub_client(move |_, uri| {
+                let traffic = json!({"routes": [counts], "gaps": []});
+                test_response(
+                    200,
+                    &if uri.contains("/traffic") { traffic } else { route(&["shop.example"]) }.to_string(),
+                )
+            });
+            let manifest = route(hosts);
+            let objects = vec![Entry { reference: reference(&manifest), stage: 0, manifest }];
+            let waivers = Waivers { dropped_hosts: Vec::from_iter(dropped.map(str::to_owned)), ..Waivers::default() };
+            let history = History { api: &api, namespace: "shop", project: "shop" };
+            let result = check_dropped_hosts(history, &Record { objects, ..Record::default() }, &waivers).await;
+            let error = result.err().map(|error| error.to_string());
+            assert_eq!(
+                error.map(|text| text.contains("--drop-host shop.example")),
+                is_refused.then_some(true),
+                "{hosts:?}"
+            );
+        }
     }
 }

@@ -48,3 +48,38 @@ async fn may_change(history: History<'_>, kind: &ReleasedKind) -> Result<bool> {
     }
     Ok(true)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{stub_client, test_response};
+    use steersman_application::releases::Entry;
+
+    /// Returns a record with these versions of a Service and a route.
+    fn record(service: u32, route: u32) -> Record {
+        let objects = [("Service", service), ("HTTPRoute", route)].map(|(kind, version)| Entry {
+            reference: Reference { kind: kind.to_owned(), name: "web".to_owned() },
+            stage: 0,
+            manifest: json!({"spec": {"version": version}}),
+        });
+        Record { objects: objects.into(), ..Record::default() }
+    }
+
+    /// Returns the note or the error, and whether the rollback still includes the route.
+    async fn roll_back(mut rollback: Record, is_allowed: bool) -> (Result<Option<String>, String>, bool) {
+        let api = stub_client(move |_, _| test_response(201, &json!({"status": {"allowed": is_allowed}}).to_string()));
+        let history = History { api: &api, namespace: "shop", project: "shop" };
+        let result = keep_forbidden_routes(history, &record(2, 2), &mut rollback).await;
+        (result.map_err(|error| error.to_string()), rollback.objects.iter().any(|it| it.reference.is_gateway_route()))
+    }
+
+    #[tokio::test]
+    async fn a_forbidden_route_stays_unless_its_service_changes_too() {
+        assert_eq!(roll_back(record(1, 1), true).await, (Ok(None), true));
+        assert_eq!(roll_back(record(1, 2), false).await, (Ok(None), false));
+        let (note, has_route) = roll_back(record(2, 1), false).await;
+        assert!(!has_route && note.unwrap().is_some_and(|note| note.ends_with("httproute/web")));
+        let error = roll_back(record(1, 1), false).await.0.unwrap_err();
+        assert!(error.contains("changes both service/web and httproute/web"), "{error}");
+    }
+}

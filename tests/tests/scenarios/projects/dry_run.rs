@@ -96,7 +96,7 @@ fn a_dry_run_fails_if_the_release_would_be_refused() {
         let error = dry_run(env, &shop(1, "shop.localhost", "other"), None).await.expect_err("the data would be lost");
         assert_has_all(&error, &["--allow-volume-change"]);
         let error = dry_run(env, &first, Some("absent")).await.expect_err("nothing creates that namespace");
-        assert_has_all(&error, &["not found"]);
+        assert_has_all(&error, &["the namespace absent was not found"]);
         let error = dry_run(env, &first, Some("default")).await.expect_err("the hostname is taken");
         assert_has_all(&error, &["would be refused", "host shop.localhost belongs to Ingress shop/web"]);
     };

@@ -94,6 +94,21 @@ fn a_route_is_checked_first_moves_last_and_is_undone_rolled_back_and_deleted() {
             );
         }
 
+        let mistyped = route("web", 80).replace("public", "publci");
+        let error = release_with(env, &[web], &mistyped).await.expect_err("there is no such Gateway");
+        assert!(error.contains("would attach to gateway/publci in shop, which does not exist"), "{error}");
+
+        let moved = (GATEWAY.0, &*GATEWAY.1.replace("8080", "9090"));
+        let files = [
+            ("compose.yaml", &*compose(&[web])),
+            moved,
+            ("sites.yaml", &site("web")),
+            ("route.yaml", &route("wbe", 80)),
+        ];
+        try_release(env, &files, &options()).await.expect_err("there is no such backend");
+        let gateway = find(env, "/apis/gateway.networking.k8s.io/v1/namespaces/shop/gateways/public").await;
+        assert_eq!(gateway.expect("found")["spec"]["listeners"][0]["port"], 8080, "a refusal changes nothing");
+
         let generation = async || find(env, ROUTE).await.expect("found")["metadata"]["generation"].take();
         let before = generation().await;
         let error = release_with(env, &[web, ("api", "web:broken")], &route("api", 80)).await.expect_err("it crashes");
