@@ -66,7 +66,7 @@ fn restart_command(pod: &Pod, kubeconfig: &Path) -> Option<String> {
     if pod.metadata.annotations.contains_key(IMAGE_ID)
         && let Some(project) = pod.metadata.labels.get(PROJECT_LABEL)
     {
-        return Some(format!("steer compose up -d    # in the folder of {project}"));
+        return Some(format!("steer compose up -d    # or `steer deploy`, in the folder of {project}"));
     }
     let namespace = shell_quote(&pod.metadata.namespace);
     match owner.kind.as_str() {

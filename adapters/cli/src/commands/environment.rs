@@ -78,11 +78,7 @@ async fn add(arguments: Add) -> anyhow::Result<()> {
         append(&path.unwrap_or_else(|| FILE.into()), &environment)?;
         out::println(format!("added environment {name} to {FILE}: namespace {namespace} on {server}"))?;
     }
-    out::println(format!(
-        "stored your credentials in {}; you can delete {}",
-        stored.display(),
-        arguments.file.display()
-    ))
+    out::println(format!("stored your credentials in {}, as a copy of {}", stored.display(), arguments.file.display()))
 }
 
 fn new_environment(arguments: &Add, context: &ContextId) -> anyhow::Result<Environment> {
