@@ -1,5 +1,6 @@
 //! Follows services until they have started or are ready, and starts their resting containers in order meanwhile.
 
+use super::admission::AdmissionCheck;
 use super::published::{self, Publisher};
 use super::services::{Service, is_running, status_of};
 use super::stage::{Stage, start_error};
@@ -105,6 +106,7 @@ impl Wait {
         let host = &project.api.host;
         let mut durations = Durations { host: host.clone(), since: BTreeMap::new() };
         let mut reporter = Reporter::new(host);
+        let mut admission = AdmissionCheck::new(project);
         loop {
             let all = project.services().await?;
             let by_name: BTreeMap<&str, &Service> = all.iter().map(|service| (service.name(), service)).collect();
@@ -115,7 +117,12 @@ impl Wait {
                 project.mark_node_stops(&own).await?;
                 Box::pin(check_conflicts(project, &own)).await?;
             }
-            let pending = self.pending(&own, &by_name, &mut durations);
+            let mut pending = self.pending(&own, &by_name, &mut durations);
+            if let (Ok(services), false) = (&pending, has_started_some)
+                && let Some((service, violation)) = Box::pin(admission.rejected(project, services)).await
+            {
+                pending = Err(Failure { service, cause: format!("cannot start: it {violation}") });
+            }
             if !has_started_some {
                 match &pending {
                     Ok(pending) if pending.is_empty() => {
