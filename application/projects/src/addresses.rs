@@ -8,6 +8,7 @@ use crate::files::Document;
 use crate::typed;
 use orders::{Order, last_failure};
 use serde::Deserialize;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use steersman_application::network::trace::{CERTIFICATE_OPTIONAL, Step, Trace};
 
@@ -19,6 +20,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for a host to report their ports.
 const PORTS_TIMEOUT: Duration = Duration::from_secs(15);
+/// The number of Ingresses that are traced one by one. Each such request costs as much as one for a whole namespace.
+const SINGLE_TRACES: usize = 3;
 
 /// The trace of an Ingress or a route.
 #[derive(Deserialize)]
@@ -34,6 +37,13 @@ pub struct ObjectTrace {
 /// When the server does not support traces or cannot be reached.
 pub async fn trace(api: &ApiClient, object: &str) -> Result<ObjectTrace> {
     Ok(serde_json::from_value(api.json(ApiRequest::get(TRACE_PATH).query("object", object)).await?)?)
+}
+
+/// Returns the traces of a namespace's Ingresses, by name. Those that are missing have to be traced one by one.
+async fn trace_namespace(api: &ApiClient, namespace: &str) -> BTreeMap<String, ObjectTrace> {
+    let response = api.json(ApiRequest::get(TRACE_PATH).query("ingressesIn", namespace)).await;
+    let traces: Vec<ObjectTrace> = response.ok().and_then(|json| serde_json::from_value(json).ok()).unwrap_or_default();
+    traces.into_iter().filter_map(|it| Some((it.trace.source.as_ref()?.name.to_string(), it))).collect()
 }
 
 /// Formats a step as an indented line that starts with `ok` or `FAIL`.
@@ -113,11 +123,20 @@ fn note_failure(api: &ApiClient, error: &Error) {
 async fn report(api: &ApiClient, documents: &[Document], namespace: &str, promise: Promise) -> Result<Vec<String>> {
     let mut broken = Vec::new();
     let began = api.host.monotonic();
-    for object in documents.iter().map(|document| &document.object).filter(|object| object["kind"] == "Ingress") {
+    let mut prefetched = BTreeMap::new();
+    let ingresses = documents.iter().map(|document| &document.object).filter(|object| object["kind"] == "Ingress");
+    for (index, object) in ingresses.enumerate() {
         let namespace = object["metadata"]["namespace"].as_str().unwrap_or(namespace);
         let name = object["metadata"]["name"].as_str().unwrap_or_default();
+        if index >= SINGLE_TRACES && !prefetched.contains_key(namespace) {
+            prefetched.insert(namespace, trace_namespace(api, namespace).await);
+        }
         let ObjectTrace { trace: traced, orders } = loop {
-            let response = match trace(api, &format!("Ingress/{namespace}/{name}")).await {
+            let response = match prefetched.get_mut(namespace).and_then(|traces| traces.remove(name)) {
+                Some(known) => Ok(known),
+                None => trace(api, &format!("Ingress/{namespace}/{name}")).await,
+            };
+            let response = match response {
                 // The server is Kubernetes, or this user may not ask.
                 Err(error) if error.has_status(404) || error.has_status(403) => return Ok(broken),
                 // The failure that was already printed decides the result.

@@ -228,3 +228,63 @@ fn a_wait_ends_when_the_applied_services_are_ready() {
     };
     check(Setup { life, ..Setup::default() }, scenario, |_| {});
 }
+
+#[test]
+fn a_wait_fails_as_soon_as_pod_security_rejects_a_service() {
+    let scenario = async |env: &mut TestEnv| {
+        let labels = serde_json::json!({"pod-security.kubernetes.io/enforce": "baseline"});
+        let namespace = serde_json::json!({"metadata": {"name": "shop", "labels": labels}});
+        let output = Arc::default();
+        let create = ApiRequest::post("/api/v1/namespaces".to_owned(), &namespace);
+        client(env, "", &output).json(create).await.expect("created");
+        // A Deployment, a StatefulSet and a Job. The last case shows that an earlier rejection does not count.
+        for (keys, is_rejected) in [
+            ("web: {image: 'web:1', privileged: true}", true),
+            ("web: {image: 'web:1', network_mode: host}", true),
+            (
+                "web: {image: 'web:1', depends_on: {job: {condition: service_completed_successfully}}}, job: {image: 'migrate:1', cap_add: [SYS_ADMIN]}",
+                true,
+            ),
+            ("web: {image: 'web:1'}", false),
+        ] {
+            let api = client(env, &format!("services: {{{keys}}}"), &output);
+            let mut sources =
+                Sources::read(&api.host, &[".".into()], false, &ComposeOptions::default(), None).expect("valid");
+            apply(&api, &mut sources, None, &NoImageStore, ApplyOptions::PLAIN).await.expect("applied");
+            let began = env.now();
+            let result = Box::pin(wait(Source::Remote(api.clone()), &api, &sources, "default", OnStall::GiveUp)).await;
+            let error = result.err().map(|error| error.to_string()).unwrap_or_default();
+            assert_eq!(error.contains("violates PodSecurity"), is_rejected, "{keys}: {error}");
+            assert_eq!(error.is_empty(), !is_rejected, "{keys}: {error}");
+            assert!(env.now() - began < Duration::from_secs(20), "{keys}");
+        }
+    };
+    check(Setup { life, ..Setup::default() }, scenario, |_| {});
+}
+
+#[test]
+fn the_ingresses_of_a_namespace_are_traced_together_as_they_are_one_by_one() {
+    let scenario = async |env: &mut TestEnv| {
+        let site = |n| format!("  s{n}: {{image: 'web:1', x-steersman: {{host: s{n}.localhost, port: 80}}}}\n");
+        let api = client(env, &format!("services:\n{}", String::from_iter((0..5).map(site))), &Arc::default());
+        let mut sources =
+            Sources::read(&api.host, &[".".into()], false, &ComposeOptions::default(), None).expect("valid");
+        apply(&api, &mut sources, None, &NoImageStore, ApplyOptions::PLAIN).await.expect("applied");
+        env.advance(Duration::from_secs(60)).await;
+
+        let trace = async |parameter, value: &str| {
+            api.json(ApiRequest::get("/apis/steersman.io/v1/trace").query(parameter, value)).await.expect("traced")
+        };
+        assert_eq!(trace("ingressesIn", "default").await, serde_json::json!([]));
+        let all = trace("ingressesIn", "shop").await.as_array().cloned().expect("a list");
+        assert_eq!(all.len(), 5);
+        for one in all {
+            let name = one["source"]["name"].as_str().expect("a name");
+            let single = trace("object", &format!("Ingress/shop/{name}")).await;
+            for field in ["source", "steps", "urls", "addresses", "orders"] {
+                assert_eq!(one[field], single[field], "{field} of {name}");
+            }
+        }
+    };
+    check(Setup { life, ..Setup::default() }, scenario, |_| {});
+}

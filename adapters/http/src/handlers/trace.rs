@@ -3,6 +3,7 @@
 //! | Path | Purpose | The user must be allowed to |
 //! |---|---|---|
 //! | `trace` | follows a request through the gateway, for `url` or for the rules of an `object` (`KIND/NAMESPACE/NAME`) | read the object whose rules apply |
+//! | `trace?ingressesIn=NAMESPACE` | the same for all Ingresses in a namespace, as a list | list those Ingresses |
 //! | `trials` | tries connections from the `pod` in a `namespace` | run commands in that pod, which could open the same connections |
 
 use crate::call::Call;
@@ -20,7 +21,7 @@ use steersman_application::client::{Client as _, Selection};
 use steersman_application::cluster_settings::{Record, Setting, record_key};
 use steersman_application::gateway::{Entry, Order, Source, all_entries};
 use steersman_application::network::connection::{Finding, Passage, Reachability};
-use steersman_application::network::trace::Subject;
+use steersman_application::network::trace::{Subject, trace_ingresses};
 use steersman_application::network::trial::{MAX_TRIALS, Outcome, Trial, TrialRequest};
 use steersman_application::snapshot::Snapshot;
 use steersman_diagnosis::Collection;
@@ -51,14 +52,20 @@ fn step(finding: &Finding, tried: bool) -> Value {
     json!({"works": finding.works, "reason": finding.reason, "message": finding.message, "tried": tried})
 }
 
+fn encode_orders(orders: &[Order]) -> Value {
+    orders.iter().map(|order| json!({"secret": order.secret, "hosts": order.hosts})).collect()
+}
+
 impl Call<'_> {
     pub(crate) async fn trace(self) -> Result<Response<Body>, Failure> {
+        if !self.query.get("ingressesIn").is_empty() {
+            return self.trace_namespace(self.query.get("ingressesIn")).await;
+        }
         let object = Source::parse(self.query.get("object"));
         let subject = object.clone().map(Subject::Object).or_else(|| parse_url(self.query.get("url")));
         let subject =
             subject.ok_or_else(|| Failure::bad_request("specify a URL such as https://shop.example.com/cart"))?;
-        let mut snapshot = Snapshot::default();
-        self.list_into(&mut snapshot, vec![all_entries(), all(Kind::Service), all(Kind::EndpointSlice)]).await?;
+        let snapshot = self.routing_objects().await?;
         let (trace, passage) = subject.follow(&snapshot);
         if let Some(key) = object.clone().or(trace.source.clone()).map(|source| source.key()) {
             let names = key.kind_names();
@@ -96,8 +103,36 @@ impl Call<'_> {
         let mut response = json!(trace);
         response["steps"] = steps.into();
         response["untried"] = reachability.untried.into();
-        response["orders"] = orders.iter().map(|order| json!({"secret": order.secret, "hosts": order.hosts})).collect();
+        response["orders"] = encode_orders(&orders);
         Ok(self.json(StatusCode::OK, &response))
+    }
+
+    async fn trace_namespace(&self, namespace: &str) -> Result<Response<Body>, Failure> {
+        let attrs = Attributes {
+            verb: "list",
+            group: "networking.k8s.io",
+            resource: "ingresses",
+            namespace,
+            ..Attributes::default()
+        };
+        if let Decision::Denied(reason) = self.server().decide(self.user, &attrs).await? {
+            return Err(self.user.forbidden(&attrs, &reason));
+        }
+        let snapshot = self.routing_objects().await?;
+        let mut traces = Vec::new();
+        for trace in trace_ingresses(&snapshot, namespace) {
+            let Some(source) = &trace.source else { continue };
+            let mut encoded = json!(trace);
+            encoded["orders"] = encode_orders(&self.orders_of(source, &snapshot).await);
+            traces.push(encoded);
+        }
+        Ok(self.json(StatusCode::OK, &Value::Array(traces)))
+    }
+
+    async fn routing_objects(&self) -> Result<Snapshot, Failure> {
+        let mut snapshot = Snapshot::default();
+        self.list_into(&mut snapshot, vec![all_entries(), all(Kind::Service), all(Kind::EndpointSlice)]).await?;
+        Ok(snapshot)
     }
 
     /// Returns the certificates that ACME is to issue for an object. Its entry has these orders also without ACME.

@@ -11,6 +11,10 @@ use steersman_application::releases::{ContainerName, Phase, Record, Release, Sta
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The server masks Secret values in each response, which takes longer in a large project. So a release that is not over
+/// quickly pauses for a multiple of the last request's duration, up to a limit.
+const PAUSE_PER_WORK: u32 = 10;
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The time after which a phase is polled slowly. Most phases end sooner.
 const FAST_POLLING: Duration = Duration::from_secs(3);
 /// The time for which the servers may be unreachable, as during an election or a restart.
@@ -166,11 +170,15 @@ struct Poll<'a> {
     last: Option<Status>,
     /// The time of the last change of the status.
     changed: Duration,
+    started: Duration,
+    /// The shortest pause before the next request.
+    pause: Duration,
 }
 
 impl<'a> Poll<'a> {
     fn new(history: History<'a>, release: &'a Release) -> Self {
-        Poll { history, release, last: None, changed: history.api.host.monotonic() }
+        let now = history.api.host.monotonic();
+        Poll { history, release, last: None, changed: now, started: now, pause: Duration::ZERO }
     }
 
     /// Returns the status after a pause, or `None` if the release has been deleted.
@@ -180,8 +188,14 @@ impl<'a> Poll<'a> {
         let began = host.monotonic();
         let latest = loop {
             let is_fast = host.elapsed(self.changed) < FAST_POLLING;
-            host.sleep(if is_fast { POLL_INTERVAL } else { SLOW_POLL_INTERVAL }).await;
-            match self.history.api.find(ApiRequest::get(self.history.path(self.release)).hide_secrets(true)).await {
+            host.sleep(self.pause.max(if is_fast { POLL_INTERVAL } else { SLOW_POLL_INTERVAL })).await;
+            let asked = host.monotonic();
+            let found =
+                self.history.api.find(ApiRequest::get(self.history.path(self.release)).hide_secrets(true)).await;
+            if host.elapsed(self.started) > FAST_POLLING {
+                self.pause = MAX_POLL_INTERVAL.min(host.elapsed(asked) * PAUSE_PER_WORK);
+            }
+            match found {
                 Ok(None) => return Ok(None),
                 Ok(Some(json)) => break decode(&json)?,
                 Err(error)

@@ -20,6 +20,9 @@ const SLICE_LIMIT: usize = 1000;
 pub(crate) struct PolicyPeers {
     /// The queries of each namespace at its last reconciliation. They select the changes that matter.
     queries: BTreeMap<Str, Vec<Query>>,
+    /// The parsed policies of each namespace, by name. Every new pod address causes a reconciliation, and a Compose
+    /// project has a policy for each service.
+    parsed: BTreeMap<Str, BTreeMap<Str, (Object, Policy)>>,
 }
 
 impl PolicyPeers {
@@ -88,20 +91,26 @@ impl Reconciler for PolicyPeers {
     }
 
     fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, _: Moment) -> Outcome {
-        let mut policies = Vec::new();
+        let mut earlier = self.parsed.remove(&key.name).unwrap_or_default();
+        let mut policies = BTreeMap::new();
         let mut notes = Vec::new();
         for object in snapshot.dynamic_in(&NETWORK_POLICY, &key.name) {
-            let Some(policy) = Policy::of(object) else { continue };
+            let name = &object.meta().name;
+            let unchanged = earlier.remove(name).filter(|(known, _)| known == object);
+            let Some(policy) = unchanged.map(|(_, policy)| policy).or_else(|| Policy::of(object)) else { continue };
             notes.extend(policy.too_large.map(|too_large| set_aside(object, too_large)));
-            policies.push(policy);
+            policies.insert(name.clone(), (object.clone(), policy));
         }
         let queries: BTreeMap<&Str, &Query> =
-            policies.iter().flat_map(Policy::queries).map(|query| (&query.id, query)).collect();
+            policies.values().flat_map(|(_, policy)| policy.queries()).map(|query| (&query.id, query)).collect();
         let wanted = queries.values().map(|query| (query.id.clone(), query.resolve(snapshot))).collect();
         match queries.is_empty() {
             true => self.queries.remove(&key.name),
             false => self.queries.insert(key.name.clone(), queries.into_values().cloned().collect()),
         };
+        if !policies.is_empty() {
+            self.parsed.insert(key.name.clone(), policies);
+        }
         Outcome { writes: plan(snapshot, &key.name, wanted), notes, ..Outcome::default() }
     }
 }

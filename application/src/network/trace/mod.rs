@@ -81,16 +81,23 @@ pub fn trace(snapshot: &Snapshot, subject: &Subject) -> Trace {
     subject.follow(snapshot).0
 }
 
+/// Explains all Ingresses in a namespace. This is much faster than a [`trace`] for each.
+pub fn trace_ingresses(snapshot: &Snapshot, namespace: &str) -> Vec<Trace> {
+    let mut tracer = Tracer::new(snapshot);
+    let sources = snapshot.in_namespace::<Secret>(ENTRY_NAMESPACE).filter_map(|secret| source_of(secret));
+    let mut traces = Vec::new();
+    for source in sources.filter(|source| source.kind == "Ingress" && source.namespace == namespace) {
+        tracer.explain_object(&source);
+        tracer.passage = Passage::default();
+        traces.push(std::mem::take(&mut tracer.trace));
+    }
+    traces
+}
+
 impl Subject {
     /// Returns the result of [`trace`], and for a URL what its request passes.
     pub fn follow(&self, snapshot: &Snapshot) -> (Trace, Passage) {
-        let mut table = Table::default();
-        for secret in snapshot.in_namespace::<Secret>(ENTRY_NAMESPACE) {
-            if source_of(secret).is_some() {
-                table.set(&secret.metadata.name, Entry::decode(secret).ok());
-            }
-        }
-        let mut tracer = Tracer { snapshot, table, trace: Trace::default(), passage: Passage::default() };
+        let mut tracer = Tracer::new(snapshot);
         match self {
             Subject::Object(source) => tracer.explain_object(source),
             Subject::Url { is_secure, host, port, target } => tracer.explain_url(*is_secure, host, *port, target),
@@ -100,6 +107,16 @@ impl Subject {
 }
 
 impl<'a> Tracer<'a> {
+    fn new(snapshot: &'a Snapshot) -> Self {
+        let mut table = Table::default();
+        for secret in snapshot.in_namespace::<Secret>(ENTRY_NAMESPACE) {
+            if source_of(secret).is_some() {
+                table.set(&secret.metadata.name, Entry::decode(secret).ok());
+            }
+        }
+        Tracer { snapshot, table, trace: Trace::default(), passage: Passage::default() }
+    }
+
     /// Adds a step, unless an earlier rule or listener has added the same one.
     fn step(&mut self, works: bool, reason: &str, message: String) {
         self.passage.has_failed |= !works;

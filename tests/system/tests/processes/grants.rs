@@ -63,6 +63,9 @@ fn run_a_project_with_a_grant() {
     has(&ci.run(&url).stdout, "Ingress/shop/web");
     let (guest, _) = grant(&up, dir.path(), "guest --role=edit --namespace=team");
     guest.fails(&url, &["Forbidden", "is served by an Ingress or a route that"]);
+    let all_sites = ["get", "--raw", "/apis/steersman.io/v1/trace?ingressesIn=shop"];
+    has(&ci.with_program(&binaries()[0]).ok(&all_sites), "https://shop.localhost");
+    guest.with_program(&binaries()[0]).fails(&all_sites, &["Forbidden"]);
     guest.fails(&["why", "web", "--namespace=shop"], &["Forbidden", "in the namespace \"shop\""]);
     guest.fails(&["why", "web"], &["no service or workload \"web\" was found in the namespace team:"]);
     ci.fails(&["compose", "-f", file, "-p", "other", "up", "--detach"], &["add --namespace shop"]);
