@@ -13,6 +13,10 @@ COMPOSE = "compose.yaml"
 MANIFESTS = "manifests.yaml"
 # Each application has this password, in variables, URLs, arguments, files or Secrets.
 PASSWORD = "plantedQxWvKzRmHtJbNd"
+# The port of the Gateway that HTTPRoutes attach to.
+GATEWAY_PORT = 8080
+# The method of a request whose path is sent as it is, over a plain connection.
+TCP = "TCP"
 
 # The files by their names. The Compose file is a tree, the manifests are trees by `Kind/name`, and all others are text.
 Files = dict[str, Any]
@@ -68,6 +72,12 @@ def working() -> list[Application]:
         read("wiki", Request("GET", "/", "<h1>"), Request("GET", "/wiki/edit?{}", "saved {}")),
         read("portal", Request("GET", "/overview", ": ")),
     ]
+
+
+def for_releases() -> list[Application]:
+    """Returns the extra applications for releases. They have a TCP service, a worker, a schedule and an HTTPRoute."""
+    commands = f"AUTH {PASSWORD}\r\nRPUSH parcels {{0}}\r\nBLPOP done:{{0}} 5\r\nQUIT\r\n"
+    return [read("depot", Request(TCP, commands, "counted-{}")), read("shelf", Request("GET", "/catalog/", "Books"))]
 
 
 def encoded(item: Any) -> Any:

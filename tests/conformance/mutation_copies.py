@@ -17,7 +17,18 @@ from typing import Any
 import stock_images
 from cluster import TIMEOUT, wait
 from life_machines import OWN_ADDRESS, Client, Machine, Result, Server
-from mutation_applications import COMPOSE, MANIFESTS, Application, Files, Request, as_text, identity, workloads
+from mutation_applications import (
+    COMPOSE,
+    GATEWAY_PORT,
+    MANIFESTS,
+    TCP,
+    Application,
+    Files,
+    Request,
+    as_text,
+    identity,
+    workloads,
+)
 from mutation_report import Diagnosis, clock
 from stock_images import Image
 
@@ -27,6 +38,8 @@ PATIENCE = 8
 # The last visits, of which most decide. A single one may fail on a busy machine.
 VISITS = 3
 MAX_PODS = "--max-pods=250"
+# Only so many copies start at once, since a slow start would look like a fault.
+STARTS = threading.Semaphore(6)
 
 
 @dataclass(frozen=True)
@@ -100,6 +113,7 @@ class Copy:
         self.folder.mkdir(parents=True)
         self.files: Files = {}
         self.is_published = "@PORT@" in str(application.files)
+        self.plain_port = GATEWAY_PORT if "HTTPRoute" in str(application.files) else 80
         self.requests = application.requests
         self.visits: list[Visit] = []
 
@@ -187,10 +201,21 @@ class Copy:
             if any(reference in str(workload) for reference in references.get(kind, [])):
                 self.inside("rollout", "restart", identity(workload).lower())
 
+    def send_over_tcp(self, request: Request, number: int) -> str:
+        try:
+            with self.site.connect(self.port) as connection:
+                connection.sendall(request.path.format(number).encode())
+                reply = connection.makefile(errors="replace").read()
+        except OSError as error:
+            return f"TCP: {error!r}"
+        return "" if (request.expected or "").format(number) in reply else f"TCP: {reply!r:.80}"
+
     def send(self, request: Request, number: int) -> str:
         """Returns the problem with the response, or an empty text."""
+        if request.method == TCP:
+            return self.send_over_tcp(request, number)
         has_tls = self.application.is_compose and not self.is_published
-        port = self.port if self.is_published else 443 if has_tls else 80
+        port = self.port if self.is_published else 443 if has_tls else self.plain_port
         path = request.path.format(number)
         try:
             with closing(http.client.HTTPConnection(self.host)) as connection:

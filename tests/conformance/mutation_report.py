@@ -34,9 +34,18 @@ class Outcome(Enum):
     SURVIVED = "survivors"
     UNSTEADY = "mutants whose check changed around the diagnosis"
     REJECTED = "rejected mutants"
+    STOPPED = "failed releases that left the old version working"
+    NOT_RESTORED = "failed releases that left the application broken"
+    ERROR_IGNORED = "successful releases with a new error"
+    UNNOTICED = "successful releases that broke the application, without an error"
     HEALTHY = "healthy applications"
     CLUSTER = "clusters of healthy applications"
     BROKEN = "runs that went wrong"
+
+
+# The outcomes that fail the suite, and those whose records are always shown in full.
+WRONG = (Outcome.BROKEN, Outcome.NOT_RESTORED, Outcome.ERROR_IGNORED)
+DETAILED = (*WRONG, Outcome.EFFECTIVE, Outcome.STOPPED, Outcome.UNNOTICED)
 
 
 @dataclass(frozen=True)
@@ -106,7 +115,7 @@ def counts(records: list[Record]) -> str:
     lines = []
     for outcome in filter(outcomes.get, Outcome):
         found = sum(bool(record.findings) for record in records if record.outcome is outcome)
-        detail = "" if outcome in (Outcome.REJECTED, Outcome.BROKEN) else f", {found} with a finding"
+        detail = "" if outcome in (Outcome.REJECTED, Outcome.STOPPED, *WRONG) else f", {found} with a finding"
         missed = f", {outcomes[outcome] - found} with none" if outcome is Outcome.EFFECTIVE else ""
         alerted = sum(bool(record.alerts) for record in records if record.outcome is outcome)
         alerts = f", {alerted} with an alert" if outcome in (Outcome.HEALTHY, Outcome.CLUSTER) else ""
@@ -127,7 +136,7 @@ def page(title: str, records: list[Record]) -> str:
             parts.append(f"## {outcome.value.capitalize()}")
         quiet = []
         for record in chosen:
-            if outcome in (Outcome.EFFECTIVE, Outcome.BROKEN) or record.findings or record.alerts or record.leaks:
+            if outcome in DETAILED or record.findings or record.alerts or record.leaks:
                 parts.append(record.section())
             else:
                 quiet.append(f"- {record.name}: {'; '.join(f'{name}: {fact}' for name, fact in record.facts.items())}")

@@ -3,7 +3,6 @@
 import argparse
 import os
 import sys
-import threading
 import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
@@ -11,22 +10,21 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import mutation_healthy
+import mutation_releases
 from cluster import prepare
 from enclosure import enclose
 from life_machines import Result
-from mutation_applications import Application, working
-from mutation_copies import Copy, Site
+from mutation_applications import Application, for_releases, working
+from mutation_copies import STARTS, Copy, Site
 from mutation_faults import HALVES, Mutant, Timing, choose_decoy, generate
 from mutation_frameworks import frameworks
 from mutation_images import IMAGES
 from mutation_noise import noisy
-from mutation_report import Outcome, Record, as_json, counts, page
+from mutation_report import WRONG, Outcome, Record, as_json, counts, page
 
 # Seconds from a fault to its diagnosis, and between two changes of an application.
 DELAY = 45
 SPACING = 10
-# Only so many copies start at once, since a slow start would look like a fault.
-STARTS = threading.Semaphore(6)
 # The smallest application has too few places for more mutants in one half.
 MAX_COUNT = 150
 
@@ -109,13 +107,16 @@ def selected_mutants(options: argparse.Namespace) -> dict[str, list[Mutant]]:
     halves = {}
     for half in options.half or (() if options.healthy else HALVES):
         mutants = generate(working(), options.seed, half, options.count)
+        if options.releases:
+            mutants += generate(for_releases(), options.seed, half, options.count // 2)
         halves[half] = [mutant for mutant in mutants if is_selected(options, mutant.name)]
     return {half: mutants for half, mutants in halves.items() if mutants}
 
 
 def selected_healthy(options: argparse.Namespace) -> list[Application]:
     """Returns the Compose projects first, since `steer deploy` takes longer than an apply."""
-    applications = working() + frameworks() + noisy() if options.healthy or not options.half else []
+    is_wanted = options.healthy or not (options.half or options.releases)
+    applications = working() + frameworks() + noisy() if is_wanted else []
     return sorted((one for one in applications if is_selected(options, one.name)), key=lambda one: not one.is_compose)
 
 
@@ -131,14 +132,17 @@ def run_mutants(options: argparse.Namespace, output: Path, node: str, halves: di
     with ExitStack() as stack:
         site = Site(stack, output, node, options.steer.resolve())
         site.load(IMAGES)
+        attempt = mutation_releases.try_release if options.releases else try_mutant
+        if options.releases:
+            mutation_releases.add_gateway(site)
         threads = ThreadPoolExecutor(options.jobs)
         stack.callback(threads.shutdown, wait=False, cancel_futures=True)
         print(f"-- running {sum(map(len, halves.values()))} mutants, {options.jobs} at once", flush=True)
-        futures = {half: [threads.submit(try_mutant, one, site) for one in mutants] for half, mutants in halves.items()}
+        futures = {half: [threads.submit(attempt, one, site) for one in mutants] for half, mutants in halves.items()}
         for half, pending in futures.items():
             records = [future.result() for future in pending]
             save(output, half, f"The set `{half}` with the seed {options.seed}", records)
-            has_gone_wrong |= any(record.outcome is Outcome.BROKEN for record in records)
+            has_gone_wrong |= any(record.outcome in WRONG for record in records)
     return not has_gone_wrong
 
 
@@ -159,6 +163,9 @@ def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="cargo xtask suite mutations", description=__doc__)
     parser.add_argument("--half", action="append", choices=HALVES, help="this half of the mutants; can be repeated")
     parser.add_argument("--healthy", action="store_true", help="the healthy applications; by default all sets run")
+    parser.add_argument(
+        "--releases", action="store_true", help="deploy each mutant as a release, and check the verdict"
+    )
     parser.add_argument("--seed", type=int, default=1, help="chooses the mutants")
     parser.add_argument("--count", type=int, default=60, help="mutants in each half, with those that have no effect")
     parser.add_argument("--only", action="append", metavar="NAME", help="a mutant or an application; can be repeated")

@@ -50,7 +50,7 @@ pub(crate) fn deploy_speed(options: &[&str]) -> Result<()> {
 /// application gets a finding or an alert.
 pub(crate) fn mutations(options: &[&str]) -> Result<()> {
     let mut script = script("mutations", options)?;
-    if options.contains(&"--healthy") || !options.contains(&"--half") {
+    if options.contains(&"--healthy") || !(options.contains(&"--half") || options.contains(&"--releases")) {
         script.envs(TestTool::Kubectl.fetch()?).envs(frameworks()?);
     }
     run(script.env("PYTHONPATH", python::modules()?))

@@ -224,8 +224,8 @@ const SUITES: &[Task] = &[
     },
     Task {
         name: "mutations",
-        options: "[--half seen|unseen]... [--healthy] [--seed N] [--count N] [--only NAME]... [--jobs N] \
-            [--steer FILE]",
+        options: "[--half seen|unseen]... [--healthy] [--releases] [--seed N] [--count N] [--only NAME]... \
+            [--jobs N] [--steer FILE]",
         about: "as root, record `steer why` for generated faults of working applications, and fail if a healthy one \
             with noisy logs gets a finding or an alert",
         run: life::mutations,
