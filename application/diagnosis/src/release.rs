@@ -15,10 +15,9 @@ use steersman_domain::{Object, Time};
 const EXPECTED: [&str; 2] = ["OutdatedFile", "OutdatedVariables"];
 
 /// The problems that are only reported, and never undo a release.
-const NOT_UNDOABLE: [&str; 15] = [
+const NOT_UNDOABLE: [&str; 14] = [
     // The release compares the traffic itself, because only it knows which requests the rollout's downtime cost.
     "RequestsFail",
-    "RequestsUnmatched",
     // The application may be fine, and is waiting for a certificate, an address or a port on the host.
     "CertificateFailed",
     "CertificateNotIssued",
@@ -64,11 +63,16 @@ fn for_release(finding: &Finding, namespace: &str) -> ReleaseFinding {
         reason: finding.reason.clone(),
         is_error: finding.severity == Severity::Error,
     };
+    // The preflight checks know which paths an Ingress drops. For a route, only its visitors show that.
+    let is_unmatched = finding.reason == "RequestsUnmatched";
+    let is_checked_earlier = is_unmatched && !key.object.is_gateway_route();
     ReleaseFinding {
         key,
+        unmatched_host: is_unmatched.then(|| finding.part.clone()),
         affected: finding.affected.iter().filter(|object| object.namespace == namespace).map(reference).collect(),
         is_undoable: finding.object.namespace == namespace
             && !NOT_UNDOABLE.contains(&finding.reason.as_str())
+            && !is_checked_earlier
             && !finding.lacks_certificate(),
         last_occurred: finding.last_occurred,
         summary: format!("{}: {}", finding.title(), finding.headline()),

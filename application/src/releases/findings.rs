@@ -50,6 +50,8 @@ pub struct ReleaseFinding {
     /// The time of the latest crash, failed probe or logged error that the finding is based on. `None` if it describes
     /// a state, such as a closed port.
     pub last_occurred: Option<Time>,
+    /// The hostname, if the problem is that requests for it no longer match any rule. `--drop-host` waives that.
+    pub unmatched_host: Option<String>,
     /// The object and the headline, on one line.
     pub summary: String,
     /// The full text, with its evidence.

@@ -87,6 +87,7 @@ impl Transport for InProcess {
 fn life(container: &ContainerSpec) -> SimulatedLife {
     let exit = match container.image.as_str() {
         "migrate:1" => Some((Duration::from_secs(4), 0)),
+        "web:finished" => Some((Duration::ZERO, 0)),
         "web:broken" => Some((Duration::ZERO, 3)),
         "web:crashing" => Some((Duration::from_secs(1), 3)),
         _ if container.command.iter().any(|word| word == "tick") => Some((Duration::from_secs(1), 0)),

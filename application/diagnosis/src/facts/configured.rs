@@ -7,6 +7,7 @@ use crate::cost::BYTES_PER_STEP;
 use crate::finding::named;
 use crate::view::View;
 use steersman_application::hiding::is_confidential;
+use steersman_domain::compose::CARRIED_VOLUME_PREFIX;
 use steersman_domain::{Container, Key, Kind, Pod, Volume, VolumeMount};
 
 /// The size up to which a file is searched. Larger ones are data, such as dashboards.
@@ -24,8 +25,12 @@ pub(crate) struct File<'a> {
 }
 
 impl File<'_> {
-    /// Returns its key with its source, such as `app.ini of configmap/web`.
+    /// Returns its key with its source, such as `app.ini of configmap/web`. A file from a Compose bind mount has its path
+    /// instead, because its key and its Secret have generated names.
     pub(crate) fn title(&self) -> String {
+        if self.is_secret() && self.source.name.contains(&format!("-{CARRIED_VOLUME_PREFIX}")) {
+            return format!("the file {}", self.path);
+        }
         format!("{} of {}", self.key, named(&self.source))
     }
 

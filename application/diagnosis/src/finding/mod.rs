@@ -69,7 +69,7 @@ pub struct Finding {
     pub since: Option<Time>,
     /// Keeps it apart from other findings with the same object and reason. An example is the name of a container.
     #[serde(skip)]
-    part: String,
+    pub(crate) part: String,
     /// The objects in whose history the diagnosis looks for `change`.
     #[serde(skip)]
     pub(crate) suspects: Vec<Suspect>,

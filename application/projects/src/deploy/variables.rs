@@ -1,6 +1,6 @@
 //! Makes a change of the Secrets and ConfigMaps that manifests read as variables a change of their pods.
 //!
-//! A container reads its variables only at its start. Without new pods, a bad value would pass the observation of its
+//! A container gets its variables and its `subPath` mounts only at its start. Without new pods, a bad value would pass the observation of its
 //! release, and a rollback would leave it in the running containers.
 
 use crate::api::{ApiClient, ApiRequest, path_of};
@@ -28,6 +28,14 @@ fn sources(spec: &PodSpec) -> BTreeSet<Source> {
         for single in container.env.iter().filter_map(|variable| variable.value_from.as_ref()) {
             sources.extend(single.secret_key_ref.iter().map(|it| ("Secret", it.name.clone())));
             sources.extend(single.config_map_key_ref.iter().map(|it| ("ConfigMap", it.name.clone())));
+        }
+        let fixed = container
+            .volume_mounts
+            .iter()
+            .filter(|it| !it.sub_path.is_empty() || it.sub_path_expr.get().is_some_and(|path| !path.is_empty()));
+        for volume in fixed.filter_map(|mount| spec.volumes.iter().find(|volume| volume.name == mount.name)) {
+            sources.extend(volume.secret.iter().map(|it| ("Secret", it.secret_name.clone())));
+            sources.extend(volume.config_map.iter().map(|it| ("ConfigMap", it.name.clone())));
         }
     }
     sources
@@ -97,6 +105,19 @@ mod tests {
         let mut manifests = [deployment, secret].map(|object| Document { origin: String::new(), object });
         add_checksums(&mut manifests);
         typed::metadata(&manifests[0].object["spec"]["template"]).annotations.get(CHECKSUM).cloned()
+    }
+
+    #[test]
+    fn a_mount_counts_only_if_it_is_never_updated() {
+        for (mount, count) in [(json!({}), 0), (json!({"subPath": "a"}), 1), (json!({"subPathExpr": "$(A)"}), 1)] {
+            for source in [json!({"configMap": {"name": "site"}}), json!({"secret": {"secretName": "site"}})] {
+                let [mut mount, mut volume] = [mount.clone(), source];
+                mount["name"] = json!("files");
+                volume["name"] = json!("files");
+                let spec = json!({"containers": [{"volumeMounts": [mount]}], "volumes": [volume]});
+                assert_eq!(sources(&from_value(&spec).unwrap()).len(), count, "{spec}");
+            }
+        }
     }
 
     #[test]

@@ -4,7 +4,7 @@
 use super::health::Problem;
 use crate::controllers::Moment;
 use crate::releases::{
-    FindingKey, Inquiries, Inquiry, PublishedPort, Reference, ReleaseDiagnosis, ReleaseFinding, Reply, Status,
+    FindingKey, Inquiries, Inquiry, PublishedPort, Reference, Release, ReleaseDiagnosis, ReleaseFinding, Reply, Status,
 };
 use crate::snapshot::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};
@@ -79,7 +79,7 @@ pub(super) enum DiagnosisVerdict {
 /// The diagnoses of one observation.
 #[derive(Debug)]
 pub(super) struct Diagnoses {
-    namespace: Str,
+    release: Release,
     /// The changed objects, and the workloads that depend on them.
     scope: BTreeSet<Key>,
     /// The findings from just before the rollout.
@@ -106,14 +106,14 @@ pub(super) struct Diagnoses {
 }
 
 impl Diagnoses {
-    pub(super) fn new(namespace: Str, scope: BTreeSet<Key>, status: &Status, is_deciding: bool, now: Moment) -> Self {
+    pub(super) fn new(release: &Release, scope: BTreeSet<Key>, status: &Status, now: Moment) -> Self {
         Diagnoses {
-            namespace,
+            release: release.clone(),
             scope,
             known: status.known_findings.clone(),
             open_ports: status.open_ports.clone(),
             closed_ports: Vec::new(),
-            is_deciding,
+            is_deciding: release.checks_sites(),
             began: now,
             pending: None,
             next_due: now.monotonic + MIN_PAUSE,
@@ -146,7 +146,8 @@ impl Diagnoses {
         let is_due = now.monotonic >= self.next_due || (is_ready && !is_fresh && self.failed_attempts == 0);
         if is_due && self.pending.is_none() {
             let objects = live_objects(&self.scope, snapshot);
-            self.pending = Some(PendingDiagnosis::ask(inquiries, &self.namespace, objects, now.monotonic));
+            self.pending =
+                Some(PendingDiagnosis::ask(inquiries, &self.release.metadata.namespace, objects, now.monotonic));
         }
         self.verdict(is_fresh, now.monotonic)
     }
@@ -176,7 +177,13 @@ impl Diagnoses {
         let scope = BTreeSet::from_iter(self.scope.iter().map(Reference::of));
         let earlier = std::mem::take(&mut self.suspected);
         for finding in &self.latest {
-            if finding.key.is_error && finding.is_undoable && self.is_new(finding) && lies_in(finding, &scope) {
+            let is_waived = finding.unmatched_host.as_ref().is_some_and(|host| self.release.may_drop(host));
+            if finding.key.is_error
+                && finding.is_undoable
+                && !is_waived
+                && self.is_new(finding)
+                && lies_in(finding, &scope)
+            {
                 self.suspected.insert(finding.key.clone(), earlier.contains_key(&finding.key));
                 self.seen.insert(finding.key.clone(), finding.summary.clone());
             }
@@ -209,7 +216,10 @@ impl Diagnoses {
             let (true, Some(is_confirmed)) = (self.is_deciding, self.suspected.get(&finding.key)) else { continue };
             let is_current = finding.last_occurred.is_none_or(|time| time > reconnected);
             if is_current && *is_confirmed {
-                return DiagnosisVerdict::Failed(problem(finding.summary.clone()), self.new_findings());
+                let hint = finding.unmatched_host.as_ref().filter(|host| !host.is_empty());
+                let hint =
+                    hint.map(|host| format!("; if that is intended, pass `--drop-host {host}`")).unwrap_or_default();
+                return DiagnosisVerdict::Failed(problem(format!("{}{hint}", finding.summary)), self.new_findings());
             }
             if is_current || now < self.began.monotonic + RECURRENCE_TIME {
                 waiting = Some(format!("checking whether this error lasts: {}", finding.summary));

@@ -8,7 +8,7 @@ use crate::snapshot::Snapshot;
 use std::collections::BTreeSet;
 use steersman_domain::views::gateway_api::RouteSpec;
 use steersman_domain::views::spec_of;
-use steersman_domain::{Key, Object, Time};
+use steersman_domain::{Key, Object, Str, Time};
 
 /// Returns a route that would refer to a missing Service or port, unless it has that problem already.
 pub(super) fn new_problem(target: &Target, snapshot: &Snapshot, now: Time) -> Option<(Reference, Problem)> {
@@ -37,6 +37,15 @@ pub(super) fn moving_requests(target: &Target, snapshot: &Snapshot) -> BTreeSet<
         !serving.is_empty() && !backends(wanted).is_subset(&serving.into_iter().flat_map(backends).collect())
     });
     moving.map(Object::key).collect()
+}
+
+/// Returns the Services in their own namespace that the `changed` routes will send requests to.
+pub(super) fn backends_of_changed(target: &Target, changed: &BTreeSet<Key>) -> BTreeSet<Str> {
+    let routes = target.gateway_routes().filter(|route| changed.contains(&route.key()));
+    let own = |route: &Object| {
+        Vec::from_iter(backends(route).into_iter().filter(|it| it.namespace == route.meta().namespace))
+    };
+    routes.flat_map(own).map(|backend| backend.name).collect()
 }
 
 /// A route without hostnames matches every hostname on its Gateway.

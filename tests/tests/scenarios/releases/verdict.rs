@@ -24,6 +24,7 @@ fn error(object: Reference, reason: &str) -> ReleaseFinding {
         affected: [deployment("web")].into(),
         is_undoable: true,
         last_occurred: None,
+        unmatched_host: None,
     }
 }
 
@@ -35,6 +36,7 @@ fn finding_of(pod: &Pod, now: Time) -> Option<ReleaseFinding> {
         "deaf" | "deaf-2" => {}
         "deaf-at-the-end" if age >= OBSERVE_SECONDS => {}
         "deaf-for-a-moment" if (7..12).contains(&age) => {}
+        "without-path" => finding.unmatched_host = Some("shop.example".to_owned()),
         "noisy" => finding.key.is_error = false,
         "without-certificate" => finding.is_undoable = false,
         "reconnected" => finding.last_occurred = Some(created),
@@ -123,6 +125,7 @@ fn a_new_error_that_lasts_undoes_a_release() {
             env.until("the old version is back", |state| state.rolled_out("web", "v1", 2)).await;
         }
         assert_ends(&deploy(env, 7, &shop("undiagnosable")).await, Phase::Undone, "could not diagnose");
+        assert_ends(&deploy(env, 8, &shop("without-path")).await, Phase::Undone, "pass `--drop-host shop.example`");
     });
 }
 

@@ -174,7 +174,12 @@ pub(super) fn check_exit(view: &View<'_>, container: Observed<'_>) -> Vec<Findin
     let summary = format!("{} ended with code {code}; restarts: {restarts}", container.title());
     let causes = causes_of_exit(view, container, exit.end, &log);
     let began = telling_line(&log).and_then(|line| logs::began_in_earlier_pod(view, container, line));
-    causes.into_iter().map(|cause| with_log(cause.evidence(&summary).began(began), container.pod, &log)).collect()
+    // A service that is never restarted stays down, however long ago it exited.
+    let attempts = u32::try_from(restarts).unwrap_or(0);
+    let is_final = container.status.state.terminated.is_some()
+        && RestartLimit::of(container.pod).is_some_and(|limit| !limit.allows(code, attempts));
+    let causes = causes.into_iter().map(|cause| if is_final { cause.last_occurred(None) } else { cause });
+    causes.map(|cause| with_log(cause.evidence(&summary).began(began), container.pod, &log)).collect()
 }
 
 /// Reports a container that disappeared, as in a power cut. Its exit code is made up, and no change is to blame.

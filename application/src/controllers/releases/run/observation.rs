@@ -79,11 +79,10 @@ impl<'a> Run<'a> {
             return DiagnosisVerdict::Passed;
         }
         if self.memory.diagnoses.is_none() {
-            let namespace = self.release.metadata.namespace.clone();
+            let namespace = &self.release.metadata.namespace;
             let written = target.written(&self.release.mark(), self.snapshot);
-            let scope = Impact::of_changes(written, target, &namespace, self.snapshot).reached;
-            self.memory.diagnoses =
-                Some(Diagnoses::new(namespace, scope, &self.status, self.release.checks_sites(), self.now));
+            let scope = Impact::of_changes(written, target, namespace, self.snapshot).reached;
+            self.memory.diagnoses = Some(Diagnoses::new(self.release, scope, &self.status, self.now));
         }
         let Some(diagnoses) = &mut self.memory.diagnoses else { return DiagnosisVerdict::Passed };
         diagnoses.advance(self.snapshot, self.board.inquiries(), is_ready, self.now)
