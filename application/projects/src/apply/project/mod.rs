@@ -9,6 +9,7 @@ mod existing;
 mod file_secrets;
 pub mod images;
 mod mounted_files;
+mod namespace;
 mod notes;
 mod old_defaults;
 pub(crate) mod ports;
@@ -265,6 +266,7 @@ async fn prepare(
         Box::pin(VolumePlan::new(project, compose, &existing, &before, &with_new_files, options, intent)).await?;
     notes::before_apply(project, compose, &before, images, intent).await;
     old_defaults::announce(compose, &before, intent);
+    namespace::keep_applied_metadata(project, compose).await?;
     Ok(Prepared { existing, before, with_new_files, volumes })
 }
 
