@@ -13,6 +13,8 @@ from mutation_stages import require
 
 # Seconds of traffic before the release, which the release compares its own traffic with.
 BASELINE = 10
+# Seconds from a release's last diagnosis to the exit of `steer deploy`.
+EXIT_TIME = 2
 # Shorter than the default, so that a release that never becomes ready does not hold up the run.
 TIMEOUT = "--timeout=45s"
 GROUP = "gateway.networking.k8s.io"
@@ -48,8 +50,10 @@ def deploy(copy: Copy, files: Files, *flags: str) -> Result:
     return copy.steer("deploy", *flags) if copy.application.is_compose else copy.inside("deploy", *flags)
 
 
-def errors(diagnosis: Diagnosis) -> set[str]:
-    findings = (one for one in diagnosis.findings if one["severity"] == "Error")
+def errors(diagnosis: Diagnosis, before: float) -> set[str]:
+    """Leaves out the errors that began later than a time, such as a scheduled run's right after the release."""
+    limit = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(before))
+    findings = (one for one in diagnosis.findings if one["severity"] == "Error" and (one["since"] or "") < limit)
     return {json.dumps([one["object"], one["reason"]]) for one in findings}
 
 
@@ -65,12 +69,13 @@ def failing_schedule(copy: Copy) -> str:
 
 
 def judge_success(copy: Copy, known: set[str], record: Record) -> Outcome:
+    last_diagnosis = time.time() - EXIT_TIME
     diagnosis = copy.diagnose()
     record.diagnoses.append(diagnosis)
     copy.await_visits()
     problem = copy.problem() or failing_schedule(copy)
     record.facts["check"] = problem or "passes"
-    if errors(diagnosis) - known:
+    if errors(diagnosis, last_diagnosis) - known:
         return Outcome.ERROR_IGNORED
     return Outcome.UNNOTICED if problem else Outcome.SURVIVED
 
@@ -94,7 +99,7 @@ def release(copy: Copy, mutant: Mutant, record: Record) -> Outcome:
         require(deploy(copy, copy.application.files, "--observe=0s"))
         copy.await_working()
     time.sleep(BASELINE)
-    known = errors(copy.diagnose())
+    known = errors(copy.diagnose(), time.time())
     result = deploy(copy, mutant.files, TIMEOUT)
     record.diagnoses.append(Diagnosis("steer deploy", result.output, {}))
     if result.code not in (0, 1):

@@ -220,6 +220,21 @@ fn first_difference<'t>(from: &'t str, to: &'t str) -> [&'t str; 2] {
     [old, new].map(|lines| lines[start..lines.len() - end].first().map_or("", |line| line.trim()))
 }
 
+/// Hides each word that has taken the place of a hidden one, or has been replaced by one. It may be a mistyped password.
+fn with_equal_masks(texts: [String; 2]) -> [String; 2] {
+    let [from, to] = texts.each_ref().map(|text| Vec::from_iter(text.split_inclusive([',', ' '])));
+    if from.len() != to.len() {
+        return texts;
+    }
+    [(&from, &to), (&to, &from)].map(|(own, other)| {
+        let is_hidden = |word: &str| word.contains("***");
+        own.iter()
+            .zip(other)
+            .map(|(own, other)| if is_hidden(other) && !is_hidden(own) { *other } else { *own })
+            .collect()
+    })
+}
+
 impl Field {
     fn has_text(&self, is_wanted: impl Fn(&str) -> bool) -> bool {
         [&self.from, &self.to].into_iter().filter_map(Value::as_str).any(is_wanted)
@@ -312,6 +327,7 @@ impl Field {
                 other => mask.apply(&with_outlined_commands(&self.path, other).to_string()),
             }),
         };
+        let texts = with_equal_masks(texts);
         // Long values, such as scripts, are shown from shortly before their first difference.
         let equal = texts[0].chars().zip(texts[1].chars()).take_while(|(from, to)| from == to).count();
         let skipped = if equal < MAX_VALUE * 2 / 3 { 0 } else { equal - MAX_VALUE / 3 };
@@ -327,6 +343,20 @@ mod tests {
 
     fn described(path: &str, from: &str, to: &str) -> String {
         Field { path: path.into(), from: from.into(), to: to.into() }.describe(Some(&Mask::default()))
+    }
+
+    #[test]
+    fn a_word_in_the_place_of_a_password_is_hidden_too() {
+        let [right, wrong] = ["open-sesame", "open-sesmae"];
+        let command = |password, last| json!(["cli", "-a", password, last]);
+        for (from, to) in [
+            (command(right, "get"), command(wrong, "set")),
+            (command(wrong, "get"), command(right, "set")),
+            (json!(format!("-a {right} get")), json!(format!("-a {wrong} set"))),
+        ] {
+            let text = Field { path: "spec.containers[a].args".into(), from, to }.describe(Some(&Mask::new([right])));
+            assert!(!text.contains("open-") && text.contains("set"), "{text}");
+        }
     }
 
     #[test]

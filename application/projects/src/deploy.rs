@@ -24,6 +24,7 @@ use crate::errors::{Error, Result};
 use crate::host::Host;
 use crate::images::Builds;
 use crate::maintenance;
+use crate::manifest::claims;
 use crate::ports::NodeImages;
 use crate::project::Project;
 use crate::releases::history::{Waivers, next_number};
@@ -221,7 +222,8 @@ async fn release(
     let history = candidate.history();
     history.send(&release, &plan.record).await?;
     api.host.show(&format!("release {}: {}", release.metadata.name, plan.changes));
-    if plan.changes.has_downtime() && candidate.sources.compose.is_some() {
+    let has_volumes = plan.record.objects.iter().flat_map(|entry| claims(&entry.manifest)).next().is_some();
+    if plan.changes.has_downtime() && has_volumes && candidate.sources.compose.is_some() {
         api.host.note(format!("note: {START_FIRST_HINT}"));
     }
     let pruning = async {

@@ -99,7 +99,7 @@ impl<'a> Candidate<'a> {
         let mut mode = Mode::Release;
         if !would_create() && is_missing(api, &namespace).await {
             return Err(Error::NotFound(format!(
-                "the namespace {namespace} was not found: create it with `steer create namespace {namespace}`, or \
+                "the namespace {namespace} was not found: create it with `kubectl create namespace {namespace}`, or \
                  choose another with --namespace"
             )));
         }

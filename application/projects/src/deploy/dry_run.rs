@@ -3,8 +3,10 @@
 use super::routes::{check_on_server, traffic_of};
 use super::{DeployOptions, Plan};
 use crate::errors::{Error, Result};
+use crate::project::admission::violation;
 use crate::releases::history::History;
-use steersman_application::releases::{DroppedSite, RouteCheck, Spec, name_of};
+use serde_json::Value;
+use steersman_application::releases::{DroppedSite, Entry, Record, RouteCheck, Spec, name_of};
 use steersman_domain::dynamic::builtin::INGRESS;
 
 /// Prints the changes.
@@ -25,6 +27,7 @@ pub(super) async fn report(history: History<'_>, spec: &Spec, plan: &Plan, optio
     history.check_creation(spec, plan.record.route_checksums()).await?;
     let RouteCheck { objection, dropped_sites } = check_on_server(history, &plan.record).await?;
     let mut refusals = if options.waivers.no_site_checks { Vec::new() } else { Vec::from_iter(objection) };
+    refusals.extend(Box::pin(rejected_workloads(history, &plan.record)).await?);
     for site in &dropped_sites {
         host.show(&format!("  stops serving {}", site.url));
         let is_waived = options.waivers.may_drop(&site.host) || options.waivers.may_drop(&site.rule_host);
@@ -37,6 +40,23 @@ pub(super) async fn report(history: History<'_>, spec: &Spec, plan: &Plan, optio
     }
     let refusals = refusals.into_iter().map(|it| Error::Refused(format!("the release would be refused, because {it}")));
     host.combine_errors(refusals.collect())
+}
+
+/// Describes the new pod templates that Pod Security rejects. A dry run of their workload gets only a warning.
+async fn rejected_workloads(history: History<'_>, record: &Record) -> Result<Vec<String>> {
+    let template_of = |manifest: &Value| {
+        ["/spec/template", "/spec/jobTemplate/spec/template"].iter().find_map(|it| manifest.pointer(it)).cloned()
+    };
+    let mut rejected = Vec::new();
+    for Entry { reference, manifest, .. } in record.objects.iter().filter(|entry| entry.reference.is_workload()) {
+        if let Some(template) = template_of(manifest)
+            && let Some(violation) = violation(history.api, history.namespace, template).await
+            && history.live(reference).await?.and_then(|live| template_of(&live)) != template_of(manifest)
+        {
+            rejected.push(format!("{reference} {violation}"));
+        }
+    }
+    Ok(rejected)
 }
 
 async fn has_visitors(history: History<'_>, site: &DroppedSite) -> bool {

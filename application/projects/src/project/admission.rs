@@ -2,8 +2,8 @@
 
 use super::Project;
 use super::services::Service;
-use crate::api::{ApiRequest, path_of};
-use serde_json::json;
+use crate::api::{ApiClient, ApiRequest, path_of};
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use steersman_domain::Kind;
@@ -34,7 +34,7 @@ impl AdmissionCheck {
         }
         for service in pending.iter().filter(|service| service.pods.is_empty()) {
             if self.checked.insert(service.name().to_owned())
-                && let Some(violation) = violation(project, service).await
+                && let Some(violation) = violation(&project.api, &project.namespace, json!(service.template)).await
             {
                 return Some((service, violation));
             }
@@ -43,10 +43,10 @@ impl AdmissionCheck {
     }
 }
 
-async fn violation(project: &Project, service: &Service) -> Option<String> {
-    let mut pod = json!(service.template);
-    pod["metadata"]["generateName"] = json!(format!("{}-", service.name()));
-    let request = ApiRequest::post(path_of(Kind::Pod, Some(&project.namespace)), &pod).query("dryRun", "All");
-    let error = project.api.json(request).await.err().filter(|error| error.has_status(403))?.to_string();
+/// Returns how a pod template violates its namespace's Pod Security level, if it does.
+pub(crate) async fn violation(api: &ApiClient, namespace: &str, mut template: Value) -> Option<String> {
+    template["metadata"]["generateName"] = json!("pod-security-check-");
+    let request = ApiRequest::post(path_of(Kind::Pod, Some(namespace)), &template).query("dryRun", "All");
+    let error = api.json(request).await.err().filter(|error| error.has_status(403))?.to_string();
     error.split_once(VIOLATION).map(|(_, details)| format!("{VIOLATION}{details}"))
 }

@@ -5,7 +5,7 @@
 //! `published` fails a command whose ports are not served, and `schedules` suspends and runs a service's CronJobs.
 //! `containers` and `volumes` find the objects of all projects by their Docker names.
 
-mod admission;
+pub(crate) mod admission;
 pub mod containers;
 pub mod control;
 pub mod created;

@@ -9,7 +9,7 @@ use crate::releases::{
 use crate::snapshot::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use steersman_domain::{Key, Object, Str, Time};
+use steersman_domain::{Key, Kind, Object, Str, Time};
 
 /// The shortest pause between two diagnoses. After a slow one, the pause is [`PAUSE_FACTOR`] times its duration, so that
 /// observing a large project does not keep a core busy.
@@ -206,7 +206,10 @@ impl Diagnoses {
                 DiagnosisVerdict::Passed
             };
         }
-        let reconnected: Time = self.began.time.after(RECONNECT_TIME);
+        // A release that replaces no server, such as one that only changes a schedule, causes no downtime.
+        let has_rollout =
+            self.scope.iter().any(|key| matches!(key.kind, Kind::Deployment | Kind::StatefulSet | Kind::DaemonSet));
+        let reconnected: Option<Time> = has_rollout.then(|| self.began.time.after(RECONNECT_TIME));
         let mut waiting = (!is_fresh).then(|| "running the diagnosis".to_owned());
         // The diagnosis cannot tell such a program from one that is still starting, so the release's timeout decides.
         if self.is_deciding {
@@ -214,7 +217,7 @@ impl Diagnoses {
         }
         for finding in &self.latest {
             let (true, Some(is_confirmed)) = (self.is_deciding, self.suspected.get(&finding.key)) else { continue };
-            let is_current = finding.last_occurred.is_none_or(|time| time > reconnected);
+            let is_current = finding.last_occurred.is_none_or(|time| Some(time) > reconnected);
             if is_current && *is_confirmed {
                 let hint = finding.unmatched_host.as_ref().filter(|host| !host.is_empty());
                 let hint =

@@ -39,13 +39,14 @@ pub(super) fn moving_requests(target: &Target, snapshot: &Snapshot) -> BTreeSet<
     moving.map(Object::key).collect()
 }
 
-/// Returns the Services in their own namespace that the `changed` routes will send requests to.
-pub(super) fn backends_of_changed(target: &Target, changed: &BTreeSet<Key>) -> BTreeSet<Str> {
+/// Returns the Services in their own namespace that the `changed` routes send requests to, before or after the release.
+pub(super) fn backends_of_changed(target: &Target, changed: &BTreeSet<Key>, snapshot: &Snapshot) -> BTreeSet<Str> {
     let routes = target.gateway_routes().filter(|route| changed.contains(&route.key()));
     let own = |route: &Object| {
         Vec::from_iter(backends(route).into_iter().filter(|it| it.namespace == route.meta().namespace))
     };
-    routes.flat_map(own).map(|backend| backend.name).collect()
+    let versions = routes.flat_map(|route| [Some(route), snapshot.object(&route.key())]).flatten();
+    versions.flat_map(own).map(|backend| backend.name).collect()
 }
 
 /// A route without hostnames matches every hostname on its Gateway.

@@ -217,7 +217,12 @@ fn why_unready(pod: &Pod) -> Problem {
         (Some(exit), _) => exit_problem(pod, status, exit),
         (None, Some(waiting)) if waiting.message.is_empty() => Problem::of_pod(pod, "is starting"),
         (None, Some(waiting)) => Problem::of_pod(pod, &format!("cannot start yet: {}", waiting.message)),
-        (None, None) => Problem::of_container(pod, status, "is running, but is not ready"),
+        (None, None) => {
+            // Without a probe, the condition names the declared port that the container is waiting for.
+            let ready = condition(&pod.status.conditions, "Ready").map_or("", |ready| &ready.message);
+            let port = ready.split_once("; container ").map(|(_, port)| format!(" (container {port})"));
+            Problem::of_container(pod, status, &format!("is running, but is not ready{}", port.unwrap_or_default()))
+        }
     }
 }
 

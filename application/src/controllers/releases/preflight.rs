@@ -94,7 +94,7 @@ impl Preflight {
     pub(super) fn new(target: Arc<Target>, release: &Release, snapshot: &Snapshot, now: Moment) -> Self {
         let namespace = &release.metadata.namespace;
         let mut impact = Impact::of(&target, namespace, snapshot);
-        impact.services.extend(gateway_routes::backends_of_changed(&target, &impact.changed));
+        impact.services.extend(gateway_routes::backends_of_changed(&target, &impact.changed, snapshot));
         let planned = Routing::planned(&target, namespace, snapshot, now.time);
         let mut changed_sites = Vec::new();
         for site in &planned.sites {

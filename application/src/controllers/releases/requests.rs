@@ -147,7 +147,12 @@ impl Observation {
         self.seen.iter().find_map(|(flow, Seen { outcomes, examples })| {
             let baseline = baselines.get(&baseline_key(flow)).copied().unwrap_or_default();
             let errors_before = failing.get(&baseline_key(flow)).copied().unwrap_or(baseline.errors());
-            let (outcome, before, now) = if has_risen(errors_before, outcomes.errors(), &ERRORS) {
+            // Errors that had stopped, such as those of a first start, must not excuse a complete outage.
+            let was_working = !failing.contains_key(&baseline_key(flow))
+                && errors_before.requests > errors_before.failures
+                && !errors_before.is_down(&ERRORS);
+            let is_outage = was_working && outcomes.errors().is_down(&ERRORS);
+            let (outcome, before, now) = if is_outage || has_risen(errors_before, outcomes.errors(), &ERRORS) {
                 let errors = [Outcome::Unanswered, Outcome::ServerError].into_iter();
                 (errors.max_by_key(|outcome| outcomes.of(*outcome))?, errors_before, outcomes.errors())
             } else if has_risen(baseline.regressions(), outcomes.regressions(), &REGRESSIONS) {

@@ -1,4 +1,4 @@
-//! The containers that have restarted since a release began.
+//! The containers that have restarted or exited since a release began.
 
 use super::health::{Problem, containers, is_crash};
 use crate::pod::length_of_run;
@@ -35,6 +35,20 @@ pub(super) fn find<'a>(workloads: &[&Object], snapshot: &'a Snapshot, since: Tim
         }
     }
     restarts
+}
+
+/// Describes the containers of some workloads that have exited since a time, and are not running again.
+pub(super) fn exits(workloads: &[&Object], snapshot: &Snapshot, since: Time) -> Vec<String> {
+    let lasting = workloads.iter().filter(|workload| workload.kind() != Kind::Job);
+    let mut exits = Vec::new();
+    for pod in lasting.flat_map(|workload| current_pods(workload, snapshot)).filter(|pod| pod.is_active()) {
+        let ends = pod.status.container_statuses.iter().filter_map(|status| status.state.terminated.as_ref());
+        for exit in ends.filter(|exit| exit.finished_at >= Some(since)) {
+            exits.push(format!("pod {} has exited with {}", pod.metadata.name, exit.exit_code.0));
+        }
+    }
+    exits.truncate(MAX_LISTED);
+    exits
 }
 
 impl Restart<'_> {

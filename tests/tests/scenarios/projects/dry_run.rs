@@ -2,14 +2,16 @@
 
 use super::omissions::{checkout, find, options, release};
 use crate::fixture::{Setup, TestEnv, check};
+use serde_json::json;
 use std::future::pending;
 use std::sync::Arc;
-use steersman_projects::api::ApiRequest;
+use steersman_projects::api::{ApiRequest, MERGE_PATCH};
 use steersman_projects::errors::format_error;
 use steersman_projects::memory::MemoryOutput;
 use steersman_projects::ports::NoImageStore;
 use steersman_projects::releases::history::Waivers;
-use steersman_projects::{DeployOptions, deploy};
+use steersman_projects::sources::ComposeOptions;
+use steersman_projects::{ApplyOptions, DeployOptions, Sources, apply, deploy};
 
 fn shop(version: u32, host: &str, volume: &str) -> String {
     format!(
@@ -99,6 +101,41 @@ fn a_dry_run_fails_if_the_release_would_be_refused() {
         assert_has_all(&error, &["the namespace absent was not found"]);
         let error = dry_run(env, &first, Some("default")).await.expect_err("the hostname is taken");
         assert_has_all(&error, &["would be refused", "host shop.localhost belongs to Ingress shop/web"]);
+    };
+    check(Setup { life: super::life, ..Setup::default() }, scenario, |_| {});
+}
+
+#[test]
+fn a_project_keeps_and_obeys_the_pod_security_level_that_was_applied_to_its_namespace() {
+    const LEVEL: &str = "pod-security.kubernetes.io/enforce";
+    let scenario = async |env: &mut TestEnv| {
+        let apply_file = async |name: &str, text: &str| {
+            let api = checkout(env, &[(name, text)], &Arc::default());
+            let mut sources =
+                Sources::read(&api.host, &[name.into()], false, &ComposeOptions::default(), None).expect("valid");
+            apply(&api, &mut sources, None, &NoImageStore, ApplyOptions::PLAIN).await.expect("applied");
+        };
+        let metadata = async || find(env, "/api/v1/namespaces/shop").await.expect("found")["metadata"].take();
+        let namespace = json!({"apiVersion": "v1", "kind": "Namespace",
+            "metadata": {"name": "shop", "labels": {LEVEL: "privileged"}, "annotations": {"team": "a"}}});
+        apply_file("namespace.yaml", &namespace.to_string()).await;
+        // A later change must not be reverted to the applied value either.
+        let stricter = json!({"metadata": {"labels": {LEVEL: "baseline"}}});
+        let patch = ApiRequest::patch("/api/v1/namespaces/shop".to_owned(), MERGE_PATCH, &stricter);
+        checkout(env, &[], &Arc::default()).json(patch).await.expect("patched");
+
+        let plain = "services: {web: {image: 'web:1'}}";
+        apply_file("compose.yaml", plain).await;
+        release(env, &[("compose.yaml", plain)], &options()).await;
+        let kept = metadata().await;
+        assert_eq!((&kept["labels"][LEVEL], &kept["annotations"]["team"]), (&json!("baseline"), &json!("a")));
+
+        let privileged = "services: {web: {image: 'web:1', privileged: true}}";
+        let error = dry_run(env, privileged, None).await.expect_err("the level forbids it");
+        assert_has_all(&error, &["would be refused, because deployment/web violates PodSecurity"]);
+
+        apply_file("namespace.yaml", "{apiVersion: v1, kind: Namespace, metadata: {name: shop}}").await;
+        assert!(metadata().await["labels"][LEVEL].is_null(), "the Namespace's own manifest still removes the label");
     };
     check(Setup { life: super::life, ..Setup::default() }, scenario, |_| {});
 }

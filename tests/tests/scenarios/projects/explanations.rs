@@ -86,9 +86,15 @@ fn a_change_lists_only_the_keys_that_the_file_changed() {
 #[test]
 fn a_server_that_exits_for_good_fails_its_release_although_the_exit_does_not_recur() {
     for restart in ["no", "on-failure"] {
-        let file = |image| format!("services: {{web: {{image: '{image}', restart: '{restart}', expose: [80]}}}}");
+        let file = |image| format!("services: {{web: {{image: '{image}', restart: '{restart}', ports: ['8080:80']}}}}");
         let printed = deploy_all(&[&file("web:1"), &file("web:finished")]);
         assert!(printed[1].contains("release shop-2 was undone"), "{}", printed[1]);
         assert!(printed[1].contains("nothing serves its ports"), "{}", printed[1]);
     }
+}
+
+#[test]
+fn the_result_mentions_a_worker_that_has_exited() {
+    let printed = deploy_all(&["services: {worker: {image: 'web:finished'}}"]).remove(0);
+    assert!(printed.contains("has exited with 0") && !printed.contains("have run for"), "{printed}");
 }

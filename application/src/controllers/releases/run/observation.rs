@@ -127,18 +127,21 @@ impl<'a> Run<'a> {
         let mut responses = self.status.sites.iter().filter_map(|site| site.after.as_ref());
         self.status.is_site_down = self.memory.observation.as_ref().is_some_and(Observation::is_down)
             || responses.any(|after| !after.accepts_websocket && matches!(after.response, Response::Status(502..=504)));
+        let workloads = target.workloads(self.status.stage, self.snapshot);
+        let since = self.release.metadata.creation_timestamp.unwrap_or_default();
+        let exits = restarts::exits(&workloads, self.snapshot, since);
         let pods = match self.release.spec.observe_seconds {
             0 => "the pods are ready".to_owned(),
-            seconds if restarts.is_empty() => format!("the pods have run for {seconds}s"),
+            seconds if restarts.is_empty() && exits.is_empty() => format!("the pods have run for {seconds}s"),
             _ => format!("the pods were observed for {}s", self.elapsed().as_secs()),
         };
         let mut parts = vec![visitors.map_or_else(|| pods.clone(), |visitors| format!("{pods}, and {visitors}"))];
         parts.extend(restarts::summary(restarts));
+        parts.extend(exits);
         let observed = self.memory.observation.as_ref();
         parts.extend(self.memory.all_requests.as_ref().and_then(|all| all.losses_before(observed)));
         parts.extend(self.memory.site_checks.iter().flat_map(|checks| checks.summary(&self.status)));
         parts.extend(self.status.warning.take().map(|warning| warning.message));
-        let workloads = target.workloads(self.status.stage, self.snapshot);
         let unready = workloads.into_iter().find_map(|workload| self.health(workload).waits);
         parts.extend(unready.map(|problem| format!("an unchanged workload is not ready: {}", problem.message)));
         if let Some(diagnoses) = self.memory.diagnoses.take() {
