@@ -159,6 +159,14 @@ fn may_have_variable(view: &View<'_>, key: &Key, field: &Field) -> bool {
     [".env", ".command", ".args"].iter().any(|part| field.path.contains(part)) && view.exposes_variables(key)
 }
 
+/// Returns whether an argument has replaced a secret value, or the reverse. It may be that value with a typo.
+fn swaps_secret_argument(view: &View<'_>, key: &Key, field: &Field) -> bool {
+    let (Some(from), Some(to)) = (field.from.as_array(), field.to.as_array()) else { return false };
+    let swapped = from.iter().zip(to).filter(|(old, new)| old != new).flat_map(|(old, new)| [old, new]);
+    let mut words = swapped.filter_map(|word| word.as_str());
+    from.len() == to.len() && words.any(|word| view.mask_of_namespace(&key.namespace).has(word))
+}
+
 fn is_protection(view: &View<'_>, key: &Key, field: &Field) -> bool {
     key.kind == Kind::Secret
         || field.path.contains("securityContext")
@@ -335,7 +343,9 @@ impl Clues {
         let mask = (!is_of_other_namespace(key, &self.namespace)).then(|| edit.mask());
         let mut sentences = Vec::new();
         for (field, _) in self.ranked_fields(key, edit) {
-            let is_withheld = is_password_of_pod(view, key, field) || may_have_variable(view, key, field);
+            let is_withheld = is_password_of_pod(view, key, field)
+                || may_have_variable(view, key, field)
+                || swaps_secret_argument(view, key, field);
             sentences.push(field.sentence(key, if is_withheld { None } else { mask.as_ref() }));
         }
         sentences

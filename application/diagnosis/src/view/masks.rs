@@ -81,7 +81,7 @@ impl<'a> View<'a> {
 
     /// Returns the mask for the passwords in the specs of a namespace's pods. A client often has its server's password
     /// in a place that does not look confidential, such as `redis-cli -a VALUE`.
-    fn mask_of_namespace(&self, namespace: &str) -> Rc<Mask> {
+    pub(crate) fn mask_of_namespace(&self, namespace: &str) -> Rc<Mask> {
         let key = Key::cluster(Kind::Namespace, namespace);
         if let Some(mask) = self.masks.borrow().get(&key) {
             return mask.clone();
