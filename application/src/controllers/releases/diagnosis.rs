@@ -84,8 +84,9 @@ pub(super) struct Diagnoses {
     scope: BTreeSet<Key>,
     /// The findings from just before the rollout.
     known: BTreeSet<FindingKey>,
-    /// The published ports that were open at that time, and those of them that the latest diagnosis found closed.
+    /// The published ports that were open before the rollout.
     open_ports: BTreeSet<PublishedPort>,
+    /// The ones in `open_ports` that are closed in the latest diagnosis.
     closed_ports: Vec<PublishedPort>,
     /// False if new errors are only reported.
     is_deciding: bool,

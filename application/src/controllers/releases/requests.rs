@@ -147,7 +147,7 @@ impl Observation {
         self.seen.iter().find_map(|(flow, Seen { outcomes, examples })| {
             let baseline = baselines.get(&baseline_key(flow)).copied().unwrap_or_default();
             let errors_before = failing.get(&baseline_key(flow)).copied().unwrap_or(baseline.errors());
-            // Errors that had stopped, such as those of a first start, must not excuse a complete outage.
+            // A full outage fails the release even if the baseline has old errors, for example from startup.
             let was_working = !failing.contains_key(&baseline_key(flow))
                 && errors_before.requests > errors_before.failures
                 && !errors_before.is_down(&ERRORS);
