@@ -181,7 +181,8 @@ fn a_service_waits_for_a_bind_mount_that_the_restored_backup_lacks() {
 
     let up = repository.start(Options { data: Some(up.data()), ..options(&[]) });
     let why = || repository.shell(&up, "steer why -n shop || true");
-    until(TIMEOUT, "the pod waits", || why().contains("the backup does not contain its files"), why);
+    until(TIMEOUT, "the diagnosis has an error", || why().contains("pg was not restored"), why);
+    has(&why(), "the backup does not contain its files");
     repository.shell(&up, "test ! -e pg; mv saved pg; steer delete $(kubectl get pv -o name)");
     up.kubectl().wait_for_output(TIMEOUT, &["logs", "--namespace=shop", "db-0"], &["rows"]);
 }

@@ -179,7 +179,7 @@ impl Filler {
                 if attempts.failures == MAX_FAILURES {
                     return Attempt::Exhausted(error.to_string());
                 }
-                format!("failed: {error}")
+                format!("retrying: {error}")
             }
         };
         steps.show(&state).await;

@@ -137,7 +137,8 @@ impl Steps<'_> {
         Ok(())
     }
 
-    /// Shows the state of a marked volume in its annotation, and so in the status of the pods that wait for it.
+    /// Shows the state of a marked volume in its annotation, and so in the status of the pods that wait for it. The
+    /// diagnosis looks for `waiting: REASON` and `failed: PROBLEM; REMEDY`.
     pub(super) async fn show(&self, state: &str) {
         self.set_progress(Progress::Running(state.to_owned()));
         let _shown_by_the_next_call =
@@ -350,7 +351,7 @@ impl Steps<'_> {
             return Ok(());
         }
         match end {
-            End::Lost => self.show(&self.lost_files()).await,
+            End::Lost => self.show(&format!("failed: {}", self.lost_files())).await,
             _ => self.release().await?,
         }
         self.filler.fills.queue.advance(&self.fill.volume, stage, None).await?;
@@ -377,7 +378,7 @@ impl Steps<'_> {
     /// Returns the state and the remedy for [`End::Lost`].
     fn lost_files(&self) -> String {
         format!(
-            "the directory is missing or empty, and the backup does not contain its files: restore them from another \
+            "the directory is missing or empty, and the backup does not contain its files; restore them from another \
              backup, or copy them there and run `steer delete pv {}`. To start empty, run only that command",
             self.fill.volume
         )
