@@ -6,6 +6,7 @@ mod content;
 mod failures;
 #[cfg(feature = "postgres")]
 pub(crate) mod postgres;
+mod turns;
 pub(crate) mod write_through;
 
 use dashmap::{DashMap, Entry};

@@ -10,7 +10,7 @@ use steersman_domain::{Key, Uid};
 const MAX_FAILURES: usize = 64;
 /// The time for which a failure counts, unless its subject is written before.
 const LIFETIME: Duration = Duration::from_secs(120);
-/// A failed call that took this long counts as slow. The rest of its commit then fails with it.
+/// A failed call that took this long counts as slow.
 pub(super) const SLOW_CALL: Duration = Duration::from_secs(1);
 /// How long a controller's writes fail without a call, after one of them was slow.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
@@ -57,6 +57,8 @@ pub(super) struct Failures {
     pub(super) is_outage: bool,
     /// How long the last successful call took.
     pub(super) usual_duration: Duration,
+    /// The number of calls that the repositories have accepted or rejected.
+    pub(super) responses: u64,
 }
 
 impl Failures {

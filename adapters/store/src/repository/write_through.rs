@@ -9,17 +9,20 @@
 use super::calls::{CallError, Repositories, port_of};
 use super::content::Content;
 use super::failures::{Failure, Failures, SLOW_CALL, Subject};
+use super::turns::{Turn, Turns};
 use crate::memory::CurrentState;
 use async_trait::async_trait;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use steersman_domain::ports::{
     Clock, Committed, Head, ListPage, ListQuery, NodeRepository, Op, PodRepository, Precondition, Rejected,
     RepositoryLock, Scope, Store, StoreError, Txn, TxnError, WatchStream,
 };
 use steersman_domain::{Backoff, Key, Kind, Object, Revision, Stored, Time};
-use tokio::sync::{Mutex, MutexGuard, watch};
+use tokio::sync::{oneshot, watch};
 
 /// The interval between attempts to take back failed writes, and between checks of the lock.
 const REPAIR: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(30));
@@ -33,10 +36,20 @@ fn repository_ops(txn: &Txn) -> impl Iterator<Item = &Op> {
     txn.ops.iter().filter(|op| has_repository(op.key()))
 }
 
+/// Returns the objects that transactions write, and their workloads.
+fn subjects(txns: &[Txn]) -> Vec<Subject> {
+    txns.iter().flat_map(repository_ops).flat_map(|op| [Subject::Object(op.key().clone()), Subject::of(op)]).collect()
+}
+
 /// The reason why transactions were not applied.
 enum WriteError {
     Store(StoreError),
-    Call { key: Key, error: CallError, was_slow: bool },
+    Call {
+        key: Key,
+        error: CallError,
+        /// True if the call was slow and no other call got a response meanwhile, so the next one may hang too.
+        is_stalled: bool,
+    },
 }
 
 impl From<StoreError> for WriteError {
@@ -75,13 +88,23 @@ enum Settle {
     AllBeforeStop,
 }
 
+/// The state that the transactions of one `commit_each` share.
+struct Batch {
+    timeouts: watch::Receiver<String>,
+    /// Subjects that are likely to hang, and would delay the rest.
+    skipped: Vec<Failure>,
+    /// The error for all remaining transactions, once the store or the whole repository has failed.
+    aborted: OnceLock<TxnError>,
+}
+
 /// A store whose pods and nodes are also in repositories.
 pub struct WriteThroughStore {
     inner: Arc<dyn Store>,
     pods: Arc<dyn PodRepository>,
     clock: Arc<dyn Clock>,
-    /// Locked during each commit with pods or nodes. Other commits do not wait for it.
-    content: Mutex<Content>,
+    content: Content,
+    /// Orders the commits that have pods or nodes. Other commits do not wait.
+    turns: Turns,
     failures: parking_lot::Mutex<Failures>,
     /// Announces a call that has timed out. The commits that wait behind it fail with it, instead of
     /// using up their time one after the other.
@@ -126,7 +149,8 @@ impl WriteThroughStore {
             inner,
             pods,
             clock,
-            content: Mutex::new(Content::new(repositories, &objects)),
+            content: Content::new(repositories, &objects),
+            turns: Turns::default(),
             failures: parking_lot::Mutex::default(),
             timeouts: watch::Sender::default(),
             lock: parking_lot::Mutex::new(Some(lock)),
@@ -140,7 +164,7 @@ impl WriteThroughStore {
         let mut pause = REPAIR.first;
         while !self.pods.has_lost_lock(RepositoryLock::Cluster) {
             self.clock.sleep(pause).await;
-            let is_settled = self.settle(&mut *self.content.lock().await, Settle::All).await;
+            let is_settled = self.settle(Settle::All).await;
             pause = if is_settled { REPAIR.first } else { REPAIR.after(pause) };
         }
         LOST_LOCK
@@ -160,9 +184,9 @@ impl WriteThroughStore {
         self.failures.lock().is_outage
     }
 
-    /// Waits for the running commit, and takes back what failed commits have left in the repositories.
+    /// Waits for the running commits, and reverts what failed commits have left in the repositories.
     pub async fn flush(&self) {
-        self.settle(&mut *self.content.lock().await, Settle::AllBeforeStop).await;
+        self.settle(Settle::AllBeforeStop).await;
     }
 
     /// Leaves the repositories to the next cluster. Later writes of pods and nodes are rejected.
@@ -180,71 +204,95 @@ impl WriteThroughStore {
         Ok(())
     }
 
-    /// Waits for the turn of a commit.
-    async fn begin(&self, timeouts: &watch::Receiver<String>) -> Result<MutexGuard<'_, Content>, StoreError> {
-        let content = self.content.lock().await;
+    /// Fails if a commit must not use the turn that it has waited for.
+    fn ensure_available(&self, timeouts: &watch::Receiver<String>) -> Result<(), StoreError> {
         if timeouts.has_changed().unwrap_or_default() {
             return Err(StoreError::Unavailable(timeouts.borrow().clone()));
         }
-        self.ensure_owned()?;
-        Ok(content)
+        self.ensure_owned()
     }
 
-    async fn end(&self, content: &mut Content, timeouts: &watch::Receiver<String>) {
+    async fn end(&self, timeouts: &watch::Receiver<String>) {
         // The caller has waited long enough for a repository that hangs.
-        if !timeouts.has_changed().unwrap_or_default() {
-            self.settle(content, Settle::New).await;
+        if !timeouts.has_changed().unwrap_or_default() && !self.idle_leftovers(Settle::New).is_empty() {
+            self.settle(Settle::New).await;
         }
     }
 
-    /// Applies transactions one by one, so that each can fail alone. While the commit has other objects, it does not
-    /// try those that have kept it waiting before.
-    async fn commit_singly(&self, content: &mut Content, txns: Vec<Txn>) -> Vec<Result<Committed, TxnError>> {
+    /// Applies transactions one by one, so that each can fail alone. Later ones overtake one that is overdue.
+    async fn commit_singly(&self, batch: &Batch, txns: Vec<Txn>) -> Vec<Result<Committed, TxnError>> {
+        let mut results = Vec::from_iter(txns.iter().map(|_| None));
+        let mut running = FuturesUnordered::new();
+        for (index, txn) in txns.into_iter().enumerate() {
+            let (next, mut may_continue) = oneshot::channel();
+            running.push(async move { (index, self.commit_one(batch, txn, next).await) });
+            loop {
+                tokio::select! {
+                    biased;
+                    Some((index, result)) = running.next() => results[index] = Some(result),
+                    _dropped = &mut may_continue => break,
+                }
+            }
+        }
+        while let Some((index, result)) = running.next().await {
+            results[index] = Some(result);
+        }
+        results.into_iter().flatten().collect()
+    }
+
+    async fn commit_one(&self, batch: &Batch, txn: Txn, next: oneshot::Sender<()>) -> Result<Committed, TxnError> {
+        let txns = vec![txn];
+        let mut turn = self.turns.take(subjects(&txns), Some(next)).await;
+        if let Some(error) = repository_ops(&txns[0]).find_map(|op| self.known_failure(batch, op)) {
+            return Err(error);
+        }
+        match self.commit_through(&mut turn, txns).await {
+            Ok(mut applied) => Ok(applied.pop().expect("every transaction has a result")?),
+            Err(WriteError::Call { key, error: error @ CallError::Rejected(_), .. }) => {
+                let reason = format!("the {} {error}", port_of(key.kind));
+                Err(TxnError::Refused { key, reason })
+            }
+            Err(WriteError::Call { key, error, is_stalled: false }) => {
+                let error = StoreError::Unavailable(describe(&key, &error));
+                Err(TxnError::Failed { key: Some(key), error })
+            }
+            Err(error) => {
+                let error = TxnError::Failed { key: None, error: error.into() };
+                batch.aborted.get_or_init(|| error.clone());
+                Err(error)
+            }
+        }
+    }
+
+    /// Returns the error with which an operation fails without a call.
+    fn known_failure(&self, batch: &Batch, op: &Op) -> Option<TxnError> {
+        if let Some(error) = batch.aborted.get() {
+            return Some(error.clone());
+        }
+        if let Err(error) = self.ensure_available(&batch.timeouts) {
+            return Some(TxnError::Failed { key: None, error });
+        }
+        let subject = Subject::of(op);
+        let failures = self.failures.lock();
+        let failure = batch.skipped.iter().find(|failure| failure.subject == subject);
+        let failure = failure.or_else(|| failures.too_soon(&subject, self.clock.monotonic()))?;
+        Some(TxnError::Failed { key: Some(op.key().clone()), error: StoreError::Unavailable(failure.message.clone()) })
+    }
+
+    /// Returns the recent slow failures whose subjects a batch skips. A batch that has nothing else to write tries them.
+    fn skipped_by(&self, txns: &[Txn]) -> Vec<Failure> {
         let mut slow: Vec<Failure> = self.failures.lock().current(self.clock.monotonic()).cloned().collect();
         slow.retain(|failure| failure.was_slow);
         if txns.iter().flat_map(repository_ops).all(|op| slow.iter().any(|it| it.subject == Subject::of(op))) {
             slow.clear();
         }
-        let earlier_failure = |op: &Op| {
-            let subject = Subject::of(op);
-            let failures = self.failures.lock();
-            let failure = slow.iter().find(|failure| failure.subject == subject);
-            let failure = failure.or_else(|| failures.too_soon(&subject, self.clock.monotonic()))?;
-            Some(TxnError::Failed {
-                key: Some(op.key().clone()),
-                error: StoreError::Unavailable(failure.message.clone()),
-            })
-        };
-        let mut results = Vec::with_capacity(txns.len());
-        let mut for_the_rest = None::<TxnError>;
-        for txn in txns {
-            let known = repository_ops(&txn).find_map(|op| for_the_rest.clone().or_else(|| earlier_failure(op)));
-            if let Some(error) = known {
-                results.push(Err(error));
-                continue;
-            }
-            match self.commit_through(content, vec![txn]).await {
-                Ok(applied) => results.extend(applied.into_iter().map(|result| result.map_err(TxnError::from))),
-                Err(WriteError::Call { key, error: error @ CallError::Rejected(_), .. }) => {
-                    let reason = format!("the {} {error}", port_of(key.kind));
-                    results.push(Err(TxnError::Refused { key, reason }));
-                }
-                Err(WriteError::Call { key, error, was_slow: false }) => {
-                    let error = StoreError::Unavailable(describe(&key, &error));
-                    results.push(Err(TxnError::Failed { key: Some(key), error }));
-                }
-                Err(error) => {
-                    results.push(Err(for_the_rest.insert(TxnError::Failed { key: None, error: error.into() }).clone()));
-                }
-            }
-        }
-        results
+        slow
     }
 
     /// Applies transactions if the repositories take all their objects.
     async fn commit_through(
         &self,
-        content: &mut Content,
+        turn: &mut Turn<'_>,
         mut txns: Vec<Txn>,
     ) -> Result<Vec<Result<Committed, Rejected>>, WriteError> {
         let predicted = self.predict(&txns).await?;
@@ -253,7 +301,8 @@ impl WriteThroughStore {
         let mut written = Vec::new();
         for op in ops {
             let was_slow = self.failures.lock().was_slow(&Subject::of(op), self.clock.monotonic());
-            self.observe(op.key(), Subject::of(op), self.hurry(was_slow, content.write(op))).await?;
+            let call = self.observe(op.key(), Subject::of(op), self.hurry(was_slow, self.content.write(op)));
+            turn.run(call, self.short_timeout().map(drop)).await?;
             self.failures.lock().forget(&Subject::of(op));
             written.push(op.key().clone());
         }
@@ -272,8 +321,8 @@ impl WriteThroughStore {
             }
         }
         if is_as_predicted {
-            written.iter().for_each(|key| content.confirm(key));
-            self.forget_settled(content);
+            written.iter().for_each(|key| self.content.confirm(key));
+            self.forget_settled();
         }
         Ok(results)
     }
@@ -297,13 +346,29 @@ impl WriteThroughStore {
         Ok(predicted)
     }
 
-    /// Gives calls only a short timeout if they are likely to hang, because every other write waits for them.
-    async fn hurry(&self, may_hang: bool, calls: impl Future<Output = Result<(), CallError>>) -> Result<(), CallError> {
+    /// Completes once a call has taken unusually long. Returns that time.
+    async fn short_timeout(&self) -> Duration {
         let timeout = self.failures.lock().short_timeout();
+        self.clock.sleep(timeout).await;
+        timeout
+    }
+
+    /// Gives calls only a short timeout if they are likely to hang, because their caller has other objects to write.
+    /// Other overdue calls end together, when the first of them finds that the whole repository is down.
+    async fn hurry(&self, may_hang: bool, calls: impl Future<Output = Result<(), CallError>>) -> Result<(), CallError> {
+        let give_up = async {
+            let timeout = self.short_timeout().await;
+            if may_hang {
+                return CallError::Abandoned(timeout);
+            }
+            // `self` owns the sender, so the channel cannot close.
+            drop(self.timeouts.subscribe().changed().await);
+            CallError::TimedOut
+        };
         tokio::select! {
             biased;
             result = calls => result,
-            () = async { self.clock.sleep(timeout).await }, if may_hang => Err(CallError::Abandoned(timeout)),
+            error = give_up => Err(error),
         }
     }
 
@@ -315,61 +380,78 @@ impl WriteThroughStore {
         calls: impl Future<Output = Result<(), CallError>>,
     ) -> Result<(), WriteError> {
         let began = self.clock.monotonic();
+        let responses = self.failures.lock().responses;
         let result = calls.await;
         let at = self.clock.monotonic();
         let was_slow = at.saturating_sub(began) >= SLOW_CALL;
         let mut failures = self.failures.lock();
+        let others_succeeded = failures.responses != responses;
         match &result {
             Ok(()) | Err(CallError::Rejected(_)) => {
                 failures.is_outage = false;
-                failures.usual_duration = at.saturating_sub(began);
+                failures.responses += 1;
+                // A call that others have overtaken is an outlier.
+                if !others_succeeded {
+                    failures.usual_duration = at.saturating_sub(began);
+                }
             }
             Err(CallError::Abandoned(_)) if failures.was_slow(&subject, at) => failures.add_attempt(&subject, at),
             Err(error) => {
                 failures.add(Failure { subject, message: describe(key, error), was_slow, at, tried_at: at });
-                failures.is_outage = !error.is_conflict();
+                failures.is_outage = !error.is_conflict() && !others_succeeded;
             }
         }
-        if let Err(error @ CallError::TimedOut) = &result {
+        if !others_succeeded && let Err(error @ CallError::TimedOut) = &result {
             self.timeouts.send_replace(format!("the {} {error}", port_of(key.kind)));
         }
-        result.map_err(|error| WriteError::Call { key: key.clone(), error, was_slow })
+        result.map_err(|error| WriteError::Call { key: key.clone(), error, is_stalled: was_slow && !others_succeeded })
+    }
+
+    /// Returns the unsettled keys that no overdue transaction is writing.
+    fn idle_leftovers(&self, which: Settle) -> Vec<Key> {
+        let mut keys = self.content.unsettled(which != Settle::New);
+        keys.retain(|key| !self.turns.is_writing(key));
+        keys
     }
 
     /// Gives the repositories the store's version of unsettled keys. Returns whether that has succeeded.
-    async fn settle(&self, content: &mut Content, which: Settle) -> bool {
-        let keys = content.unsettled(which != Settle::New);
+    async fn settle(&self, which: Settle) -> bool {
+        let _turn = match which {
+            Settle::AllBeforeStop => self.turns.take_exclusive().await,
+            Settle::New | Settle::All => self.turns.take(Vec::new(), None).await,
+        };
+        let keys = self.idle_leftovers(which);
         if keys.is_empty() {
             return true;
         }
-        let result = self.try_settle(content, &keys, which).await.map_err(StoreError::from);
+        let result = self.try_settle(&keys, which).await.map_err(StoreError::from);
         if let Err(error) = &result {
             tracing::warn!(%error, objects = keys.len(), "the repositories may still contain changes from failed writes");
         }
         result.is_ok()
     }
 
-    /// Goes on after a failure, unless that was slow.
-    async fn try_settle(&self, content: &mut Content, keys: &[Key], which: Settle) -> Result<(), WriteError> {
+    /// Continues after a failure, unless that was slow.
+    async fn try_settle(&self, keys: &[Key], which: Settle) -> Result<(), WriteError> {
         self.ensure_owned()?;
         // A commit whose caller has dropped it may still be in the queue of the store.
         self.inner.commit(Vec::new()).await?;
         let mut result = Ok(());
         for key in keys {
             let stored = self.inner.get(key, None).await?;
-            let settled = content.settle(key, stored.as_ref().map(|stored| &stored.object));
+            let settled = self.content.settle(key, stored.as_ref().map(|stored| &stored.object));
             match self.observe(key, Subject::Leftovers, self.hurry(which != Settle::AllBeforeStop, settled)).await {
-                Err(error @ WriteError::Call { was_slow: true, .. }) => return Err(error),
+                Err(error @ WriteError::Call { is_stalled: true, .. }) => return Err(error),
                 Err(error) => result = Err(error),
                 Ok(()) => {}
             }
         }
-        self.forget_settled(content);
+        self.forget_settled();
         result
     }
 
-    fn forget_settled(&self, content: &Content) {
-        if content.unsettled(true).is_empty() {
+    fn forget_settled(&self) {
+        if self.content.unsettled(true).is_empty() {
             self.failures.lock().forget(&Subject::Leftovers);
         }
     }
@@ -382,9 +464,11 @@ impl Store for WriteThroughStore {
             return self.inner.commit(txns).await;
         }
         let timeouts = self.timeouts.subscribe();
-        let mut content = self.begin(&timeouts).await?;
-        let results = self.commit_through(&mut content, txns).await;
-        self.end(&mut content, &timeouts).await;
+        let mut turn = self.turns.take(subjects(&txns), None).await;
+        self.ensure_available(&timeouts)?;
+        let results = self.commit_through(&mut turn, txns).await;
+        drop(turn);
+        self.end(&timeouts).await;
         Ok(results?)
     }
 
@@ -392,10 +476,10 @@ impl Store for WriteThroughStore {
         if txns.iter().flat_map(repository_ops).next().is_none() {
             return self.inner.commit_each(txns).await;
         }
-        let timeouts = self.timeouts.subscribe();
-        let mut content = self.begin(&timeouts).await?;
-        let results = self.commit_singly(&mut content, txns).await;
-        self.end(&mut content, &timeouts).await;
+        let batch =
+            Batch { timeouts: self.timeouts.subscribe(), skipped: self.skipped_by(&txns), aborted: OnceLock::new() };
+        let results = self.commit_singly(&batch, txns).await;
+        self.end(&batch.timeouts).await;
         Ok(results)
     }
 
@@ -437,49 +521,4 @@ impl Store for WriteThroughStore {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{InMemoryNodeRepository, InMemoryPodRepository, MemoryStore};
-    use steersman_domain::Resource as _;
-    use steersman_domain::testing::{ManualClock, pod, store};
-
-    async fn open(pods: Arc<InMemoryPodRepository>) -> WriteThroughStore {
-        let nodes = Arc::new(InMemoryNodeRepository::new());
-        let opened =
-            WriteThroughStore::open(Arc::new(MemoryStore::new()), pods, nodes, Arc::new(ManualClock::default()));
-        opened.await.expect("the repositories are free").0
-    }
-
-    fn create(name: &str) -> Txn {
-        let pod = pod(name, 1);
-        Txn::create(pod.key(), Object::Pod(Arc::new(pod)), Time::default())
-    }
-
-    #[tokio::test]
-    async fn conforms() {
-        store::conformance(|| async { Arc::new(open(Arc::default()).await) as Arc<dyn Store> }).await;
-    }
-
-    #[tokio::test]
-    async fn rejected_transactions_leave_nothing_in_the_repository() {
-        let pods = Arc::new(InMemoryPodRepository::new());
-        let store = open(pods.clone()).await;
-        let mut of_old_leader = create("b");
-        of_old_leader.preconditions.push(Precondition::Term(7));
-        let results = store.commit(vec![create("a"), create("a"), of_old_leader]).await.expect("available");
-        assert!(matches!(results[..], [Ok(_), Err(Rejected::Exists(_)), Err(Rejected::Term { .. })]), "{results:?}");
-        let saved = pods.list(None).await.expect("listed");
-        assert_eq!(saved.iter().map(|pod| pod.metadata.name.as_str()).collect::<Vec<_>>(), ["a"]);
-    }
-
-    #[tokio::test]
-    async fn the_object_of_another_writer_fails_the_whole_commit_and_stays() {
-        let pods = Arc::new(InMemoryPodRepository::new());
-        let store = open(pods.clone()).await;
-        let foreign = pods.save(pod("b", 2)).await.expect("saved");
-        let error = store.commit(vec![create("a"), create("b")]).await.expect_err("taken").to_string();
-        assert!(error.contains("pod default/b") && error.contains("only writer"), "{error}");
-        assert_eq!(pods.list(None).await, Ok(vec![foreign]));
-        assert_eq!(store.head().await.expect("in memory").revision, Revision(0));
-    }
-}
+mod tests;

@@ -15,7 +15,7 @@ use steersman_application::client::{ApiError, Write};
 use steersman_application::controllers::{Heal, Moment, Note, Outcome, Reconciler};
 use steersman_application::snapshot::Snapshot;
 use steersman_domain::ports::{Change, ListPage};
-use steersman_domain::{Key, Revision, Stored};
+use steersman_domain::{Key, Kind, Revision, Stored};
 
 /// Number of keys after which a pass starts no further turn; limits the delay until the next change is seen.
 const MAX_KEYS_PER_PASS: usize = 500;
@@ -91,6 +91,8 @@ pub struct ControllerHost {
     meter: Option<Arc<ControllerMeter>>,
     /// Index of the first controller in the next pass.
     first: usize,
+    /// True if a write of a pod or node may hang while other writes succeed.
+    has_repositories: bool,
 }
 
 impl std::fmt::Debug for ControllerHost {
@@ -113,6 +115,7 @@ impl ControllerHost {
             quota_waits: QuotaWaits::default(),
             meter: None,
             first: 0,
+            has_repositories: false,
         }
     }
 
@@ -124,6 +127,13 @@ impl ControllerHost {
         }
         self.meter = Some(meter);
         self
+    }
+
+    /// Says whether pods and nodes are saved in a host program's repositories. If so, the event loop does not wait for
+    /// those writes, because a repository can hang for a single object.
+    #[must_use]
+    pub fn with_repositories(self, has_repositories: bool) -> Self {
+        ControllerHost { has_repositories, ..self }
     }
 
     fn record_queue_depths(&self) {
@@ -207,13 +217,13 @@ impl ControllerHost {
     /// its pass are applied, so other passes may run meanwhile.
     pub(super) fn detach_slow_keys(&mut self, pass: &mut Pass) -> Vec<Pass> {
         let mut detached = Vec::new();
-        if !pass.reconciled.iter().any(|item| self.is_slow(item)) {
+        if !pass.reconciled.iter().any(|item| self.is_slow(item, &pass.writes[item.writes.clone()])) {
             return detached;
         }
         let mut remaining = std::mem::take(&mut pass.writes).into_iter();
         for mut item in std::mem::take(&mut pass.reconciled) {
             let writes: Vec<Write> = remaining.by_ref().take(item.writes.len()).collect();
-            if self.is_slow(&item) {
+            if self.is_slow(&item, &writes) {
                 self.controllers[item.controller].queue.suspend(&item.key);
                 item.writes = 0..writes.len();
                 detached.push(Pass { writes, reconciled: vec![item], snapshot: pass.snapshot.clone(), now: pass.now });
@@ -226,8 +236,9 @@ impl ControllerHost {
         detached
     }
 
-    fn is_slow(&self, item: &Reconciliation) -> bool {
-        !item.writes.is_empty() && self.controllers[item.controller].reconciler.has_slow_writes()
+    fn is_slow(&self, item: &Reconciliation, writes: &[Write]) -> bool {
+        (!writes.is_empty() && self.controllers[item.controller].reconciler.has_slow_writes())
+            || (self.has_repositories && writes.iter().any(reaches_a_repository))
     }
 
     /// Reconciles keys of one controller until it has had its share. Returns their number.
@@ -361,6 +372,14 @@ impl ControllerHost {
     pub fn apply_event_results(&mut self, events: &[Write], results: &[Result<Arc<Stored>, ApiError>]) {
         self.events.apply_results(events, results);
     }
+}
+
+fn reaches_a_repository(write: &Write) -> bool {
+    let kind = match write {
+        Write::Create(object) | Write::Replace(object, _) | Write::Update(object, _) => object.kind(),
+        Write::Delete(key, _) | Write::Evict(key, _) | Write::Bind { pod: key, .. } => key.kind,
+    };
+    matches!(kind, Kind::Pod | Kind::Node)
 }
 
 /// Logs the panic of a reconciliation, and returns an outcome that reports it on the object.

@@ -3,7 +3,7 @@
 //! reconciled again before the watch has delivered its writes. The loop sleeps until a change or a
 //! timer. While there is a timer, it also looks for jumps of the wall clock.
 //!
-//! The loop waits for the writes of a pass, except for those of a controller with slow writes.
+//! The loop waits for the writes of a pass, except for those that may hang: see `slow_passes`.
 
 mod events;
 mod host;

@@ -1,5 +1,5 @@
-//! The passes whose writes may wait for a webhook that hangs. Their writes continue beside the event loop, so that they
-//! delay no other key. Each pass has one key and each key at most one pass, which bounds their number.
+//! The passes whose writes may wait for a webhook or a repository that hangs. Their writes continue beside the event
+//! loop, so that they delay no other key. Each pass has one key and each key at most one pass, which bounds their number.
 
 use super::host::Pass;
 use crate::background_write::BoxFuture;

@@ -342,7 +342,9 @@ impl Core {
     }
 
     pub(crate) fn run_controllers(&self, reconcilers: Vec<Box<dyn Reconciler>>, client: Arc<dyn Client>) -> Task {
-        let host = ControllerHost::new(reconcilers, self.reasons.clone()).with_meter(self.controller_meter.clone());
+        let host = ControllerHost::new(reconcilers, self.reasons.clone())
+            .with_meter(self.controller_meter.clone())
+            .with_repositories(self.repositories.is_some());
         self.with_server_count(Box::pin(controllers::run(host, client, self.clock.clone())))
     }
 

@@ -14,6 +14,7 @@ use steersman::{ApiError, Cluster, ClusterBuilder, Query};
 
 /// Above the longest backoff of a controller.
 const RECOVERY: Duration = Duration::from_secs(1200);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Fault {
@@ -123,8 +124,11 @@ fn the_pods_of_one_deployment_hold_up_no_other() {
             pods.set(Some((fault, "bad")));
             let manifest = [first, &deployment("bad", "v1"), &deployment("good", "v1")].join("\n---\n");
             cluster.apply(&manifest).await.expect("applied");
-            let limit = Duration::from_secs(if fault == Fault::Hangs { 20 } else { 10 });
+            let limit = Duration::from_secs(10);
             cluster.until(&format!("good runs: {fault:?}"), limit, |it| serves(it, "good", "v1")).await.expect("runs");
+            if fault == Fault::Hangs {
+                cluster.sleep(CALL_TIMEOUT).await;
+            }
             assert_repository_is_named(cluster, fault).await;
 
             pods.set(None);
@@ -140,8 +144,8 @@ fn a_pod_whose_calls_keep_hanging_does_not_delay_later_workloads() {
     run(&builder, async |cluster| {
         pods.set(Some((Fault::Hangs, "bad")));
         cluster.apply(&deployment("bad", "v1")).await.expect("applied");
-        cluster.sleep(Duration::from_secs(11)).await;
-        for number in 0..12 {
+        // From the first call until well after the workload has had the full timeout again.
+        for number in 0..80 {
             let name = format!("good{number}");
             cluster.apply(&deployment(&name, "v1")).await.expect("applied");
             cluster.until(&name, Duration::from_secs(6), |it| serves(it, &name, "v1")).await.expect("runs");
@@ -150,6 +154,27 @@ fn a_pod_whose_calls_keep_hanging_does_not_delay_later_workloads() {
         }
         pods.set(None);
         cluster.until("bad runs", RECOVERY, |it| serves(it, "bad", "v1")).await.expect("runs");
+    });
+}
+
+#[test]
+fn a_running_pod_whose_calls_begin_to_hang_does_not_delay_other_writes() {
+    let (pods, builder) = setup();
+    run(&builder, async |cluster| {
+        cluster.apply(&deployment("bad", "v1")).await.expect("applied");
+        cluster.until("bad runs", RECOVERY, |it| serves(it, "bad", "v1")).await.expect("runs");
+        pods.set(Some((Fault::Hangs, "bad")));
+        cluster.delete::<Deployment>("default", "bad").await.expect("deleted");
+        for number in 0..20 {
+            let name = format!("good{number}x");
+            cluster.apply(&deployment(&name, "v1")).await.expect("applied");
+            cluster.until(&name, Duration::from_secs(6), |it| serves(it, &name, "v1")).await.expect("runs");
+            cluster.delete::<Deployment>("default", &name).await.expect("deleted");
+            cluster.sleep(Duration::from_secs(3)).await;
+        }
+        pods.set(None);
+        cluster.until("no pod is left", RECOVERY, |it| it.all::<Pod>().next().is_none()).await.expect("deleted");
+        assert_same_pods(cluster, &pods).await;
     });
 }
 
