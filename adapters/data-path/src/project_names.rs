@@ -4,7 +4,9 @@ use super::stable_address::Targets;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
-use steersman_domain::compose::{ALIASES, CONTAINER_NAMES, NETWORK_LABEL_PREFIX, NETWORKS, PROJECT_LABEL, items};
+use steersman_domain::compose::{
+    ALIASES, CONTAINER_NAMES, DEPENDS_ON, Dependency, NETWORK_LABEL_PREFIX, NETWORKS, PROJECT_LABEL, items,
+};
 use steersman_domain::{EndpointSlice, Pod, Service};
 use steersman_network::dns::{ProjectPod, ProjectService};
 
@@ -15,7 +17,14 @@ pub(crate) fn of_pod(pod: &Pod) -> Option<ProjectPod> {
         return None;
     }
     let networks = labels.keys().filter_map(|label| label.strip_prefix(NETWORK_LABEL_PREFIX));
-    Some(ProjectPod { namespace: pod.metadata.namespace.to_string(), networks: networks.map(str::to_owned).collect() })
+    let dependencies = items(&pod.metadata, DEPENDS_ON).into_iter().filter_map(Dependency::parse);
+    let mut ports = pod.spec.containers.iter().flat_map(|container| container.ports.iter());
+    Some(ProjectPod {
+        namespace: pod.metadata.namespace.to_string(),
+        networks: networks.map(str::to_owned).collect(),
+        dependencies: dependencies.map(|dependency| dependency.name.to_owned()).collect(),
+        has_host_port: ports.any(|port| port.host_port != 0),
+    })
 }
 
 /// Returns the names of a Service that has a stable address.
@@ -30,14 +39,14 @@ pub(crate) fn of_service(
     names.extend(items(metadata, ALIASES).into_iter().map(str::to_ascii_lowercase));
     let networks = items(metadata, NETWORKS).into_iter().map(str::to_owned).collect();
     let Some(prefix) = metadata.annotations.get(CONTAINER_NAMES) else {
-        return ProjectService { names, addresses: vec![stable_address], containers: Vec::new(), networks };
+        return ProjectService { names, addresses: vec![stable_address], networks, ..ProjectService::default() };
     };
     let pods = if targets.ready.is_empty() { &targets.fallback } else { &targets.ready };
     // A program that resolves the name once still finds the next pod at the stable address. With several replicas, a
     // program would take that address for one more.
-    let mut addresses = if pods.len() > 1 { Vec::new() } else { vec![stable_address] };
-    addresses.extend(pods);
-    ProjectService { names, addresses, containers: containers(prefix, slices), networks }
+    let (addresses, source) =
+        if pods.len() > 1 { (pods.clone(), None) } else { (vec![stable_address], pods.first().copied()) };
+    ProjectService { names, addresses, source, containers: containers(prefix, slices), networks }
 }
 
 /// Numbers the pods in the order of their names, in which `web-2` comes before `web-10`.

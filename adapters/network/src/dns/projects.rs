@@ -9,12 +9,16 @@ use std::net::Ipv4Addr;
 use steersman_domain::container_network::source_of;
 
 /// A pod of a project, as a client of the server.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProjectPod {
     /// The namespace of its project.
     pub namespace: String,
     /// The names of its networks.
     pub networks: Vec<String>,
+    /// The services that it depends on.
+    pub dependencies: Vec<String>,
+    /// Whether it publishes a port on its host.
+    pub has_host_port: bool,
 }
 
 /// A service of a project.
@@ -24,6 +28,8 @@ pub struct ProjectService {
     pub names: Vec<String>,
     /// The addresses of those names.
     pub addresses: Vec<Ipv4Addr>,
+    /// The address of the only pod, if `addresses` has just the stable address. Programs recognize a trusted proxy by it.
+    pub source: Option<Ipv4Addr>,
     /// The name and the address of each container.
     pub containers: Vec<(String, Ipv4Addr)>,
     /// The networks that other projects can join.
@@ -35,10 +41,10 @@ impl ProjectService {
         self.names.iter().chain(self.containers.iter().map(|(name, _)| name))
     }
 
-    fn addresses_of(&self, name: &str) -> Vec<Ipv4Addr> {
+    fn addresses_of(&self, name: &str, source: Option<Ipv4Addr>) -> Vec<Ipv4Addr> {
         match self.containers.iter().find(|(container, _)| container == name) {
             Some((_, address)) => vec![*address],
-            None => self.addresses.clone(),
+            None => self.addresses.iter().copied().chain(source).collect(),
         }
     }
 }
@@ -114,16 +120,24 @@ impl Projects {
         for key in self.by_name.get(name)? {
             let service = self.services.get(key)?;
             if *key.namespace == *pod.namespace {
-                own.push(service);
+                let is_dependency = pod.dependencies.iter().any(|name| **name == *key.name);
+                own.push((service, service.source.filter(|source| !is_dependency || self.may_be_proxy(*source))));
             } else if !name.contains('.') && service.networks.iter().any(|network| pod.networks.contains(network)) {
-                shared.push(service);
+                shared.push((service, service.source));
             }
         }
         let services = if own.is_empty() { shared } else { own };
         if services.is_empty() {
             return None;
         }
-        Some(services.into_iter().flat_map(|service| service.addresses_of(name)).collect())
+        Some(services.into_iter().flat_map(|(service, source)| service.addresses_of(name, source)).collect())
+    }
+
+    /// Returns whether the pod at an address may be a proxy that its dependents trust. Any other dependency is a backend,
+    /// and must have a single address: given two, nginx disables both for ten seconds after one failed request.
+    fn may_be_proxy(&self, address: Ipv4Addr) -> bool {
+        // The ports of pods on other hosts are unknown.
+        self.pods.get(&source_of(address)).is_none_or(|pod| pod.has_host_port)
     }
 
     /// Returns the name of the container at an address.
@@ -144,6 +158,7 @@ mod tests {
         Some(ProjectService {
             names: names.iter().map(ToString::to_string).collect(),
             addresses: hosts.iter().copied().map(address).collect(),
+            source: None,
             containers: hosts.iter().map(|host| (format!("{}-{host}", names[0]), address(*host))).collect(),
             networks: networks.iter().map(ToString::to_string).collect(),
         })
@@ -160,7 +175,7 @@ mod tests {
 
     #[test]
     fn a_pod_finds_its_own_project_and_then_its_shared_networks() {
-        let pod = ProjectPod { namespace: "edge".into(), networks: vec!["proxy".into()] };
+        let pod = ProjectPod { namespace: "edge".into(), networks: vec!["proxy".into()], ..ProjectPod::default() };
         let projects = projects();
         assert_eq!(projects.addresses(&pod, "db"), Some(vec![address(1)]));
         assert_eq!(projects.addresses(&pod, "app"), Some(vec![address(3), address(4)]));
@@ -168,6 +183,27 @@ mod tests {
         assert_eq!(projects.addresses(&pod, "cache"), None);
         assert_eq!(projects.addresses(&pod, "example.com"), None);
         assert_eq!(projects.container_name(address(4)), Some("app-4"));
+    }
+
+    #[test]
+    fn a_backend_has_one_address_for_its_dependents_and_a_proxy_has_two() {
+        let stable = Ipv4Addr::new(127, 96, 0, 1);
+        let own = address(1);
+        let mut projects = Projects::default();
+        let api =
+            ProjectService { addresses: vec![stable], source: Some(own), ..service(&["api"], &[1], &[]).unwrap() };
+        projects.set_service(&ServiceKey::new("shop", "api"), Some(api));
+        let other = ProjectPod { namespace: "shop".into(), ..ProjectPod::default() };
+        let dependent = ProjectPod { dependencies: vec!["api".into()], ..other.clone() };
+        assert_eq!(projects.addresses(&dependent, "api"), Some(vec![stable, own]), "on another host");
+
+        projects.set_pod(own, Some(other.clone()));
+        assert_eq!(projects.addresses(&dependent, "api"), Some(vec![stable]));
+        assert_eq!(projects.addresses(&dependent, "api-1"), Some(vec![own]));
+        assert_eq!(projects.addresses(&other, "api"), Some(vec![stable, own]));
+
+        projects.set_pod(own, Some(ProjectPod { has_host_port: true, ..other }));
+        assert_eq!(projects.addresses(&dependent, "api"), Some(vec![stable, own]));
     }
 
     #[test]
