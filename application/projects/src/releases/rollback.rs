@@ -22,6 +22,9 @@ use steersman_domain::{Kind, Str};
 /// The default observation period for a rollback that restores old secrets. Pods with an outdated password often become
 /// ready, and fail only when they use it.
 const OBSERVE_OLD_SECRETS: Duration = Duration::from_secs(30);
+
+const RESTORE_HINT: &str = "To get the old values back, repeat this command with --restore-secrets, or with \
+    --restore-variable NAME for one variable";
 const NOTHING_SUCCEEDED: &str = "no release of the project has succeeded, so there is nothing to roll back to. To stop \
     a first release, run `steer delete release NAME`";
 
@@ -173,24 +176,14 @@ impl RollbackPlan {
         let live = if access_note.is_some() { history.live_objects(&record).await? } else { live };
         let is_futile = !is_aborting && !options.dry_run && !diff::has_effect(&live, &record);
         let kept_notes = Vec::from_iter(access_note.into_iter().chain(routes_note));
-        if is_futile && let Some(note) = kept_notes.first() {
-            return Err(Error::Refused(format!("nothing was rolled back, because {note}")));
+        let secrets = reverted.secrets(keep);
+        let kept = (!secrets.kept.is_empty()).then(|| format!("{}. {RESTORE_HINT}", listed(&secrets.kept)));
+        if is_futile && let Some(message) = futility(number, &kept_notes, kept.as_deref()) {
+            return Err(Error::Refused(message));
         }
         let changes = diff::of_rollback(&live, &record);
-        let mut plan = RollbackPlan { changes, is_edited, kept_notes, ..Self::default() };
-        let secrets = reverted.secrets(keep);
-        if !secrets.kept.is_empty() {
-            let kept = listed(&secrets.kept);
-            let remedy = "To get the old values back, repeat this command with --restore-secrets, or with \
-                 --restore-variable NAME for one variable";
-            if is_futile {
-                return Err(Error::Refused(format!(
-                    "nothing was rolled back: release {number} differs only in secrets, which keep their current \
-                     values because the old ones may have been revoked: {kept}. {remedy}"
-                )));
-            }
-            plan.note = Some(format!("note: these secrets keep their current values: {kept}. {remedy}"));
-        }
+        let note = kept.map(|kept| format!("note: these secrets keep their current values: {kept}"));
+        let mut plan = RollbackPlan { changes, is_edited, kept_notes, note, ..Self::default() };
         if !secrets.restored.is_empty() {
             plan.warning =
                 Some(format!("Warning: these secrets get their old values back: {}", listed(&secrets.restored)));
@@ -230,6 +223,20 @@ impl RollbackPlan {
         self.changes.iter().for_each(|line| host.show(&format!("  {line}")));
         self.kept_notes.iter().for_each(|text| host.note(format!("note: {text}")));
         self.note.iter().chain(&self.warning).for_each(|text| host.note(text));
+    }
+}
+
+/// Explains why a rollback would change nothing, if that is because it keeps some of the current state.
+fn futility(number: u64, kept_notes: &[String], kept_secrets: Option<&str>) -> Option<String> {
+    let because =
+        (!kept_notes.is_empty()).then(|| format!("nothing was rolled back, because {}", kept_notes.join(", and ")));
+    match (because, kept_secrets) {
+        (Some(because), Some(kept)) => Some(format!("{because}. These secrets also keep their current values: {kept}")),
+        (None, Some(kept)) => Some(format!(
+            "nothing was rolled back: release {number} differs only in secrets, which keep their current values because \
+             the old ones may have been revoked: {kept}"
+        )),
+        (because, None) => because,
     }
 }
 
