@@ -130,6 +130,7 @@ pub(crate) fn encode_entry(entry: &Entry) -> String {
     entry.filters.retain(applies_to_visits);
     for rule in &mut entry.rules {
         rule.filters.retain(applies_to_visits);
+        rule.backends.iter_mut().for_each(|backend| backend.filters.retain(applies_to_visits));
     }
     serde_json::to_string(&entry).expect("an entry has only text keys")
 }

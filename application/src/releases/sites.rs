@@ -32,7 +32,7 @@ pub struct SiteCheck {
     /// The new version's response, once it has passed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<VisitResult>,
-    /// True if the site worked when the release began. Its Service and Ingress then change only after a check.
+    /// True if the site worked when the release began. Its Service and route then change only after a check.
     pub is_protected: bool,
 }
 

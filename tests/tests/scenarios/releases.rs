@@ -1,6 +1,7 @@
 //! Releases, with the controllers and nodes that carry them out.
 
 mod grants;
+pub(crate) mod http_routes;
 mod previews;
 mod project;
 mod sites;

@@ -11,6 +11,7 @@ use steersman_domain::{Namespace, Str};
 /// A listener that serves a route.
 pub(super) struct AttachedListener {
     pub(super) name: Str,
+    pub(super) is_https: bool,
     /// The host names that the listener and the route have in common.
     pub(super) hosts: Vec<Str>,
 }
@@ -45,7 +46,11 @@ impl View<'_> {
             let hosts = common_hosts(listener.hostname.text(), &route.spec.hostnames);
             if !hosts.is_empty() {
                 budget.charge(&hosts);
-                attached.push(AttachedListener { name: listener.name.text().into(), hosts });
+                attached.push(AttachedListener {
+                    name: listener.name.text().into(),
+                    is_https: listener.protocol == "HTTPS",
+                    hosts,
+                });
             }
         }
         if attached.is_empty() {

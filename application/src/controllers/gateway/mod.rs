@@ -39,6 +39,8 @@ mod tests;
 mod triggers;
 mod view;
 
+pub(super) use routes::PlannedRoute;
+
 use super::cluster::api_access::ApiBoard;
 use super::{Moment, Outcome, Reconciler};
 use crate::gateway::{ENTRY_NAMESPACE, Entry, Source, kind_of};
@@ -78,6 +80,11 @@ struct Pause {
 /// does not serve that Ingress.
 pub(super) fn dry_run(snapshot: &Snapshot, ingress: &Key, now: Time) -> Option<Entry> {
     ingress::dry_run(&mut View::new(snapshot, ingress, now, None))
+}
+
+/// Returns what a Gateway API route in a snapshot would get, or `None` if the gateway does not serve it.
+pub(super) fn dry_run_route(snapshot: &Snapshot, route: &Key, now: Time) -> Option<PlannedRoute> {
+    routes::dry_run(&mut View::new(snapshot, route, now, None))
 }
 
 /// Returns the problems that the backends of a Gateway API route in a snapshot would have.

@@ -6,8 +6,9 @@ use super::rules::{self, CompiledRules};
 use super::status::{Report, SharedList, State};
 use super::view::{Parsed, View};
 use crate::gateway::limits::{Budget, MAX_BYTES};
-use crate::gateway::{Attachment, Problem, Source};
+use crate::gateway::{Attachment, Entry, Problem, Source};
 use serde_json::Value;
+use steersman_domain::Str;
 use steersman_domain::views::gateway_api::{GatewaySpec, Reference, RouteSpec};
 
 /// The kinds of routes.
@@ -19,6 +20,15 @@ struct Parent {
     reference: Value,
     /// The reason why none of its listeners serves the route.
     rejection: Option<Problem>,
+    /// The IDs of its HTTPS listeners that serve the route.
+    secure_listeners: Vec<Str>,
+}
+
+/// The rules and attachments that a route would get.
+pub(crate) struct PlannedRoute {
+    pub(crate) entry: Entry,
+    /// The IDs of the attached listeners that use HTTPS.
+    pub(crate) secure_listeners: Vec<Str>,
 }
 
 pub(super) fn reconcile(view: &mut View<'_>) {
@@ -50,6 +60,20 @@ pub(super) fn reconcile(view: &mut View<'_>) {
     }
     view.publish(&entry, &[]);
     view.set_shared_status(&route, SharedList::Parents, reports);
+}
+
+/// Compiles a route without publishing it. Returns `None` if the gateway would not serve it.
+pub(super) fn dry_run(view: &mut View<'_>) -> Option<PlannedRoute> {
+    let route = view.own::<RouteSpec>()?;
+    let mut entry = route.empty_entry();
+    let parents = attach_to_parents(view, &route, &mut entry.attachments);
+    if entry.attachments.is_empty() {
+        return None;
+    }
+    let compiled = rules::compile(view, &route);
+    entry.rules = compiled.rules;
+    let secure_listeners = parents.into_iter().flat_map(|parent| parent.secure_listeners).collect();
+    (!compiled.is_too_large && entry.is_within_limits()).then_some(PlannedRoute { entry, secure_listeners })
 }
 
 /// Returns the problems of a route's backends. There are none if another controller serves the route.
@@ -86,6 +110,8 @@ fn attach_to_parents(
         } else {
             Err(Problem::new("NoMatchingParent", format!("{} does not allow {source}", gateway.source)))
         };
+        let secure = listeners.iter().flatten().filter(|listener| listener.is_https);
+        let secure_listeners = secure.map(|listener| listener_id(&source, listener)).collect();
         let rejection = match listeners {
             Ok(listeners) => {
                 add_attachments(&source, listeners, attachments, &mut budget);
@@ -93,7 +119,7 @@ fn attach_to_parents(
             }
             Err(rejection) => Some(rejection),
         };
-        parents.push(Parent { reference: reference.json.clone(), rejection });
+        parents.push(Parent { reference: reference.json.clone(), rejection, secure_listeners });
     }
     parents
 }
@@ -106,6 +132,10 @@ fn find_parent<'a>(view: &mut View<'a>, reference: &Reference, source: &Source) 
     }
 }
 
+fn listener_id(parent: &Source, listener: &AttachedListener) -> Str {
+    format!("{parent}/{}", listener.name).into()
+}
+
 /// Adds an attachment for each listener. Two items of `parentRefs` may select the same listener, which counts once.
 /// It adds none once the attachments are past the size of an entry, which is then disabled.
 fn add_attachments(
@@ -115,7 +145,7 @@ fn add_attachments(
     budget: &mut Budget,
 ) {
     for listener in listeners {
-        let attachment = Attachment { listener: format!("{parent}/{}", listener.name).into(), hosts: listener.hosts };
+        let attachment = Attachment { listener: listener_id(parent, &listener), hosts: listener.hosts };
         if !budget.is_exceeded() && !attachments.contains(&attachment) {
             budget.charge(&attachment);
             attachments.push(attachment);

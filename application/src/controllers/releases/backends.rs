@@ -20,7 +20,7 @@ pub(super) fn backing_workloads<'a>(
     routing: &Routing,
     site: &Site,
 ) -> impl Iterator<Item = &'a Object> + use<'a> {
-    let is_local = site.service.namespace == site.ingress.namespace.as_str();
+    let is_local = site.service.namespace == site.route.namespace.as_str();
     let selector = if is_local { selector(routing, site) } else { None };
     target.objects().filter(move |object| {
         let labels = template_of(object).map(|template| &template.metadata.labels);
@@ -31,7 +31,7 @@ pub(super) fn backing_workloads<'a>(
 /// Returns the active pods that a site's Service selects, of any version. A release does not visit the pods of another
 /// namespace, since a visit skips access rules.
 pub(super) fn selected_pods<'a>(routing: &Routing, site: &Site, snapshot: &'a Snapshot) -> Vec<&'a Arc<Pod>> {
-    let namespace = site.ingress.namespace.as_str();
+    let namespace = site.route.namespace.as_str();
     let selector = if site.service.namespace == namespace { selector(routing, site) } else { None };
     let mut pods = selector.map(|selector| snapshot.selected_pods(namespace, &selector)).unwrap_or_default();
     pods.retain(|pod| pod.is_active());
@@ -62,6 +62,6 @@ pub(super) fn are_containers_ready(pod: &Pod) -> bool {
 /// Returns the stage in which the last of a site's objects is written.
 pub(super) fn site_stage(target: &Target, routing: &Routing, site: &Site) -> u32 {
     let keys = backing_workloads(target, routing, site).map(Object::key);
-    let keys = keys.chain([site.ingress.clone(), site.service_key()]);
+    let keys = keys.chain([site.route.clone(), site.service_key()]);
     keys.filter_map(|key| target.stage_of(&key)).max().unwrap_or(0)
 }

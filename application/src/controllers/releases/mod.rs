@@ -21,6 +21,7 @@ mod dry_run;
 pub(crate) mod gate;
 mod gateway_routes;
 mod health;
+mod http_routes;
 mod impact;
 mod preflight;
 mod preview_isolation;

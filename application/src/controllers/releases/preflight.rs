@@ -51,8 +51,8 @@ pub(super) enum Objection {
          hostname or the path, or confirm with `--drop-host {host}`"
     )]
     DropsSite { url: String, host: Str, requests: u64 },
-    #[error("the check path {path:?} of ingress/{ingress} does not match any of its rules: use a path such as /up")]
-    CheckPath { ingress: Str, path: Str },
+    #[error("the check path {path:?} of {route} does not match any of its rules: use a path such as /up")]
+    CheckPath { route: Reference, path: Str },
     #[error("service/{service} would select no pods, so {url} would be down: fix its selector")]
     NoPods { service: Str, url: String },
 }
@@ -99,7 +99,7 @@ impl Preflight {
         let mut changed_sites = Vec::new();
         for site in &planned.sites {
             let workloads = backing_workloads(&target, &planned, site);
-            let keys = Vec::from_iter(workloads.map(Object::key).chain([site.ingress.clone(), site.service_key()]));
+            let keys = Vec::from_iter(workloads.map(Object::key).chain([site.route.clone(), site.service_key()]));
             impact.unexplained.retain(|key| !keys.contains(key));
             changed_sites.push(impact.changed.is_empty() || keys.iter().any(|key| impact.changed.contains(key)));
         }
@@ -238,15 +238,16 @@ impl Preflight {
             url: site.url(),
             host: site.host.clone(),
             rule_host: site.rule_host.clone(),
-            ingress: site.ingress.name.as_str().into(),
+            ingress: site.route.name.as_str().into(),
             service: format!("{}/{}", site.service.namespace, site.service.name),
         });
         let objection = self.check_routes(snapshot).err().map(|objection| objection.to_string());
         RouteCheck { objection, dropped_sites: dropped.collect() }
     }
 
+    /// HTTPRoutes can match on headers and methods, so only their real traffic shows what they have dropped.
     fn dropped_sites(&self) -> impl Iterator<Item = &Site> {
-        self.live.sites.iter().filter(|site| !self.planned.serves(site))
+        self.live.sites.iter().filter(|site| site.has_ingress() && !self.planned.serves(site))
     }
 
     /// Refuses routes that the gateway could not serve, unless they have that problem already.
@@ -264,7 +265,7 @@ impl Preflight {
             return Err(Objection::Unservable { route: route.clone(), message: problem.message.clone() });
         }
         if let Some((entry, path)) = self.planned.unusable_check_path() {
-            return Err(Objection::CheckPath { ingress: entry.source.name.clone(), path: path.clone() });
+            return Err(Objection::CheckPath { route: Reference::of(&entry.source.key()), path: path.clone() });
         }
         for site in self.baselines.iter().filter(|baseline| baseline.is_changed).map(|baseline| &baseline.site) {
             let has_selector = self.planned.service(site).is_some_and(|service| !service.spec.selector.is_empty());
@@ -324,9 +325,11 @@ impl Preflight {
 
     /// Returns a ready pod that serves a planned site now. A new hostname is compared with an old one of its Service.
     fn live_pod<'a>(&self, planned: &Site, snapshot: &'a Snapshot) -> Option<(Site, &'a Arc<Pod>)> {
-        let site = self.live.find(&planned.rule_host, &planned.path).or_else(|| {
+        let site = self.live.find(&planned.route, &planned.rule_host, &planned.path).or_else(|| {
             let sibling = self.live.sites.iter().find(|site| site.service.name == planned.service.name)?;
-            self.live.find(&sibling.rule_host, &planned.path).filter(|site| site.service == sibling.service)
+            self.live
+                .find(&sibling.route, &sibling.rule_host, &planned.path)
+                .filter(|site| site.service == sibling.service)
         })?;
         let pod = selected_pods(&self.live, &site, snapshot).into_iter().find(|pod| pod.is_ready())?;
         Some((site, pod))
@@ -364,7 +367,7 @@ fn lookup<'a>(recorded: &'a [SiteCheck], site: &Site) -> Option<&'a VisitResult>
 }
 
 fn recent_successes(sample: &RequestSample, site: &Site) -> u64 {
-    let route = format!("Ingress/{}/{}", site.ingress.namespace, site.ingress.name);
+    let route = format!("Ingress/{}/{}", site.route.namespace, site.route.name);
     let service = format!("{}/{}", site.service.namespace, site.service.name);
     let flows = Vec::from_iter(sample.of_route(&route));
     // Gateways of earlier versions do not name the Service.

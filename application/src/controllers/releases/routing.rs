@@ -1,5 +1,7 @@
-//! The sites of a project: the hostnames and paths that its Ingresses serve now, or would serve after a release.
+//! The sites of a project: the hostnames and paths that its Ingresses and HTTPRoutes serve now, or would serve after
+//! a release.
 
+use super::http_routes;
 use super::target::Target;
 use crate::controllers::gateway::dry_run;
 use crate::gateway::visit::{self, Visit};
@@ -25,7 +27,8 @@ pub(super) struct Site {
     /// A hostname that a visitor could request.
     pub(super) host: Str,
     pub(super) path: Str,
-    pub(super) ingress: Key,
+    /// The Ingress or HTTPRoute.
+    pub(super) route: Key,
     pub(super) service: ServiceRef,
     pub(super) is_secure: bool,
     pub(super) is_http2: bool,
@@ -38,6 +41,10 @@ impl Site {
         format!("{}://{}{}", if self.is_secure { "https" } else { "http" }, self.host, self.path)
     }
 
+    pub(super) fn has_ingress(&self) -> bool {
+        INGRESS.contains(&self.route)
+    }
+
     pub(super) fn service_key(&self) -> Key {
         Key::new(Kind::Service, &self.service.namespace, &self.service.name)
     }
@@ -46,14 +53,17 @@ impl Site {
 /// The routes of a namespace in one state.
 #[derive(Debug)]
 pub(super) struct Routing {
-    /// The entries of the project's Ingresses.
+    /// The entries of the project's Ingresses and HTTPRoutes.
     pub(super) entries: Vec<Entry>,
     /// One site for each hostname and Service.
     pub(super) sites: Vec<Site>,
     /// The entries of all Ingresses in the namespace.
-    table: Table<()>,
+    ingresses: Table<()>,
     /// The hostnames for which any of them declares a certificate. Ingresses that split a hostname by path share it.
     secured_hosts: BTreeSet<Str>,
+    /// The entries of all HTTPRoutes in the namespace. Their Gateways have other addresses or ports than Ingresses.
+    http_routes: Table<()>,
+    secure_route_hosts: BTreeSet<Str>,
     /// The state from which they were compiled.
     snapshot: Snapshot,
 }
@@ -71,7 +81,7 @@ impl Routing {
     }
 
     fn compile(own: &BTreeSet<Key>, namespace: &str, snapshot: Snapshot, now: Time) -> Self {
-        let mut table = Table::default();
+        let mut ingresses = Table::default();
         let mut entries = Vec::new();
         let mut secured_hosts = BTreeSet::new();
         for key in snapshot.dynamic_in(&INGRESS, namespace).map(Object::key) {
@@ -81,9 +91,23 @@ impl Routing {
             }
             let declared = entry.iter().flat_map(|entry| &entry.certificates).filter(|it| it.is_declared);
             secured_hosts.extend(declared.flat_map(|it| &it.hosts).filter(|name| !name.is_empty()).cloned());
-            table.set(&key.name, entry);
+            ingresses.set(&key.name, entry);
         }
-        let mut routing = Routing { entries, sites: Vec::new(), table, secured_hosts, snapshot };
+        let routes = http_routes::compile(namespace, &snapshot, now);
+        entries.extend(routes.entries.iter().filter(|entry| own.contains(&entry.source.key())).cloned());
+        let mut http_routes = Table::default();
+        for entry in routes.entries {
+            http_routes.set(&entry.source.name.clone(), Some(entry));
+        }
+        let mut routing = Routing {
+            entries,
+            sites: Vec::new(),
+            ingresses,
+            secured_hosts,
+            http_routes,
+            secure_route_hosts: routes.secure_hosts,
+            snapshot,
+        };
         let mut seen = BTreeSet::new();
         let sites = routing.entries.iter().flat_map(|entry| routing.sites_of(entry));
         routing.sites = sites.filter(|site| seen.insert((site.host.clone(), site.service.clone()))).collect();
@@ -94,7 +118,7 @@ impl Routing {
         self.snapshot.object(&entry.source.key())?.meta().annotations.get(CHECK_PATH)
     }
 
-    /// Returns an Ingress whose check path is malformed or reaches none of its Services, with that path.
+    /// Returns a route whose check path is malformed or reaches none of its Services, with that path.
     pub(super) fn unusable_check_path(&self) -> Option<(&Entry, &Str)> {
         let mut chosen = self.entries.iter().filter_map(|entry| Some((entry, self.check_path(entry)?)));
         chosen.find(|(entry, _)| !self.sites_of(entry).iter().any(|site| site.is_chosen))
@@ -103,34 +127,41 @@ impl Routing {
     /// Returns a site for each rule of an entry, with the paths that the user chose first.
     fn sites_of(&self, entry: &Entry) -> Vec<Site> {
         let chosen = self.check_path(entry).filter(|path| is_check_path(path));
+        let route = entry.source.key();
         let mut sites = Vec::new();
         for rule in entry.rules.iter().filter(|rule| rule.canary.is_none()) {
             let host = rule.host.clone().unwrap_or_default();
-            let with_chosen_path = chosen.and_then(|path| self.find(&host, path));
+            let with_chosen_path = chosen.and_then(|path| self.find(&route, &host, path));
             sites.extend(with_chosen_path.map(|site| Site { is_chosen: true, ..site }));
-            sites.extend(example_path(rule).and_then(|path| self.find(&host, path)));
+            sites.extend(example_path(rule).and_then(|path| self.find(&route, &host, path)));
         }
-        sites.retain(|site| site.ingress == entry.source.key());
+        sites.retain(|site| site.route == route);
         sites.sort_by_key(|site| (!site.is_chosen, site.path.len()));
         sites
     }
 
-    /// Returns where a request goes, if it reaches a Service. `rule_host` may be a wildcard or empty.
-    pub(super) fn find(&self, rule_host: &str, target: &str) -> Option<Site> {
-        let (entry, rule) = self.rule_for(rule_host, target)?;
+    /// Returns where the routes of the same kind as `like` send a request, if it reaches a Service. `rule_host` may be a
+    /// wildcard or empty.
+    pub(super) fn find(&self, like: &Key, rule_host: &str, target: &str) -> Option<Site> {
+        let (entry, rule) = self.rule_for(like, rule_host, target)?;
         let backend = rule.backends.first()?.target.as_ref().ok()?;
         // The gateway relays the TLS of such an Ingress, and never sees a request.
         if !entry.listeners.is_empty() {
             return None;
         }
+        let is_secure = if INGRESS.contains(like) {
+            entry.filters.contains(&Filter::RequireTls(true))
+                || self.secured_hosts.iter().any(|name| hosts::covers(name, rule_host))
+        } else {
+            rule.host.as_ref().is_some_and(|host| self.secure_route_hosts.contains(host))
+        };
         Some(Site {
             rule_host: rule_host.into(),
             host: example_host(rule_host),
             path: target.into(),
-            ingress: entry.source.key(),
+            route: entry.source.key(),
             service: backend.service.clone(),
-            is_secure: entry.filters.contains(&Filter::RequireTls(true))
-                || self.secured_hosts.iter().any(|name| hosts::covers(name, rule_host)),
+            is_secure,
             is_http2: backend.is_http2,
             is_chosen: false,
         })
@@ -138,17 +169,18 @@ impl Routing {
 
     /// Returns whether any rule matches a site's request, even one that only redirects it.
     pub(super) fn serves(&self, site: &Site) -> bool {
-        self.rule_for(&site.rule_host, &site.path).is_some()
+        self.rule_for(&site.route, &site.rule_host, &site.path).is_some()
     }
 
-    fn rule_for(&self, rule_host: &str, target: &str) -> Option<(&Entry, &Rule)> {
+    fn rule_for(&self, like: &Key, rule_host: &str, target: &str) -> Option<(&Entry, &Rule)> {
+        let table = if INGRESS.contains(like) { &self.ingresses } else { &self.http_routes };
         let host = example_host(rule_host);
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let query = Query { host: &host, path: &path::canonical(path), method: "GET", query, header: &|_| None };
-        let listener = self.table.listener(&ServiceRef::of_ingresses(80), &host)?;
-        let found = self.table.find(listener, &query).ok()??.found;
+        let listener = table.listener(&ServiceRef::of_ingresses(80), &host)?;
+        let found = table.find(listener, &query).ok()??.found;
         let index = found.route.entry.rules.element_offset(found.rule())?;
-        let route = self.table.routes().get(&found.route.entry.source.key().name)?;
+        let route = table.routes().get(&found.route.entry.source.key().name)?;
         Some((&route.entry, route.entry.rules.get(index)?))
     }
 
@@ -159,9 +191,10 @@ impl Routing {
     /// Returns the request for a site that goes to one pod. Returns `None` if the pod lacks the named target port.
     pub(super) fn visit(&self, site: &Site, pod: &Pod) -> Option<Visit> {
         let port = target_port(self.service(site)?, site.service.port, pod)?;
-        let mut entries = Vec::from_iter(self.entries.iter().map(visit::encode_entry));
+        let alike = self.entries.iter().filter(|entry| INGRESS.contains(&entry.source.key()) == site.has_ingress());
+        let mut entries = Vec::from_iter(alike.map(visit::encode_entry));
         if entries.iter().map(String::len).sum::<usize>() > MAX_VISIT_BYTES {
-            let mut own = self.entries.iter().find(|entry| entry.source.key() == site.ingress)?.clone();
+            let mut own = self.entries.iter().find(|entry| entry.source.key() == site.route)?.clone();
             own.rules.retain(|rule| rule.host.as_ref() == Some(&site.rule_host));
             entries = vec![visit::encode_entry(&own)];
         }

@@ -1,6 +1,6 @@
 //! The checks of a release's sites, from the first new pod until the end of the observation.
 //!
-//! A site is visited for three reasons: to let a gated pod receive traffic, to let its Service or its Ingress change,
+//! A site is visited for three reasons: to let a gated pod receive traffic, to let its Service or its route change,
 //! and to verify the result once all workloads are ready.
 
 use super::backends::{backing_workloads, new_pods, site_stage};
@@ -65,7 +65,7 @@ struct Check {
     index: usize,
     stage: u32,
     workloads: Vec<Object>,
-    /// The Service and the Ingress, if their updates wait for a pod that has passed.
+    /// The Service and the route, if their updates wait for a pod that has passed.
     held: Vec<Key>,
     passed: BTreeSet<Uid>,
     is_verified: bool,
@@ -96,9 +96,9 @@ impl SiteChecks {
         for (index, recorded) in status.sites.iter().enumerate() {
             let site = routing.sites.iter().find(|site| site.host == recorded.host && site.path == recorded.path);
             let Some(site) = site else { continue };
-            let mut held = vec![site.service_key(), site.ingress.clone()];
-            // A new Ingress can take over a path that another one serves today.
-            let is_new_route = |key: &Key| *key == site.ingress && snapshot.object(key).is_none();
+            let mut held = vec![site.service_key(), site.route.clone()];
+            // A new route can take over a path that another one serves today.
+            let is_new_route = |key: &Key| *key == site.route && snapshot.object(key).is_none();
             held.retain(|key| recorded.is_protected && (target.updates(key, snapshot) || is_new_route(key)));
             checks.push(Check {
                 index,
@@ -119,7 +119,7 @@ impl SiteChecks {
         SiteChecks { routing, checks }
     }
 
-    /// Returns the Services and Ingresses that must not change yet, because no new pod could take their requests.
+    /// Returns the Services and routes that must not change yet, because no new pod could take their requests.
     pub(super) fn held(&self) -> BTreeSet<Key> {
         self.checks.iter().flat_map(|check| &check.held).cloned().collect()
     }
@@ -279,7 +279,7 @@ impl Check {
         self.failure = Some(Failure { since, visits: visits + 1, pod: Arc::clone(pod), result });
     }
 
-    /// Lets the Service and the Ingress change once a pod that has passed can take their requests.
+    /// Lets the Service and the route change once a pod that has passed can take their requests.
     fn release_held(&mut self, pods: &[&Arc<Pod>], progress: Progress) {
         if pods.is_empty() && progress.are_workloads_ready && !self.is_verified && self.failure.is_none() {
             self.not_visited = Some(NotVisited::Unsupported("its Service has no pods in this namespace".to_owned()));

@@ -20,18 +20,7 @@ const GATEWAY: (&str, &str) = (
 
 /// Installs the Gateway API's kinds, without their schemas.
 async fn define_gateway_api(env: &TestEnv) {
-    let group = "gateway.networking.k8s.io";
-    let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
-    let version =
-        json!({"name": "v1", "served": true, "storage": true, "schema": schema, "subresources": {"status": {}}});
-    for (kind, plural, scope) in [
-        ("GatewayClass", "gatewayclasses", "Cluster"),
-        ("Gateway", "gateways", "Namespaced"),
-        ("HTTPRoute", "httproutes", "Namespaced"),
-    ] {
-        let definition = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
-            "metadata": {"name": format!("{plural}.{group}"), "annotations": {"api-approved.kubernetes.io": "unapproved"}},
-            "spec": {"group": group, "scope": scope, "names": {"kind": kind, "plural": plural}, "versions": [version]}});
+    for definition in crate::releases::http_routes::definitions() {
         let request =
             ApiRequest::post("/apis/apiextensions.k8s.io/v1/customresourcedefinitions".to_owned(), &definition);
         checkout(env, &[], &Arc::default()).json(request).await.expect("defined");

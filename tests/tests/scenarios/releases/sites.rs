@@ -56,7 +56,7 @@ fn outcome(state: &State, app: &str) -> Outcome {
 }
 
 /// Plays a scenario with a gateway that answers visits, and has ten visitors a second for `web` and `blog`.
-fn with_gateway(scenario: impl AsyncFnOnce(&mut TestEnv) + Send, expect: impl FnOnce(&History)) {
+pub(super) fn with_gateway(scenario: impl AsyncFnOnce(&mut TestEnv) + Send, expect: impl FnOnce(&History)) {
     let whole = async |env: &mut TestEnv| {
         let board = Arc::<ApiBoard>::default();
         board.inquiries().serve();
@@ -124,7 +124,7 @@ fn ingress(name: &str) -> Value {
 }
 
 /// Returns a project of two independent sites. Its first three objects are those of `web`.
-fn site(image: &str) -> Record {
+pub(super) fn site(image: &str) -> Record {
     let blog = |object: Value| serde_json::from_str(&object.to_string().replace("\"web\"", "\"blog\"")).expect("JSON");
     let objects = [web(image), Web::service(), ingress("web"), blog(web("v1")), blog(Web::service()), ingress("blog")];
     let routes = ["web", "blog"].map(|name| Reference { kind: "Ingress".to_owned(), name: name.to_owned() }).into();
@@ -149,7 +149,7 @@ fn site_with_unchanged_blog(env: &TestEnv, image: &str) -> Record {
 }
 
 #[track_caller]
-fn assert_ends(status: &Status, phase: Phase, text: &str) {
+pub(super) fn assert_ends(status: &Status, phase: Phase, text: &str) {
     assert!(status.phase == phase && status.message.contains(text), "expected {phase} with {text:?}: {status:?}");
 }
 
