@@ -1,6 +1,5 @@
 //! `life`, `releases`, `deploy` and `mutations`: play and measure the releases and the faults of applications. This
-//! module provides the programs, and `life.py`, `releases.py`, `deploy_speed.py` and `mutations.py` in
-//! `tests/conformance` do the rest.
+//! module provides the programs, and the scripts in `tests/conformance` do the rest.
 
 use crate::binaries::build_steer;
 use crate::clients::node_libraries;
@@ -41,6 +40,14 @@ pub(crate) fn releases(options: &[&str]) -> Result<()> {
 /// When a package is not available, or a build or a release fails.
 pub(crate) fn deploy_speed(options: &[&str]) -> Result<()> {
     run(script("deploy_speed", options)?.arg("--buildah").arg(with_libraries("buildah")?))
+}
+
+/// Runs the benchmark with the options of `deploy_scaling.py`.
+///
+/// # Errors
+/// When the build or a release fails.
+pub(crate) fn deploy_scaling(options: &[&str]) -> Result<()> {
+    run(&mut script("deploy_scaling", options)?)
 }
 
 /// Measures `steer why` on the sets that the options of `mutations.py` select.

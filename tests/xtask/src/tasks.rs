@@ -285,6 +285,12 @@ const BENCHMARKS: &[Task] = &[
         run: life::deploy_speed,
     },
     Task {
+        name: "deploy-scaling",
+        options: "[--runs N] [--steer FILE]",
+        about: "as root, compare the CPU time of deploying 50 and 500 services",
+        run: life::deploy_scaling,
+    },
+    Task {
         name: "compose-speed",
         options: "[--runs N] [--steer FILE]",
         about: "as root, measure `steer compose` beside Docker Compose",
