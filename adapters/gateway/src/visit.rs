@@ -66,10 +66,18 @@ struct Url {
 }
 
 impl Url {
+    fn path(&self) -> &str {
+        self.target.split('?').next().unwrap_or_default()
+    }
+
+    fn is_directory(&self) -> bool {
+        self.path().ends_with('/')
+    }
+
     /// Resolves a `Location` header. Returns `None` if it leaves the gateway's ports or is malformed.
     fn join(&self, location: &str) -> Option<Url> {
         let location = location.split('#').next().unwrap_or_default();
-        let path = self.target.split('?').next().unwrap_or_default();
+        let path = self.path();
         let scheme = if self.is_secure { "https" } else { "http" };
         let absolute = match location.as_bytes() {
             [b'/', b'/', ..] => format!("{scheme}:{location}"),
@@ -113,16 +121,25 @@ struct Browser {
 
 impl Browser {
     async fn browse(&mut self, mut url: Url) -> Response {
+        let mut has_added_slash = false;
         for _ in 0..=MAX_REDIRECTS {
             let mut response = self.get(&url, &[]).await;
             if let Some(failure) = response.body_mut().failure.take() {
+                // Behind a rewrite of `/catalog` to `/books`, a file server redirects to `/books/`, which has no route.
+                // That is one missing page, and says nothing about the pages below `/catalog/`.
+                if has_added_slash && response.status() == StatusCode::NOT_FOUND {
+                    return Response::Status(StatusCode::NOT_FOUND.as_u16());
+                }
                 return self.explain(response.status(), failure).await;
             }
             self.keep_cookies(&response);
             let location = if response.status().is_redirection() { response.headers().get(LOCATION) } else { None };
             let location = location.and_then(|location| location.to_str().ok());
             match location.and_then(|location| url.join(location)) {
-                Some(next) if next.host == url.host || self.has_rule_for(&next.host) => url = next,
+                Some(next) if next.host == url.host || self.has_rule_for(&next.host) => {
+                    has_added_slash = next.is_directory() && !url.is_directory();
+                    url = next;
+                }
                 // Another site, such as a login provider, is not this project's to check.
                 Some(_) | None => {
                     self.left_for = location.map(str::to_owned);
