@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use steersman::Snapshot;
 use steersman_application::releases::{RELEASE, definitions};
-use steersman_diagnosis::{Collection, Log, Reader, Subject, Survey, Tracker};
-use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;
+use steersman_diagnosis::{Collection, Log, Reader, Subject, Survey, Tracker, Traffic};
+use steersman_domain::dynamic::builtin::{CUSTOM_RESOURCE_DEFINITION, INGRESS};
 use steersman_domain::{Key, Kind, Object, Time};
 
 const NOW: i64 = 1_800_000_000;
@@ -97,8 +97,12 @@ async fn outcome_on(node: Value, pods: &[Value], release: Option<&str>) -> Outco
             json!({"apiVersion": "steersman.io/v1", "kind": "Release", "metadata": metadata, "status": status});
         put(RELEASE.key("shop", ""), release);
     }
+    outcome_of(Survey::of(&WithLog(snapshot), &Subject::Cluster, ago(0)).await)
+}
+
+fn outcome_of(survey: Survey) -> Outcome {
     let mut tracker = Tracker::new(Duration::ZERO).patient(Duration::from_secs(600));
-    let changes = tracker.update(Survey::of(&WithLog(snapshot), &Subject::Cluster, ago(0)).await, Duration::ZERO);
+    let changes = tracker.update(survey, Duration::ZERO);
     match (changes.new.is_empty(), tracker.is_waiting()) {
         (false, _) => Outcome::Alert,
         (true, true) => Outcome::Waits,
@@ -139,6 +143,37 @@ async fn errors_of_a_container_that_has_just_started_wait() {
     for (seconds, expected) in [(20, Outcome::Waits), (50, Outcome::Alert)] {
         let running = json!({"ready": true, "state": {"running": {"startedAt": ago(seconds)}}});
         assert_eq!(outcome(&[pod("noisy", seconds, running)], None).await, expected, "{seconds}");
+    }
+}
+
+/// A cluster in which all requests of the Ingress `web` have failed for the last 20 seconds.
+struct WithOutage(Snapshot);
+
+#[async_trait]
+impl Reader for WithOutage {
+    async fn list(&self, collection: &Collection) -> Result<Vec<Object>, String> {
+        self.0.list(collection).await
+    }
+
+    async fn traffic(&self, _: &[Key]) -> Traffic {
+        let slices = [20, 15, 10, 5, 0].map(|seconds| json!({"end": ago(seconds), "requests": 10, "failures": 10}));
+        let route = json!({"route": {"kind": "Ingress", "namespace": "shop", "name": "web"}, "backends": [],
+            "requests": 50, "failures": 50, "failing": [{"service": "", "slices": slices}]});
+        Traffic { routes: vec![serde_json::from_value(route).expect("a route")], ..Traffic::default() }
+    }
+}
+
+#[tokio::test]
+async fn requests_that_began_to_fail_after_the_objects_were_read_wait_for_the_next_diagnosis() {
+    let ingress = json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": {"name": "web", "namespace": "shop"}});
+    let ingress = INGRESS.object(ingress).expect("an Ingress");
+    let mut snapshot = Snapshot::default();
+    snapshot.insert(&ingress.key(), &ingress);
+    let cluster = WithOutage(snapshot);
+    for (age, expected) in [(0, Outcome::Alert), (20, Outcome::Waits), (30, Outcome::Waits)] {
+        let mut survey = Survey::of(&cluster, &Subject::Cluster, ago(age)).await;
+        survey.diagnosis.findings.retain(|finding| finding.reason == "RequestsFail");
+        assert_eq!(outcome_of(survey), expected, "the diagnosis began {age} s ago");
     }
 }
 

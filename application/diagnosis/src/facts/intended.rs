@@ -7,6 +7,7 @@
 use super::observed::container_statuses;
 use crate::compose::ComposeService;
 use crate::finding::{Finding, named};
+use crate::traffic::LASTING;
 use crate::view::View;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -108,7 +109,10 @@ pub(crate) fn mark_expected(view: &View<'_>, findings: &mut [Finding]) {
         let began_in_interruption = activity.interrupted_until.is_some_and(|end| finding.since < Some(end));
         let is_moving = finding.reason == "VolumeMoving";
         let is_interrupted = began_in_interruption || restoring.contains(namespace);
-        finding.is_expected |= activity.is_releasing || is_moving || (is_symptom && is_interrupted);
+        // Requests are reported only after they have failed for a while. If they have only just begun to, then a slow
+        // diagnosis has read the traffic long after the pods, and may have missed an interruption.
+        let is_ahead = finding.reason == "RequestsFail" && is_within(view, finding.onset, LASTING / 2);
+        finding.is_expected |= activity.is_releasing || is_moving || is_ahead || (is_symptom && is_interrupted);
     }
 }
 
