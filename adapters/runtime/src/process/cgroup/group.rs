@@ -7,7 +7,7 @@ use super::{Cgroups, Controller, Hierarchy};
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use steersman_domain::ports::Limits;
 
 /// The cgroups of one container.
@@ -23,6 +23,15 @@ pub(in crate::process) struct Group {
 /// without a limit.
 fn is_needed(hierarchy: &Hierarchy, limits: &Limits) -> bool {
     hierarchy.unified || hierarchy.controllers != [Controller::Pids] || limits.pids_limit > 0
+}
+
+/// Returns the cgroup at or below `dir` that contains a process.
+fn cgroup_of(pid: u32, dir: &Path) -> Option<PathBuf> {
+    if fs::read_to_string(dir.join("cgroup.procs")).ok()?.lines().any(|line| line.parse() == Ok(pid)) {
+        return Some(dir.to_owned());
+    }
+    let children = fs::read_dir(dir).ok()?.flatten().filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+    children.into_iter().find_map(|child| cgroup_of(pid, &child.path()))
 }
 
 impl Group {
@@ -70,6 +79,16 @@ impl Group {
     /// Returns the files through which a process joins, by writing `0` to each.
     pub(in crate::process) fn procs_files(&self) -> io::Result<Vec<File>> {
         self.dirs.iter().map(|(dir, _)| OpenOptions::new().write(true).open(dir.join("cgroup.procs"))).collect()
+    }
+
+    /// Like [`Self::procs_files`], for a command that runs beside the container's main process. A container that starts
+    /// containers of its own moves that process to a child cgroup, and version 2 then admits no process to the parent.
+    pub(in crate::process) fn procs_files_beside(&self, pid: u32) -> io::Result<Vec<File>> {
+        let open = |(dir, hierarchy): &(PathBuf, Hierarchy)| {
+            let nested = if hierarchy.unified { cgroup_of(pid, dir) } else { None };
+            OpenOptions::new().write(true).open(nested.as_ref().unwrap_or(dir).join("cgroup.procs"))
+        };
+        self.dirs.iter().map(open).collect()
     }
 
     /// Returns whether every process of the container is in a cgroup, so that `kill` and `is_empty`

@@ -47,7 +47,7 @@ impl Shim {
             command,
             work_dir: self.dir.join(layout::WORK).join(name),
             scratch: self.dir.join(layout::MNT),
-            procs_files: running.group.procs_files().map_err(failed)?,
+            procs_files: running.group.procs_files_beside(pid).map_err(failed)?,
             namespace: has_namespace.then(|| File::open(namespace)).transpose().map_err(failed)?,
             stdio,
             entry,

@@ -36,6 +36,8 @@ const DEVICE_LINKS: [(&str, &str); 5] = [
 ];
 /// The controllers of version 1 from which runtimes such as the JVM read their limits.
 const SHOWN_CONTROLLERS: [&str; 5] = ["cpu", "cpuacct", "cpuset", "memory", "pids"];
+/// The further controllers that runc needs to start containers inside a privileged one.
+const PRIVILEGED_CONTROLLERS: [&str; 2] = ["devices", "freezer"];
 
 fn is_denied(error: &io::Error) -> bool {
     error.raw_os_error() == Some(libc::EPERM)
@@ -111,8 +113,9 @@ pub(super) fn sys(root: &Tree, is_privileged: bool) -> io::Result<()> {
     // Lines are `ID:CONTROLLERS:PATH`. Version 2 has no controllers there.
     let memberships = std::fs::read_to_string("/proc/thread-self/cgroup")?;
     let hierarchies = memberships.lines().filter_map(|line| line.split(':').nth(1));
-    let shown: Vec<&str> =
-        hierarchies.filter(|names| names.split(',').any(|n| SHOWN_CONTROLLERS.contains(&n))).collect();
+    let is_shown =
+        |name: &str| SHOWN_CONTROLLERS.contains(&name) || is_privileged && PRIVILEGED_CONTROLLERS.contains(&name);
+    let shown: Vec<&str> = hierarchies.filter(|names| names.split(',').any(is_shown)).collect();
     if shown.is_empty() {
         return sys.attach(create("cgroup2", &[], attributes)?, "/fs/cgroup");
     }
