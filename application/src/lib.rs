@@ -27,6 +27,7 @@
 pub mod authority;
 pub mod autoscaling;
 pub mod backups;
+pub mod builders;
 pub mod claims;
 pub mod client;
 pub mod cluster_settings;

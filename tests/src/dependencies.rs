@@ -43,12 +43,14 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &[
             "steersman-domain",
             "steersman-application",
+            "steersman-buildkit",
             "steersman-compose",
             "steersman-diagnosis",
             "steersman-files",
             "steersman-kubernetes",
             "steersman-network",
             "steersman-projects",
+            "steersman-provisioning",
             "steersman-system",
         ],
     ),
@@ -63,6 +65,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "steersman-kubernetes",
         ],
     ),
+    // It reaches the machines only through ports; ADR 0078.
+    ("steersman-provisioning", &["steersman-domain", "steersman-application", "steersman-projects"]),
+    // It translates Compose builds into BuildKit's gRPC calls; ADR 0077.
+    ("steersman-buildkit", &["steersman-domain", "steersman-compose", "steersman-network", "steersman-projects"]),
     // It reads and translates Compose files without I/O; ADR 0052.
     ("steersman-compose", &["steersman-domain"]),
     // It runs in the client and in the server; ADR 0042.

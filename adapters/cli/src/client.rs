@@ -12,6 +12,7 @@ pub(crate) mod kubeconfig_variable;
 mod plugin;
 mod retries;
 mod select;
+mod ssh_tunnel;
 mod target;
 mod websocket;
 
@@ -23,7 +24,7 @@ use anyhow::Context as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use connect::Connector;
-pub(crate) use connect::{check_certificate, host_of, is_loopback};
+pub(crate) use connect::{check_certificate, check_direct, host_of, is_loopback};
 pub use fallback::{fall_back_to_kubectl_config, prefer_kubectl_config};
 pub use flags::{ClientFlags, Scope, ScopeFlags, Target as TargetFlags};
 use futures_util::StreamExt as _;
@@ -37,6 +38,7 @@ use parking_lot::Mutex;
 use retries::{AttemptError, Attempts};
 pub use select::Select;
 use serde_json::Value;
+pub(crate) use ssh_tunnel::SshTunnel;
 use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -129,6 +131,11 @@ impl Api {
         self.http.connectors.iter().map(|connector| connector.server.as_str()).collect()
     }
 
+    /// Returns whether requests go through SSH.
+    pub(crate) fn is_tunnelled(&self) -> bool {
+        self.http.connector().ssh_destination.is_some()
+    }
+
     /// Sends a request and returns the response once its headers have arrived.
     ///
     /// # Errors
@@ -197,10 +204,12 @@ impl HttpTransport {
         self.print_warnings(&response);
         let code = response.status();
         if code.is_client_error() || code.is_server_error() {
-            return Err(AttemptError::Status(StatusError::parse(
-                code,
-                &read_body(response).await.map_err(AttemptError::ResponseLost)?,
-            )));
+            let mut status = StatusError::parse(code, &read_body(response).await.map_err(AttemptError::ResponseLost)?);
+            if let (401, Some(name), Some(_)) = (status.code, &self.environment, &self.connector().ssh_destination) {
+                status.message +=
+                    &format!(". If you administer the server, `steer environment init {name}` renews them");
+            }
+            return Err(AttemptError::Status(status));
         }
         Ok(response)
     }

@@ -1,13 +1,17 @@
 //! A project's named environments, and the credentials that this user has stored for them (ADR 0071).
 
-use crate::host;
+use crate::host::builder::BUILT_IN;
+use crate::{host, ssh};
 use anyhow::{Context as _, bail, ensure};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use steersman_application::controllers::fnv64;
 use steersman_domain::names;
+use steersman_files::{Durability, Replacement, follow_links};
 use steersman_projects::Environment;
 use toml::de::{DeTable, DeValue};
+use toml_edit::{Array, DocumentMut, Item, Value};
 
 /// The file that defines the environments. It belongs in the project's repository.
 pub(crate) const FILE: &str = "steersman-environments.toml";
@@ -23,10 +27,14 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<Vec<Environment>> {
     parse(&host::read_text(path)?).with_context(|| format!("in {}", path.display()))
 }
 
+/// Returns the project's environments, sorted by name.
+pub(crate) fn all() -> anyhow::Result<Vec<Environment>> {
+    Ok(nearest_file()?.as_deref().map(read).transpose()?.unwrap_or_default())
+}
+
 /// Returns the names of the project's environments. Only a command that selects one reports mistakes in the file.
 pub(crate) fn known_names() -> BTreeSet<String> {
-    let all = nearest_file().ok().flatten().and_then(|path| read(&path).ok());
-    all.into_iter().flatten().map(|environment| environment.name).collect()
+    all().into_iter().flatten().map(|environment| environment.name).collect()
 }
 
 /// Parses the value of `--environment`.
@@ -35,7 +43,9 @@ pub(crate) fn find(name: &str) -> Result<Environment, String> {
 }
 
 fn lookup(name: &str) -> anyhow::Result<Environment> {
-    let remedy = format!("create it with `steer environment add {name} KUBECONFIG`");
+    let remedy = format!(
+        "create it with `steer environment init {name} USER@HOST`, or `steer environment add {name} KUBECONFIG`"
+    );
     let Some(path) = nearest_file()? else { bail!("there is no {FILE} in this directory or its parents: {remedy}") };
     let all = read(&path)?;
     let known = all.iter().map(|environment| environment.name.as_str()).collect::<Vec<_>>().join(", ");
@@ -67,13 +77,61 @@ fn environment(name: &str, table: &DeTable<'_>) -> anyhow::Result<Environment> {
             ("server", DeValue::String(url)) => environment.server = url.to_string(),
             ("namespace", DeValue::String(namespace)) => environment.namespace = namespace.to_string(),
             ("variables", DeValue::Table(table)) => environment.variables = variables(table)?,
+            ("servers", list) => environment.servers = parse_list(key, list, ssh::parse_destination)?,
+            ("nodes", list) => environment.nodes = parse_list(key, list, ssh::parse_destination)?,
+            ("addresses", list) => environment.addresses = parse_list(key, list, parse_address)?,
+            ("builder", DeValue::String(name)) if name == BUILT_IN => environment.builds_in_cluster = true,
+            ("builder", _) => bail!("builder must be {BUILT_IN:?}: remove it to use the builder on your machine"),
             ("server" | "namespace", _) => bail!("{key} must be a string in quotes"),
             ("variables", _) => bail!("variables must be a table, such as {{ HOST = \"shop.example.com\" }}"),
-            _ => bail!("unknown key {key}: the keys are server, namespace and variables"),
+            _ => bail!(
+                "unknown key {key}: the keys are server, namespace, variables, servers, nodes, addresses and builder"
+            ),
         }
     }
     check(&environment)?;
     Ok(environment)
+}
+
+fn parse_list<T>(key: &str, list: &DeValue<'_>, parse: fn(&str) -> Result<T, String>) -> anyhow::Result<Vec<T>> {
+    let invalid = || format!("{key} must be a list of strings in quotes");
+    let items = list.as_array().with_context(invalid)?.iter();
+    items.map(|item| parse(item.get_ref().as_str().with_context(invalid)?).map_err(anyhow::Error::msg)).collect()
+}
+
+fn parse_address(text: &str) -> Result<IpAddr, String> {
+    text.parse().map_err(|_| format!("{text:?} is not an IP address"))
+}
+
+/// Adds or updates an environment in the project's file. Its variables and the user's comments stay as they are.
+pub(crate) fn save(environment: &Environment) -> anyhow::Result<()> {
+    let path = nearest_file()?.unwrap_or_else(|| FILE.into());
+    let earlier = if path.exists() { host::read_text(&path)? } else { String::new() };
+    let text = edited(&earlier, environment).with_context(|| format!("in {}", path.display()))?;
+    let file = Replacement::new(&follow_links(&path), Durability::Content).with_default_permissions();
+    file.write(text.as_bytes()).with_context(|| format!("cannot write {}", path.display()))
+}
+
+fn edited(text: &str, environment: &Environment) -> anyhow::Result<String> {
+    let Environment { name, server, namespace, servers, nodes, addresses, .. } = environment;
+    let old = parse(text)?.into_iter().find(|old| old.name == *name);
+    // Appending the heading as text puts it below any comments at the end of the file.
+    let separator = if text.trim().is_empty() { "" } else { "\n\n" };
+    let text = if old.is_some() { text.to_owned() } else { format!("{}{separator}[{name}]\n", text.trim_end()) };
+    let old = old.unwrap_or_default();
+    let mut document: DocumentMut = text.parse()?;
+    let mut set = |key: &str, has_changed: bool, value: Value| {
+        if has_changed {
+            document[name][key] = Item::Value(value);
+        }
+    };
+    set("server", old.server != *server, server.into());
+    set("namespace", old.namespace != *namespace, namespace.into());
+    set("servers", old.servers != *servers, Array::from_iter(servers).into());
+    set("nodes", old.nodes != *nodes, Array::from_iter(nodes).into());
+    set("addresses", old.addresses != *addresses, Array::from_iter(addresses.iter().map(ToString::to_string)).into());
+    set("builder", environment.builds_in_cluster && !old.builds_in_cluster, BUILT_IN.into());
+    Ok(document.to_string())
 }
 
 fn variables(table: &DeTable<'_>) -> anyhow::Result<BTreeMap<String, String>> {
@@ -91,15 +149,20 @@ fn variables(table: &DeTable<'_>) -> anyhow::Result<BTreeMap<String, String>> {
     Ok(variables)
 }
 
-/// Checks an environment. Its name becomes part of file names.
-pub(crate) fn check(environment: &Environment) -> anyhow::Result<()> {
-    let Environment { name, server, namespace, .. } = environment;
+/// Checks an environment's name and namespace, which become part of file names.
+pub(crate) fn check_names(environment: &Environment) -> anyhow::Result<()> {
+    let Environment { name, namespace, .. } = environment;
     ensure!(names::label(name).is_ok(), "{name:?} is not a valid name: use lower-case letters, digits and hyphens");
+    ensure!(names::label(namespace).is_ok(), "namespace must be the name of a namespace, such as \"shop\"");
+    Ok(())
+}
+
+pub(crate) fn check(environment: &Environment) -> anyhow::Result<()> {
+    let server = &environment.server;
     let is_url =
         server.contains("://") && server.bytes().all(|byte| byte.is_ascii_graphic() && !b"\"\\".contains(&byte));
     ensure!(is_url, "server must be the URL of the cluster's API, such as \"https://192.0.2.1:6443\"");
-    ensure!(names::label(namespace).is_ok(), "namespace must be the name of a namespace, such as \"shop\"");
-    Ok(())
+    check_names(environment)
 }
 
 /// Returns whether two URLs name the same API server.
@@ -110,12 +173,21 @@ pub(crate) fn is_same_server(one: &str, other: &str) -> bool {
 /// Returns where this user's kubeconfig for an environment is stored. It depends on the server and the namespace rather
 /// than the name, because many projects have an environment called `production`.
 pub(crate) fn credentials_path(environment: &Environment) -> anyhow::Result<PathBuf> {
+    user_file("credentials", environment, "kubeconfig")
+}
+
+/// Returns where this user's copy of the cluster's backup key is stored.
+pub(crate) fn recovery_path(environment: &Environment) -> anyhow::Result<PathBuf> {
+    user_file("recovery", environment, "toml")
+}
+
+fn user_file(directory: &str, environment: &Environment, extension: &str) -> anyhow::Result<PathBuf> {
     let configured = std::env::var_os("XDG_CONFIG_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
     let base = configured.or_else(|| Some(std::env::home_dir()?.join(".config")));
     let base = base.context("cannot find a directory for credentials: set HOME or XDG_CONFIG_HOME")?;
     let server = environment.server.trim_end_matches('/').to_ascii_lowercase();
-    let name = format!("{}-{:016x}.kubeconfig", environment.namespace, fnv64(&[server.as_str()]));
-    Ok(base.join("steersman/credentials").join(name))
+    let name = format!("{}-{:016x}.{extension}", environment.namespace, fnv64(&[server.as_str()]));
+    Ok(base.join("steersman").join(directory).join(name))
 }
 
 #[cfg(test)]
@@ -132,11 +204,27 @@ mod tests {
     }
 
     #[test]
+    fn an_update_keeps_comments_variables_and_other_environments() {
+        let text = format!("# Ours.\n{PRODUCTION}\n[production.variables]\nA = 1 # One.\n\n# The end.\n");
+        let mut production = parse(&text).expect("valid").remove(0);
+        assert_eq!(edited(&text, &production).expect("valid"), text);
+        production.nodes.push("root@b".into());
+        let staging = Environment { name: "staging".into(), variables: BTreeMap::new(), ..production.clone() };
+        let text = edited(&edited(&text, &production).expect("valid"), &staging).expect("valid");
+        assert_eq!(parse(&text).expect("valid"), [production, staging]);
+        assert!(text.starts_with("# Ours.\n") && text.contains("A = 1 # One.\n\n# The end.\n\n[staging]\n"), "{text}");
+    }
+
+    #[test]
     fn mistakes_name_their_cause() {
         for (text, cause) in [
             (format!("{PRODUCTION}token = 'x'"), "unknown key token"),
             (format!("server = 'x'\n{PRODUCTION}"), "outside any environment"),
             (PRODUCTION.replace("production", "'../x'"), "is not a valid name"),
+            (format!("{PRODUCTION}servers = ['-oProxyCommand=id']"), "is not an SSH destination"),
+            (format!("{PRODUCTION}nodes = 'root@b'"), "nodes must be a list"),
+            (format!("{PRODUCTION}addresses = ['shop.example']"), "is not an IP address"),
+            (format!("{PRODUCTION}builder = 'docker'"), "builder must be"),
             (PRODUCTION.replace("https://", ""), "server must be the URL"),
             (PRODUCTION.replace("namespace = 'shop'", ""), "namespace must be"),
         ] {

@@ -2,7 +2,7 @@
 
 pub(crate) mod builder;
 mod commit;
-mod credentials;
+pub(crate) mod credentials;
 mod fingerprint;
 mod terminal;
 mod workspace;

@@ -34,7 +34,6 @@ pub mod mcp;
 pub mod mirror;
 pub mod out;
 mod page;
-mod patterns;
 mod pods;
 mod point_in_time;
 mod project_logs;
@@ -43,8 +42,10 @@ pub mod rollout_offer;
 mod servers;
 pub mod settings;
 mod shim_files;
+mod ssh;
 pub mod table;
 mod template;
+mod workstation;
 
 use std::pin::Pin;
 

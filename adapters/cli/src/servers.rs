@@ -7,9 +7,7 @@ use serde_json::Value;
 use std::net::{Ipv4Addr, SocketAddr};
 use steersman_domain::container_network::NODE_LOOPBACK;
 use steersman_domain::views::{decode, if_valid};
-
-/// The endpoint that lists the members of a Raft cluster.
-pub(crate) const SERVERS: &str = "/apis/steersman.io/v1/servers";
+pub(crate) use steersman_projects::servers::SERVERS;
 
 /// Returns the addresses that the servers advertise, or none if they cannot be read.
 pub(crate) async fn advertised_servers(api: &Api) -> Vec<SocketAddr> {

@@ -73,4 +73,5 @@ pub use service::builder::ApiServiceBuilder;
 pub use service::{ApiService, LinkIssuer, ServiceConfig};
 pub use service::{BackupRequests, Mirrored, api_server};
 pub use steersman_apiserver::access::user::User;
+pub use steersman_apiserver::builders::BuilderSettings;
 pub use steersman_notifications::{AlertLabel, FindingsSettings, FindingsWebhook, InvalidFindingsSetting};

@@ -19,8 +19,10 @@ use rustls::server::Acceptor;
 use std::convert::Infallible;
 use std::future::Future;
 use std::io;
+use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use steersman_domain::Cidr;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -83,11 +85,34 @@ pub struct SniRouter<H> {
     sni_handler: OnceLock<Arc<dyn SniHandler>>,
     /// The reason why the API is not registered yet, with the TLS configuration for telling clients so.
     waiting: watch::Sender<Option<(Arc<ServerConfig>, String)>>,
+    /// The only networks that may connect, apart from this host. If it is empty, all may.
+    allowed_clients: Vec<Cidr>,
 }
 
 impl<H> Default for SniRouter<H> {
     fn default() -> Self {
-        SniRouter { api: watch::Sender::new(None), sni_handler: OnceLock::new(), waiting: watch::Sender::new(None) }
+        Self::only_for(Vec::new())
+    }
+}
+
+impl<H> SniRouter<H> {
+    /// Returns a router that closes connections from other hosts unless they are in one of these networks. An empty list
+    /// allows all hosts.
+    pub fn only_for(allowed_clients: Vec<Cidr>) -> Self {
+        SniRouter {
+            api: watch::Sender::new(None),
+            sni_handler: OnceLock::new(),
+            waiting: watch::Sender::new(None),
+            allowed_clients,
+        }
+    }
+
+    fn allows(&self, client: IpAddr, own: IpAddr) -> bool {
+        let client = client.to_canonical();
+        self.allowed_clients.is_empty()
+            || client.is_loopback()
+            || client == own.to_canonical()
+            || self.allowed_clients.iter().any(|network| network.contains(client))
     }
 }
 
@@ -254,6 +279,9 @@ async fn serve_connection<H: Handler>(
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     stream.set_nodelay(true)?;
     let source = stream.peer_addr()?;
+    if !router.allows(source.ip(), stream.local_addr()?.ip()) {
+        return Err(format!("{} is not an allowed client", source.ip()).into());
+    }
     let (mut stream, handler) = match accept_tls(stream, router).await? {
         (stream, SniTarget::Api(handler)) => (stream, handler),
         (stream, SniTarget::Waiting(reason)) => {
@@ -334,6 +362,24 @@ mod tests {
                     (at < CHUNKS).then_some((Ok(chunk), at + 1))
                 }
             })))
+        }
+    }
+
+    #[test]
+    fn an_allowlist_admits_only_its_networks_and_this_host() {
+        let router = SniRouter::<Endless>::only_for(vec![Cidr::parse_strict("198.51.100.0/24").expect("a network")]);
+        let own = IpAddr::from([203, 0, 113, 7]);
+        for (client, is_allowed) in [
+            ("198.51.100.9", true),
+            ("::ffff:198.51.100.9", true),
+            ("127.0.0.1", true),
+            ("203.0.113.7", true),
+            ("203.0.113.8", false),
+            ("2001:db8::1", false),
+        ] {
+            let client = client.parse().expect("an address");
+            assert_eq!(router.allows(client, own), is_allowed, "{client}");
+            assert!(SniRouter::<Endless>::default().allows(client, own));
         }
     }
 

@@ -28,6 +28,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use steersman_apiserver::ApiServer;
 use steersman_apiserver::access::user::User;
+use steersman_apiserver::builders::BuilderSettings;
 use steersman_application::client::ApiError;
 use steersman_domain::meter::{Meters, MetricsSnapshot};
 use steersman_domain::ports::{ClusterAdmin, Membership, Messenger, Meter as _};
@@ -95,6 +96,8 @@ pub struct ServiceConfig {
     pub meters: Meters,
     /// The cluster's background jobs. Without them, `steer queue` is rejected.
     pub jobs: Option<steersman_driver::jobs::JobClient>,
+    /// The settings of the pods that build images.
+    pub builder: BuilderSettings,
 }
 
 /// The Kubernetes API over one [`Api`]. Clones share their state.

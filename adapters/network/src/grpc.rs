@@ -89,7 +89,10 @@ where
 }
 
 /// Removes the first message from a buffer, once it is complete.
-fn take_message(buffer: &mut BytesMut) -> Result<Option<Bytes>, GrpcError> {
+///
+/// # Errors
+/// When the message is compressed or too large.
+pub fn take_message(buffer: &mut BytesMut) -> Result<Option<Bytes>, GrpcError> {
     let Some([_, length @ ..]) = buffer.first_chunk::<PREFIX_BYTES>() else { return Ok(None) };
     let length = u32::from_be_bytes(*length) as usize;
     if length > MAX_STREAMED_BYTES {
@@ -153,7 +156,11 @@ fn unframed(frame: &Bytes) -> Result<Bytes, GrpcError> {
     Err(failed("the response is not a single uncompressed message"))
 }
 
-fn check_status(headers: &HeaderMap) -> Result<(), GrpcError> {
+/// Checks the status in the headers or trailers of a response.
+///
+/// # Errors
+/// When there is a status other than OK.
+pub fn check_status(headers: &HeaderMap) -> Result<(), GrpcError> {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
     match text("grpc-status") {
         None | Some("0") => Ok(()),

@@ -18,6 +18,7 @@ pub mod access;
 pub mod address;
 pub mod admission;
 mod admission_config;
+pub mod builders;
 mod client;
 pub mod custom;
 pub mod definitions;

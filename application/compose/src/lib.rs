@@ -28,7 +28,7 @@ mod text;
 mod translate;
 
 pub use input::{Entry, EntryKind, Files, Input, PREVIEW_PREFIX_VARIABLE, PREVIEW_VARIABLE, Purpose};
-pub use load::{LoadError, configuration, default_files, files_of_directory, is_compose, load};
+pub use load::{LoadError, configuration, default_files, files_of_directory, is_compose, load, parse_bytes};
 pub use text::{EncodingError, decode_text};
 pub use translate::{
     CARRIED_FROM, CHECKSUM, CONFIG_TEMPLATE_KEY, CONFIG_VARIABLE_PREFIX, CONTAINER_NAME, CURRENT_EDITION, Carry,

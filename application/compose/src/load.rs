@@ -41,6 +41,7 @@ pub use discover::{default_files, files_of_directory, is_compose};
 pub use error::LoadError;
 use node::Node;
 use reader::Reader;
+pub use scalars::parse_bytes;
 use std::collections::BTreeSet;
 
 /// Reads the Compose files of a project, and resolves them as `docker compose config` does.

@@ -6,6 +6,7 @@
 mod candidate;
 mod changes;
 mod checkout;
+mod dns;
 mod dry_run;
 mod images;
 mod leftovers;
@@ -39,6 +40,7 @@ pub use plan::Plan;
 pub use promotion::PromotionSource;
 use serde_json::json;
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
@@ -84,6 +86,8 @@ pub struct DeployOptions {
     pub dropped_variables: Vec<String>,
     /// The objects that may stay in the cluster although the files no longer have them, such as `rolebinding/bob`.
     pub kept_objects: Vec<String>,
+    /// The addresses that the DNS records of the release's hostnames must point to. If there are none, any record will do.
+    pub site_addresses: Vec<IpAddr>,
     /// True to print the plan and run the checks, without building or changing anything.
     pub dry_run: bool,
 }
@@ -108,6 +112,7 @@ impl Default for DeployOptions {
             dropped_files: Vec::new(),
             dropped_variables: Vec::new(),
             kept_objects: Vec::new(),
+            site_addresses: Vec::new(),
             dry_run: false,
         }
     }
@@ -199,6 +204,7 @@ async fn release(
     // A plan holds only for the state from which it was made, so a client that loses its turn makes another one.
     let (release, plan) = loop {
         let (plan, earlier) = candidate.plan(options).await?;
+        Box::pin(dns::check(candidate.history(), &plan.record, &options.site_addresses)).await?;
         let spec = Spec {
             project: candidate.project.clone(),
             number: next_number(&earlier),

@@ -57,6 +57,7 @@ pub mod pod_logs;
 pub mod ports;
 pub mod project;
 pub mod releases;
+pub mod servers;
 mod shell;
 pub mod sources;
 #[cfg(test)]

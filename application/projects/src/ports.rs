@@ -10,7 +10,7 @@ mod transport;
 mod workspace;
 
 pub use crate::errors::StatusError;
-pub use images::{BlobReader, ImageBuilder, LocalBuild, NoImageStore, NodeImages};
+pub use images::{BlobReader, BuildJob, ImageBuilder, LocalBuild, NoImageStore, NodeImages};
 pub use output::{LiveDisplay, Output, RowHealth, StatusRow};
 pub use request::{ApiRequest, encode};
 pub use transport::{ByteSink, ByteStream, Transport, WebSocket};

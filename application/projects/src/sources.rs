@@ -80,6 +80,8 @@ pub struct Compose {
     /// True if the command waits until the services are ready, and names their published ports only then.
     pub is_awaited: bool,
     pub pulls_quietly: bool,
+    /// True after [`Compose::add_registry_auth`].
+    pub shares_registry_auth: bool,
     /// The Compose files of earlier applies that the user has dropped, so that their services are removed.
     pub dropped_files: Vec<PathBuf>,
     disk: ProjectFiles,
@@ -271,6 +273,7 @@ impl Compose {
             is_followed: false,
             is_awaited: false,
             pulls_quietly: false,
+            shares_registry_auth: false,
             dropped_files: Vec::new(),
             disk,
         })

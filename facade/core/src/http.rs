@@ -1,9 +1,9 @@
 //! The HTTP API: types for mounting it in a host program and managing its users, and a client for remote clusters.
 
 pub use steersman_http::{
-    AlertLabel, AuditError, AuditLog, AuditOptions, Authentication, Body, ClientError, FindingsSettings,
-    FindingsWebhook, HttpApi, InvalidAuthentication, InvalidFindingsSetting, InvalidToken, JoinToken, RemoteClient,
-    RemoteConfig, TokenTable, User,
+    AlertLabel, AuditError, AuditLog, AuditOptions, Authentication, Body, BuilderSettings, ClientError,
+    FindingsSettings, FindingsWebhook, HttpApi, InvalidAuthentication, InvalidFindingsSetting, InvalidToken, JoinToken,
+    RemoteClient, RemoteConfig, TokenTable, User,
 };
 
 /// The cluster's certificate authority and serving certificates.

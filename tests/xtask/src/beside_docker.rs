@@ -1,15 +1,16 @@
-//! `compose-sequences` and `compose-speed`: run `steer compose` beside Docker Compose. This module provides the programs,
-//! and the scripts of those names in `tests/conformance` do the rest.
+//! `compose-builds`, `compose-sequences` and `compose-speed`: run `steer compose` beside Docker Compose. This module
+//! provides the programs, and the scripts of those names in `tests/conformance` do the rest.
 
 use crate::binaries::build_steer;
 use crate::compose_config::docker_compose;
+use crate::conda;
 use crate::packages::with_libraries;
 use crate::run::{root, run, target_dir};
 use crate::test_tools::TestTool;
 use anyhow::Result;
 use std::process::{Command, Stdio};
 
-/// Runs one of the two tasks with the options of its script.
+/// Runs one of the tasks with the options of its script.
 ///
 /// # Errors
 /// When a package is not available, or the build or the script fails.
@@ -22,6 +23,10 @@ pub(crate) fn beside_docker(task: &str, options: &[&str]) -> Result<()> {
     script.arg("-B").arg(root()?.join(format!("tests/conformance/{}.py", task.replace('-', "_")))).args(options);
     script.env("STEERSMAN_DOCKER", std::env::join_paths(roots)?).env("STEERSMAN_DOCKER_COMPOSE", docker_compose()?);
     script.envs(TestTool::Images.fetch()?);
+    if task == "compose-builds" {
+        script.envs(TestTool::BuildKit.fetch()?);
+        script.env("STEERSMAN_BUILDX", conda::programs("docker-buildx", &["docker-buildx"])?);
+    }
     if !options.contains(&"--steer") {
         script.arg("--steer").arg(build_steer(&[])?);
     }

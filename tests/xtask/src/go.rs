@@ -1,11 +1,11 @@
-//! Programs in Go, built once in `target/tools`. It takes minutes, so it is for machines without `micromamba`.
+//! Programs in Go, built once in `target/tools`. That takes minutes, so prefer a package if there is one.
 
 use crate::kubectl::on_path;
 use crate::packages::unpack_later;
-use crate::run::{capture, run};
+use crate::run::{capture, root, run};
 use crate::tools::tools_dir;
 use anyhow::Result;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 /// The version of Go that the programs need. Those of Debian 12 and its backports are older.
@@ -34,11 +34,34 @@ pub(crate) fn toolchain() -> Result<PathBuf> {
 pub(crate) fn program(name: &str, package: &str) -> Result<PathBuf> {
     let dir = tools_dir()?.join(package.replace('/', "-"));
     if !dir.join(name).is_file() {
-        let mut go = Command::new(toolchain()?.join("go"));
         println!("-- building {name} once into {}", dir.display());
-        // Without optimization, the build takes a fraction of the time.
-        go.args(["install", "-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w", package]);
-        run(go.env("GOBIN", &dir).env("CGO_ENABLED", "0").env_remove("GOROOT").stdin(Stdio::null()))?;
+        run(&mut install(package, &dir)?)?;
     }
     Ok(dir)
+}
+
+/// Returns the directory with the tools of a module in the workspace. They are rebuilt when its `go.mod` changes.
+///
+/// # Errors
+/// When Go or a module is not available.
+pub(crate) fn tools(module: &str) -> Result<PathBuf> {
+    let source = root()?.join(module);
+    let dir = tools_dir()?.join(module.replace('/', "-"));
+    let wanted = std::fs::read(source.join("go.mod"))?;
+    let built_from = dir.join("go.mod");
+    if !std::fs::read(&built_from).is_ok_and(|built| built == wanted) {
+        println!("-- building the tools of {module} once into {}", dir.display());
+        run(install("tool", &dir)?.current_dir(source))?;
+        // Written last, so that an interrupted build is repeated.
+        std::fs::write(built_from, wanted)?;
+    }
+    Ok(dir)
+}
+
+fn install(packages: &str, dir: &Path) -> Result<Command> {
+    let mut go = Command::new(toolchain()?.join("go"));
+    // Without optimization, the build takes a fraction of the time.
+    go.args(["install", "-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w", packages]);
+    go.env("GOBIN", dir).env("CGO_ENABLED", "0").env_remove("GOROOT").stdin(Stdio::null());
+    Ok(go)
 }

@@ -4,16 +4,23 @@
 //! [`clippy`] instead: `steersman` with exactly the features of its line, and no crate that has
 //! no line. Other crates have their features in the workspace, which must include those of their lines.
 
+use crate::arch::Arch;
 use crate::binaries::build_steer;
+use crate::conda;
 use crate::features::clippy;
 use crate::kubectl::kubectls;
+use crate::machine::qemu;
 use crate::packages::with_libraries;
+use crate::released::{CURRENT, released_binary};
 use crate::run::{capture, root, run, target_dir};
 use crate::test_tools::TestTool;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+
+/// The page that upgrades a server of the current release. It is played only on request.
+pub(crate) const UPGRADE_SCENARIO: &str = "tests/conformance/upgrade_over_ssh.md";
 
 /// A line of `[dependencies]`.
 #[derive(Clone, Debug, PartialEq)]
@@ -52,9 +59,13 @@ pub(crate) fn play(options: &[&str]) -> Result<()> {
     script.arg("-B").arg(root()?.join("tests/conformance/guides.py")).args(options);
     script.env("PATH", std::env::join_paths(path)?);
     script.env("STEERSMAN_ALERTMANAGER", with_libraries("prometheus-alertmanager")?);
-    script.env("STEERSMAN_BUILDAH", with_libraries("buildah")?);
-    for tool in [TestTool::Bind, TestTool::Images, TestTool::Pebble] {
+    script.env("STEERSMAN_MMDEBSTRAP", with_libraries("mmdebstrap")?).env("STEERSMAN_QEMU", qemu(Arch::X86_64)?);
+    script.env("STEERSMAN_SEAWEEDFS", conda::seaweedfs()?);
+    for tool in [TestTool::Bind, TestTool::BuildKit, TestTool::Images, TestTool::Pebble] {
         script.envs(tool.fetch()?);
+    }
+    if options.contains(&UPGRADE_SCENARIO) {
+        script.arg("--released").arg(released_binary(CURRENT)?);
     }
     if !options.contains(&"--steer") {
         script.arg("--steer").arg(build_steer(&[])?);

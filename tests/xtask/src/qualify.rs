@@ -4,6 +4,7 @@
 //! on after an interruption, a failure, or a commit that changes only documents.
 
 use crate::files::write;
+use crate::guides::UPGRADE_SCENARIO;
 use crate::run::{git, run, target_dir};
 use crate::stopwatch::Stopwatch;
 use anyhow::{Context, Result, bail, ensure};
@@ -59,7 +60,8 @@ pub(crate) fn qualify() -> Result<()> {
 
 /// Returns the checks, with the short ones first.
 fn checks() -> Vec<Check> {
-    let of_code = ["test --suite released", "vm", "suite released", "outside"].map(|line| (line, false));
+    let upgrade = format!("suite guides {UPGRADE_SCENARIO}");
+    let of_code = ["test --suite released", "vm", "suite released", &upgrade, "outside"].map(|line| (line, false));
     let of_documents = ["suite guides", "verify --all"].map(|line| (line, true));
     let all = of_code.into_iter().chain(of_documents);
     all.map(|(line, reads_documents)| Check { line: line.to_owned(), reads_documents }).collect()

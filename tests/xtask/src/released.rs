@@ -36,7 +36,7 @@ pub(crate) fn mixed(options: &[&str]) -> Result<()> {
 }
 
 /// Returns a commit's `steer`, which has the job host next to it. They are cached until the job host's source changes.
-fn released_binary(commit: &str) -> Result<PathBuf> {
+pub(crate) fn released_binary(commit: &str) -> Result<PathBuf> {
     let dir = user_cache_dir()?.join("released").join(commit);
     let file_name = format!("{JOB_HOST}.rs");
     let job_host =

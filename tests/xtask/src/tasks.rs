@@ -291,6 +291,12 @@ const BENCHMARKS: &[Task] = &[
         run: life::deploy_scaling,
     },
     Task {
+        name: "compose-builds",
+        options: "[--runs N] [--steer FILE]",
+        about: "as root, compare the built-in builder's images and rebuild times with Docker's",
+        run: |options| beside_docker::beside_docker("compose-builds", options),
+    },
+    Task {
         name: "compose-speed",
         options: "[--runs N] [--steer FILE]",
         about: "as root, measure `steer compose` beside Docker Compose",

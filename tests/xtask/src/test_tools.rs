@@ -3,7 +3,7 @@
 use crate::kubectl::{kubectls, version};
 use crate::packages::{depends, programs, with_libraries};
 use crate::postgres::postgres;
-use crate::{clients, npm, python};
+use crate::{clients, go, npm, python};
 use anyhow::{Context, Result};
 use std::ffi::OsString;
 
@@ -19,6 +19,8 @@ pub(crate) enum TestTool {
     Axe,
     /// A name server that takes dynamic updates.
     Bind,
+    /// `buildkitd` and `buildctl`, for the stand-in for BuildKit's official image.
+    BuildKit,
     Chromium,
     /// The libraries of the example operators, an OIDC provider, and a client of the Model Context Protocol.
     ClientLibraries,
@@ -38,6 +40,8 @@ pub(crate) enum TestTool {
     /// The dependencies of our Python package, and pytest.
     Python,
     Restic,
+    /// OpenSSH, and the other programs of the machines that tests set up over SSH.
+    Ssh,
 }
 
 impl TestTool {
@@ -50,6 +54,7 @@ impl TestTool {
             Self::ClientLibraries => return clients::libraries(),
             Self::Axe => ("STEERSMAN_AXE", npm::files(AXE).context("axe-core needs npm")?.join("axe.min.js").into()),
             Self::Bind => ("STEERSMAN_BIND", package("bind9")?),
+            Self::BuildKit => ("STEERSMAN_BUILDKIT", go::tools("tests/system/buildkit")?.into()),
             Self::Chromium => ("STEERSMAN_CHROMIUM", package("chromium")?),
             Self::ClientPrograms => ("STEERSMAN_CLIENT_TOOLS", clients::programs()?.into()),
             Self::Curl => ("STEERSMAN_CURL", package("curl")?),
@@ -63,6 +68,7 @@ impl TestTool {
             Self::Prometheus => ("STEERSMAN_PROMETHEUS", prometheus()?),
             Self::Python => ("STEERSMAN_PYTHONPATH", python::modules().context("PyYAML and pytest need pip")?.into()),
             Self::Restic => ("STEERSMAN_RESTIC", restic()?),
+            Self::Ssh => ("STEERSMAN_SSH", ssh_packages()?),
         };
         Ok(vec![(variable, value)])
     }
@@ -91,6 +97,11 @@ fn restic() -> Result<OsString> {
     Ok(programs("restic", &["restic"]).with_context(|| unavailable("restic"))?.into())
 }
 
+fn ssh_packages() -> Result<OsString> {
+    let roots = ["curl", "openssh-client", "openssh-server", "openssl", "sudo"].map(package);
+    Ok(std::env::join_paths(roots.into_iter().collect::<Result<Vec<_>>>()?)?)
+}
+
 fn kubectl_paths() -> Result<OsString> {
     let kubectls = kubectls()?;
     for kubectl in &kubectls {
@@ -101,7 +112,8 @@ fn kubectl_paths() -> Result<OsString> {
 
 /// Returns the directories with the programs from which tests build container images.
 fn image_packages() -> Result<OsString> {
-    let mut names = ["busybox-static", "nginx", "redis-tools", "uidmap"].map(str::to_owned).to_vec();
+    let mut names =
+        ["busybox-static", "nginx", "openssh-client", "redis-tools", "runc", "uidmap"].map(str::to_owned).to_vec();
     for name in depends(&["python3"])? {
         if name.starts_with("python3.") {
             names.push(format!("{name}-minimal"));

@@ -50,7 +50,7 @@ pub(crate) fn vm(args: &[&str]) -> Result<()> {
     if options.is_short {
         return run(Kernel::current(Arch::X86_64)?, &files, "short");
     }
-    let unit = (root()?.join("tests/xtask/package/steersman.service"), "steersman.service".to_owned());
+    let unit = (root()?.join("application/provisioning/src/units/steersman.service"), "steersman.service".to_owned());
     run(Kernel::current(Arch::X86_64)?, &[files[0].clone(), unit], "shutdown")?;
     run(Kernel::of_debian_11()?, &files, "old-kernel")?;
     let tests = options.runtime_tests.map_or_else(build_runtime_tests, Ok)?;

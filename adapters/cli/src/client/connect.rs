@@ -2,7 +2,8 @@
 
 use super::flags::ClientFlags;
 use super::kubeconfig::{self, ResolvedConfig};
-use anyhow::{Context as _, bail};
+use crate::ssh::{Ssh, Tunnel};
+use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 use hyper::http::uri::Authority;
 use hyper::{HeaderMap, Request, Uri};
@@ -11,9 +12,13 @@ use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 use steersman_network::outbound::{self, Client};
 use steersman_network::retries::CONNECT_TIMEOUT;
 use steersman_network::tls::{self, Trust};
+
+/// The time for a connection through SSH, which may include typing a passphrase.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(55);
 
 /// The client for one server.
 pub(super) struct Connector {
@@ -24,6 +29,8 @@ pub(super) struct Connector {
     /// The headers that ask for the rights of another user. Every request has them.
     pub(super) impersonation: HeaderMap,
     pub(super) client: Client,
+    /// The machine that connections go through, if they use a tunnel.
+    pub(super) ssh_destination: Option<String>,
     scheme: &'static str,
     /// `host:port`, or only the host.
     authority: String,
@@ -43,12 +50,25 @@ impl fmt::Debug for Connector {
 impl Connector {
     /// Prepares a connector for each server; opens no connection.
     pub(super) fn all(access: &ResolvedConfig) -> anyhow::Result<Vec<Self>> {
-        let servers = [&access.server].into_iter().chain(&access.other_servers);
-        let all = servers.map(|server| Self::prepare(access, server)).collect::<anyhow::Result<_>>();
+        let all: anyhow::Result<_> = match &access.tunnel {
+            Some(tunnel) if !tunnel.destinations.is_empty() => {
+                let through = |destination: &String| Self::prepare_through(access, &access.server, Some(destination));
+                tunnel.destinations.iter().map(through).collect()
+            }
+            Some(_) | None => {
+                let servers = [&access.server].into_iter().chain(&access.other_servers);
+                servers.map(|server| Self::prepare(access, server)).collect()
+            }
+        };
         all.with_context(|| format!("in the kubeconfig {}", access.source))
     }
 
     fn prepare(access: &ResolvedConfig, server: &str) -> anyhow::Result<Self> {
+        Self::prepare_through(access, server, None)
+    }
+
+    fn prepare_through(access: &ResolvedConfig, server: &str, destination: Option<&str>) -> anyhow::Result<Self> {
+        let tunnel = destination.zip(access.tunnel.as_ref().map(|tunnel| tunnel.address));
         let invalid = || format!("invalid server address {server:?}: write https://HOST:PORT");
         let url: Uri = server.parse().ok().with_context(invalid)?;
         let scheme = match url.scheme_str() {
@@ -59,20 +79,28 @@ impl Connector {
         let authority = url.authority().filter(|authority| is_host_and_port(authority)).with_context(invalid)?;
         let prefix = url.path().trim_end_matches('/').to_owned();
         let host = host_of(server).with_context(invalid)?;
-        let host = access.tls_server_name.clone().unwrap_or(host);
+        // Each server's certificate has the address at the tunnel's end, but not another server's public one.
+        let host =
+            access.tls_server_name.clone().or(tunnel.map(|(_, address)| address.ip().to_string())).unwrap_or(host);
         let mut tls = Err(outbound::Error::Configuration(format!("{server} does not use TLS")));
         if scheme == "https" {
             ServerName::try_from(host.as_str()).context("the server name cannot be used in a certificate")?;
             tls = Ok(Arc::new(tls_config(access)?));
         }
-        let client =
-            Client::builder(move || tls.clone()).server_name(host.clone()).connect_timeout(CONNECT_TIMEOUT).build();
+        let builder = Client::builder(move || tls.clone()).server_name(host.clone());
+        let builder = match tunnel {
+            Some((destination, address)) => builder
+                .dial(Tunnel { ssh: Ssh::new(destination)?, address: address.to_string() })
+                .connect_timeout(LOGIN_TIMEOUT),
+            None => builder.connect_timeout(CONNECT_TIMEOUT),
+        };
         let authority = authority.to_string();
         Ok(Self {
             server: server.to_owned(),
             token: access.token.clone(),
             impersonation: access.impersonation.clone(),
-            client,
+            client: builder.build(),
+            ssh_destination: destination.map(str::to_owned),
             scheme,
             authority,
             host,
@@ -88,17 +116,40 @@ impl Connector {
 
     /// Returns the error for a request to this server that has no response.
     pub(super) fn unreachable(&self, reason: anyhow::Error) -> anyhow::Error {
-        reason.context(format!("cannot reach the server at {}", self.server))
+        match &self.ssh_destination {
+            Some(destination) => reason.context(format!("cannot reach the server through SSH to {destination}")),
+            None => reason.context(format!("cannot reach the server at {}", self.server)),
+        }
     }
 
     /// Returns the reason for an error of the client, without the address of the server.
     pub(super) fn explain(&self, error: outbound::Error) -> anyhow::Error {
         match error {
             outbound::Error::Dial { reason, .. } => anyhow::Error::msg(reason),
+            outbound::Error::Handshake(error) if self.ssh_destination.is_some() && is_closed(&error) => {
+                anyhow::anyhow!(
+                    "the tunnel closed: check `systemctl status steersman` there, and that sshd has AllowTcpForwarding on"
+                )
+            }
+            outbound::Error::Handshake(error) if is_closed(&error) => anyhow::anyhow!(
+                "it closed the connection during the TLS handshake. If it has --api-allow-from, add this machine's address"
+            ),
             outbound::Error::Handshake(error) => explain_tls_error(&error, &self.host),
             error => error.into(),
         }
     }
+}
+
+fn is_closed(error: &std::io::Error) -> bool {
+    use std::io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof)
+}
+
+/// Checks that a URL works from this machine without the kubeconfig's tunnel.
+pub(crate) async fn check_direct(flags: &ClientFlags, url: &str) -> anyhow::Result<()> {
+    let connector = Connector::prepare(&kubeconfig::load(flags)?, url)?;
+    let request = Request::get(connector.url("/livez")?).body(Bytes::new())?;
+    connector.client.send(request).await.map(drop).map_err(|error| connector.unreachable(connector.explain(error)))
 }
 
 /// Checks that the server of a kubeconfig has a certificate for another URL. It does not connect to that URL, which may
@@ -170,7 +221,7 @@ fn tls_config(access: &ResolvedConfig) -> anyhow::Result<ClientConfig> {
         (Some(certificate), Some(key)) => {
             let chain = CertificateDer::pem_slice_iter(certificate).collect::<Result<Vec<_>, _>>();
             let chain = chain.context("client-certificate-data is not PEM")?;
-            anyhow::ensure!(!chain.is_empty(), "client-certificate-data has no certificate");
+            ensure!(!chain.is_empty(), "client-certificate-data has no certificate");
             let key = PrivateKeyDer::from_pem_slice(key).context("client-key-data has no private key")?;
             config.with_client_auth_cert(chain, key).context("the client certificate and the client key do not match")
         }

@@ -10,6 +10,7 @@ use super::flags::ClientFlags;
 use super::impersonation::Impersonation;
 use super::kubeconfig_variable;
 use super::plugin::Plugin;
+use super::ssh_tunnel::{SSH_TUNNEL, SshTunnel};
 use anyhow::{Context as _, bail};
 use base64::Engine as _;
 use hyper::HeaderMap;
@@ -26,6 +27,7 @@ pub(super) struct ResolvedConfig {
     pub(super) server: String,
     /// Other servers of the same cluster.
     pub(super) other_servers: Vec<String>,
+    pub(super) tunnel: Option<SshTunnel>,
     pub(super) tls_server_name: Option<String>,
     /// True if any certificate of the server is accepted.
     pub(super) is_insecure: bool,
@@ -346,7 +348,10 @@ impl Cluster {
         }
         let data = self.certificate_authority_data.as_deref();
         let plugin_config = self.extensions.iter().find(|entry| entry.name == PLUGIN_CONFIG);
+        let tunnel = self.extensions.iter().find(|entry| entry.name == SSH_TUNNEL);
+        let tunnel = tunnel.map(|entry| SshTunnel::deserialize(&entry.extension)).transpose();
         Ok(ResolvedConfig {
+            tunnel: tunnel.with_context(|| format!("the extension {SSH_TUNNEL} is malformed"))?,
             plugin_config: plugin_config.map(|entry| entry.extension.clone()),
             server: self.server.clone(),
             other_servers: self.other_servers(),

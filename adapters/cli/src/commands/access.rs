@@ -8,7 +8,8 @@ mod host_access;
 pub mod restored;
 
 use crate::client::{
-    Api, ApiRequest, ClientFlags, SERVERS_EXTENSION, ScopeFlags, check_certificate, has_status, is_loopback,
+    Api, ApiRequest, ClientFlags, MERGE_PATCH, SERVERS_EXTENSION, ScopeFlags, check_certificate, check_direct,
+    has_status, is_loopback,
 };
 use crate::out;
 use addresses::{Addresses, LISTEN_REMEDY};
@@ -17,6 +18,7 @@ use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Duration;
+use steersman_application::builders::ALLOW_BUILDS;
 use steersman_application::grants::{self, HOST_ACCESS, IN_NAMESPACE, ROLE, UNTIL};
 use steersman_domain::views::rbac::Role;
 use steersman_domain::{Map, Str, Time, names, spans};
@@ -100,6 +102,9 @@ pub struct Grant {
     /// control of the hosts. Without it, a role that can create pods sets the namespace's Pod Security level to `baseline`
     #[arg(long)]
     allow_host_access: bool,
+    /// Let everyone who may create pods in the namespace use the cluster's built-in image builder
+    #[arg(long, conflicts_with = "all_namespaces")]
+    allow_builds: bool,
     #[command(flatten)]
     scope: ScopeFlags,
 }
@@ -149,7 +154,7 @@ impl Grant {
             );
         }
         let addresses = Addresses::of(&api, self.server.clone()).await;
-        let mut remarks = Vec::from_iter(self.check_address(&addresses).await?);
+        let mut remarks = Vec::from_iter(self.check_address(&api, &addresses).await?);
         let found = find_role(&api, namespace, role).await?;
         if let Some(namespace) = namespace
             && found.can_create_pods
@@ -182,8 +187,17 @@ impl Grant {
     }
 
     /// Returns a remark on what may keep another machine from the address. With `--remote`, a sure obstacle is an error.
-    async fn check_address(&self, addresses: &Addresses) -> anyhow::Result<Option<String>> {
+    async fn check_address(&self, api: &Api, addresses: &Addresses) -> anyhow::Result<Option<String>> {
         let url = &addresses.first;
+        if api.is_tunnelled() {
+            let Err(error) = check_direct(&self.scope.target.client, url).await else { return Ok(None) };
+            let remedy = "open it with `steer environment init NAME --public-api`";
+            ensure!(!self.remote, "the API is only reachable through SSH ({error:#}): {remedy}");
+            return Ok(Some(format!(
+                "note: the API is only reachable through SSH: use this kubeconfig with `steer environment add NAME FILE \
+                 --ssh USER@HOST`, or {remedy}"
+            )));
+        }
         if is_loopback(url) {
             ensure!(!self.remote, "other machines cannot reach {url}: {LISTEN_REMEDY}");
             let note = "note: that address works only on this machine: for another one, add --remote";
@@ -213,6 +227,11 @@ impl Grant {
             prepare_namespace(api, namespace).await?;
             if role.can_create_pods {
                 host_access::settle(api, namespace, name, self.allow_host_access).await?;
+            }
+            if self.allow_builds {
+                let patch = json!({"metadata": {"annotations": {ALLOW_BUILDS: "true"}}});
+                api.json(ApiRequest::patch(format!("{NAMESPACES}/{namespace}"), MERGE_PATCH, &patch)).await?;
+                out::eprintln(format!("namespace/{namespace} now allows builds in the cluster"));
             }
         }
         let binding = json!({"metadata": {"name": format!("{NAMESPACE}:{name}")},

@@ -6,11 +6,10 @@ use crate::client::{Api, ApiRequest, ClientFlags, host_of, is_loopback};
 use crate::out;
 use crate::servers::{SERVERS, create_join_token};
 use clap::{Args, Subcommand};
-use serde::Deserialize;
 use serde_json::json;
 use std::time::Duration;
-use steersman_domain::views::{Verbatim, decode, if_valid};
 use steersman_domain::{Node, PersistentVolume};
+use steersman_projects::servers::{Group, Server};
 
 /// Subcommands of `cluster`.
 #[derive(Debug, Subcommand)]
@@ -62,35 +61,6 @@ pub struct Remove {
     force: bool,
 }
 
-/// The response of [`SERVERS`].
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Group {
-    term: Verbatim,
-    servers: Vec<Server>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Server {
-    name: String,
-    role: String,
-    #[serde(deserialize_with = "if_valid")]
-    address: Option<String>,
-    #[serde(deserialize_with = "if_valid")]
-    behind: Option<u64>,
-    #[serde(deserialize_with = "if_valid")]
-    heard_seconds: Option<f64>,
-    #[serde(deserialize_with = "if_valid")]
-    message: Option<String>,
-}
-
-impl Group {
-    async fn fetch(api: &Api) -> anyhow::Result<Self> {
-        Ok(decode(&api.json(ApiRequest::get(SERVERS)).await?))
-    }
-}
-
 /// Runs `cluster`.
 ///
 /// # Errors
@@ -98,7 +68,7 @@ impl Group {
 pub async fn run(command: Cluster) -> anyhow::Result<()> {
     match command {
         Cluster::Members(client) => {
-            let group = Group::fetch(&Api::new(&client)?).await?;
+            let group = Group::fetch(&*Api::new(&client)?).await?;
             out::print_escaped(&table(&group))
         }
         Cluster::Status(client) => {
@@ -218,33 +188,11 @@ fn table(group: &Group) -> String {
     out::columns(&lines, false)
 }
 
-/// Maximum lag in log entries at which a server counts towards fault tolerance.
-const MAX_LAG: u64 = 1000;
-
-/// Returns why a server does not count towards fault tolerance; `None` if it follows the leader.
-fn health_problem(server: &Server) -> Option<String> {
-    let name = &server.name;
-    if let Some(message) = &server.message {
-        return Some(format!("{name}: {message}"));
-    }
-    if server.role == "leader" {
-        return None;
-    }
-    if server.heard_seconds.is_none_or(|heartbeat_age| heartbeat_age > 3.0) {
-        return Some(format!("{name}: unreachable"));
-    }
-    match server.behind {
-        Some(behind) if behind < MAX_LAG => None,
-        Some(behind) => Some(format!("{name}: {behind} log entries behind")),
-        None => Some(format!("{name}: replication lag unknown")),
-    }
-}
-
 /// Summarizes the health of the cluster in a few sentences.
 fn summary(group: &Group) -> String {
     let voters: Vec<&Server> = group.servers.iter().filter(|server| server.role != "learner").collect();
     let leader = voters.iter().find(|server| server.role == "leader");
-    let unhealthy = voters.iter().filter(|server| health_problem(server).is_some()).count();
+    let unhealthy = voters.iter().filter(|server| server.problem().is_some()).count();
     let mut lines = vec![match leader {
         Some(leader) => format!("leader {}, term {}", leader.name, group.term),
         None => "no leader elected: writes and consistent reads wait for a quorum".to_owned(),
@@ -264,7 +212,7 @@ fn summary(group: &Group) -> String {
     }
     // Only the leader knows which servers are reachable.
     let known = |server: &&Server| leader.is_some() || server.message.is_some();
-    lines.extend(group.servers.iter().filter(known).filter_map(health_problem));
+    lines.extend(group.servers.iter().filter(known).filter_map(Server::problem));
     lines.push(String::new());
     lines.join("\n")
 }

@@ -64,6 +64,9 @@ pub struct Deploy {
     /// report what the diagnosis finds
     #[arg(long)]
     no_site_checks: bool,
+    /// Do not check that the hostnames' DNS records point to the environment's addresses
+    #[arg(long)]
+    no_dns_check: bool,
     #[command(flatten)]
     volumes: VolumeChangeFlag,
     /// Deploy even if the git checkout does not contain the current release's commit
@@ -104,7 +107,9 @@ impl Deploy {
 /// When a file has a mistake, a build fails, the cluster refuses an object, or the release does not succeed.
 pub async fn run(deploy: Deploy, images: &dyn NodeImages) -> anyhow::Result<()> {
     let api = Api::new(deploy.client())?;
+    let addresses = deploy.target.client.environment.iter().flat_map(|environment| environment.addresses.clone());
     let options = DeployOptions {
+        site_addresses: if deploy.no_dns_check { Vec::new() } else { addresses.collect() },
         files: deploy.files,
         recursive: deploy.recursive,
         compose: deploy.compose.options_for(&deploy.target.client),

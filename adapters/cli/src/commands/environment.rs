@@ -1,19 +1,30 @@
-//! `steer environment`: adds and lists a project's named environments.
+//! `steer environment`: sets up, adds and lists a project's named environments.
 
-use crate::client::{Api, ApiRequest, ClientFlags, ContextId};
+mod machines;
+
+use crate::client::{ClientFlags, ContextId, SshTunnel};
 use crate::environments::{self, FILE, credentials_path, is_same_server};
-use crate::{host, out};
+use crate::{host, out, ssh, workstation};
 use anyhow::{Context as _, ensure};
 use clap::{Args, Subcommand};
-use std::os::unix::fs::DirBuilderExt as _;
-use std::path::{Path, PathBuf};
-use steersman_files::{Durability, Replacement, follow_links};
+use machines::default_namespace;
+use std::path::PathBuf;
 use steersman_projects::Environment;
-use steersman_projects::releases::scope;
+use steersman_provisioning::Role;
 
 /// Subcommands of `environment`.
 #[derive(Debug, Subcommand)]
 pub enum EnvironmentCommand {
+    /// Set up a server over SSH, and register it as an environment. If the machine already has a cluster, connect to that
+    Init(Box<machines::Init>),
+    /// Join a machine to an environment's cluster over SSH, as a node that runs pods
+    AddNode(machines::Join),
+    /// Join a machine to an environment's cluster over SSH, as a server that also runs pods
+    AddServer(machines::Join),
+    /// Install this version of steer on all of an environment's machines, one at a time and without restarting pods
+    Upgrade(machines::Upgrade),
+    /// Restore an environment's lost server on an empty machine, from its backup repository
+    Rebuild(machines::Rebuild),
     /// Store your credentials for an environment, and add the environment to steersman-environments.toml if it is new
     Add(Add),
     /// List the project's environments
@@ -34,14 +45,23 @@ pub struct Add {
     /// `-NAME` unless the environment is `production`
     #[arg(short, long, value_name = "NAME")]
     namespace: Option<String>,
+    /// Reach the API through an SSH tunnel to this server, for a cluster that does not expose its API
+    #[arg(long, value_name = "DESTINATION", value_parser = ssh::parse_destination)]
+    ssh: Option<String>,
 }
 
 /// Runs `environment`.
 ///
 /// # Errors
-/// When a file cannot be read or written, or the kubeconfig does not work or belongs to another cluster.
+/// When a file cannot be read or written, a machine cannot be set up, or the kubeconfig does not work or belongs to
+/// another cluster.
 pub async fn run(command: EnvironmentCommand) -> anyhow::Result<()> {
     match command {
+        EnvironmentCommand::Init(arguments) => Box::pin(arguments.run()).await,
+        EnvironmentCommand::AddNode(arguments) => Box::pin(arguments.run(Role::Node)).await,
+        EnvironmentCommand::AddServer(arguments) => Box::pin(arguments.run(Role::Server)).await,
+        EnvironmentCommand::Upgrade(arguments) => Box::pin(arguments.run()).await,
+        EnvironmentCommand::Rebuild(arguments) => Box::pin(arguments.run()).await,
         EnvironmentCommand::Add(arguments) => add(arguments).await,
         EnvironmentCommand::List => list(),
     }
@@ -49,8 +69,7 @@ pub async fn run(command: EnvironmentCommand) -> anyhow::Result<()> {
 
 async fn add(arguments: Add) -> anyhow::Result<()> {
     let context = ContextId::of(&ClientFlags::of_file(&arguments.file))?;
-    let path = environments::nearest_file()?;
-    let existing = path.as_deref().map(environments::read).transpose()?.unwrap_or_default();
+    let existing = environments::all()?;
     let name = &arguments.name;
     let known = existing.iter().find(|environment| environment.name == *name);
     let environment = known.cloned().map_or_else(|| new_environment(&arguments, &context), Ok)?;
@@ -73,12 +92,20 @@ async fn add(arguments: Add) -> anyhow::Result<()> {
         );
     }
 
-    let stored = store_credentials(&arguments.file, &environment).await?;
+    let source = arguments.file.display();
+    let mut kubeconfig = host::read_text(&arguments.file)?;
+    if let Some(destination) = &arguments.ssh {
+        kubeconfig = SshTunnel::to_server(destination, server).add_to(&kubeconfig, server)?;
+    }
+    let pods = format!("/api/v1/namespaces/{namespace}/pods");
+    let stored = workstation::store_credentials(&environment, kubeconfig.as_bytes(), &pods).await;
+    let stored =
+        stored.with_context(|| format!("cannot access the cluster with {source}, so no credentials were stored"))?;
     if known.is_none() {
-        append(&path.unwrap_or_else(|| FILE.into()), &environment)?;
+        environments::save(&environment)?;
         out::println(format!("added environment {name} to {FILE}: namespace {namespace} on {server}"))?;
     }
-    out::println(format!("stored your credentials in {}, as a copy of {}", stored.display(), arguments.file.display()))
+    out::println(format!("stored your credentials in {}, as a copy of {source}", stored.display()))
 }
 
 fn new_environment(arguments: &Add, context: &ContextId) -> anyhow::Result<Environment> {
@@ -86,11 +113,7 @@ fn new_environment(arguments: &Add, context: &ContextId) -> anyhow::Result<Envir
     let namespace = match &arguments.namespace {
         Some(namespace) => namespace.clone(),
         None if context.namespace != "default" => context.namespace.clone(),
-        None => {
-            let project = scope::project_in_current_folder(host::local());
-            let project = project.context("cannot derive a namespace from this directory: add --namespace")?;
-            if name == "production" { project } else { format!("{project}-{name}") }
-        }
+        None => default_namespace(name)?,
     };
     let environment =
         Environment { name: name.clone(), server: context.server.clone(), namespace, ..Default::default() };
@@ -98,49 +121,10 @@ fn new_environment(arguments: &Add, context: &ContextId) -> anyhow::Result<Envir
     Ok(environment)
 }
 
-/// Copies a kubeconfig to the user's configuration directory. Earlier credentials stay unless the copy works.
-async fn store_credentials(source: &Path, environment: &Environment) -> anyhow::Result<PathBuf> {
-    let path = credentials_path(environment)?;
-    let trial = path.with_extension("trial");
-    let content = host::local().workspace.read(source).with_context(|| format!("cannot read {}", source.display()))?;
-    let directory = path.parent().unwrap_or(&path);
-    std::fs::DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(directory)
-        .and_then(|()| Replacement::new(&trial, Durability::Content).write(&content))
-        .with_context(|| format!("cannot write to {}", directory.display()))?;
-    if let Err(error) = try_credentials(&trial, &environment.namespace).await {
-        let _overwritten_by_the_next_attempt = std::fs::remove_file(&trial);
-        return Err(error
-            .context(format!("cannot access the cluster with {}, so no credentials were stored", source.display())));
-    }
-    std::fs::rename(&trial, &path).with_context(|| format!("cannot write {}", path.display()))?;
-    Ok(path)
-}
-
-async fn try_credentials(kubeconfig: &Path, namespace: &str) -> anyhow::Result<()> {
-    let api = Api::new(&ClientFlags::of_file(kubeconfig))
-        .context("if it refers to other files, embed them with `kubectl config view --flatten --minify`")?;
-    api.json(ApiRequest::get(format!("/api/v1/namespaces/{namespace}/pods")).query("limit", "1")).await?;
-    Ok(())
-}
-
-/// Adds an environment at the end of the file, which keeps the user's comments.
-fn append(path: &Path, environment: &Environment) -> anyhow::Result<()> {
-    let Environment { name, server, namespace, .. } = environment;
-    let earlier = if path.exists() { crate::host::read_text(path)? } else { String::new() };
-    let separator = if earlier.trim().is_empty() { "" } else { "\n\n" };
-    let text =
-        format!("{}{separator}[{name}]\nserver = \"{server}\"\nnamespace = \"{namespace}\"\n", earlier.trim_end());
-    let file = Replacement::new(&follow_links(path), Durability::Content).with_default_permissions();
-    file.write(text.as_bytes()).with_context(|| format!("cannot write {}", path.display()))
-}
-
 fn list() -> anyhow::Result<()> {
-    let all = environments::nearest_file()?.as_deref().map(environments::read).transpose()?.unwrap_or_default();
+    let all = environments::all()?;
     if all.is_empty() {
-        out::eprintln("This project has no environments: add one with `steer environment add NAME KUBECONFIG`.");
+        out::eprintln("This project has no environments: set one up with `steer environment init NAME USER@HOST`.");
         return Ok(());
     }
     let mut rows = vec![["NAME", "SERVER", "NAMESPACE", "CREDENTIALS"].map(str::to_owned).to_vec()];

@@ -1,8 +1,9 @@
 //! The images of a namespace, for a machine that has no node of its cluster (ADR 0063).
 
+use super::built_in::BuiltInBuilder;
 use super::download::Download;
 use super::upload::{self, Blobs};
-use crate::client::{Api, ApiRequest, ClientFlags};
+use crate::client::{Api, ApiClient, ApiRequest, ClientFlags};
 use crate::errors::tool_error;
 use crate::out;
 use anyhow::{Context as _, ensure};
@@ -14,7 +15,7 @@ use steersman_domain::ImageReference;
 use steersman_domain::compose::pinned_name;
 use steersman_domain::ports::{HeldImage, Image, ImageDetails, ImageError};
 use steersman_projects::images::ImageEndpoint;
-use steersman_projects::ports::{BlobReader, NodeImages};
+use steersman_projects::ports::{BlobReader, ByteStream, ImageBuilder, NodeImages};
 use steersman_projects::{Error, Result};
 
 /// The architecture of this machine, as images and nodes name it.
@@ -149,6 +150,19 @@ impl RemoteImages {
     }
 }
 
+/// Reads the blobs of a namespace's images.
+struct NamespaceBlobs {
+    api: ApiClient,
+    namespace: String,
+}
+
+#[async_trait::async_trait]
+impl BlobReader for NamespaceBlobs {
+    async fn read_blob(&self, name: &str, digest: &str) -> Result<ByteStream> {
+        ImageEndpoint { api: &self.api, namespace: &self.namespace }.read_blob(name, digest).await
+    }
+}
+
 fn needs_node() -> Error {
     Error::Unsupported("this requires a cluster node on this machine".to_owned())
 }
@@ -167,6 +181,20 @@ impl NodeImages for RemoteImages {
 
     async fn find(&self, name: &ImageReference) -> Result<Option<Image>> {
         Ok(self.held(name).await?.map(|held| held.image))
+    }
+
+    async fn built_in_builder(&self) -> Result<Box<dyn ImageBuilder>> {
+        Ok(Box::new(BuiltInBuilder::for_namespace(self.endpoint()?.api.clone(), &self.namespace).await?))
+    }
+
+    fn requires_built_in_builder(&self) -> bool {
+        BuiltInBuilder::is_required_by(&self.flags)
+    }
+
+    async fn open(&self, name: &ImageReference) -> Result<Option<(HeldImage, Box<dyn BlobReader>)>> {
+        let endpoint = self.endpoint()?;
+        let blobs = NamespaceBlobs { api: endpoint.api.clone(), namespace: self.namespace.clone() };
+        Ok(endpoint.describe(name).await?.map(|image| (image, Box::new(blobs) as _)))
     }
 
     async fn details(&self, image: &Image) -> Result<ImageDetails> {

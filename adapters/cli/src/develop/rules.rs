@@ -1,9 +1,9 @@
 //! The entries of `develop.watch`: the files that each selects, and their place in the container.
 
-use crate::patterns::Patterns;
 use crate::{host, out};
 use anyhow::{Context as _, bail, ensure};
 use std::path::{Path, PathBuf};
+use steersman_buildkit::Patterns;
 use steersman_compose::model::{Build, Hook, Project, VariableFiles, Watch, WatchAction};
 use steersman_projects::images::build_of;
 

@@ -51,6 +51,8 @@ pub(super) enum Blobs<'a> {
     None,
     Directory(&'a Path),
     Download(&'a Download<'a>),
+    /// The server copies them from the namespace's builder.
+    Builder,
 }
 
 /// Adds an image to a namespace, under `stored_name`.
@@ -74,22 +76,32 @@ pub(super) async fn send(
         } else {
             format!("{:.1} MB", bytes as f64 / 1e6)
         };
-        out::eprintln(format!("sending {name}: {layers} of {all} layers, {size}"));
-        let directory = match blobs {
+        let verb = if matches!(blobs, Blobs::Builder) { "storing" } else { "sending" };
+        out::eprintln(format!("{verb} {name}: {layers} of {all} layers, {size}"));
+        match blobs {
             Blobs::None => bail!("the layers of {name} were just removed: try again"),
-            Blobs::Directory(directory) => directory,
+            Blobs::Directory(directory) => send_blobs(endpoint, &node, &missing, directory).await?,
             Blobs::Download(download) => {
                 for missing in &missing {
                     download.fetch(&missing.blob).await?;
                 }
-                download.blobs
+                send_blobs(endpoint, &node, &missing, download.blobs).await?;
             }
-        };
-        send_blobs(endpoint, &node, &missing, directory).await?;
+            Blobs::Builder => import_blobs(endpoint, &node, &missing).await?,
+        }
     }
     let finish = ApiRequest::post(endpoint.path("/finish"), &upload).query("node", node.as_str()).idempotent();
     for warning in endpoint.call::<Result<Finished, UploadError>>(finish).await??.warnings {
         out::eprintln(format!("Warning: the image {name} is not on all trusted nodes yet: {warning}"));
+    }
+    Ok(())
+}
+
+async fn import_blobs(endpoint: ImageEndpoint<'_>, node: &str, missing: &[MissingBlob]) -> anyhow::Result<()> {
+    for MissingBlob { blob, .. } in missing {
+        let request = ApiRequest::post(endpoint.path("/import"), &serde_json::Value::Null).idempotent();
+        let request = request.query("digest", blob.digest.as_str()).query("size", blob.size.to_string());
+        endpoint.call::<Result<(), UploadError>>(request.query("node", node)).await??;
     }
     Ok(())
 }

@@ -207,7 +207,8 @@ impl Watcher {
         for service in build_order(&self.project) {
             let Some(plan) = plans.get(&service).filter(|plan| plan.rebuilds) else { continue };
             out::eprintln(format!("{service}: rebuilding: {}", plan.describe(&self.project.directory)));
-            let built = build_image(crate::host::local(), &self.project, &service, images).await;
+            let built =
+                build_image(crate::host::local(), &self.project, &service, images, compose.shares_registry_auth).await;
             let Ok(Some(image)) = built.map_err(|error| errors::print_once(&error.into())) else { continue };
             let Ok(name) = reference(&self.project, &service) else { continue };
             if compose.built.insert(name, image.clone()).is_some_and(|earlier| earlier.id == image.id) {

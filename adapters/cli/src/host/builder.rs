@@ -1,6 +1,6 @@
 //! The programs that build images, and their command lines.
 
-mod context;
+pub(crate) mod context;
 mod origin;
 
 use crate::errors::tool_error;
@@ -16,10 +16,14 @@ use steersman_compose::model::{Build, Project};
 use steersman_domain::ImageReference;
 use steersman_domain::ports::Image;
 use steersman_projects::Error;
-use steersman_projects::ports::{ImageBuilder, LocalBuild, NodeImages};
+use steersman_projects::ports::{BuildJob, ImageBuilder, LocalBuild, NodeImages};
 
 /// The variable that chooses among several builders. It is no setting of a cluster, so it has another prefix.
-const CHOICE: &str = "STEER_BUILDER";
+pub(crate) const CHOICE: &str = "STEER_BUILDER";
+/// The choice of the cluster's builder.
+pub(crate) const BUILT_IN: &str = "built-in";
+/// The choice of no builder at all.
+pub(crate) const NONE: &str = "none";
 /// The builders, in the order of preference.
 const NAMES: [&str; 3] = ["docker", "podman", "buildah"];
 /// The default name of the file with the steps of a build, and those that are tried in its place. Docker takes the
@@ -40,7 +44,7 @@ impl Builder {
     /// Returns the builder that the variable names, or else the first that is installed.
     pub(crate) fn find() -> anyhow::Result<Option<Self>> {
         let path = std::env::var_os("PATH").unwrap_or_default();
-        Self::find_in(&path, &std::env::var(CHOICE).unwrap_or_default())
+        Self::find_in(&path, &choice())
     }
 
     fn find_in(path: &OsStr, choice: &str) -> anyhow::Result<Option<Self>> {
@@ -50,8 +54,9 @@ impl Builder {
             }
         }
         ensure!(
-            choice.is_empty(),
-            "{CHOICE} is {choice:?}: set it to docker, podman or buildah, and make sure that program is in PATH"
+            matches!(choice, "" | BUILT_IN | NONE),
+            "{CHOICE} is {choice:?}: set it to {BUILT_IN}, to {NONE}, or to docker, podman or buildah if that program is \
+             in PATH"
         );
         Ok(None)
     }
@@ -168,11 +173,11 @@ impl ImageBuilder for Builder {
     }
 
     fn missing_dockerfile(&self, build: &Build) -> Option<PathBuf> {
-        dockerfile(build).filter(|file| file.is_absolute() && !file.exists())
+        missing_dockerfile(build)
     }
 
-    async fn build(&self, project: &Project, service: &str, build: &Build) -> Result<String, Error> {
-        self.run_build(project, service, build).await.map_err(tool_error)
+    async fn build(&self, job: BuildJob<'_>) -> Result<String, Error> {
+        self.run_build(job.project, job.service, job.build).await.map_err(tool_error)
     }
 
     /// Returns the ID of an image in the builder's own store. A builder whose engine does not run has none.
@@ -217,6 +222,15 @@ impl ImageBuilder for Builder {
     }
 }
 
+/// Returns the builder that the user has asked for, or nothing.
+pub(crate) fn choice() -> String {
+    std::env::var(CHOICE).unwrap_or_default()
+}
+
+pub(crate) fn missing_dockerfile(build: &Build) -> Option<PathBuf> {
+    dockerfile(build).filter(|file| file.is_absolute() && !file.exists())
+}
+
 /// Adds the default tag to a name without one, for which `docker save` would write every tag of the repository.
 fn with_tag(name: &str) -> String {
     let has_tag = name.rsplit_once(':').is_some_and(|(_, tag)| !tag.contains('/'));
@@ -224,13 +238,13 @@ fn with_tag(name: &str) -> String {
 }
 
 /// Returns the platform to build for: that of this host if it is listed, else the first.
-fn platform_for_host(platforms: &[String]) -> Option<&str> {
+pub(crate) fn platform_for_host(platforms: &[String]) -> Option<&str> {
     let host = if cfg!(target_arch = "aarch64") { "linux/arm64" } else { "linux/amd64" };
     platforms.iter().find(|platform| platform.starts_with(host)).or(platforms.first()).map(String::as_str)
 }
 
 /// Returns the Dockerfile of a build, unless that is inline. The path is relative only if the context is a URL.
-fn dockerfile(build: &Build) -> Option<PathBuf> {
+pub(crate) fn dockerfile(build: &Build) -> Option<PathBuf> {
     let written = build.dockerfile.as_deref()?;
     let context = Path::new(&build.context);
     if !context.is_absolute() {
@@ -391,6 +405,7 @@ secrets:
         }
         assert_eq!(found("").unwrap(), Some("podman"));
         assert_eq!(found("buildah").unwrap(), Some("buildah"));
+        assert_eq!([BUILT_IN, NONE].map(|choice| found(choice).unwrap()), [None; 2]);
         assert!(found("docker").is_err() && found("kaniko").is_err());
     }
 }

@@ -80,7 +80,7 @@ fn run_helper(program: &str, registry: &str) -> io::Result<std::process::Output>
 }
 
 /// Returns the credentials for each image that has any.
-pub(super) fn for_images(
+pub(crate) fn for_images(
     images: &BTreeSet<ImageReference>,
 ) -> anyhow::Result<BTreeMap<ImageReference, RegistryCredential>> {
     let mut configs = Vec::new();

@@ -127,6 +127,11 @@ impl Workspace for LocalWorkspace {
         std::fs::read_to_string(BOOT_ID).ok().map(|id| id.trim().to_owned())
     }
 
+    async fn resolve(&self, hostname: &str) -> io::Result<Vec<IpAddr>> {
+        let addresses = tokio::net::lookup_host((hostname, 0)).await?.map(|address| address.ip());
+        Ok(BTreeSet::from_iter(addresses).into_iter().collect())
+    }
+
     fn has_address(&self, address: IpAddr) -> bool {
         UdpSocket::bind((address, 0)).is_ok()
     }

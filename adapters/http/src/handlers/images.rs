@@ -1,6 +1,7 @@
 //! `/apis/steersman.io/v1/namespaces/NAMESPACE/images`: the images that users send to a namespace. A user who may create
 //! pods there chooses their programs anyway, so that right admits to all steps.
 
+use super::builder;
 use crate::call::Call;
 use crate::routing::path::PathParams;
 use crate::wire::body::Body;
@@ -78,6 +79,12 @@ impl Call<'_> {
                 let blob = ImageBlob::new(self.query.get("digest"), self.byte_count("size")?);
                 let offset = self.byte_count("offset")?;
                 images.write(node, blob, offset, read_chunk(body).await?).await.map(|()| json!(null))
+            }
+            (true, "import") => {
+                let blob = ImageBlob::new(self.query.get("digest"), self.byte_count("size")?);
+                let source = self.authorized_builder(namespace).await?.read_blob(&blob.digest).await?;
+                let node = node.to_owned();
+                return Ok(when_done(async move { json!(builder::import(source, &images, &node, &blob).await) }));
             }
             (true, "finish") => {
                 let node = node.to_owned();

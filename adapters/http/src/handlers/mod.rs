@@ -7,6 +7,7 @@ pub(crate) mod agents;
 mod apply;
 mod authority;
 mod backups;
+mod builder;
 pub(crate) mod cluster_admin;
 pub(crate) mod components;
 pub(crate) mod connect;

@@ -2,14 +2,13 @@
 //! another host counts as success, as in Kubernetes. Only the head of a response is read.
 
 use super::{ProbedPod, connect};
-use crate::outbound::{Client, Dial, Error};
+use crate::outbound::{Client, Dial, Error, Stream};
 use crate::tls::{self, Trust};
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Request, Uri, header};
 use std::io;
 use std::sync::Arc;
 use steersman_domain::Str;
-use tokio::net::TcpStream;
 
 /// Maximum number of redirects.
 const MAX_REDIRECTS: usize = 10;
@@ -137,8 +136,8 @@ struct Target {
 
 #[async_trait::async_trait]
 impl Dial for Target {
-    async fn dial(&self) -> io::Result<TcpStream> {
-        connect(self.pod, &self.host, self.port).await.map_err(io::Error::other)
+    async fn dial(&self) -> io::Result<Box<dyn Stream>> {
+        Ok(Box::new(connect(self.pod, &self.host, self.port).await.map_err(io::Error::other)?))
     }
 }
 

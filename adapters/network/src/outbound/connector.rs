@@ -22,16 +22,16 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tower_service::Service as _;
 
 type TlsSource = Box<dyn Fn() -> Result<Arc<ClientConfig>, Error> + Send + Sync>;
 
-/// A source of TCP connections, for a server that the sockets of the host may not reach.
+/// A source of connections, for a server that the host's own sockets may not reach.
 #[async_trait::async_trait]
-pub(crate) trait Dial: Send + Sync {
-    async fn dial(&self) -> io::Result<TcpStream>;
+pub trait Dial: Send + Sync {
+    /// Opens a connection to the server.
+    async fn dial(&self) -> io::Result<Box<dyn Stream>>;
 }
 
 /// The settings for the connections of one client.
@@ -63,14 +63,14 @@ impl Connector {
         let proxy = self.proxies.for_url(url);
         if !is_tls(url) {
             let stream = self.dial(url, proxy.as_ref()).await?;
-            return Ok(Connection::new(Box::new(stream), proxy.is_some(), is_pooled));
+            return Ok(Connection::new(stream, proxy.is_some(), is_pooled));
         }
         let name = self.server_name(url)?;
         let tls = TlsConnector::from((self.tls)()?);
         let stream = self.dial(url, proxy.as_ref()).await?;
-        let stream: Box<dyn Stream> = match &proxy {
+        let stream = match &proxy {
             Some(proxy) => tunnel(stream, proxy, &address(url)).await?,
-            None => Box::new(stream),
+            None => stream,
         };
         let stream = tls.connect(name, stream).await.map_err(|error| Error::Handshake(Arc::new(error)))?;
         Ok(Connection::new(Box::new(stream), false, is_pooled))
@@ -82,7 +82,7 @@ impl Connector {
     }
 
     /// Opens a TCP connection to the proxy if there is one, and otherwise to the server.
-    async fn dial(&self, url: &Uri, proxy: Option<&Intercept>) -> Result<TcpStream, Error> {
+    async fn dial(&self, url: &Uri, proxy: Option<&Intercept>) -> Result<Box<dyn Stream>, Error> {
         let failed = |reason: String| Error::Dial { address: address(url), reason };
         match (proxy, &self.dial) {
             (Some(proxy), _) => {
@@ -99,7 +99,7 @@ impl Connector {
                 addresses.iter().try_for_each(|address| self.check_address(url, address.ip()))?;
                 // A second lookup could return other addresses than those that were checked.
                 let mut tcp = configure(HttpConnector::new_with_resolver(Resolved(addresses)), self.dial_timeout);
-                tcp.call(url.clone()).await.map(TokioIo::into_inner).map_err(|error| failed(cause(&error)))
+                Ok(Box::new(tcp.call(url.clone()).await.map_err(|error| failed(cause(&error)))?.into_inner()))
             }
         }
     }
@@ -111,9 +111,9 @@ impl Connector {
         Ok(())
     }
 
-    async fn dial_host(&self, url: &Uri) -> Result<TcpStream, String> {
+    async fn dial_host(&self, url: &Uri) -> Result<Box<dyn Stream>, String> {
         let connecting = configure(HttpConnector::new(), self.dial_timeout).call(url.clone());
-        connecting.await.map(TokioIo::into_inner).map_err(|error| cause(&error))
+        Ok(Box::new(connecting.await.map_err(|error| cause(&error))?.into_inner()))
     }
 }
 
@@ -161,7 +161,7 @@ fn address(url: &Uri) -> String {
 
 /// Asks a proxy for a tunnel with CONNECT. hyper-util's `Tunnel` would drop the status of a refusal, by which a user
 /// tells a forbidden host from an unreachable one.
-async fn tunnel(stream: TcpStream, proxy: &Intercept, target: &str) -> Result<Box<dyn Stream>, Error> {
+async fn tunnel(stream: Box<dyn Stream>, proxy: &Intercept, target: &str) -> Result<Box<dyn Stream>, Error> {
     let mut request = Request::connect(target).header(header::HOST, target);
     if let Some(account) = proxy.basic_auth() {
         request = request.header(header::PROXY_AUTHORIZATION, account);

@@ -14,8 +14,9 @@ mod proxies;
 mod tests;
 
 use bytes::Bytes;
+pub use connection::Stream;
 use connector::Connector;
-pub(crate) use connector::Dial;
+pub use connector::Dial;
 pub use error::Error;
 pub use host_addresses::is_host_loopback;
 use http::{HeaderValue, Request, Response, Uri, header};
@@ -85,8 +86,8 @@ impl Builder {
         self
     }
 
-    /// Takes TCP connections from `dial`, whatever the URL says.
-    pub(crate) fn dial(mut self, dial: impl Dial + 'static) -> Self {
+    /// Takes connections from `dial`, whatever the URL says.
+    pub fn dial(mut self, dial: impl Dial + 'static) -> Self {
         self.connector.dial = Some(Arc::new(dial));
         self
     }

@@ -219,12 +219,13 @@ struct Eager(TcpListener);
 
 #[async_trait::async_trait]
 impl Dial for Eager {
-    async fn dial(&self) -> std::io::Result<TcpStream> {
+    async fn dial(&self) -> std::io::Result<Box<dyn Stream>> {
         let client = TcpStream::connect(self.0.local_addr()?).await?;
         let (mut server, _) = self.0.accept().await?;
         server.write_all(OK).await?;
         tokio::spawn(async move { read_head(&mut server).await });
-        client.readable().await.map(|()| client)
+        client.readable().await?;
+        Ok(Box::new(client))
     }
 }
 

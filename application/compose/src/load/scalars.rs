@@ -95,7 +95,7 @@ fn split_number(text: &str) -> Option<(f64, &str)> {
 }
 
 /// Parses a size. All units are powers of 1024, as in Docker.
-pub(crate) fn parse_bytes(text: &str) -> Option<u64> {
+pub fn parse_bytes(text: &str) -> Option<u64> {
     let (number, unit) = split_number(text)?;
     let power = match unit.trim_start().to_lowercase().as_str() {
         "" | "b" => 0,

@@ -156,7 +156,10 @@ impl<'a> Candidate<'a> {
             return Ok(());
         }
         if options.dry_run && options.builds != Builds::None {
-            sources.compose.iter().try_for_each(|compose| check_buildable(&api.host, &compose.project))?;
+            if let Some(compose) = &sources.compose {
+                let remote_store = store.remote_store(namespace);
+                check_buildable(&api.host, &compose.project, remote_store.as_deref().unwrap_or(*store)).await?;
+            }
             find_images(sources, *store).await;
         } else {
             build_for_release(sources, *store, options.builds).await?;

@@ -100,7 +100,7 @@ fn route_hosts(route: &Value) -> Vec<Str> {
 }
 
 /// Returns the hostnames of an Ingress or a route. The empty name stands for all hostnames.
-fn served_hosts(entry: &Entry) -> Vec<Str> {
+pub(super) fn served_hosts(entry: &Entry) -> Vec<Str> {
     if entry.reference.is_gateway_route() {
         let hosts = route_hosts(&entry.manifest);
         if hosts.is_empty() { vec![Str::default()] } else { hosts }

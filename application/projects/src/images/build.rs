@@ -2,7 +2,7 @@
 
 use crate::errors::{Error, Result, WithContext as _};
 use crate::host::Host;
-use crate::ports::NodeImages;
+use crate::ports::{BuildJob, ImageBuilder, NodeImages};
 use crate::sources::{Compose, Sources};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -11,7 +11,25 @@ use steersman_compose::model::{Build, Project, Service};
 use steersman_domain::ImageReference;
 use steersman_domain::ports::Image;
 
-const NO_BUILDER: &str = "no builder is installed: install docker, podman or buildah";
+/// The builder for an image store, or the reason why there is none.
+enum Choice {
+    Builder(Box<dyn ImageBuilder>),
+    None(String),
+}
+
+/// Prefers a builder on this machine, whose cache and base images the user already has.
+async fn choose_builder(host: &Host, images: &dyn NodeImages) -> Result<Choice> {
+    let is_required = images.requires_built_in_builder();
+    if !is_required && let Some(installed) = host.workspace.builder()? {
+        return Ok(Choice::Builder(installed));
+    }
+    match images.built_in_builder().await {
+        Err(Error::Unsupported(reason)) if !is_required => {
+            Ok(Choice::None(format!("no builder is installed, and {reason}. Or install docker, podman or buildah")))
+        }
+        built_in => built_in.map(Choice::Builder),
+    }
+}
 
 /// The images that a command builds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +43,7 @@ pub enum Builds {
 /// Builds the image of every service that has a `build` section. Call it before [`apply()`](crate::apply()).
 ///
 /// # Errors
-/// When a build or a load fails, or a service needs a builder and none is installed.
+/// When a build or a load fails, or a service needs a builder and there is none.
 pub async fn build(sources: &mut Sources, images: &dyn NodeImages) -> Result<()> {
     let Some(compose) = &mut sources.compose else { return Ok(()) };
     let services = compose.project.services.keys().cloned().collect();
@@ -37,7 +55,8 @@ pub async fn build(sources: &mut Sources, images: &dyn NodeImages) -> Result<()>
 pub(crate) async fn build_for_release(sources: &mut Sources, images: &dyn NodeImages, builds: Builds) -> Result<()> {
     let Some(compose) = &mut sources.compose else { return Ok(()) };
     if builds != Builds::None {
-        check_buildable(compose.host(), &compose.project)?;
+        let remote_store = images.remote_store(&compose.translation.namespace);
+        check_buildable(compose.host(), &compose.project, remote_store.as_deref().unwrap_or(images)).await?;
     }
     let services = compose.project.services.keys().cloned().collect();
     Box::pin(build_images(compose, images, builds, &services)).await?;
@@ -55,14 +74,21 @@ pub(crate) async fn build_for_release(sources: &mut Sources, images: &dyn NodeIm
     Ok(())
 }
 
-/// Fails if a service has a `build` section that cannot be built on this machine.
-pub(crate) fn check_buildable(host: &Host, project: &Project) -> Result<()> {
-    for service in build_order(project) {
+/// Fails if a service has a `build` section that cannot be built.
+pub(crate) async fn check_buildable(host: &Host, project: &Project, images: &dyn NodeImages) -> Result<()> {
+    let services = build_order(project);
+    if services.is_empty() {
+        return Ok(());
+    }
+    let choice = choose_builder(host, images).await?;
+    for service in services {
         let Some(build) = build_of(project, &service) else { continue };
-        let cause = match host.workspace.builder()?.map(|builder| builder.missing_dockerfile(build)) {
-            None => NO_BUILDER.to_owned(),
-            Some(Some(file)) => format!("{} does not exist: correct `context` or `dockerfile`", file.display()),
-            Some(None) => continue,
+        let cause = match &choice {
+            Choice::None(reason) => reason.clone(),
+            Choice::Builder(builder) => match builder.missing_dockerfile(build) {
+                Some(file) => format!("{} does not exist: correct `context` or `dockerfile`", file.display()),
+                None => continue,
+            },
         };
         return Err(Error::Refused(format!(
             "{}: cannot build the image of {service}: {cause}. To release the existing image {}, which may be older \
@@ -77,7 +103,7 @@ pub(crate) fn check_buildable(host: &Host, project: &Project) -> Result<()> {
 /// Builds and loads the images of some services, and records them in the project.
 ///
 /// # Errors
-/// When a build or a load fails, or a service needs a builder and none is installed.
+/// When a build or a load fails, or a service needs a builder and there is none.
 pub async fn build_images(
     compose: &mut Compose,
     images: &dyn NodeImages,
@@ -98,7 +124,9 @@ pub async fn build_images(
             Builds::Missing if !is_demanded && images.find(&name).await?.is_some() => {
                 earlier_result(&name, images).await
             }
-            Builds::All | Builds::Missing => build_image(compose.host(), &compose.project, &service, images).await?,
+            Builds::All | Builds::Missing => {
+                build_image(compose.host(), &compose.project, &service, images, compose.shares_registry_auth).await?
+            }
         };
         compose.built.extend(image.map(|image| (name, image)));
     }
@@ -108,23 +136,24 @@ pub async fn build_images(
 /// Builds and loads the images of some services, for a command that does nothing else.
 ///
 /// # Errors
-/// When a build or a load fails, or no builder is installed.
+/// When a build or a load fails, or there is no builder.
 pub async fn build_services(
     host: &Host,
     project: &Project,
     services: &BTreeSet<String>,
     images: &dyn NodeImages,
+    shares_registry_auth: bool,
 ) -> Result<()> {
     let order = with_bases(project, |key| services.contains(key));
     if order.is_empty() {
         host.note("Warning: no service to build");
         return Ok(());
     }
-    if host.workspace.builder()?.is_none() {
-        return Err(Error::Unsupported(NO_BUILDER.to_owned()));
+    if let Choice::None(reason) = choose_builder(host, images).await? {
+        return Err(Error::Unsupported(reason));
     }
     for service in order {
-        build_image(host, project, &service, images).await?;
+        build_image(host, project, &service, images, shares_registry_auth).await?;
     }
     Ok(())
 }
@@ -217,15 +246,19 @@ pub async fn build_image(
     project: &Project,
     service: &str,
     images: &dyn NodeImages,
+    shares_registry_auth: bool,
 ) -> Result<Option<Image>> {
     let Some(build) = build_of(project, service) else { return Ok(None) };
     let place = project.services[service].keys.of("build");
     let failed = || format!("{place}: cannot build the image of {service}");
     let name = reference(project, service)?;
     let written_name = image_name(project, service);
-    let Some(builder) = host.workspace.builder()? else {
-        let earlier = earlier_result(&name, images).await;
-        return without_builder(host, project, service, earlier).with_context(failed);
+    let builder = match choose_builder(host, images).await? {
+        Choice::Builder(builder) => builder,
+        Choice::None(reason) => {
+            let earlier = earlier_result(&name, images).await;
+            return without_builder(host, project, service, &reason, earlier).with_context(failed);
+        }
     };
     if let Some(file) = builder.missing_dockerfile(build) {
         let earlier = earlier_result(&name, images).await;
@@ -240,7 +273,8 @@ pub async fn build_image(
         build.platforms = vec![platform];
     }
     host.note(format!("building {written_name} with {}", builder.name()));
-    let id = builder.build(project, service, &build).await.with_context(failed)?;
+    let job = BuildJob { project, service, build: &build, images, shares_registry_auth };
+    let id = builder.build(job).await.with_context(failed)?;
     // Docker names the digest of the manifest if it keeps its images in containerd.
     if let Some(image) = present.filter(|image| image.id.as_str() == id || image.digest.as_str() == id) {
         host.note(format!("image {written_name} unchanged"));
@@ -252,15 +286,20 @@ pub async fn build_image(
 }
 
 /// Falls back on an image that the node has, or that a registry may have.
-fn without_builder(host: &Host, project: &Project, service: &str, earlier: Option<Image>) -> Result<Option<Image>> {
+fn without_builder(
+    host: &Host,
+    project: &Project,
+    service: &str,
+    reason: &str,
+    earlier: Option<Image>,
+) -> Result<Option<Image>> {
     if earlier.is_none() && project.services[service].image.is_none() {
         let name = image_name(project, service);
         return Err(Error::Unsupported(format!(
-            "{NO_BUILDER} (`sudo apt install buildah`, `sudo dnf install buildah`). Or build it on another machine, \
-             and run `steer image load --name {name} FILE`"
+            "{reason}, or build it on another machine and run `steer image load --name {name} FILE`"
         )));
     }
-    warn_of_fallback(host, project, service, earlier.as_ref(), "install docker, podman or buildah");
+    warn_of_fallback(host, project, service, earlier.as_ref(), reason);
     Ok(earlier)
 }
 
@@ -293,6 +332,7 @@ fn warn_of_fallback(host: &Host, project: &Project, service: &str, earlier: Opti
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ports::NoImageStore;
     use crate::testing::host;
     use std::collections::BTreeMap;
     use std::path::PathBuf;
@@ -321,13 +361,13 @@ services:
         assert_eq!(services_with(&project, &image), ["m", "n"]);
     }
 
-    #[test]
-    fn a_release_does_not_fall_back_on_an_existing_image() {
-        let error = check_buildable(&host(), &project()).unwrap_err().to_string();
+    #[tokio::test]
+    async fn a_release_does_not_fall_back_on_an_existing_image() {
+        let error = check_buildable(&host(), &project(), &NoImageStore).await.unwrap_err().to_string();
         assert!(error.contains("cannot build the image of z: no builder") && error.ends_with("--no-build"), "{error}");
         let mut pulled = project();
         pulled.services.retain(|key, _| ["m", "pulled"].contains(&key.as_str()));
-        check_buildable(&host(), &pulled).unwrap();
+        check_buildable(&host(), &pulled, &NoImageStore).await.unwrap();
     }
 
     #[test]

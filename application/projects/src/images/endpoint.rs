@@ -52,7 +52,7 @@ impl ImageEndpoint<'_> {
     }
 
     /// Describes one of the namespace's images, unless it came from a registry.
-    pub(crate) async fn describe(self, name: &ImageReference) -> Result<Option<HeldImage>> {
+    pub async fn describe(self, name: &ImageReference) -> Result<Option<HeldImage>> {
         match self.call(ApiRequest::get(self.path("/describe")).query("name", name.to_string())).await {
             Err(error) if error.has_status(404) => {
                 Err(Error::Unsupported("its cluster does not serve images: update steer on its servers".to_owned()))

@@ -27,6 +27,24 @@ pub trait NodeImages: Send + Sync {
     /// Returns an image if the node has it.
     async fn find(&self, name: &ImageReference) -> Result<Option<Image>>;
 
+    /// Returns the builder that the cluster runs for this store.
+    ///
+    /// # Errors
+    /// [`Error::Unsupported`] if the cluster has none, or this user may not use it.
+    async fn built_in_builder(&self) -> Result<Box<dyn ImageBuilder>> {
+        Err(Error::Unsupported("this cluster has no built-in builder".to_owned()))
+    }
+
+    /// Returns whether the user has chosen the built-in builder over the programs on this machine.
+    fn requires_built_in_builder(&self) -> bool {
+        false
+    }
+
+    /// Returns an image's blobs, and a reader for them, if the store has the image.
+    async fn open(&self, _name: &ImageReference) -> Result<Option<(HeldImage, Box<dyn BlobReader>)>> {
+        Ok(None)
+    }
+
     /// Returns the settings of an image that the node has.
     async fn details(&self, image: &Image) -> Result<ImageDetails>;
 
@@ -45,7 +63,8 @@ pub trait NodeImages: Send + Sync {
     /// Adds the only image of an archive under a name.
     async fn load(&self, archive: Box<dyn Read + Send>, name: &ImageReference) -> Result<Image>;
 
-    /// Adds an image from another namespace, under a name and under its pinned name.
+    /// Adds an image from another namespace or from a builder, and reads only the blobs that this store lacks. A
+    /// namespace's store also gives the image its pinned name.
     async fn copy_from(&self, _source: &dyn BlobReader, _image: &HeldImage, _name: &ImageReference) -> Result<Image> {
         Err(Error::Unsupported("this image store cannot copy images from a cluster".to_owned()))
     }
@@ -54,7 +73,7 @@ pub trait NodeImages: Send + Sync {
     async fn add_layer(&self, base: &ImageReference, layer: Vec<u8>, name: &ImageReference) -> Result<Image>;
 }
 
-/// A namespace from which images can be downloaded.
+/// A namespace, node or builder from which images can be read.
 #[async_trait::async_trait]
 pub trait BlobReader: Send + Sync {
     /// Opens the configuration or one layer of the image with a name. The content is not verified.
@@ -72,7 +91,19 @@ pub enum LocalBuild {
     Unknown,
 }
 
-/// A program that builds images, such as docker, podman or buildah.
+/// One service's build.
+#[derive(Clone, Copy)]
+pub struct BuildJob<'a> {
+    pub project: &'a Project,
+    pub service: &'a str,
+    pub build: &'a Build,
+    /// The store that the image is for. It may also have the base images.
+    pub images: &'a dyn NodeImages,
+    /// True if a builder on another machine may get this machine's registry credentials.
+    pub shares_registry_auth: bool,
+}
+
+/// A program that builds images: docker, podman, buildah, or the cluster's BuildKit.
 #[async_trait::async_trait]
 pub trait ImageBuilder: Send + Sync {
     /// Returns the program's name, for messages.
@@ -82,7 +113,7 @@ pub trait ImageBuilder: Send + Sync {
     fn missing_dockerfile(&self, build: &Build) -> Option<PathBuf>;
 
     /// Builds a service's image and returns the builder's ID for it.
-    async fn build(&self, project: &Project, service: &str, build: &Build) -> Result<String>;
+    async fn build(&self, job: BuildJob<'_>) -> Result<String>;
 
     /// Returns the ID of an image in the builder's own store.
     async fn image_id(&self, name: &str) -> Option<String>;

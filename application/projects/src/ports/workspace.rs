@@ -97,6 +97,11 @@ pub trait Workspace: Files + Send + Sync {
         None
     }
 
+    /// Returns the addresses in a hostname's A and AAAA records.
+    async fn resolve(&self, _hostname: &str) -> io::Result<Vec<IpAddr>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Returns whether an IP address belongs to this machine.
     fn has_address(&self, _address: IpAddr) -> bool {
         false

@@ -26,6 +26,7 @@ struct Account {
 impl Compose {
     /// Gives the project the accounts that this machine has for the registries of its images.
     pub fn add_registry_auth(&mut self) -> Result<()> {
+        self.shares_registry_auth = true;
         let written = self.project.services.values().filter_map(|service| service.image.as_ref());
         let images: BTreeSet<ImageReference> = written.filter_map(|image| image.parse().ok()).collect();
         let mut accounts = Accounts::default();
@@ -38,10 +39,13 @@ impl Compose {
             accounts.auths.insert(if is_second { image.location() } else { image.registry().to_owned() }, account);
         }
         if accounts.auths.is_empty() {
-            self.host().note(
-                "Warning: --with-registry-auth found no credentials for the project's images: run `docker login \
-                 REGISTRY`",
-            );
+            // A build may need credentials for its base images, which only its builder knows.
+            if self.project.services.values().all(|service| service.build.is_none()) {
+                self.host().note(
+                    "Warning: --with-registry-auth found no credentials for the project's images: run `docker login \
+                     REGISTRY`",
+                );
+            }
             return Ok(());
         }
         self.options.registry_auth = Some(serde_json::to_vec(&accounts)?);

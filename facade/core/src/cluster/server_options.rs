@@ -5,12 +5,13 @@ use crate::Backups;
 use std::sync::Arc;
 use steersman_backup::BackupRepository;
 use steersman_data_path::NetworkSettings;
+use steersman_domain::Cidr;
 use steersman_domain::pod_logs::LogRetention;
 use steersman_gateway::acme::AcmeSettings;
 #[cfg(feature = "replication")]
 use steersman_http::JoinToken;
 use steersman_http::auth::pki::ServingTls;
-use steersman_http::{AuditLog, Authentication, FindingsSettings, Mirrored, TokenTable};
+use steersman_http::{AuditLog, Authentication, BuilderSettings, FindingsSettings, Mirrored, TokenTable};
 use steersman_runtime::{DeviceSetting, ImageSettings};
 
 /// The settings whose types only a server has.
@@ -26,6 +27,8 @@ pub(crate) struct ServerOptions {
     pub(super) audit_log: Option<Arc<AuditLog>>,
     pub(super) findings: Box<FindingsSettings>,
     pub(super) max_requests: Option<usize>,
+    pub(super) api_clients: Vec<Cidr>,
+    pub(super) builder: Box<BuilderSettings>,
     pub(super) acme: Option<AcmeSettings>,
     pub(super) tls: Option<ServingTls>,
     pub(super) tls_sans: Vec<TlsSan>,

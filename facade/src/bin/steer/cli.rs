@@ -70,7 +70,7 @@ pub(crate) enum Command {
     Releases(Box<releases::Releases>),
     /// Roll back a whole project to an earlier release. Its data is not rolled back
     Rollback(Box<releases::Rollback>),
-    /// Name the places that a project is deployed to, such as staging and production. Select one with --environment
+    /// Set up the places that a project is deployed to, such as staging and production. Select one with --environment
     #[command(subcommand, visible_alias = "env")]
     Environment(environment::EnvironmentCommand),
     /// Turn a project's maintenance page on and off
@@ -218,6 +218,8 @@ impl Command {
             Command::Compose(compose) => !compose.only_reads(),
             Command::Docker(docker) => !docker.only_reads(),
             Command::Up(_) | Command::Server(_) | Command::Agent(_) | Command::Restart(_) | Command::Down(_) => false,
+            // Its plan names the machines.
+            Command::Environment(_) => false,
             other => !other.only_reads(),
         }
     }

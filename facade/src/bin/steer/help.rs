@@ -13,7 +13,7 @@ const COMMANDS: [(&str, &[&str]); 7] = [
             "deploy",
             "releases",
             "rollback 3",
-            "environment add production me.kubeconfig",
+            "environment init production root@203.0.113.7",
             "maintenance on --message Upgrading",
             "compose up -d",
             "docker exec -it shop-db-1 psql",
@@ -69,11 +69,11 @@ const COMMANDS: [(&str, &[&str]); 7] = [
 /// The options of `up`, `server` and `agent`, by the beginnings of their names. The others come first.
 const OPTIONS: [(&str, &str); 11] = [
     ("Compose", "profile env-file no-compose auto-apply watch with-registry-auth"),
-    ("Cluster", "join token server advertise tls-san listen dashboard node-ip"),
+    ("Cluster", "join token server advertise tls-san listen api-allow dashboard node-ip"),
     ("Nodes", "nodes node-name node-runtimes provisioner simulated runtimes default-runtime max-pods pod-max machine"),
     ("Resources", "eviction pod-log system-reserved devices metrics usage horizontal rebalance"),
     ("Network", "pod-network cluster-cidr reserved host-services gateway tunnel acme"),
-    ("Images", "image registry insecure"),
+    ("Images", "image registry insecure builder"),
     ("Storage", "store encryption history event continue backup restore"),
     ("Sign-in", "token-auth authentication oidc service-account"),
     ("Admission and audit", "admission allowed-unsafe no-host audit max-requests"),

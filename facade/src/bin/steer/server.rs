@@ -5,6 +5,7 @@ mod acme_flags;
 pub(crate) mod admission_file;
 pub(crate) mod agent;
 pub(crate) mod authentication_flags;
+mod builder_flags;
 mod data_removal;
 mod device_flags;
 pub(crate) mod down;

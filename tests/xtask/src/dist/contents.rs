@@ -78,7 +78,9 @@ impl Contents {
             asset("apparmor-profile")?.replace("@PREFIX@", prefix),
         )?;
         for unit in UNITS {
-            write(&subdir.join("lib/systemd/system").join(unit), asset(unit)?.replace("@PREFIX@", prefix))?;
+            let path = crate::run::root()?.join("application/provisioning/src/units").join(unit);
+            let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+            write(&subdir.join("lib/systemd/system").join(unit), text.replace("@PREFIX@", prefix))?;
         }
         Ok(())
     }

@@ -76,7 +76,7 @@ impl Hardware {
 }
 
 /// Returns QEMU, which root gets installed if it is missing.
-fn qemu(arch: Arch) -> Result<PathBuf> {
+pub(crate) fn qemu(arch: Arch) -> Result<PathBuf> {
     let program = format!("qemu-system-{}", arch.name());
     let package = Hardware::of(arch).package;
     let find = || on_path(&program, std::env::var_os("PATH").as_deref());

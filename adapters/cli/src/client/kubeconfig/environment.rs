@@ -47,6 +47,11 @@ pub(super) fn credentials(flags: &ClientFlags, environment: &Environment) -> any
                 path.display()
             )
         }
+        (None, None) if !environment.servers.is_empty() => bail!(
+            "you have no credentials for environment {name} at {server}: if you can log in to its server, run `steer \
+             environment init {name}`. Otherwise, run `steer environment add {name} FILE` with a kubeconfig, or set \
+             KUBECONFIG"
+        ),
         (None, None) => bail!(
             "you have no credentials for environment {name} at {server}: run `steer environment add {name} FILE` with a \
              kubeconfig for that cluster, or set KUBECONFIG"

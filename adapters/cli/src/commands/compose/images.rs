@@ -91,6 +91,9 @@ pub(super) struct Build {
     /// Also build images for the services' dependencies
     #[arg(long)]
     with_dependencies: bool,
+    /// Let a builder on another machine use your registry credentials to pull base images
+    #[arg(long)]
+    with_registry_auth: bool,
     /// Docker Compose accepts these for compatibility, and ignores them too.
     #[arg(long = "force-rm", aliases = ["parallel", "compress", "no-rm"], hide = true, action = clap::ArgAction::Count)]
     _obsolete: u8,
@@ -117,6 +120,7 @@ impl Build {
             &project,
             &select(&project, &self.services, self.with_dependencies),
             store,
+            self.with_registry_auth,
         )
         .await?)
     }

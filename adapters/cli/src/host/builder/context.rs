@@ -3,13 +3,13 @@
 //! The builders have no common way to exclude a file from the command line: Docker's classic builder reads only
 //! `.dockerignore`, and no flag covers additional contexts. So a context that holds such a file is copied without it.
 
-use crate::patterns::Patterns;
 use crate::{host, out};
 use anyhow::{Context as _, ensure};
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
+use steersman_buildkit::Patterns;
 use steersman_compose::model::{Build, VariableFiles};
 
 /// The largest context that is copied. The temporary directory may be in memory.
@@ -19,7 +19,7 @@ const IGNORE_FILES: [&str; 2] = [".dockerignore", ".containerignore"];
 const DEPENDENCY_FOLDERS: [&str; 3] = ["node_modules", "site-packages", "vendor"];
 
 /// Replaces each local context of a build that holds a variables file with a copy in `scratch`.
-pub(super) fn withhold_variable_files(
+pub(crate) fn withhold_variable_files(
     build: &mut Build,
     files: &VariableFiles,
     builder: &str,

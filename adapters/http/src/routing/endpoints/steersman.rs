@@ -192,6 +192,16 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         handler: |call, path, body| Box::pin(async move { call.images(&path, body).await }),
     },
     Endpoint {
+        paths: &[
+            "/apis/steersman.io/v1/namespaces/{namespace}/builder",
+            "/apis/steersman.io/v1/namespaces/{namespace}/builder/{step}",
+        ],
+        methods: READ_AND_POST,
+        access: Access::HANDLER,
+        label: ["steersman.io", "v1", "builder", ""],
+        handler: |call, path, _| Box::pin(async move { call.builder(&path).await }),
+    },
+    Endpoint {
         paths: &["/k4s/{kind}/{name..}"],
         methods: ANY,
         access: Access::only(Users::Masters, "User {user} cannot use the path \"/k4s\""),

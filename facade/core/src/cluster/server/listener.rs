@@ -5,6 +5,7 @@ use super::StartError;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_domain::Cidr;
 use steersman_domain::container_network::NODE_LOOPBACK;
 use steersman_http::ApiService;
 use steersman_http::serve::SniRouter;
@@ -26,7 +27,7 @@ pub(super) struct ApiListener {
 }
 
 impl ApiListener {
-    pub(super) async fn open(address: SocketAddr, is_routed: bool) -> Result<Self, StartError> {
+    pub(super) async fn open(address: SocketAddr, is_routed: bool, clients: Vec<Cidr>) -> Result<Self, StartError> {
         let failed = |source| StartError::Listen { address, source };
         let listener = TcpListener::bind(address).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
@@ -36,7 +37,7 @@ impl ApiListener {
         };
         let for_pods = second.as_ref().and_then(|second| second.local_addr().ok());
         let stop = watch::Sender::new(false);
-        let router = Arc::<SniRouter<ApiService>>::default();
+        let router = Arc::new(SniRouter::<ApiService>::only_for(clients));
         let mut servers = JoinSet::new();
         for listener in [listener].into_iter().chain(second) {
             let mut stopped = stop.subscribe();

@@ -11,12 +11,13 @@ use std::time::Duration;
 use steersman_application::sandbox::AllowedSysctl;
 use steersman_backup::BackupRepository;
 use steersman_data_path::NetworkSettings;
+use steersman_domain::Cidr;
 use steersman_domain::pod_logs::LogRetention;
 use steersman_gateway::acme::AcmeSettings;
 #[cfg(feature = "replication")]
 use steersman_http::JoinToken;
 use steersman_http::auth::pki::ServingTls;
-use steersman_http::{AuditLog, Authentication, FindingsSettings, Mirrored, TokenTable};
+use steersman_http::{AuditLog, Authentication, BuilderSettings, FindingsSettings, Mirrored, TokenTable};
 use steersman_runtime::{DeviceSetting, ImageSettings};
 
 impl ClusterBuilder {
@@ -152,6 +153,21 @@ impl ClusterBuilder {
     #[must_use]
     pub fn max_requests(mut self, requests: usize) -> Self {
         self.server.max_requests = Some(requests);
+        self
+    }
+
+    /// Accepts API connections only from this host and from these networks, which must include the other servers and the
+    /// agents. By default, any host that reaches the API's address may connect.
+    #[must_use]
+    pub fn api_allow_from(mut self, networks: Vec<Cidr>) -> Self {
+        self.server.api_clients = networks;
+        self
+    }
+
+    /// Sets the image and the limits of the BuildKit pods that build images for clients.
+    #[must_use]
+    pub fn image_builder(mut self, settings: BuilderSettings) -> Self {
+        *self.server.builder = settings;
         self
     }
 

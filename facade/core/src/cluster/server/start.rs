@@ -26,7 +26,6 @@ use crate::nodes::provisioned::ProvisionedNodes;
 #[cfg(feature = "replication")]
 use crate::replication;
 use crate::servers::{ConditionReporter, LeaderMeter, PeerLinks};
-use std::net::SocketAddr;
 use std::sync::Arc;
 use steersman_domain::container_network::ClusterCidr;
 use steersman_domain::ports::{Clock, ClusterAdmin, Member, Membership};
@@ -39,7 +38,7 @@ use tokio::task::JoinHandle;
 
 pub(in crate::cluster) async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
     let data_dir = options.data_dir.as_deref().map(|path| DataDirLease::open(path, None)).transpose()?;
-    let socket = bind_api(options.listen, options.server.network.is_routed).await?;
+    let socket = bind_api(&options).await?;
     let local = member(&options, socket.as_ref());
     let server = local.name.clone();
     #[cfg(feature = "replication")]
@@ -72,6 +71,7 @@ pub(in crate::cluster) async fn start(options: ClusterBuilder) -> Result<Cluster
         meters: core.meters.clone(),
         jobs: (!core.is_mirror).then(|| core.jobs.clone()),
         tokens: options.server.tokens.clone(),
+        builder: (*options.server.builder).clone(),
         ..ServiceConfig::default()
     };
     let service = build_service(functions.api_service(core.server.clone(), config), &options, &core);
@@ -130,11 +130,10 @@ async fn join_servers(options: &ClusterBuilder, data_dir: Option<&DataDirLease>,
 }
 
 /// Binds the listener of the API, if it is to be served.
-async fn bind_api(address: Option<SocketAddr>, is_routed: bool) -> Result<Option<ApiListener>, StartError> {
-    match address {
-        Some(address) => Ok(Some(ApiListener::open(address, is_routed).await?)),
-        None => Ok(None),
-    }
+async fn bind_api(options: &ClusterBuilder) -> Result<Option<ApiListener>, StartError> {
+    let Some(address) = options.listen else { return Ok(None) };
+    let clients = options.server.api_clients.clone();
+    Ok(Some(ApiListener::open(address, options.server.network.is_routed, clients).await?))
 }
 
 /// Starts to publish the addresses of the servers.

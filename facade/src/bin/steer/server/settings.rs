@@ -3,6 +3,7 @@
 use crate::config::REBALANCE_AFTER;
 use crate::server::acme_flags::AcmeFlags;
 use crate::server::authentication_flags::AuthenticationFlags;
+use crate::server::builder_flags::BuilderFlags;
 use crate::server::findings_flags::FindingsFlags;
 use crate::server::repository_flags::RepositoryFlags;
 use crate::server::{admission_file, token_file};
@@ -14,9 +15,10 @@ use steersman::domain::{CronError, Quantity};
 use steersman::functions::{Registry, workers};
 use steersman::http::{AuditOptions, FindingsSettings, InvalidToken, JoinToken};
 use steersman::{
-    Autoscaling, BackupRepository, BackupRetention, Backups, Cluster, ClusterBuilder, ClusterCidr, Healing, Metrics,
-    Rebalancing, Retention, Settings, Storage, TlsSan,
+    Autoscaling, BackupRepository, BackupRetention, Backups, Cluster, ClusterBuilder, ClusterCidr, Healing,
+    ImageSettings, Metrics, Rebalancing, Retention, Settings, Storage, TlsSan,
 };
+use steersman_domain::Cidr;
 use steersman_serving::{DashboardAddress, PROGRAM};
 
 /// Storage and network options of a server.
@@ -52,6 +54,10 @@ pub(crate) struct Serve {
     /// Address to serve the API on, as IP:PORT
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:6443", value_parser = steersman_serving::listen_address)]
     listen: SocketAddr,
+    /// Comma-separated addresses and networks of the only hosts that may connect to the API, such as the other servers and
+    /// the agents. Default: all hosts
+    #[arg(long, value_name = "CIDRS", value_delimiter = ',', value_parser = network)]
+    api_allow_from: Vec<Cidr>,
     /// Address to serve the dashboard on, or `off`. Non-loopback addresses use TLS. Default: 127.0.0.1:6480, or a free
     /// port if that one is in use
     #[arg(long, value_name = "ADDR")]
@@ -112,6 +118,8 @@ pub(crate) struct Serve {
     #[command(flatten)]
     acme: AcmeFlags,
     #[command(flatten)]
+    builder: BuilderFlags,
+    #[command(flatten)]
     findings: FindingsFlags,
     /// Move pods to balance load across nodes, a few at a time and within disruption budgets
     #[arg(long)]
@@ -168,6 +176,12 @@ pub(crate) struct Serve {
 
 fn join_token(text: &str) -> Result<JoinToken, InvalidToken> {
     JoinToken::parse(text)
+}
+
+/// Parses a network, or a single address.
+fn network(text: &str) -> Result<Cidr, &'static str> {
+    let prefix = text.parse::<IpAddr>().map_or("", |address| if address.is_ipv4() { "/32" } else { "/128" });
+    Cidr::parse_strict(&format!("{text}{prefix}")).ok_or("write an address or a network, such as 192.0.2.0/24")
 }
 
 /// Checks a cron line, or [`OFF`].
@@ -248,6 +262,7 @@ pub(crate) struct ServeOptions {
     /// `None`: the default address, or a free port.
     pub(crate) dashboard: Option<DashboardAddress>,
     pub(crate) address: Option<IpAddr>,
+    api_clients: Vec<Cidr>,
     tls_sans: Vec<TlsSan>,
     cluster_cidr: Option<ClusterCidr>,
     /// `task`, `process`, `container` or `simulated`; `None` decides by whether a pod has an image.
@@ -261,6 +276,7 @@ pub(crate) struct ServeOptions {
     admission: Option<PathBuf>,
     host_loopback: bool,
     acme: AcmeFlags,
+    pub(crate) image_builder: BuilderFlags,
     findings: FindingsSettings,
     /// The audit log; `None` disables it.
     pub(crate) audit: Option<AuditOptions>,
@@ -315,6 +331,8 @@ impl ServeOptions {
         workers::register(&functions).expect("all names are free in an empty registry");
         let builder = Cluster::builder()
             .settings(self.settings())
+            .api_allow_from(self.api_clients.clone())
+            .image_builder(self.image_builder.settings(&ImageSettings::default()))
             .tls_sans(self.tls_sans.clone())
             .program_name(PROGRAM)
             .autoscaling(Autoscaling::default().sync(self.autoscaling.0).window(self.autoscaling.1))
@@ -425,19 +443,17 @@ impl Serve {
             self.default_not_ready_toleration_seconds,
             self.default_unreachable_toleration_seconds,
         ];
-        let healing = healing.map(Duration::from_secs);
         let retention = Retention { time: Duration::from_secs(self.history_retention), revisions };
-        let store = store.unwrap_or(Storage::Raft);
-        let join = join.map(|server| (server, token));
         Ok(ServeOptions {
             data_dir,
-            store,
-            join,
+            store: store.unwrap_or(Storage::Raft),
+            join: join.map(|server| (server, token)),
             server_name,
             encryption_keys,
             listen,
             dashboard,
             address,
+            api_clients: self.api_allow_from,
             tls_sans: self.tls_san,
             cluster_cidr: self.cluster_cidr,
             default_runtime,
@@ -447,12 +463,13 @@ impl Serve {
             admission,
             host_loopback: !self.no_host_loopback,
             acme: self.acme,
+            image_builder: self.builder,
             findings: self.findings.settings()?,
             audit,
             max_requests: self.max_requests_inflight,
             continue_token_lifetime: Duration::from_secs(self.continue_token_lifetime),
             rebalance,
-            healing,
+            healing: healing.map(Duration::from_secs),
             retention,
             history_size: self.history_size,
             event_ttl: Duration::from_secs(self.event_ttl),

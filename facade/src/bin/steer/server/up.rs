@@ -3,6 +3,7 @@
 pub(crate) mod background;
 mod folder;
 mod pod_gate;
+mod preparation;
 mod running;
 
 use crate::config::Start;
@@ -19,13 +20,14 @@ use anyhow::Context as _;
 use clap::Args;
 use folder::{Folder, Need};
 use pod_gate::PodGate;
+use preparation::Preparation;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use steersman::domain::Time;
 use steersman::{Cluster, EvictionSettings, ImageSettings, Leftovers, Provisioner, RecoveryRules};
 use steersman_cli::client::{Api, ApiClient, ClientFlags};
 use steersman_cli::compose_flags::ComposeFlags;
-use steersman_cli::develop::{Watcher, watch_project};
+use steersman_cli::develop::watch_project;
 use steersman_cli::{check, local, out};
 use steersman_projects::addresses::{Promise, print_addresses, verify_addresses};
 use steersman_projects::apply::ApplyOptions;
@@ -259,12 +261,10 @@ pub(crate) fn run_up(mut options: UpOptions, mut start: Option<Start>) -> anyhow
     let flags = flags.chain(options.network.to_flags()).chain(options.pod_logs.to_flags());
     let agent = [program.into(), "agent".into()].into_iter().chain(flags).collect::<Vec<OsString>>();
     stop::block_on(async move |mut stop| {
-        // Builds precede the start, so that `--detach` shows their output and fails with them.
-        let images = options.node_store();
-        let watcher = tokio::select! {
+        let preparation = tokio::select! {
             biased;
             () = stop.signalled() => return Ok(()),
-            prepared = folder::prepare(&mut sources, &images, options.watch, &mut need) => prepared?,
+            prepared = Preparation::before_start(&mut sources, &options, &mut need) => prepared?,
         };
         let (in_process, provisioned) = options.nodes;
         let gate = PodGate::new(&sources);
@@ -275,6 +275,7 @@ pub(crate) fn run_up(mut options: UpOptions, mut start: Option<Start>) -> anyhow
             .network(options.network.settings())
             .max_pods(options.max_pods)
             .images(options.images.clone())
+            .image_builder(options.serve.image_builder.settings(&options.images))
             .eviction(options.eviction.clone())
             .allowed_unsafe_sysctls(options.sysctls.allowed_unsafe_sysctls.clone())
             .devices(options.devices.devices.clone())
@@ -309,7 +310,7 @@ pub(crate) fn run_up(mut options: UpOptions, mut start: Option<Start>) -> anyhow
                 (result, if is_removed { PodShutdown::Terminate } else { options.pods })
             }
             // Pods that survived a crash must not end because of an error in a manifest.
-            Err(error) = apply_and_follow(&cluster, &mut sources, watcher, &options, began, &gate, need) => {
+            Err(error) = apply_and_follow(&cluster, &mut sources, preparation, &options, began, &gate, need) => {
                 (Err(error), if has_leftovers { PodShutdown::Leave } else { options.pods })
             }
         };
@@ -346,11 +347,11 @@ fn ignore_closed_output(result: Result<(), impl Into<anyhow::Error>>) -> anyhow:
 async fn apply_and_follow(
     cluster: &Cluster,
     sources: &mut Sources,
-    watcher: Option<Watcher>,
+    preparation: Preparation,
     options: &UpOptions,
     started: Time,
     gate: &PodGate,
-    need: Need,
+    mut need: Need,
 ) -> anyhow::Result<()> {
     gate.start_timer();
     let flags = ClientFlags { kubeconfig: cluster.kubeconfig_path().map(Into::into), ..ClientFlags::default() };
@@ -362,7 +363,7 @@ async fn apply_and_follow(
     // A service is ready with its API. A terminal stays for the result of the apply, and with `--wait` for the workloads.
     let mut _watchdog = if options.wait || options.detach { None } else { Some(notify_ready()) };
     let mut only = None;
-    let mut is_incomplete = need == Need::Unmet;
+    let mut is_incomplete = false;
     let images = options.node_store();
     if let Err(error) = folder::skip_released(&api, sources, options).await {
         if options.strict {
@@ -371,6 +372,8 @@ async fn apply_and_follow(
         is_incomplete = true;
         steersman_cli::errors::print_once(&error);
     }
+    let watcher = preparation.finish(sources, options, &mut need).await?;
+    is_incomplete |= need == Need::Unmet;
     if sources.is_empty() {
         gate.open();
     } else {

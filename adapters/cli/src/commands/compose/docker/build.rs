@@ -1,4 +1,6 @@
-//! `docker build`: runs the installed builder, and loads the result onto the node.
+//! `docker build`: runs the installed builder or the built-in one, and loads the result onto the node.
+
+mod built_in;
 
 use super::super::exit_code;
 use super::super::target::{IfStopped, ProjectFlags};
@@ -20,7 +22,7 @@ pub(super) struct Build {
 impl Build {
     pub(super) async fn run(self, images: &dyn NodeImages) -> anyhow::Result<ExitCode> {
         docker_endpoint::check_is_local()?;
-        let builder = Builder::find()?.context("no builder is installed: install buildah or podman")?;
+        let Some(builder) = Builder::find()? else { return Box::pin(built_in::run(&self.arguments, images)).await };
         let status = builder.build_with(&self.arguments)?;
         let tags = tags(&self.arguments);
         if !status.success() || tags.is_empty() {

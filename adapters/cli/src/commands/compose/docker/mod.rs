@@ -73,7 +73,7 @@ enum Verb {
     /// List, create and remove volumes
     #[command(subcommand)]
     Volume(volumes::VolumeCommand),
-    /// Build an image with docker, podman or buildah, and load it onto the node
+    /// Build an image with docker, podman, buildah or the built-in builder, and load it onto the node
     Build(build::Build),
     /// Describe this machine and count its containers
     Info(system::Formatted),

@@ -3,13 +3,17 @@
 //! These patterns decide whether a variables file reaches an image, so they must match exactly what the builder matches.
 //! Glob libraries differ from Docker: they treat `**.go` as `*.go`, and `{a,b}` as a choice.
 
-use anyhow::anyhow;
 use regex::Regex;
 use std::path::Path;
 
+/// A pattern with a syntax error.
+#[derive(Debug, thiserror::Error)]
+#[error("the pattern {0:?} is malformed: escape a literal bracket as \\[")]
+pub struct InvalidPattern(String);
+
 /// A list of patterns, of which the last that matches a path or one of its parents decides.
 #[derive(Debug, Default)]
-pub(crate) struct Patterns(Vec<Pattern>);
+pub struct Patterns(Vec<Pattern>);
 
 #[derive(Debug)]
 struct Pattern {
@@ -22,13 +26,18 @@ struct Pattern {
 }
 
 impl Patterns {
-    /// Reads patterns, and skips empty lines and comments.
-    pub(crate) fn new<'a>(lines: impl IntoIterator<Item = &'a str>) -> anyhow::Result<Self> {
+    /// Reads the lines of an ignore file, and skips empty ones and comments.
+    ///
+    /// # Errors
+    /// When a pattern is malformed.
+    pub fn new<'a>(lines: impl IntoIterator<Item = &'a str>) -> Result<Self, InvalidPattern> {
+        Self::of(lines.into_iter().filter(|line| !line.starts_with('#') && !line.trim().is_empty()))
+    }
+
+    /// Like [`Self::new`], for a list in which `#` is an ordinary character.
+    pub(crate) fn of<'a>(lines: impl IntoIterator<Item = &'a str>) -> Result<Self, InvalidPattern> {
         let mut patterns = Vec::new();
         for line in lines {
-            if line.starts_with('#') || line.trim().is_empty() {
-                continue;
-            }
             let exception = line.trim().strip_prefix('!');
             let glob = clean(exception.unwrap_or(line).trim());
             let regex = Regex::new(&format!("(?s)^{}(?:/.*)?$", to_regex(&glob)));
@@ -37,32 +46,39 @@ impl Patterns {
                 is_exception: exception.is_some(),
                 is_literal: prefix == glob,
                 prefix,
-                regex: regex
-                    .map_err(|_| anyhow!("the pattern {line:?} is malformed: escape a literal bracket as \\["))?,
+                regex: regex.map_err(|_| InvalidPattern(line.to_owned()))?,
             });
         }
         Ok(Patterns(patterns))
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Returns whether the list selects a relative path.
-    pub(crate) fn matches(&self, path: &Path) -> bool {
+    pub fn matches(&self, path: &Path) -> bool {
         let path = path.to_string_lossy();
         self.0.iter().rfind(|pattern| pattern.regex.is_match(&path)).is_some_and(|pattern| !pattern.is_exception)
     }
 
     /// Returns whether an exception without wildcards, such as `!.env`, asks for exactly this relative path.
-    pub(crate) fn excepts_by_name(&self, path: &Path) -> bool {
+    pub fn excepts_by_name(&self, path: &Path) -> bool {
         let is_named =
             |pattern: &Pattern| pattern.is_exception && pattern.is_literal && Path::new(&pattern.prefix) == path;
         self.0.iter().any(is_named)
     }
 
+    /// Returns whether the list may select something inside a directory that it does not select itself.
+    pub(crate) fn may_match_inside(&self, directory: &Path) -> bool {
+        let inside = format!("{}/", directory.display());
+        self.0.iter().filter(|pattern| !pattern.is_exception).any(|pattern| {
+            pattern.prefix.starts_with(&inside) || !pattern.is_literal && inside.starts_with(&pattern.prefix)
+        })
+    }
+
     /// Returns whether the list selects a directory with everything in it, so that the directory need not be read.
-    pub(crate) fn matches_whole(&self, directory: &Path) -> bool {
+    pub fn matches_whole(&self, directory: &Path) -> bool {
         let inside = format!("{}/", directory.display());
         for pattern in self.0.iter().rev() {
             if pattern.is_exception {
