@@ -34,7 +34,7 @@ fn version_in(directory: &str, prefix: &str) -> String {
 }
 
 /// Returns a layer with programs and the libraries that they need.
-fn programs(paths: &[&str]) -> Layer {
+pub(crate) fn programs(paths: &[&str]) -> Layer {
     let directory = format!("lib/{}-linux-gnu", std::env::consts::ARCH);
     let search = roots().into_iter().flat_map(|root| [root.join("usr").join(&directory), root.join(&directory)]);
     let listed = Command::new("ldd")
@@ -164,6 +164,16 @@ pub(crate) fn python() -> Image {
     );
     let files = files.link("usr/bin/python3", &name);
     busybox().with(programs(&[&format!("usr/bin/{name}")])).with(files).running(json!({"Cmd": ["python3"]}))
+}
+
+/// Returns a stand-in for BuildKit's official image.
+pub(crate) fn buildkit() -> Image {
+    static IMAGE: LazyLock<Image> = LazyLock::new(|| {
+        let built = PathBuf::from(std::env::var_os("STEERSMAN_BUILDKIT").expect("run `cargo xtask test --all`"));
+        let add = |layer: Layer, name| layer.file(&format!("usr/bin/{name}"), std::fs::read(built.join(name)).unwrap());
+        busybox().with(["buildkitd", "buildctl"].into_iter().fold(programs(&["usr/sbin/runc"]), add))
+    });
+    IMAGE.clone()
 }
 
 /// Returns the registry with `busybox:1`.

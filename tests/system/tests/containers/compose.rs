@@ -8,7 +8,7 @@ mod environments;
 mod findings;
 mod isolation;
 mod ports;
-mod project;
+pub(crate) mod project;
 mod releases;
 mod restricted;
 mod restrictions;

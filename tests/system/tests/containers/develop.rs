@@ -117,10 +117,12 @@ impl Project {
     }
 
     /// Runs `steer apply` on the folder, and returns all that it prints.
-    fn apply(&self, path: &str) -> String {
+    fn apply(&self, builder: &str) -> String {
         let mut steer = Command::new(binary());
-        steer.env_clear().env("PATH", path).env("KUBECONFIG", self.up.kubeconfig()).env("HOME", self.folder.path());
-        let output = steer.args(["apply", "--filename"]).arg(self.folder.path()).output().unwrap();
+        steer.env_clear().env("PATH", self.docker.path());
+        steer.env("KUBECONFIG", self.up.kubeconfig()).env("HOME", self.folder.path());
+        let output =
+            steer.env("STEER_BUILDER", builder).args(["apply", "--filename"]).arg(self.folder.path()).output().unwrap();
         String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
     }
 }
@@ -160,16 +162,15 @@ fn check_rebuild(project: &Project) {
 }
 
 fn check_later_applies(project: &Project) {
-    let output = project.apply(&project.docker.path());
+    let output = project.apply("");
     has(&output, "image shop-web unchanged");
     has(&output, "deployment.apps/web unchanged");
 
-    let no_programs = project.folder.path().to_str().unwrap();
-    let output = project.apply(no_programs);
+    let output = project.apply("none");
     has(&output, "web was not built and will run the image shop-web already on the node");
     has(&output, "deployment.apps/web unchanged");
     project.save("compose.yaml", "name: other\nservices: {web: {build: .}}\n");
-    has(&project.apply(no_programs), "no builder is installed: install docker, podman or buildah");
+    has(&project.apply("none"), "STEER_BUILDER=none turns off the built-in one");
 }
 
 #[test]

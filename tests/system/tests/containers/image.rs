@@ -117,7 +117,8 @@ impl Image {
 
     pub(crate) fn manifest(&self) -> Vec<u8> {
         let entry = |kind: &str, blob: &[u8]| json!({"mediaType": format!("application/vnd.oci.image.{kind}"), "digest": digest(blob), "size": blob.len()});
-        let layers: Vec<Value> = self.blobs.iter().map(|blob| entry("layer.v1.tar", blob)).collect();
+        let kind = |blob: &[u8]| if blob.starts_with(&[0x1f, 0x8b]) { "layer.v1.tar+gzip" } else { "layer.v1.tar" };
+        let layers: Vec<Value> = self.blobs.iter().map(|blob| entry(kind(blob), blob)).collect();
         json!({"schemaVersion": 2, "config": entry("config.v1+json", &self.config()), "layers": layers})
             .to_string()
             .into()

@@ -9,6 +9,7 @@ mod backups;
 #[path = "../dashboard/browser.rs"]
 #[expect(dead_code, reason = "the tests of the dashboard use the rest")]
 mod browser;
+mod builder;
 mod catalog;
 mod cloud;
 mod collectors;
@@ -35,6 +36,7 @@ mod parts;
 mod pods;
 mod pressure;
 mod propagation;
+mod provisioning;
 mod pulls;
 mod recovery;
 mod registry;

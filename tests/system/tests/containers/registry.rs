@@ -106,7 +106,7 @@ impl Registry {
     /// complete name.
     pub(crate) fn push(&self, name: &str, image: &Image) -> String {
         let manifest = image.manifest();
-        let entry = |architecture: &str, manifest: &[u8]| json!({"digest": digest(manifest), "size": manifest.len(), "platform": {"os": "linux", "architecture": architecture}});
+        let entry = |architecture: &str, manifest: &[u8]| json!({"mediaType": "application/vnd.oci.image.manifest.v1+json", "digest": digest(manifest), "size": manifest.len(), "platform": {"os": "linux", "architecture": architecture}});
         let index =
             json!({"schemaVersion": 2, "manifests": [entry("s390x", b"other"), entry(architecture(), &manifest)]});
         let index = index.to_string().into_bytes();
