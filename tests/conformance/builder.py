@@ -1,38 +1,23 @@
-"""Gives the hosts of a guide Debian's buildah, which takes base images from the mirror with the stock images.
+"""A stand-in for BuildKit's official image: BusyBox, Debian's runc, and BuildKit's programs from `STEERSMAN_BUILDKIT`."""
 
-`STEERSMAN_BUILDAH` names the directory with the unpacked package. It has no container runtime, so `RUN` fails.
-"""
-
-import json
 import os
-import re
 from pathlib import Path
 
+import stock_images
 from cluster import Host
-from stock_images import LIBRARIES
+from oci import Entry
 
-# A guide gets the builder by showing a Dockerfile.
-REQUEST = re.compile(r"^FROM ", re.MULTILINE)
-# Only this program gets the unpacked libraries. The `vfs` driver copies all files at each step, but
-# the images are small, and buildah's overlay driver does not work without root on every kernel.
-PROGRAM = """#!/bin/sh
-LD_LIBRARY_PATH='{root}/usr/{libraries}' STORAGE_DRIVER=vfs exec '{root}/usr/bin/buildah' "$@"
-"""
-REGISTRIES = """[[registry]]
-location = "docker.io"
-mirror = [{{location = "{mirror}", insecure = true}}]
-"""
-POLICY = {"default": [{"type": "insecureAcceptAnything"}]}
+IMAGE = "buildkit:1"
+ENVIRONMENT = {"STEERSMAN_BUILDER_IMAGE": IMAGE}
 
 
-def install(host: Host, programs: Path, mirror: str) -> None:
-    """Puts `buildah` into the directory `programs`, and makes it the builder of a host. It needs `overlay_etc`."""
-    program = programs / "buildah"
-    program.write_text(PROGRAM.format(root=os.environ["STEERSMAN_BUILDAH"], libraries=LIBRARIES))
-    program.chmod(0o755)
-    for name, text in {"registries.conf": REGISTRIES.format(mirror=mirror), "policy.json": json.dumps(POLICY)}.items():
-        file = host.directory.resolve() / name
-        file.write_text(text)
-        host.run("install", "-D", "--mode=644", file, f"/etc/containers/{name}")
-    # A docker or podman of this machine would come first.
-    host.environment["STEER_BUILDER"] = "buildah"
+def image() -> stock_images.Image:
+    programs = Path(os.environ["STEERSMAN_BUILDKIT"])
+    files = {f"usr/bin/{name}": Entry((programs / name).read_bytes()) for name in ("buildkitd", "buildctl")}
+    return stock_images.Image(stock_images.programs("usr/sbin/runc") | files, {})
+
+
+def use_built_in(host: Host) -> None:
+    """Hides this machine's builders from a host, and makes its clusters use the stand-in."""
+    host.run("bash", "-ec", 'for file in $(type -ap docker podman buildah); do mount --bind /dev/null "$file"; done')
+    host.environment |= ENVIRONMENT

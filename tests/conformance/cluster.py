@@ -115,8 +115,8 @@ def prepare(output: Path) -> None:
     output.mkdir(parents=True)
 
 
-def wait(condition: Callable[[], bool], problem: str) -> None:
-    deadline = time.monotonic() + TIMEOUT
+def wait(condition: Callable[[], bool], problem: str, timeout: int = TIMEOUT) -> None:
+    deadline = time.monotonic() + timeout
     while not condition():
         if time.monotonic() > deadline:
             raise TimeoutError(problem)

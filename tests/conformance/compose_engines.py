@@ -76,12 +76,12 @@ def install_shims(host: Host, steer: Path) -> None:
     host.run(steer, "shims", "install", "--dir", shims)
 
 
-def start_steer(stack: ExitStack, directory: Path, steer: Path) -> Engine:
+def start_steer(stack: ExitStack, directory: Path, steer: Path, *more_flags: str) -> Engine:
     host = Host(stack, directory, "steer")
     install_shims(host, steer)
     data = host.directory / "data"
     host.environment["KUBECONFIG"] = host.environment["STEER_DOCKER_KUBECONFIG"] = str(data / "kubeconfig")
-    flags = ("--config=/dev/null", f"--data-dir={data}", "--dashboard=off", "--no-compose")
+    flags = ("--config=/dev/null", f"--data-dir={data}", "--dashboard=off", "--no-compose", *more_flags)
     restart = start_daemon(host, "ready: ", "steer", steer, "up", *flags)
     return Engine(host, [steer, "compose"], [steer, "image", "load", f"--data-dir={data}"], restart)
 

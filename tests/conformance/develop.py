@@ -97,7 +97,7 @@ class Project:
         self.postgres = self.home / "postgres.tar"
         self.postgres.write_bytes(stock_images.archive("docker.io/library/postgres:15", stock_images.postgres()))
         # No builder is in reach of this PATH, so that a start takes the images that are present.
-        self.plain = {"HOME": str(self.home), "PATH": str(self.add_system_programs())}
+        self.plain = {"HOME": str(self.home), "PATH": str(self.add_system_programs()), "STEER_BUILDER": "none"}
         path = f"{options.buildah / 'usr/bin'}:{self.plain['PATH']}"
         self.building = self.plain | configure_buildah(self.home, options.buildah) | {"PATH": path}
         pull = ["buildah", "pull", "--quiet", f"docker-archive:{self.postgres}"]

@@ -4,8 +4,8 @@
 so on, in the order of their first commands. They share the working directory and the exported variables.
 
 A guide that names Let's Encrypt or the CSI driver of the examples gets a stand-in: see `lets_encrypt.py` and
-`disk_driver.py`. Both serve the first host on which root runs a command. A guide that shows a Dockerfile gets
-buildah on each host, and one that sends alerts gets their receiver: see `builder.py` and `alertmanager.py`.
+`disk_driver.py`. Both serve the first host on which root runs a command. A guide that sends alerts gets their receiver,
+and one that uses SSH gets emulated servers: see `alertmanager.py` and `emulated_servers.py`.
 """
 
 import argparse
@@ -21,8 +21,11 @@ from pathlib import Path
 
 import alertmanager
 import builder
+import debian_image
 import disk_driver
+import emulated_servers
 import lets_encrypt
+import object_store
 import stock_registry
 import transcript
 from cluster import NOBODY, TIMEOUT, Host, Word, prepare
@@ -31,6 +34,8 @@ from transcript import Command, File, Step
 
 ROOT = Path(__file__).resolve().parents[2]
 REGISTRY_PORT = 5055
+# The last part of the address of the emulated servers' registry.
+REGISTRY_NUMBER = 55
 # The suite `founding` plays this page, which shows only the standard output.
 PLAYED_ELSEWHERE = ("kclone.md",)
 # Seconds for which a command that only reads is repeated, since it may come too early.
@@ -41,6 +46,15 @@ READS = re.compile(
 )
 # Log lines, of which a busy host prints more.
 LOG_LINE = re.compile(r"^\S+Z +(WARN|INFO) .*\n", re.MULTILINE)
+
+
+def first_emulated_server(steps: list[Step]) -> str | None:
+    lines = "\n".join(step.line for step in steps if isinstance(step, Command))
+    return next(iter(emulated_servers.DESTINATION.findall(lines)), None)
+
+
+def debian(options: argparse.Namespace) -> Path:
+    return debian_image.build(options.output.parent / "debian")
 
 
 class Terminal:
@@ -62,18 +76,40 @@ class Terminal:
         self.programs = directory.resolve() / "bin"
         self.programs.mkdir()
         (self.programs / "steer").symlink_to(options.steer)
+        if options.released:
+            shutil.copy(options.released, self.folder / "released-steer")
+            shutil.copy(ROOT / "application/provisioning/src/units/steersman.service", self.folder)
         subprocess.run(["ip", "link", "add", "switch", "up", "type", "bridge"], check=True)
         self.names = transcript.hosts(steps)
         self.server = next((name for name in self.names if name), None)
         self.has_driver = transcript.mentions(steps, disk_driver.REQUEST)
-        self.has_builder = transcript.mentions(steps, builder.REQUEST)
         self.has_alertmanager = transcript.mentions(steps, alertmanager.REQUEST)
         if self.has_alertmanager:
             alertmanager.start(self.connected_host("alertmanager", alertmanager.NUMBER))
+        emulated = first_emulated_server(steps)
+        self.timeout = emulated_servers.TIMEOUT if emulated else TIMEOUT
         self.authority = None
         if transcript.mentions(steps, lets_encrypt.REQUEST):
             internet = self.connected_host("internet", lets_encrypt.NUMBER)
-            self.authority = lets_encrypt.LetsEncrypt(internet, f"192.0.2.{self.number(self.server)}")
+            self.authority = lets_encrypt.LetsEncrypt(internet, emulated or f"192.0.2.{self.number(self.server)}")
+            if emulated and transcript.mentions(steps, object_store.REQUEST):
+                object_store.start(self.connected_host("s3", lets_encrypt.OBJECT_STORE_NUMBER), self.authority)
+        self.servers = self.emulate_servers() if emulated else None
+
+    def emulate_servers(self) -> emulated_servers.Servers:
+        self.hosts[None] = self.add_host(None)
+        servers = emulated_servers.Servers(self.stack, debian(self.options), self.hosts[None])
+        mirror = self.start_registry(self.connected_host("registry", REGISTRY_NUMBER), f"192.0.2.{REGISTRY_NUMBER}")
+        servers.set_service_environment(builder.ENVIRONMENT | {"STEERSMAN_REGISTRY_MIRROR": mirror})
+        if self.authority:
+            servers.files["/etc/resolv.conf"] = f"nameserver {lets_encrypt.ADDRESS}"
+            servers.files["/etc/ssl/certs/ca-certificates.crt"] = self.authority.roots.read_text()
+        return servers
+
+    def start_registry(self, host: Host, address: str) -> str:
+        serve = (Path(stock_registry.__file__), self.options.output.parent / "stock-registry", str(REGISTRY_PORT))
+        host.start_until("listening", "registry", sys.executable, "-B", *serve, address)
+        return f"http://{address}:{REGISTRY_PORT}"
 
     def number(self, name: str | None) -> int:
         return self.names.index(name) + 1
@@ -95,12 +131,9 @@ class Terminal:
         host.overlay_etc()
         if name is None:
             self.as_user = host.add_user()
-        serve = (Path(stock_registry.__file__), self.options.output.parent / "stock-registry", str(REGISTRY_PORT))
-        host.start_until("listening", "registry", sys.executable, "-B", *serve)
-        host.environment["STEERSMAN_REGISTRY_MIRROR"] = f"http://127.0.0.1:{REGISTRY_PORT}"
+        host.environment["STEERSMAN_REGISTRY_MIRROR"] = self.start_registry(host, "127.0.0.1")
         host.environment["PATH"] = f"{self.programs}:{self.options.steer.parent}:{os.environ['PATH']}"
-        if self.has_builder:
-            builder.install(host, self.programs, f"127.0.0.1:{REGISTRY_PORT}")
+        builder.use_built_in(host)
         if self.has_alertmanager:
             alertmanager.announce(host)
         if self.authority:
@@ -115,6 +148,8 @@ class Terminal:
         if command.host not in self.hosts:
             self.hosts[command.host] = self.add_host(command.host)
         host = self.hosts[command.host]
+        if self.servers:
+            self.servers.start_those_in(command.line)
         save = f"unset HOME; export PWD; export -p > '{self.session}'"
         script = f". '{self.session}'; cd \"$PWD\"\n{command.line}\n{save}"
         words = host.command(*(() if command.host else self.as_user), "bash", "-c", script)
@@ -124,11 +159,11 @@ class Terminal:
                 words, env=host.environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output
             )
             try:
-                process.wait(TIMEOUT)
+                process.wait(self.timeout)
                 remark = ""
             except subprocess.TimeoutExpired:
                 process.kill()
-                remark = f"(no end within {TIMEOUT} s)\n"
+                remark = f"(no end within {self.timeout} s)\n"
             output.seek(0)
             return LOG_LINE.sub("", output.read()) + remark
 
@@ -141,7 +176,8 @@ class Terminal:
 
     def play(self, command: Command) -> bool:
         """Runs a command until it prints what the guide shows. Reports another output."""
-        deadline = time.monotonic() + (self.options.patience if READS.match(command.line) else 0)
+        patience = self.options.patience * self.timeout / TIMEOUT
+        deadline = time.monotonic() + (patience if READS.match(command.line) else 0)
         while not transcript.matches(command.output, output := self.run(command)):
             if time.monotonic() > deadline:
                 print(
@@ -171,6 +207,9 @@ def play(page: Path, options: argparse.Namespace) -> bool:
 
 def passes(page: Path, options: argparse.Namespace) -> bool:
     """Plays a guide in an enclosure, which ends all that the guide has started, and prints the result."""
+    if first_emulated_server(transcript.read(page.read_text())):
+        # The enclosure has no network.
+        debian(options)
     start = time.monotonic()
     if child := os.fork():
         has_passed = os.waitpid(child, 0)[1] == 0
@@ -187,6 +226,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--keep-going", action="store_true", help="go on after a command with another output")
     parser.add_argument("--patience", type=int, default=PATIENCE, help="seconds for which a read is repeated")
     parser.add_argument("--steer", type=Path, required=True, help="the binary, instead of a build")
+    parser.add_argument("--released", type=Path, help=argparse.SUPPRESS)
     parser.add_argument("--output", type=Path, required=True, help=argparse.SUPPRESS)
     return parser.parse_args()
 

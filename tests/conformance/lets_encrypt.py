@@ -13,12 +13,15 @@ import nginx
 from cluster import Host, Word, wait
 from stock_images import LIBRARIES
 
-# A guide gets the stand-in by this flag or setting.
-REQUEST = re.compile(r'acme-directory[ ="]+letsencrypt')
+# A guide gets the stand-in by this flag or setting, or by the command that turns it on.
+REQUEST = re.compile(r'acme-directory[ ="]+letsencrypt|steer environment init')
 # The last part of the address of the stand-in.
 NUMBER = 53
 ADDRESS = f"192.0.2.{NUMBER}"
 AUTHORITY = "acme-v02.api.letsencrypt.org"
+# `object_store.py` uses the authority's own certificate, so that the hosts trust it too.
+OBJECT_STORE = "s3.example.com"
+OBJECT_STORE_NUMBER = 54
 # The hosts have this key for dynamic updates, as if the reader had copied it from the name server.
 KEY_FILE = "/etc/steersman/acme.key"
 ZONE = f"$TTL 60\n@ SOA ns1 admin 1 60 60 60 60\n@ NS ns1\nns1 A {ADDRESS}\n"
@@ -67,14 +70,15 @@ class LetsEncrypt:
         key = self.host.run("env", libraries, bind / "usr/sbin/tsig-keygen", "acme")
         (self.directory / "acme.key").write_text(key)
         (self.directory / "authority.zone").write_text(f"{ZONE}{AUTHORITY}. A {ADDRESS}\n")
-        (self.directory / "example.zone").write_text(f"{ZONE}@ A {site}\n* A {site}\n")
+        records = f"@ A {site}\n* A {site}\n{OBJECT_STORE}. A 192.0.2.{OBJECT_STORE_NUMBER}\n"
+        (self.directory / "example.zone").write_text(ZONE + records)
         (self.directory / "named.conf").write_text(NAMED_SETTINGS)
         named = self.in_directory(libraries, bind / "usr/sbin/named", "-g", "-n", "1", "-c", "named.conf")
         self.host.start_until(" running\n", "named", *named)
 
     def start_authority(self) -> None:
         create = ("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", f"/CN={AUTHORITY}")
-        names = ("-addext", f"subjectAltName=DNS:{AUTHORITY},IP:127.0.0.1")
+        names = ("-addext", f"subjectAltName=DNS:{AUTHORITY},DNS:{OBJECT_STORE},IP:127.0.0.1")
         files = ("-keyout", "authority.key", "-out", "authority.crt")
         subprocess.run([*create, *names, *files], cwd=self.directory, check=True, capture_output=True)
         (self.directory / "pebble.json").write_text(json.dumps({"pebble": PEBBLE_SETTINGS}))

@@ -1,9 +1,13 @@
-"""A mirror of Docker Hub that has the stock images. As a script, it serves them: `stock_registry.py DIRECTORY PORT`."""
+"""A mirror of Docker Hub that has the stock images.
+
+As a script, it serves them: `stock_registry.py DIRECTORY PORT [ADDRESS]`.
+"""
 
 import sys
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
+import builder
 import stock_images
 from oci import MEDIA_TYPE, Registry, layer
 
@@ -16,7 +20,7 @@ def fill(directory: Path) -> None:
         return
     unfinished = directory.with_suffix(".new")
     base = stock_images.base_layer()
-    for name, make in stock_images.STOCK.items():
+    for name, make in (stock_images.STOCK | {builder.IMAGE: builder.image}).items():
         image = make()
         config = {"Env": [f"PATH={stock_images.PATH}"]} | image.config
         files = image.files | (WELCOME if name.startswith("nginx:") else {})
@@ -49,6 +53,6 @@ class Handler(BaseHTTPRequestHandler):
 
 
 if __name__ == "__main__":
-    server = ThreadingHTTPServer(("127.0.0.1", int(sys.argv[2])), Handler)
+    server = ThreadingHTTPServer((sys.argv[3] if len(sys.argv) > 3 else "127.0.0.1", int(sys.argv[2])), Handler)
     print("listening", flush=True)
     server.serve_forever()

@@ -206,8 +206,9 @@ impl HttpTransport {
         if code.is_client_error() || code.is_server_error() {
             let mut status = StatusError::parse(code, &read_body(response).await.map_err(AttemptError::ResponseLost)?);
             if let (401, Some(name), Some(_)) = (status.code, &self.environment, &self.connector().ssh_destination) {
-                status.message +=
-                    &format!(". If you administer the server, `steer environment init {name}` renews them");
+                status.message += &format!(
+                    ". If you administer the server, renew your credentials with `steer environment init {name}`"
+                );
             }
             return Err(AttemptError::Status(status));
         }

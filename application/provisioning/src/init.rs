@@ -205,9 +205,8 @@ impl<'a> Setup<'a> {
         let has_changed = service::configure(&mut plan, machine, &settings);
         if settings.get("acme-directory") != machine.settings.get("acme-directory")
             && settings.get("acme-directory").is_some()
-            && let Some(step) = plan.0.last_mut()
         {
-            step.summary.push_str(". This accepts the certificate authority's terms of service");
+            plan.explain(["This accepts the certificate authority's terms of service.".to_owned()]);
         }
         // The firewall of an existing cluster is how its owner wants it, unless an option says otherwise.
         if machine.is_new() || options.has_public_api {
@@ -268,7 +267,7 @@ mod tests {
     #[tokio::test]
     async fn an_existing_cluster_is_neither_reinstalled_nor_restarted() {
         let plan = plan(&format!("state=ufw\n{SERVER}"), new_environment(), options()).await.unwrap();
-        for word in ["install", "set in", "start", "ufw"] {
+        for word in ["install", "update", "start", "ufw"] {
             assert!(!plan.contains(word), "{plan}");
         }
     }

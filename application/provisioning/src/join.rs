@@ -200,7 +200,8 @@ mod tests {
     #[tokio::test]
     async fn the_api_opens_only_to_the_clusters_machines() {
         let plan = plan(&format!("state=ufw\n{SERVER}"), EMPTY, Role::Node).await.unwrap();
-        assert!(plan.contains("api-allow-from = 203.0.113.1,203.0.113.2; listen = 0.0.0.0:6443"), "{plan}");
+        assert!(plan.contains("api-allow-from = 203.0.113.1,203.0.113.2\n"), "{plan}");
+        assert!(plan.contains("listen = 0.0.0.0:6443"), "{plan}");
         assert!(plan.contains("allow TCP ports 6443,6450 from 203.0.113.2 in ufw"), "{plan}");
         assert!(plan.contains("join the cluster as the node debian-2"), "{plan}");
     }

@@ -66,6 +66,8 @@ pub(crate) struct Step<'a> {
     pub(crate) machine: &'a Machine,
     /// What the step does, as an imperative.
     pub(crate) summary: String,
+    /// Further lines for the printed plan.
+    pub(crate) details: Vec<String>,
     pub(crate) action: Action<'a>,
 }
 
@@ -74,7 +76,14 @@ pub(crate) struct Plan<'a>(pub(crate) Vec<Step<'a>>);
 
 impl<'a> Plan<'a> {
     pub(crate) fn add(&mut self, machine: &'a Machine, summary: impl Into<String>, action: Action<'a>) {
-        self.0.push(Step { machine, summary: summary.into(), action });
+        self.0.push(Step { machine, summary: summary.into(), details: Vec::new(), action });
+    }
+
+    /// Adds details to the last step.
+    pub(crate) fn explain(&mut self, details: impl IntoIterator<Item = String>) {
+        if let Some(step) = self.0.last_mut() {
+            step.details.extend(details);
+        }
     }
 
     pub(crate) fn script(&mut self, machine: &'a Machine, summary: impl Into<String>, script: Script) {
@@ -91,6 +100,7 @@ impl<'a> Plan<'a> {
                 lines.push(format!("  {current}"));
             }
             lines.push(format!("  {:>3}. {}", index + 1, step.summary));
+            lines.extend(step.details.iter().map(|line| format!("         {line}")));
         }
         lines
     }

@@ -38,11 +38,12 @@ pub(crate) fn start(role: Role) -> Script {
 /// Adds a step that writes the settings, unless the machine already has them. Returns whether it did.
 pub(crate) fn configure<'a>(plan: &mut Plan<'a>, machine: &'a Machine, settings: &Settings) -> bool {
     let changes = settings.changes_from(&machine.settings);
-    if !changes.is_empty() {
-        let summary = format!("set in {}: {}", settings::PATH, changes.join("; "));
-        plan.script(machine, summary, write_settings(settings, true));
+    if changes.is_empty() {
+        return false;
     }
-    !changes.is_empty()
+    plan.script(machine, format!("update {}", settings::PATH), write_settings(settings, true));
+    plan.explain(changes);
+    true
 }
 
 /// Adds a step that starts or restarts the service, if that is needed.

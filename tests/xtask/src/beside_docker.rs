@@ -25,7 +25,7 @@ pub(crate) fn beside_docker(task: &str, options: &[&str]) -> Result<()> {
     script.envs(TestTool::Images.fetch()?);
     if task == "compose-builds" {
         script.envs(TestTool::BuildKit.fetch()?);
-        script.env("STEERSMAN_BUILDX", conda::programs("docker-buildx", &["docker-buildx"])?);
+        script.env("STEERSMAN_BUILDX", conda::programs("docker-buildx", &["docker-buildx=0.34.1"])?);
     }
     if !options.contains(&"--steer") {
         script.arg("--steer").arg(build_steer(&[])?);

@@ -60,7 +60,7 @@ pub(crate) fn play(options: &[&str]) -> Result<()> {
     script.env("PATH", std::env::join_paths(path)?);
     script.env("STEERSMAN_ALERTMANAGER", with_libraries("prometheus-alertmanager")?);
     script.env("STEERSMAN_MMDEBSTRAP", with_libraries("mmdebstrap")?).env("STEERSMAN_QEMU", qemu(Arch::X86_64)?);
-    script.env("STEERSMAN_SEAWEEDFS", conda::seaweedfs()?);
+    script.env("STEERSMAN_RCLONE", conda::programs("rclone", &["rclone=1"])?);
     for tool in [TestTool::Bind, TestTool::BuildKit, TestTool::Images, TestTool::Pebble] {
         script.envs(tool.fetch()?);
     }

@@ -108,7 +108,10 @@ impl BuiltInBuilder {
         match client.build(&id, &context_key, &request.build, request.secrets.clone(), &surroundings).await {
             Ok(image) => Ok(Built { client, image }),
             Err(error @ BuildError::Connection(_)) => Err(self.pod.failure().await.unwrap_or_else(|| error.into())),
-            Err(error) => Err(surroundings.failure().unwrap_or_else(|| error.into())),
+            Err(error) => match surroundings.failure() {
+                Some(failed_pull) => Err(failed_pull),
+                None => Err(self.pod.explain(error).await),
+            },
         }
     }
 

@@ -24,9 +24,9 @@ async fn choose_builder(host: &Host, images: &dyn NodeImages) -> Result<Choice> 
         return Ok(Choice::Builder(installed));
     }
     match images.built_in_builder().await {
-        Err(Error::Unsupported(reason)) if !is_required => {
-            Ok(Choice::None(format!("no builder is installed, and {reason}. Or install docker, podman or buildah")))
-        }
+        Err(Error::Unsupported(reason)) if !is_required => Ok(Choice::None(format!(
+            "no builder is installed, and {reason}. You can also install docker, podman or buildah"
+        ))),
         built_in => built_in.map(Choice::Builder),
     }
 }
@@ -296,7 +296,7 @@ fn without_builder(
     if earlier.is_none() && project.services[service].image.is_none() {
         let name = image_name(project, service);
         return Err(Error::Unsupported(format!(
-            "{reason}, or build it on another machine and run `steer image load --name {name} FILE`"
+            "{reason}, or build the image on another machine and run `steer image load --name {name} FILE`"
         )));
     }
     warn_of_fallback(host, project, service, earlier.as_ref(), reason);

@@ -109,18 +109,25 @@ fn a_project_is_built_without_an_installed_builder() {
     has(&progress(&project, "compose build"), "image shop-web unchanged");
 }
 
-#[test]
-#[ignore = "needs root"]
-fn the_builder_needs_no_root() {
+/// Runs `steer compose up` as an ordinary user, after a shell command that prepares the host.
+fn up_without_root(setup: &str, check: impl FnOnce(&Project, &str)) {
     publish_builder();
-    let setup = format!("{}; export STEERSMAN_BUILDER_IMAGE=buildkit:1", rootless::RANGES);
-    let (up, _k, wrapper) = rootless::cluster(&setup);
+    let (up, _k, wrapper) = rootless::cluster(&format!("{setup}; export STEERSMAN_BUILDER_IMAGE=buildkit:1"));
     let project = shop(&up);
     let mut steer = Command::new(wrapper.path().join("steer"));
     steer.args(["compose", "up", "-d"]).env("STEER_BUILDER", "built-in").env("KUBECONFIG", up.kubeconfig());
     let output = steer.env("HOME", project.path()).env("CHECKOUT", project.path()).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    project.wait_in("web", "cat /result; stat -c %u /result", "hello tea+secret 1\n70");
+    check(&project, &String::from_utf8_lossy(&output.stderr));
+}
+
+#[test]
+#[ignore = "needs root"]
+fn the_builder_needs_subordinate_ids_but_no_root() {
+    up_without_root(rootless::RANGES, |project, messages| {
+        has(messages, "image shop-web loaded");
+        project.wait_in("web", "cat /result; stat -c %u /result", "hello tea+secret 1\n70");
+    });
+    up_without_root("true", |_, messages| has(messages, "give this user a range in /etc/subuid"));
 }
 
 /// Returns a project whose commands use a new grant for a namespace.

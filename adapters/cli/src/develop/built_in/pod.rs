@@ -5,10 +5,13 @@ use crate::container_streams::{RESULT, STDIN, STDOUT};
 use crate::out;
 use anyhow::{Context as _, anyhow, bail};
 use serde_json::Value;
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::builders::{BuilderStatus, NAMESPACE};
-use steersman_buildkit::Client;
-use steersman_projects::{Error, Result};
+use steersman_buildkit::{BuildError, Client};
+use steersman_domain::Node;
+use steersman_domain::meta::condition;
+use steersman_projects::{Error, Result, typed};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::time::{Instant, sleep};
 
@@ -19,6 +22,8 @@ const SILENT_WAIT: Duration = Duration::from_secs(1);
 const START_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// How long a node may take to report why the builder has stopped.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How BuildKit reports a step that got SIGKILL.
+const KILLED: &str = "exit code: 137";
 /// The size of a WebSocket message.
 const CHUNK_BYTES: usize = 32 << 10;
 
@@ -87,6 +92,23 @@ impl BuilderPod {
         Ok(Client::connect(inner).await?)
     }
 
+    /// Adds a likely cause to a failed build's error, if the builder's limits suggest one.
+    pub(super) async fn explain(&self, error: BuildError) -> anyhow::Error {
+        let message = error.to_string();
+        if message.ends_with(KILLED) {
+            return anyhow!("{message}. If it ran out of memory, raise the server's --builder-memory");
+        }
+        if message.contains("exit code") || message.contains("invalid argument") {
+            // Tenants cannot list nodes.
+            let nodes = self.api.list(&ApiRequest::get("/api/v1/nodes")).await.unwrap_or_default();
+            let remedies: Option<Vec<String>> = nodes.iter().map(single_user_remedy).collect();
+            if let Some(remedy) = remedies.unwrap_or_default().first() {
+                return anyhow!("{message}. Most builds fail on this node, because {remedy}");
+            }
+        }
+        error.into()
+    }
+
     /// Returns why the builder has stopped, if the cluster knows.
     pub(super) async fn failure(&self) -> Option<anyhow::Error> {
         let deadline = Instant::now() + REPORT_TIMEOUT;
@@ -98,6 +120,13 @@ impl BuilderPod {
         }
         None
     }
+}
+
+/// Returns what a node lacks, if it can give its containers only one user.
+fn single_user_remedy(node: &Value) -> Option<String> {
+    let node: Arc<Node> = typed::resource(node);
+    let users = condition(&node.status.conditions, "ContainerUsers").filter(|users| !users.is_true())?;
+    Some(users.message.to_string())
 }
 
 /// Connects a stream to the standard input and output of a command, until either side ends.
