@@ -107,9 +107,21 @@ fn parse_address(text: &str) -> Result<IpAddr, String> {
 pub(crate) fn save(environment: &Environment) -> anyhow::Result<()> {
     let path = nearest_file()?.unwrap_or_else(|| FILE.into());
     let earlier = if path.exists() { host::read_text(&path)? } else { String::new() };
-    let text = edited(&earlier, environment).with_context(|| format!("in {}", path.display()))?;
+    let text = edited_with_siblings(&earlier, environment).with_context(|| format!("in {}", path.display()))?;
     let file = Replacement::new(&follow_links(&path), Durability::Content).with_default_permissions();
     file.write(text.as_bytes()).with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// Also gives the cluster's new machines to the other environments on it.
+fn edited_with_siblings(text: &str, environment: &Environment) -> anyhow::Result<String> {
+    let (own, mut siblings): (Vec<_>, Vec<_>) = parse(text)?.into_iter().partition(|it| it.name == environment.name);
+    siblings
+        .retain(|other| own.iter().any(|own| !own.servers.is_empty() && is_same_server(&own.server, &other.server)));
+    let mut text = edited(text, environment)?;
+    for Environment { name, namespace, builds_in_cluster, .. } in siblings {
+        text = edited(&text, &Environment { name, namespace, builds_in_cluster, ..environment.clone() })?;
+    }
+    Ok(text)
 }
 
 fn edited(text: &str, environment: &Environment) -> anyhow::Result<String> {
@@ -201,6 +213,18 @@ mod tests {
         let all = parse(&format!("{PRODUCTION}variables = {{ HOST = 'shop.example', WORKERS = 4, DEBUG = false }}"));
         let values: Vec<String> = all.expect("valid").remove(0).variables.into_values().collect();
         assert_eq!(values, ["false", "shop.example", "4"]);
+    }
+
+    #[test]
+    fn environments_on_one_cluster_move_together() {
+        let table =
+            |name, host| format!("[{name}]\nserver = 'https://{host}'\nnamespace = '{name}'\nservers = ['{host}']\n");
+        let text = table("a", "old") + &table("b", "old") + &table("c", "other");
+        let old = parse(&text).expect("valid").remove(0);
+        let moved = Environment { server: "https://new".into(), servers: vec!["new".into()], ..old };
+        let all = parse(&edited_with_siblings(&text, &moved).expect("valid")).expect("valid");
+        let places = Vec::from_iter(all.iter().map(|it| format!("{} {} {}", it.namespace, it.server, it.servers[0])));
+        assert_eq!(places, ["a https://new new", "b https://new new", "c https://other other"]);
     }
 
     #[test]

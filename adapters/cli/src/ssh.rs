@@ -29,6 +29,7 @@ const OPTIONS: [&str; 6] = [
     "-oRemoteCommand=none",
     "-oClearAllForwardings=yes",
 ];
+const NO_ANSWER: [&str; 4] = ["timed out", "No route to host", "Host is down", "Could not resolve hostname"];
 /// How long the shared connection counts as open without asking `ssh` again.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -36,7 +37,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) fn parse_destination(text: &str) -> Result<String, String> {
     let is_allowed = |char: char| char.is_alphanumeric() || "@.-_:/[]%+".contains(char);
     let host = text.rsplit(['@', '/']).next().unwrap_or_default();
-    if host.is_empty() || text.starts_with('-') || host.starts_with('-') || !text.chars().all(is_allowed) {
+    let has_port = host.matches(':').count() == 1 && !text.starts_with("ssh://");
+    if host.is_empty() || has_port || text.starts_with('-') || host.starts_with('-') || !text.chars().all(is_allowed) {
         return Err(format!("{text:?} is not an SSH destination: write HOST, USER@HOST or ssh://USER@HOST:PORT"));
     }
     Ok(text.to_owned())
@@ -100,7 +102,9 @@ impl Ssh {
             let status = command.stdout(Stdio::null()).stderr(errors.try_clone()?).status().await.context(missing)?;
             let mut message = Vec::new();
             errors.rewind().and_then(|()| errors.read_to_end(&mut message))?;
-            ensure!(status.success(), "ssh {} failed: {}", self.destination, String::from_utf8_lossy(&message).trim());
+            if !status.success() {
+                return Err(login_error(&self.destination, String::from_utf8_lossy(&message).trim()));
+            }
         }
         *self.checked.lock() = Some(Instant::now());
         Ok(())
@@ -113,6 +117,14 @@ impl Ssh {
         let hostname = config.lines().find_map(|line| line.strip_prefix("hostname "));
         Ok(hostname.context("`ssh -G` did not print a hostname")?.to_owned())
     }
+}
+
+/// Returns `NotFound` if nothing answered. `ssh` has one exit code for all failures, so only its message tells.
+fn login_error(destination: &str, message: &str) -> anyhow::Error {
+    let text = format!("ssh {destination} failed: {message}");
+    // A busy machine can time out after it has accepted the connection.
+    let is_silent = NO_ANSWER.iter().any(|cause| message.contains(cause)) && !message.contains("banner exchange");
+    if is_silent { steersman_projects::Error::NotFound(text).into() } else { anyhow::Error::msg(text) }
 }
 
 fn lock(path: &Path) -> io::Result<File> {
@@ -146,11 +158,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_a_machine_that_does_not_answer_counts_as_missing() {
+        for (message, is_missing) in [
+            ("ssh: connect to host a port 22: Connection timed out", true),
+            ("ssh: connect to host a port 22: Connection refused", false),
+            ("Connection timed out during banner exchange", false),
+            ("root@a: Permission denied (publickey).", false),
+        ] {
+            assert_eq!(login_error("a", message).is::<steersman_projects::Error>(), is_missing, "{message}");
+        }
+    }
+
+    #[test]
     fn a_destination_cannot_smuggle_in_an_option_or_a_command() {
         for good in ["shop", "root@203.0.113.7", "ssh://ann@[2001:db8::1]:2222", "ann@corp.example@bastion"] {
             assert_eq!(parse_destination(good).as_deref(), Ok(good));
         }
-        for bad in ["", "root@", "-oProxyCommand=id", "root@-oProxyCommand", "a b", "$(id)", "a;id", "a\nb"] {
+        for bad in
+            ["", "root@", "-oProxyCommand=id", "root@-oProxyCommand", "a b", "$(id)", "a;id", "a\nb", "root@a:22"]
+        {
             assert!(parse_destination(bad).is_err(), "{bad}");
         }
     }

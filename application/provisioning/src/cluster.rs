@@ -1,5 +1,6 @@
 //! What the provisioning steps read and change through the cluster's API.
 
+use crate::machine::Machine;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -68,12 +69,14 @@ async fn wait(api: &ApiClient, limit: Duration, problem: impl AsyncFn() -> Resul
     }
 }
 
-pub(crate) async fn wait_for_node(api: &ApiClient, name: &str) -> Result<()> {
+/// Waits until a machine's node is ready and, on a server, until it has caught up. Other servers may be down.
+pub(crate) async fn wait_for_node(api: &ApiClient, name: &str, machine: &Machine) -> Result<()> {
     let problem = async || {
         if !nodes(api).await?.iter().any(|node| node.metadata.name == name && node.is_ready()) {
             return Ok(Some(format!("node {name} is not ready")));
         }
-        Ok(servers(api).await?.iter().find_map(Server::problem))
+        let servers = servers(api).await?;
+        Ok(servers.iter().filter(|server| server.name == name || machine.runs(server)).find_map(Server::problem))
     };
     wait(api, NODE_TIMEOUT, problem).await
 }

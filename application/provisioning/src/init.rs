@@ -41,6 +41,15 @@ pub async fn init(
 ) -> Result<()> {
     let machine = provisioner.connect(&options.target.destination, Role::Server).await?;
     let addresses = Addresses::find(provisioner.host, &machine, &options.target).await?;
+    let is_on_this_cluster = |other: &&Environment| {
+        other.servers.contains(&machine.destination) || other.addresses.contains(&addresses.public.into())
+    };
+    if environment.server.is_empty()
+        && let Some(sibling) = others.iter().find(is_on_this_cluster)
+    {
+        let Environment { name, namespace, variables, .. } = environment;
+        environment = Environment { name, namespace, variables, ..sibling.clone() };
+    }
     check_ownership(provisioner, &machine, &addresses, &environment).await?;
     if environment.server.is_empty() {
         environment.server =
@@ -50,7 +59,7 @@ pub async fn init(
     let Environment { name, server, namespace, .. } = &environment;
     if let Some(other) = others.iter().find(|other| other.server == *server && other.namespace == *namespace) {
         return Err(Error::Refused(format!(
-            "environment {} already uses the namespace {namespace} on this cluster: add --namespace",
+            "environment {} already uses the namespace {namespace} on this cluster: choose another with --namespace",
             other.name
         )));
     }
@@ -270,6 +279,17 @@ mod tests {
         for word in ["install", "update", "start", "ufw"] {
             assert!(!plan.contains(word), "{plan}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_second_environment_on_a_cluster_needs_its_own_namespace() {
+        let others = [Environment { server: "https://first-server:6443".into(), ..environment(&["b", "a"], &[]) }];
+        let staging =
+            Environment { name: "staging".into(), namespace: others[0].namespace.clone(), ..new_environment() };
+        let workstation = FakeWorkstation::new(&[("a", SERVER)]);
+        let result =
+            workstation.dry_run(async |provisioner| init(provisioner, staging, &others, &options()).await).await;
+        assert!(result.unwrap_err().to_string().contains("choose another with --namespace"));
     }
 
     #[tokio::test]

@@ -47,7 +47,9 @@ impl Source {
             true => machine.run(&download(location, "install.sh"), &Input::None).await,
             false => files::read_file(host, &Path::new(location).join("install.sh")),
         };
-        let script = script.map_err(|error| error.context(format!("--from {location}")))?;
+        let script = script.map_err(|error| {
+            error.context(format!("--from {location} must have the packages that `cargo xtask dist` builds"))
+        })?;
         let version = script.lines().find_map(|line| line.strip_prefix("VERSION="));
         let version = version.filter(|version| semver::Version::parse(version).is_ok()).ok_or_else(|| {
             Error::Invalid(format!("the install.sh in {location} is not that of a Steersman release"))

@@ -4,6 +4,7 @@ use crate::facts::{Facts, SURVEY};
 use crate::ports::{Input, Shell};
 use crate::settings::{self, Role, Settings};
 use std::net::{IpAddr, Ipv4Addr};
+use steersman_projects::servers::Server;
 use steersman_projects::{Error, Result};
 
 /// Starts every script. sudo may leave `/usr/local/bin` out of `PATH`, and root may have a cluster of its own.
@@ -67,6 +68,11 @@ impl Machine {
         let configured = self.settings.get(self.role().address_key()).and_then(|text| text.parse().ok());
         let listen = Some(self.settings.listen().ip()).filter(|ip| !ip.is_loopback() && !ip.is_unspecified());
         configured.or(listen).or_else(|| self.facts.addresses.iter().copied().find(IpAddr::is_ipv4))
+    }
+
+    pub(crate) fn runs(&self, server: &Server) -> bool {
+        let urls = self.cluster_address().zip(server.address.as_ref());
+        urls.is_some_and(|(own, url)| url.starts_with(&format!("https://{own}:")))
     }
 
     /// Fails unless the machine has the role that the environment's file says.

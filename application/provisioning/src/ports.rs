@@ -46,7 +46,7 @@ pub struct Tunnel {
 /// The computer on which the command runs.
 #[async_trait::async_trait]
 pub trait Workstation: Send + Sync {
-    /// Logs in to a machine, and becomes root there.
+    /// Logs in to a machine, and becomes root there. The error is `NotFound` only if no machine answers at all.
     async fn connect(&self, destination: &str) -> Result<Box<dyn Shell>>;
 
     /// Opens and closes a TCP connection.

@@ -96,13 +96,20 @@ fn read_recovery_file(
 /// Two copies of a cluster would run its jobs twice, and prune each other's backups.
 async fn check_servers_are_lost(provisioner: &Provisioner<'_>, environment: &Environment, new: &Machine) -> Result<()> {
     for destination in environment.servers.iter().filter(|destination| **destination != new.destination) {
-        if let Ok(server) = provisioner.connect(destination, Role::Server).await
-            && server.facts.role == Some(Role::Server)
-        {
-            return Err(Error::Refused(format!(
-                "{destination} still has a cluster, whose data is newer than any backup. To replace one of several \
-                 servers, use `steer environment add-server`. To abandon that machine, power it off first"
-            )));
+        match provisioner.connect(destination, Role::Server).await {
+            Ok(server) if server.facts.role == Some(Role::Server) => {
+                return Err(Error::Refused(format!(
+                    "{destination} still has a cluster, whose data is newer than any backup. To replace one of several \
+                     servers, use `steer environment add-server`. To abandon that machine, power it off first"
+                )));
+            }
+            Ok(_) | Err(Error::NotFound(_)) => {}
+            Err(error) => {
+                return Err(Error::Refused(format!(
+                    "cannot tell whether {destination} still runs the cluster: {error:#}. If that address now belongs to \
+                     another machine, remove it from `servers` in steersman-environments.toml"
+                )));
+            }
         }
     }
     Ok(())
@@ -193,7 +200,7 @@ const WITHOUT_HINT: &str = "echo \"$report\" | grep -v '^start the server again'
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{EMPTY, FakeWorkstation, SERVER, environment};
+    use crate::testing::{EMPTY, FakeWorkstation, LOCKED, SERVER, environment};
 
     async fn plan(machines: &[(&str, &str)]) -> Result<String> {
         let workstation = FakeWorkstation::new(machines);
@@ -228,5 +235,7 @@ mod tests {
         assert!(error.contains("never overwrites"), "{error}");
         let error = plan(&[("a", SERVER), ("b", EMPTY)]).await.unwrap_err().to_string();
         assert!(error.contains("a still has a cluster"), "{error}");
+        let error = plan(&[("a", LOCKED), ("b", EMPTY)]).await.unwrap_err().to_string();
+        assert!(error.contains("cannot tell whether a still runs the cluster: sudo"), "{error}");
     }
 }

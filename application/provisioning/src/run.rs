@@ -44,11 +44,12 @@ impl Provisioner<'_> {
         let mut machines = Vec::new();
         for (destinations, role) in [(&environment.servers, Role::Server), (&environment.nodes, Role::Node)] {
             for destination in destinations {
-                let machine = self.connect(destination, role).await.map_err(|error| {
-                    error.context(format!(
-                        "this needs every machine of environment {name}. If {destination} is gone for good, remove it \
-                         from steersman-environments.toml"
-                    ))
+                let machine = self.connect(destination, role).await.map_err(|error| match error {
+                    Error::NotFound(cause) => Error::NotFound(format!(
+                        "{cause}. This command needs every machine of environment {name}: if {destination} is gone for \
+                         good, remove it from steersman-environments.toml"
+                    )),
+                    error => error,
                 })?;
                 machine.require_role()?;
                 machines.push(machine);
@@ -118,7 +119,7 @@ impl Provisioner<'_> {
             Action::CheckPublicPorts { address, ports } => self.check_public_ports(machine, *address, ports).await,
             Action::CheckLink(address) => check_link(machine, *address).await,
             Action::Join { server, settings } => self.join(machine, server, settings).await,
-            Action::WaitForNode(node) => cluster::wait_for_node(&api()?, node).await,
+            Action::WaitForNode(node) => cluster::wait_for_node(&api()?, node, machine).await,
             Action::WaitForPods(node) => {
                 // After a repeated command, the pods may have been running for a while.
                 let since = if machine.is_new() { machine.facts.now } else { Default::default() };

@@ -17,6 +17,9 @@ use steersman_projects::memory::{MemoryOutput, MemoryWorkspace};
 use steersman_projects::ports::{ByteStream, Transport};
 use steersman_projects::{ApiClient, Environment, Error, Host, Result};
 
+/// A machine that answers, but does not let the user become root.
+pub(crate) const LOCKED: &str = "locked";
+
 pub(crate) const EMPTY: &str = "system=Linux\narchitecture=x86_64\nhostname=Debian\nstate=systemd
 program=ip\nprogram=ss\nprogram=gzip\nprogram=bash\nprogram=apt-get\n---\n";
 pub(crate) const SERVER: &str = "system=Linux\narchitecture=x86_64\nhostname=debian\nstate=systemd
@@ -123,7 +126,10 @@ impl Transport for FakeWorkstation {
 #[async_trait::async_trait]
 impl Workstation for FakeWorkstation {
     async fn connect(&self, destination: &str) -> Result<Box<dyn Shell>> {
-        let facts = self.machines.get(destination).ok_or_else(|| Error::connection("no route to host"))?;
+        let facts = self.machines.get(destination).ok_or_else(|| Error::NotFound("no route to host".into()))?;
+        if facts == LOCKED {
+            return Err(Error::Refused("sudo needs a password".into()));
+        }
         Ok(Box::new(FakeShell(facts.clone())))
     }
 

@@ -87,7 +87,7 @@ async fn check_cluster(api: &ApiClient, environment: &Environment, machines: &[M
             let environment = &environment.name;
             return Err(Error::Refused(format!(
                 "node {name} would be left behind, because environment {environment} does not list its machine: run \
-                 `steer environment add-node {environment} DESTINATION` for it, or delete the node if it is gone"
+                 `steer environment add-node {environment} DESTINATION` or `add-server` for it, or delete the node if it is gone"
             )));
         }
     }
@@ -108,9 +108,7 @@ async fn check_cluster(api: &ApiClient, environment: &Environment, machines: &[M
 }
 
 fn is_leader(machine: &Machine, servers: &[Server]) -> bool {
-    let own = machine.cluster_address().map(|address| format!("https://{address}:")).unwrap_or_default();
-    let mut leaders = servers.iter().filter(|server| server.role == "leader");
-    leaders.any(|leader| leader.address.as_ref().is_some_and(|url| url.starts_with(&own)))
+    servers.iter().any(|server| server.role == "leader" && machine.runs(server))
 }
 
 fn check_version(machine: &Machine, wanted: &str, allows_downgrade: bool) -> Result<()> {

@@ -200,7 +200,10 @@ pub(crate) fn user_fingerprint(flags: &ClientFlags) -> anyhow::Result<u64> {
 /// Reads the kubeconfig that the flags and `KUBECONFIG` select.
 pub(super) fn load(flags: &ClientFlags) -> anyhow::Result<ResolvedConfig> {
     let (file, source) = merged(flags)?;
-    let access = file.resolve(flags.context.as_deref()).with_context(|| format!("in the kubeconfig {source}"))?;
+    let mut access = file.resolve(flags.context.as_deref()).with_context(|| format!("in the kubeconfig {source}"))?;
+    if let Some((tunnel, environment)) = access.tunnel.as_mut().zip(flags.environment.as_ref()) {
+        tunnel.add_fallbacks(&environment.servers);
+    }
     let namespace = flags.environment_namespace().unwrap_or_else(|| access.namespace.clone());
     let environment = flags.environment.as_ref().map(|environment| environment.name.clone());
     Ok(ResolvedConfig { source, namespace, environment, ..access })

@@ -25,6 +25,15 @@ impl SshTunnel {
         SshTunnel { destinations: vec![destination.to_owned()], address: (Ipv4Addr::LOCALHOST, port).into() }
     }
 
+    /// Appends the servers that a teammate has added since this tunnel was stored.
+    pub(super) fn add_fallbacks(&mut self, servers: &[String]) {
+        for server in servers {
+            if !self.destinations.contains(server) {
+                self.destinations.push(server.clone());
+            }
+        }
+    }
+
     /// Returns a kubeconfig in which the cluster at `server` uses this tunnel instead of any other addresses.
     pub(crate) fn add_to(&self, kubeconfig: &str, server: &str) -> anyhow::Result<String> {
         // The parser's error could quote a key.

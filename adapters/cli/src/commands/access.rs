@@ -192,7 +192,7 @@ impl Grant {
         if api.is_tunnelled() {
             let Err(error) = check_direct(&self.scope.target.client, url).await else { return Ok(None) };
             let remedy = "open it with `steer environment init NAME --public-api`";
-            ensure!(!self.remote, "the API is only reachable through SSH ({error:#}): {remedy}");
+            ensure!(!self.remote, "the API is only reachable through SSH ({error:#}): leave out --remote, or {remedy}");
             return Ok(Some(format!(
                 "note: the API is only reachable through SSH: use this kubeconfig with `steer environment add NAME FILE \
                  --ssh USER@HOST`, or {remedy}"

@@ -221,6 +221,7 @@ fn summary(group: &Group) -> String {
 mod tests {
     use super::*;
     use serde_json::Value;
+    use steersman_domain::views::decode;
 
     fn summary(group: &Value) -> String {
         super::summary(&decode(group))

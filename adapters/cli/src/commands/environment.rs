@@ -37,7 +37,7 @@ pub enum EnvironmentCommand {
 pub struct Add {
     /// Name of the environment, such as `staging` or `production`
     name: String,
-    /// Kubeconfig for the environment's cluster, as printed by `steer access grant --remote`. It is copied to your
+    /// Kubeconfig for the environment's cluster, as printed by `steer access grant`. It is copied to your
     /// configuration directory, outside the project
     #[arg(value_name = "KUBECONFIG")]
     file: PathBuf,
@@ -99,8 +99,10 @@ async fn add(arguments: Add) -> anyhow::Result<()> {
     }
     let pods = format!("/api/v1/namespaces/{namespace}/pods");
     let stored = workstation::store_credentials(&environment, kubeconfig.as_bytes(), &pods).await;
-    let stored =
-        stored.with_context(|| format!("cannot access the cluster with {source}, so no credentials were stored"))?;
+    let may_be_private = arguments.ssh.is_none() && !environment.servers.is_empty();
+    let hint = if may_be_private { " (if its API is private, add --ssh USER@HOST)" } else { "" };
+    let stored = stored
+        .with_context(|| format!("cannot access the cluster with {source}{hint}, so no credentials were stored"))?;
     if known.is_none() {
         environments::save(&environment)?;
         out::println(format!("added environment {name} to {FILE}: namespace {namespace} on {server}"))?;

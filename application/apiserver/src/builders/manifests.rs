@@ -96,8 +96,12 @@ pub(super) fn pod(name: &str, owner: Option<&ObjectMeta>, settings: &BuilderSett
     owned(object(Kind::Pod, pod), owner)
 }
 
+pub(super) fn is_trusted(node: &Node) -> bool {
+    node.metadata.labels.get(TRUST_LABEL).is_some_and(|trust| trust == TRUSTED)
+}
+
 fn smallest_memory(nodes: &[&Node]) -> Option<u64> {
-    let trusted = nodes.iter().filter(|node| node.metadata.labels.get(TRUST_LABEL).is_some_and(|it| it == TRUSTED));
+    let trusted = nodes.iter().filter(|node| is_trusted(node));
     trusted.filter_map(|node| u64::try_from(node.status.allocatable.get("memory")?.value()).ok()).min()
 }
 

@@ -95,6 +95,10 @@ impl Builder {
             self.create_pod(namespace, settings).await?;
             return Ok(BuilderStatus::Starting("creating its pod".into()));
         };
+        if self.should_leave_node(&pod).await? {
+            self.remove_cache(&claim).await?;
+            return Ok(BuilderStatus::Starting(format!("moving off node {}, which is not ready", pod.spec.node_name)));
+        }
         Ok(match steps::for_pod(&pod, self.api.now()) {
             PodStep::Connect if self.keep_alive().await => BuilderStatus::Ready,
             PodStep::Connect => BuilderStatus::Starting("starting BuildKit".into()),
@@ -142,6 +146,12 @@ impl Builder {
         Ok((node_of(&pod)?.clone(), NodeRequest::Pod { key, stream }))
     }
 
+    async fn should_leave_node(&self, pod: &Pod) -> Result<bool, ApiError> {
+        let listed = self.list(Scope::kind(Kind::Node)).await?;
+        let nodes: Vec<&Node> = listed.iter().filter_map(|stored| stored.typed::<Node>()).map(|node| &**node).collect();
+        Ok(steps::should_leave_node(pod, &nodes))
+    }
+
     async fn keep_alive(&self) -> bool {
         let Ok((node, request)) = self.command(&["sh", "-c", KEEP_ALIVE], false).await else { return false };
         let Ok(mut stream) = self.api.dial(&node, &request).await else { return false };
@@ -185,7 +195,10 @@ impl Builder {
     async fn remove_cache(&self, claim: &Stored) -> Result<(), ApiError> {
         let claim = claim.object.meta();
         if let Some(pod) = self.find(&Key::new(Kind::Pod, NAMESPACE, &claim.name)).await? {
-            self.delete(Kind::Pod, pod.object.meta()).await?;
+            // Its node may never confirm that it has stopped. The next pod gets another volume, so both can run.
+            let uid = Some(pod.object.meta().uid.clone());
+            let options = DeleteOptions { uid, grace_period_seconds: Some(0), ..DeleteOptions::default() };
+            ignore_race(self.api.delete(&Key::new(Kind::Pod, NAMESPACE, &claim.name), &options).await)?;
         }
         self.delete(Kind::PersistentVolumeClaim, claim).await
     }

@@ -1,8 +1,9 @@
 //! Decides what to do about a builder's cache and pod when someone asks for the builder.
 
+use super::manifests::is_trusted;
 use std::time::Duration;
 use steersman_domain::meta::condition;
-use steersman_domain::{ObjectMeta, Pod, Time};
+use steersman_domain::{Node, ObjectMeta, Pod, Time};
 
 /// The longest time between a project's first build and the creation of its namespace.
 const ADOPTION_PERIOD: Duration = Duration::from_secs(3600);
@@ -38,6 +39,13 @@ pub(super) enum PodStep {
     /// The pod has stopped because it was idle, or was evicted.
     Replace,
     Fail(String),
+}
+
+/// Returns whether the builder should give up its cache, because its node is down and another one could run it.
+pub(super) fn should_leave_node(pod: &Pod, nodes: &[&Node]) -> bool {
+    let own = &pod.spec.node_name;
+    let mut ready = nodes.iter().filter(|node| node.is_ready());
+    !own.is_empty() && !ready.clone().any(|node| node.metadata.name == *own) && ready.any(|node| is_trusted(node))
 }
 
 pub(super) fn for_pod(pod: &Pod, now: Time) -> PodStep {
@@ -95,6 +103,23 @@ mod tests {
     fn metadata(minute: i64, mut fields: Value) -> ObjectMeta {
         fields["creationTimestamp"] = Time::from_secs(minute * MINUTE).to_string().into();
         from_value(&fields).unwrap()
+    }
+
+    #[test]
+    fn a_builder_leaves_a_lost_node_only_for_a_trusted_one() {
+        let node = |name: &str, ready: &str, trust: &str| -> Node {
+            let metadata = json!({"name": name, "labels": {steersman_application::image_sharing::TRUST_LABEL: trust}});
+            let status = json!({"conditions": [{"type": "Ready", "status": ready}]});
+            from_value(&json!({"metadata": metadata, "status": status})).unwrap()
+        };
+        let pod: Pod = from_value(&json!({"spec": {"nodeName": "a"}})).unwrap();
+        for (own, other, should_leave) in
+            [("True", "trusted", false), ("Unknown", "trusted", true), ("Unknown", "ignored", false)]
+        {
+            let nodes = [&node("a", own, "trusted"), &node("b", "True", other)];
+            assert_eq!(should_leave_node(&pod, &nodes), should_leave, "{own} {other}");
+        }
+        assert!(!should_leave_node(&Pod::default(), &[&node("b", "True", "trusted")]));
     }
 
     #[test]

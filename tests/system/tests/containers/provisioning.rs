@@ -7,10 +7,11 @@ use crate::registry::Registry;
 use crate::{TIMEOUT, has};
 use machine::Machine;
 use std::path::Path;
-use steersman_tests::netns::{Lan, enable_ufw, nft};
+use steersman_tests::netns::{Lan, enable_ufw, ip, nft};
 use steersman_tests::process::write_script;
 use steersman_tests::steer::binary;
 use steersman_tests::wait::eventually;
+use tempfile::TempDir;
 
 const SERVER: &str = "10.214.8.2";
 const NODE: &str = "10.214.8.3";
@@ -64,6 +65,25 @@ impl Laptop {
     }
 }
 
+/// Returns a shared directory, a laptop with the project, and three bare machines whose services get some variables.
+fn boot(lan: &Lan, hostname: &str, variables: &str) -> (TempDir, Laptop, [Machine; 3]) {
+    let shared = tempfile::tempdir().unwrap();
+    let systemctl = include_str!("provisioning/systemctl.sh").replace("@ENVIRONMENT@", variables);
+    write_script(&shared.path().join("systemctl"), &systemctl);
+    let [laptop, machines @ ..] = [0, 1, 2, 3].map(|host| Machine::boot(lan, host, hostname, shared.path()));
+    laptop.ok(&format!("install {} /usr/local/bin/steer", binary().display()));
+    laptop.ok(&format!("mkdir shop; echo '{COMPOSE_FILE}' > shop/compose.yaml"));
+    laptop.ok(r"printf 'FROM busybox:1\nRUN mkdir /site && echo Tea > /site/index.html' > shop/Dockerfile");
+    (shared, Laptop(laptop), machines)
+}
+
+fn cut_power(lan: &Lan, server: Machine) {
+    drop(server);
+    lan.on(1, || ip(&["link", "set", "lan", "down"]));
+    // Otherwise, each connection would wait for its timeout.
+    lan.on(0, || ip(&["route", "add", "unreachable", SERVER]));
+}
+
 fn check_init(lan: &Lan, laptop: &Laptop, server: &Machine, shared: &Path) {
     let init = format!(
         "environment init production root@{SERVER} --acme-directory off --backup-repository {}/backups",
@@ -115,17 +135,8 @@ fn a_server_is_set_up_extended_upgraded_and_rebuilt_over_ssh() {
     registry.push("library/buildkit:1", &buildkit());
     // BuildKit needs the media type of the index that a tag points to.
     registry.filter(|_, response| response.header("Content-Type: application/vnd.oci.image.index.v1+json"));
-    let shared = tempfile::tempdir().unwrap();
     let variables = format!("STEERSMAN_REGISTRY_MIRROR=http://{} STEERSMAN_BUILDER_IMAGE=buildkit:1", registry.host());
-    let systemctl = include_str!("provisioning/systemctl.sh").replace("@ENVIRONMENT@", &variables);
-    write_script(&shared.path().join("systemctl"), &systemctl);
-    let [laptop, server, _node, _replacement] = [0, 1, 2, 3].map(|host| Machine::boot(&lan, host, shared.path()));
-    laptop.ok(&format!(
-        "install {} /usr/local/bin/steer; mkdir shop; cd shop; echo '{COMPOSE_FILE}' > compose.yaml",
-        binary().display()
-    ));
-    laptop.ok(r"printf 'FROM busybox:1\nRUN mkdir /site && echo Tea > /site/index.html' > shop/Dockerfile");
-    let laptop = Laptop(laptop);
+    let (shared, laptop, [server, _node, _replacement]) = boot(&lan, "debian", &variables);
 
     check_init(&lan, &laptop, &server, shared.path());
     check_deploy(&laptop);
@@ -134,9 +145,28 @@ fn a_server_is_set_up_extended_upgraded_and_rebuilt_over_ssh() {
     let rebuild = format!("environment rebuild production root@{REPLACEMENT}");
     has(&laptop.steer(&rebuild).unwrap_err(), "still has a cluster");
     server.ok("steer backup repository save");
-    drop(server);
+    cut_power(&lan, server);
     has(&laptop.ok(&rebuild), &format!("point your DNS records at {REPLACEMENT}"));
     laptop.set_dns_record(REPLACEMENT);
     laptop.wait_for_page("data/stock", "12");
     assert_eq!(laptop.ok("get nodes -e production").matches(" Ready ").count(), 2);
+}
+
+#[test]
+#[ignore = "needs root"]
+fn commands_fail_over_to_an_added_server() {
+    let lan = Lan::new("ssh-servers", 4);
+    let (_shared, laptop, [first, _second, _third]) = boot(&lan, "voter", "");
+    laptop.ok(&format!("environment init production root@{SERVER} --acme-directory off"));
+    for address in [NODE, REPLACEMENT] {
+        laptop.ok(&format!("environment add-server production root@{address}"));
+    }
+    laptop.check_api_is_private(REPLACEMENT);
+    laptop.ok(&format!("environment init staging root@{NODE}"));
+    cut_power(&lan, first);
+    eventually(TIMEOUT, "another server is the leader", || {
+        laptop.steer("access grant ann --role view --all-namespaces -e production")
+    });
+    eventually(TIMEOUT, "the other environment fails over", || laptop.steer("get pods -e staging"));
+    has(&laptop.steer("environment upgrade production").unwrap_err(), "needs every machine");
 }

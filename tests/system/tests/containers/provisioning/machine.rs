@@ -11,10 +11,12 @@ const PATH: &str = "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 pub(super) struct Machine(Child);
 
 impl Machine {
-    pub(super) fn boot(lan: &Lan, host: usize, shared: &Path) -> Self {
+    /// Clusters that run at the same time need different hostnames, because they share this machine's cgroups.
+    pub(super) fn boot(lan: &Lan, host: usize, hostname: &str, shared: &Path) -> Self {
         let mut unshare = Command::new("unshare");
         unshare.args(["--mount", "--uts", "--pid", "--fork", "--mount-proc", "sh", "-c", include_str!("machine.sh")]);
-        unshare.env("PATH", PATH).env("SHARED", shared).stdin(Stdio::piped()).stdout(Stdio::piped());
+        unshare.env("PATH", PATH).env("NAME", hostname).env("SHARED", shared);
+        unshare.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = lan.on(host, || unshare.spawn().unwrap());
         let mut line = String::new();
         BufReader::new(child.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();

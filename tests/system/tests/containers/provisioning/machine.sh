@@ -1,6 +1,6 @@
 # Turns new mount, PID and UTS namespaces into a bare machine, and runs sshd. $SHARED is a directory that all machines see.
 set -e
-hostname debian
+hostname "$NAME"
 mount -t tmpfs -o mode=755 none /var/lib
 mount -t tmpfs -o mode=755 none /run
 mount -t tmpfs -o mode=755 none /var/log
@@ -20,7 +20,7 @@ mount -t tmpfs -o mode=755 none /usr/local/bin
 mkdir -p /run/sshd /run/systemd/system /etc/ssh
 install "$STEERSMAN_RESTIC/restic" "$SHARED/systemctl" /usr/bin
 
-printf '127.0.0.1 localhost debian\n' >/etc/hosts
+echo "127.0.0.1 localhost $NAME" >/etc/hosts
 echo nameserver 127.0.0.1 >/etc/resolv.conf
 printf 'root:x:0:0::/var/lib:/bin/sh\nada:x:4242:4242::/:/bin/sh\nsshd:x:4243:65534::/:/bin/false\n' >/etc/passwd
 printf 'root:*:1::::::\nada:*:1::::::\n' >/etc/shadow
