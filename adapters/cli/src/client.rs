@@ -3,6 +3,7 @@
 
 mod announcement;
 mod connect;
+mod extensions;
 mod fallback;
 mod flags;
 mod forward;
@@ -25,6 +26,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use connect::Connector;
 pub(crate) use connect::{check_certificate, check_direct, host_of, is_loopback};
+pub(crate) use extensions::SERVERS as SERVERS_EXTENSION;
 pub use fallback::{fall_back_to_kubectl_config, prefer_kubectl_config};
 pub use flags::{ClientFlags, Scope, ScopeFlags, Target as TargetFlags};
 use futures_util::StreamExt as _;
@@ -33,7 +35,7 @@ use hyper::body::Incoming;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, UPGRADE, USER_AGENT};
 use hyper::{HeaderMap, Method, Request, Response};
 pub use kubeconfig::ContextId;
-pub(crate) use kubeconfig::{SERVERS as SERVERS_EXTENSION, user_fingerprint};
+pub(crate) use kubeconfig::user_fingerprint;
 use parking_lot::Mutex;
 use retries::{AttemptError, Attempts};
 pub use select::Select;

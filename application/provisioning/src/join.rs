@@ -179,6 +179,8 @@ impl<'a> Joining<'a> {
                 let mut clients = self.member_addresses();
                 clients.push(self.addresses.cluster);
                 network::admit(&mut settings, &clients);
+                // The default is based on the hostname, which another server may share.
+                settings.set("server-name", self.name);
                 settings.set("join", format!("https://{server}"));
             }
         }

@@ -5,12 +5,13 @@ mod identity;
 
 mod environment;
 
+use super::extensions::{SERVERS, SSH_TUNNEL};
 use super::fallback;
 use super::flags::ClientFlags;
 use super::impersonation::Impersonation;
 use super::kubeconfig_variable;
 use super::plugin::Plugin;
-use super::ssh_tunnel::{SSH_TUNNEL, SshTunnel};
+use super::ssh_tunnel::SshTunnel;
 use anyhow::{Context as _, bail};
 use base64::Engine as _;
 use hyper::HeaderMap;
@@ -101,8 +102,6 @@ struct Extension {
     extension: serde_json::Value,
 }
 
-/// The kubeconfig cluster extension that lists the cluster's other servers in its `servers` field.
-pub(crate) const SERVERS: &str = "steersman.io/servers";
 /// The extension with a cluster's settings for credential plugins.
 const PLUGIN_CONFIG: &str = "client.authentication.k8s.io/exec";
 

@@ -1,16 +1,12 @@
 //! The part of a kubeconfig that sends its requests through SSH.
 
-use super::kubeconfig::SERVERS;
+use super::extensions::{SERVERS, SSH_TUNNEL};
 use crate::environments::is_same_server;
 use anyhow::{Context as _, ensure};
 use hyper::Uri;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::net::{Ipv4Addr, SocketAddr};
-
-/// The kubeconfig cluster extension that makes `steer` connect through SSH. It tries each of the `destinations` in turn,
-/// and connects to the `address` from there.
-pub(super) const SSH_TUNNEL: &str = "steersman.io/ssh-tunnel";
 
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct SshTunnel {

@@ -66,11 +66,12 @@ impl Laptop {
 }
 
 /// Returns a shared directory, a laptop with the project, and three bare machines whose services get some variables.
-fn boot(lan: &Lan, hostname: &str, variables: &str) -> (TempDir, Laptop, [Machine; 3]) {
+fn boot(lan: &Lan, name: &str, variables: &str) -> (TempDir, Laptop, [Machine; 3]) {
     let shared = tempfile::tempdir().unwrap();
     let systemctl = include_str!("provisioning/systemctl.sh").replace("@ENVIRONMENT@", variables);
     write_script(&shared.path().join("systemctl"), &systemctl);
-    let [laptop, machines @ ..] = [0, 1, 2, 3].map(|host| Machine::boot(lan, host, hostname, shared.path()));
+    let hostname = format!("{}-{name}", std::process::id());
+    let [laptop, machines @ ..] = [0, 1, 2, 3].map(|host| Machine::boot(lan, host, &hostname, shared.path()));
     laptop.ok(&format!("install {} /usr/local/bin/steer", binary().display()));
     laptop.ok(&format!("mkdir shop; echo '{COMPOSE_FILE}' > shop/compose.yaml"));
     laptop.ok(r"printf 'FROM busybox:1\nRUN mkdir /site && echo Tea > /site/index.html' > shop/Dockerfile");
@@ -115,7 +116,7 @@ fn check_deploy(laptop: &Laptop) {
 fn check_add_node_and_upgrade(laptop: &Laptop) {
     let containers = "get pods -e production -o yaml | grep -e containerID -e startedAt";
     let before = laptop.ok(containers);
-    has(&laptop.ok(&format!("environment add-node production ada@{NODE}")), "as debian-2");
+    has(&laptop.ok(&format!("environment add-node production ada@{NODE}")), "-debian-2");
     laptop.check_api_is_private(SERVER);
     let request = "wget -O- http://$KUBERNETES_SERVICE_HOST:$KUBERNETES_SERVICE_PORT 2>&1 || true";
     has(&laptop.ok(&format!("compose -e production exec -T web sh -c '{request}'")), "HTTP/1");
@@ -150,6 +151,8 @@ fn a_server_is_set_up_extended_upgraded_and_rebuilt_over_ssh() {
     laptop.set_dns_record(REPLACEMENT);
     laptop.wait_for_page("data/stock", "12");
     assert_eq!(laptop.ok("get nodes -e production").matches(" Ready ").count(), 2);
+    // The build cache is not in the backup.
+    laptop.ok("compose -e production build");
 }
 
 #[test]
