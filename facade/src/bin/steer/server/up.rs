@@ -343,6 +343,18 @@ fn ignore_closed_output(result: Result<(), impl Into<anyhow::Error>>) -> anyhow:
         .or_else(|error| if steersman_cli::errors::is_broken_pipe(&error) { Ok(()) } else { Err(error) })
 }
 
+/// Prints a step's error, unless `--strict` makes it fatal. Returns whether the step failed.
+fn report_failure(result: anyhow::Result<()>, options: &UpOptions) -> anyhow::Result<bool> {
+    match result {
+        Ok(()) => Ok(false),
+        Err(error) if options.strict => Err(error),
+        Err(error) => {
+            steersman_cli::errors::print_once(&error);
+            Ok(true)
+        }
+    }
+}
+
 /// Applies the manifests and shows the progress of workloads; returns only on errors.
 async fn apply_and_follow(
     cluster: &Cluster,
@@ -363,15 +375,8 @@ async fn apply_and_follow(
     // A service is ready with its API. A terminal stays for the result of the apply, and with `--wait` for the workloads.
     let mut _watchdog = if options.wait || options.detach { None } else { Some(notify_ready()) };
     let mut only = None;
-    let mut is_incomplete = false;
     let images = options.node_store();
-    if let Err(error) = folder::skip_released(&api, sources, options).await {
-        if options.strict {
-            return Err(error);
-        }
-        is_incomplete = true;
-        steersman_cli::errors::print_once(&error);
-    }
+    let mut is_incomplete = report_failure(folder::skip_released(&api, sources, options).await, options)?;
     let watcher = preparation.finish(sources, options, &mut need).await?;
     is_incomplete |= need == Need::Unmet;
     if sources.is_empty() {
@@ -393,12 +398,8 @@ async fn apply_and_follow(
             drop(Project::of(&api, compose).wait_for_blocked_pods().await);
             gate.open();
         }
-        if let Err(error) = applied {
-            if options.strict {
-                return Err(error);
-            }
+        if report_failure(applied, options)? {
             is_incomplete = true;
-            steersman_cli::errors::print_once(&error);
             out::eprintln(
                 "the cluster is running without the rejected objects: fix them, then run `steer apply -f FILE`",
             );
