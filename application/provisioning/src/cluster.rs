@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_application::builders;
 use steersman_application::network::services::FURTHER_ADDRESSES;
 use steersman_domain::meta::condition;
 use steersman_domain::{Node, Pod, Time, Uid};
@@ -54,6 +55,17 @@ pub(crate) async fn announce(api: &ApiClient, node: &str, addresses: &[IpAddr]) 
     crate::network::merge(&mut all, addresses.iter().map(ToString::to_string));
     let patch = json!({"metadata": {"annotations": {FURTHER_ADDRESSES: all.join(",")}}});
     api.json(ApiRequest::patch(path, MERGE_PATCH, &patch)).await.map(drop)
+}
+
+/// Deletes the built-in builders and their caches. After a restore, they would wait forever for their files.
+pub(crate) async fn remove_builders(api: &ApiClient) -> Result<()> {
+    for resource in ["pods", "persistentvolumeclaims"] {
+        let path = format!("/api/v1/namespaces/{}/{resource}", builders::NAMESPACE);
+        for object in api.list(&ApiRequest::get(&path)).await? {
+            api.find(ApiRequest::delete(format!("{path}/{}", typed::metadata(&object).name), &json!({}))).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Polls until `problem` finds nothing. Errors count as problems, because a server may be restarting.

@@ -60,6 +60,7 @@ pub(crate) enum Action<'a> {
     WaitForNode(String),
     /// Waits until the environment's pods on a node have started since the survey.
     WaitForPods(String),
+    RemoveBuilders,
 }
 
 pub(crate) struct Step<'a> {

@@ -177,6 +177,7 @@ impl<'a> Rebuilding<'a> {
         let name = settings.get("node-name").map_or_else(|| machine.node_name(), str::to_owned);
         plan.add(machine, format!("wait until node {name} is ready"), Action::WaitForNode(name.clone()));
         addresses.announce(plan, machine, &name);
+        plan.add(machine, "clear the build caches, which are not backed up", Action::RemoveBuilders);
         for node in self.nodes {
             network::open_ports(plan, node, &[POD_PORT], &[addresses.cluster]);
             let mut node_settings = node.settings.clone();

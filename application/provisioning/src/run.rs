@@ -120,6 +120,7 @@ impl Provisioner<'_> {
             Action::CheckLink(address) => check_link(machine, *address).await,
             Action::Join { server, settings } => self.join(machine, server, settings).await,
             Action::WaitForNode(node) => cluster::wait_for_node(&api()?, node, machine).await,
+            Action::RemoveBuilders => cluster::remove_builders(&api()?).await,
             Action::WaitForPods(node) => {
                 // After a repeated command, the pods may have been running for a while.
                 let since = if machine.is_new() { machine.facts.now } else { Default::default() };

@@ -107,6 +107,10 @@ impl Builder {
                 self.delete(Kind::Pod, &pod.metadata).await?;
                 BuilderStatus::Starting("creating its pod".into())
             }
+            PodStep::RemoveCache => {
+                self.remove_cache(&claim).await?;
+                BuilderStatus::Starting("replacing its lost cache".into())
+            }
             PodStep::Fail(reason) => {
                 self.delete(Kind::Pod, &pod.metadata).await?;
                 BuilderStatus::Failed(reason)

@@ -38,6 +38,8 @@ pub(super) enum PodStep {
     Wait(String),
     /// The pod has stopped because it was idle, or was evicted.
     Replace,
+    /// The cache's files are gone, as they are after a restore.
+    RemoveCache,
     Fail(String),
 }
 
@@ -77,6 +79,9 @@ pub(super) fn for_pod(pod: &Pod, now: Time) -> PodStep {
         return PodStep::Connect;
     }
     match (&container.state.waiting, ended) {
+        (Some(waiting), _) if waiting.message.starts_with("MountVolume") && waiting.message.contains("is missing") => {
+            PodStep::RemoveCache
+        }
         (Some(waiting), _) if TRANSIENT_REASONS.contains(&waiting.reason.as_str()) => {
             PodStep::Wait(format!("pulling and starting {}", container.image.0))
         }
@@ -120,6 +125,14 @@ mod tests {
             assert_eq!(should_leave_node(&pod, &nodes), should_leave, "{own} {other}");
         }
         assert!(!should_leave_node(&Pod::default(), &[&node("b", "True", "trusted")]));
+    }
+
+    #[test]
+    fn a_cache_whose_files_are_gone_is_replaced() {
+        let message = "MountVolume.SetUp failed for volume \"cache\" : volume a: directory /a is missing: restore it";
+        let container = json!({"state": {"waiting": {"reason": "ContainerCreating", "message": message}}});
+        let pod: Pod = from_value(&json!({"status": {"containerStatuses": [container]}})).unwrap();
+        assert_eq!(for_pod(&pod, Time::default()), PodStep::RemoveCache);
     }
 
     #[test]

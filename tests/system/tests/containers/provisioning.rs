@@ -167,9 +167,7 @@ fn commands_fail_over_to_an_added_server() {
     laptop.check_api_is_private(REPLACEMENT);
     laptop.ok(&format!("environment init staging root@{NODE}"));
     cut_power(&lan, first);
-    eventually(TIMEOUT, "another server is the leader", || {
-        laptop.steer("access grant ann --role view --all-namespaces -e production")
-    });
+    eventually(TIMEOUT, "another server is the leader", || laptop.steer("access grant ann --role view -e production"));
     eventually(TIMEOUT, "the other environment fails over", || laptop.steer("get pods -e staging"));
     has(&laptop.steer("environment upgrade production").unwrap_err(), "needs every machine");
 }
