@@ -29,7 +29,7 @@ STYLES = {
         {"run.sh": "#!/bin/sh\nid -u\n"},
     ),
     "arguments-and-target": Style(
-        "ARG BASE\nFROM ${BASE} AS base\nARG NAME=x OTHER=default\nENV GREETING=\"hi ${NAME}\"\n"
+        'ARG BASE\nFROM ${BASE} AS base\nARG NAME=x OTHER=default\nENV GREETING="hi ${NAME}"\n'
         'RUN echo "$GREETING $OTHER" > /greeting\nFROM base AS test\nRUN false\n',
         build={"args": {"BASE": "busybox:1", "NAME": "a=b, c"}, "target": "base", "labels": {"team": "tea"}},
     ),
@@ -66,7 +66,7 @@ STYLES = {
         "RUN echo a > /a && ln /a /b && chmod 4755 /a && chown 12345:54321 /pipe && mv /usr/share/nginx /web\n"
     ),
     "scratch": Style(
-        "FROM scratch\nCOPY --from=busybox:1 /bin/busybox /sh\nADD notes /\nENTRYPOINT [\"/sh\"]\n", {"notes": "n"}
+        'FROM scratch\nCOPY --from=busybox:1 /bin/busybox /sh\nADD notes /\nENTRYPOINT ["/sh"]\n', {"notes": "n"}
     ),
     "other-dockerfile": Style(
         "FROM busybox:1\nRUN false\n",
