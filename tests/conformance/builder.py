@@ -1,4 +1,4 @@
-"""A stand-in for BuildKit's official image: BusyBox, Debian's runc, and BuildKit's programs from `STEERSMAN_BUILDKIT`."""
+"""A stand-in for BuildKit's official image: BusyBox, Debian's runc, and the programs in `STEERSMAN_BUILDKIT`."""
 
 import os
 from pathlib import Path
