@@ -166,7 +166,8 @@ mod tests {
 
     #[tokio::test]
     async fn an_upgrade_that_could_cause_an_outage_is_refused() {
-        let cases: [(fn(&mut FakeWorkstation), &str); 5] = [
+        type Change = fn(&mut FakeWorkstation);
+        let cases: [(Change, &str); 5] = [
             (|it| it.servers[1]["heardSeconds"] = json!(60), "b: unreachable"),
             (|it| it.nodes.push("unlisted".into()), "node unlisted would be left behind"),
             (|it| _ = it.machines.remove("c"), "needs every machine"),
