@@ -60,7 +60,7 @@ def build(cache: Path) -> Path:
     program = Path(os.environ["STEERSMAN_MMDEBSTRAP"]) / "usr/bin/mmdebstrap"
     # The kernel has the drivers for its disk built in, so it needs no initial RAM disk.
     environment = os.environ | {"CUSTOMIZE": CUSTOMIZE, "INITRD": "No"}
-    command = ["unshare", "--mount", program, *options, "bookworm", root, f"deb {mirror} bookworm main"]
+    command = ["unshare", "--mount", str(program), *options, "bookworm", str(root), f"deb {mirror} bookworm main"]
     subprocess.run(command, env=environment, check=True)
     shutil.copy(next(root.glob("boot/vmlinuz-*")), directory / "kernel")
     key = (root / "login-key").rename(directory / "login-key.new")
