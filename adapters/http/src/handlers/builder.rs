@@ -5,7 +5,7 @@
 //! | `GET builder` | checks that the user may build |
 //! | `POST builder` | takes the next step towards a running builder, and returns its status |
 //! | `GET builder/connection` | upgrades to a WebSocket that carries BuildKit's gRPC API, framed as for `exec` |
-//! | `POST images/import` | copies a blob from the builder to an upload, in place of `images/write` |
+//! | `POST images/import` | copies a blob from the builder to an upload, instead of `images/write` |
 
 use crate::call::Call;
 use crate::routing::path::PathParams;

@@ -15,7 +15,7 @@ use steersman_domain::{Kind, Node, Object, ObjectMeta};
 
 pub(super) const CONTAINER: &str = "buildkit";
 const SUPERVISOR: &str = include_str!("supervisor.sh");
-/// The label that tells the builders of namespaces from that of the local node.
+/// The label that distinguishes namespace builders from the local node's builder.
 const COMPONENT: &str = "app.kubernetes.io/component";
 const NAMESPACE_BUILDER: &str = "namespace-builder";
 /// Garbage collection spares results that are newer than this, so that they can be copied to the image store.
@@ -56,7 +56,7 @@ pub(super) fn claim(name: &str, namespace: Option<&ObjectMeta>, settings: &Build
     owned(object(Kind::PersistentVolumeClaim, claim), namespace)
 }
 
-/// Returns the pod. It runs on a trusted node, because whoever controls a builder decides what its namespace runs.
+/// Returns the pod. It runs on a trusted node, because a compromised builder could tamper with the images.
 pub(super) fn pod(name: &str, owner: Option<&ObjectMeta>, settings: &BuilderSettings, nodes: &[&Node]) -> Object {
     let memory = settings.memory_bytes.or_else(|| Some(smallest_memory(nodes)? / 2));
     let mut limits = BTreeMap::new();
