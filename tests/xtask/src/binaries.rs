@@ -1,6 +1,5 @@
 //! Test binaries built by cargo.
 
-use crate::cache::{Cache, REPORT_CRATES, UsedCrates};
 use crate::run::{capture, cargo, root, run, target_dir};
 use anyhow::{Context, Result};
 use serde_json::Value;
@@ -23,14 +22,14 @@ impl Profile {
     /// # Errors
     /// When the root of the workspace is unknown.
     pub(crate) fn cargo(self, args: &[&str]) -> Result<Command> {
-        let mut command = cargo(args)?;
-        command.arg("--workspace");
-        match self {
-            Self::Test => command.arg("--exclude=steersman-system-tests"),
-            Self::Suite => {
-                command.arg("--profile=suite").env("RUSTC_WORKSPACE_WRAPPER", root()?.join("tests/xtask/rustc-wrapper"))
-            }
+        let mut command = match self {
+            Self::Test => cargo(args)?,
+            Self::Suite => cargo_in_suite_profile(args)?,
         };
+        command.arg("--workspace");
+        if self == Self::Test {
+            command.arg("--exclude=steersman-system-tests");
+        }
         Ok(command)
     }
 
@@ -63,26 +62,14 @@ pub(crate) struct Binary {
 /// The feature of the programs that only their tasks run, as an argument of cargo.
 pub(crate) const TASK_PROGRAMS: &str = "--features=steersman-tests/task-programs";
 
-/// Builds `steer` and the tests of both tiers in the profile `suite`.
+/// Prepares a cargo command in the `suite` profile, with no package selected.
 ///
 /// # Errors
-/// When the build fails.
-pub(crate) fn build_all(uses_cache: bool) -> Result<()> {
-    let cache = if uses_cache { Some(Cache::restore("suite", target_dir()?.join("suite"))?) } else { None };
-    let mut used = UsedCrates::default();
-    used.compile(&mut Profile::Suite.cargo(&[
-        "build",
-        "--quiet",
-        "--bin=steer",
-        "--tests",
-        "--timings",
-        REPORT_CRATES,
-    ])?)?;
-    println!("-- the time of each crate is in {}", target_dir()?.join("cargo-timings/cargo-timing.html").display());
-    if let Some(cache) = cache {
-        cache.save(&used);
-    }
-    Ok(())
+/// When the root of the workspace is unknown.
+pub(crate) fn cargo_in_suite_profile(args: &[&str]) -> Result<Command> {
+    let mut command = cargo(args)?;
+    command.arg("--profile=suite").env("RUSTC_WORKSPACE_WRAPPER", root()?.join("tests/xtask/rustc-wrapper"));
+    Ok(command)
 }
 
 /// Builds `steer` and further targets in the profile `suite`. Returns `steer`; other programs are beside it.

@@ -1,10 +1,10 @@
 //! The tasks, and the three groups of further ones. A task of a group also runs by its name alone.
 
 use crate::{
-    addons, applications, backups, bench, beside_docker, binaries, clients, compare, compose_applications,
-    compose_config, conformance, controller_runtime, copies, develop, dist, failures, fuzz, gateway, guides,
-    kubernetes, layers, life, moves, outside, pictures, qualify, reference, released, released_programs, s3, schema,
-    simulate, site, soak, test, verify, vm,
+    addons, applications, backups, bench, beside_docker, build, clients, compare, compose_applications, compose_config,
+    conformance, controller_runtime, copies, develop, dist, failures, fuzz, gateway, guides, kubernetes, layers, life,
+    moves, outside, pictures, qualify, reference, released, released_programs, s3, schema, simulate, site, soak, test,
+    verify, vm,
 };
 use anyhow::{Result, bail, ensure};
 use std::fmt::Write as _;
@@ -21,25 +21,26 @@ struct Task {
 const TASKS: &[Task] = &[
     Task {
         name: "test",
-        options: "[--all | --second-tier | --suite NAME...] [--filter TEXT] [--install-packages]",
+        options: "[--all | --second-tier | --suite NAME...] [--filter TEXT] [--install-packages] [--background-build]",
         about: "run the first tier of tests, which needs only Rust and a C compiler. The second tier needs Debian \
             12, and downloads the tools of its suites. --all runs both tiers. No package is installed without \
-            --install-packages",
+            --install-packages. --background-build uses idle CPU time to prepare `build --lint`",
         run: test::test,
     },
     Task {
         name: "build",
-        options: "[--cache]",
-        about: "only build `steer` and the tests of both tiers, with optimised libraries. --cache keeps the \
-            compiled third-party crates for other checkouts, in ~/.cache/steersman-ci",
-        run: |options| binaries::build_all(has_flag(options, "--cache")?),
+        options: "[--second-tier | --lint] [--cache]",
+        about: "only build `steer` and the tests of both tiers, with optimised libraries. --lint builds all other \
+            targets too, and fails on any rustc or clippy warning. --cache keeps the compiled third-party crates \
+            for other checkouts, in ~/.cache/steersman-ci",
+        run: build::build,
     },
     Task {
         name: "verify",
-        options: "[--all] [--cache] [--install-packages]",
+        options: "[--all | --no-lints] [--install-packages]",
         about: "format, lints, the site, licences, crate archives, workflows, generated files: reads only. --all \
             adds every combination of features, the programs of the guides, rustdoc, macOS, and a build of each \
-            archive",
+            archive. --no-lints leaves the lints to `build --lint`",
         run: verify::verify,
     },
     Task {

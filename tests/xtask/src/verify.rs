@@ -1,10 +1,9 @@
 //! `verify` and `fix`: all checks of the tree except tests.
 
 use crate::binaries::TASK_PROGRAMS;
-use crate::cache::{Cache, REPORT_CRATES, UsedCrates};
-use crate::run::{Steps, cargo, run, target_dir};
+use crate::run::{Steps, cargo, run};
 use crate::{clients, features, guides, prerequisites, python, reference, released_programs, schema, tools};
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 
 /// Checks formatting, lints, the site, the licences, bans and sources of all dependencies, that each is used, and that
 /// the field tables and the reference are current. `--all` adds the checks that compile the library again.
@@ -15,10 +14,13 @@ use anyhow::{Result, bail};
 /// # Errors
 /// Names the failed steps; all steps run.
 pub(crate) fn verify(options: &[&str]) -> Result<()> {
-    if let Some(unknown) = options.iter().find(|option| !["--all", "--cache", "--install-packages"].contains(option)) {
-        bail!("verify has no option {unknown}: use --all, --cache or --install-packages");
+    if let Some(unknown) = options.iter().find(|option| !["--all", "--no-lints", "--install-packages"].contains(option))
+    {
+        bail!("verify has no option {unknown}: use --all, --no-lints or --install-packages");
     }
     let is_thorough = options.contains(&"--all");
+    let lints = !options.contains(&"--no-lints");
+    ensure!(lints || !is_thorough, "--all includes the lints: remove --no-lints");
     prerequisites::require(&prerequisites::VERIFY, options.contains(&"--install-packages"))?;
 
     let mut steps = Steps::default();
@@ -26,8 +28,10 @@ pub(crate) fn verify(options: &[&str]) -> Result<()> {
         run(cargo(&["metadata", "--locked", "--format-version", "1"])?.stdout(std::process::Stdio::null()))
     });
     steps.step("format", || run(&mut cargo(&["fmt", "--all", "--check"])?));
-    steps.step("lints", || lint_workspace(options.contains(&"--cache")));
-    steps.step("lints of the core alone", || lint_alone("--package=steersman-core"));
+    if lints {
+        steps.step("lints", lint_workspace);
+        steps.step("lints of the core alone", || lint_alone("--package=steersman-core"));
+    }
     if is_thorough {
         steps.step("combinations of features", features::check);
         steps.step("programs of the guides", guides::check);
@@ -60,15 +64,8 @@ pub(crate) fn verify(options: &[&str]) -> Result<()> {
     steps.finish()
 }
 
-fn lint_workspace(uses_cache: bool) -> Result<()> {
-    let cache = if uses_cache { Some(Cache::restore("lints", target_dir()?.join("debug"))?) } else { None };
-    let mut clippy = cargo(&["clippy", "--quiet", "--workspace", "--all-targets", TASK_PROGRAMS, REPORT_CRATES])?;
-    let mut used = UsedCrates::default();
-    used.compile(clippy.args(["--", "--deny", "warnings"]))?;
-    if let Some(cache) = cache {
-        cache.save(&used);
-    }
-    Ok(())
+fn lint_workspace() -> Result<()> {
+    run(&mut cargo(&["clippy", "--quiet", "--workspace", "--all-targets", TASK_PROGRAMS, "--", "--deny", "warnings"])?)
 }
 
 /// Lints an embeddable crate with only those features of its dependencies that it asks for.
