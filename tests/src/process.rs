@@ -98,7 +98,7 @@ fn uses_dir(pid: u32, dir: &Path) -> bool {
     if needle.is_empty() {
         return false;
     }
-    if line.windows(needle.len()).any(|window| window == needle) {
+    if memchr::memmem::find(&line, needle).is_some() {
         return true;
     }
     let link = |path: &Path| std::fs::read_link(path).is_ok_and(|target| target.starts_with(dir));

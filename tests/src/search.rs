@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 /// part of the disk. Unreadable and removed files are skipped.
 #[must_use]
 pub fn files_containing(dir: &Path, text: &str) -> Vec<PathBuf> {
+    let finder = memchr::memmem::Finder::new(text);
     let device = |path: &Path| path.symlink_metadata().map(|found| found.dev()).ok();
     let disk = device(dir);
     let mut pending = vec![dir.to_path_buf()];
@@ -17,15 +18,11 @@ pub fn files_containing(dir: &Path, text: &str) -> Vec<PathBuf> {
         }
         if path.is_dir() && !path.is_symlink() {
             pending.extend(std::fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path()));
-        } else if path.is_file() && std::fs::read(&path).is_ok_and(|bytes| contains(&bytes, text.as_bytes())) {
+        } else if path.is_file() && std::fs::read(&path).is_ok_and(|bytes| finder.find(&bytes).is_some()) {
             found.push(path);
         }
     }
     found
-}
-
-fn contains(bytes: &[u8], text: &[u8]) -> bool {
-    bytes.windows(text.len()).any(|some| some == text)
 }
 
 #[cfg(test)]
