@@ -2,7 +2,7 @@
 
 use super::Ssh;
 use crate::errors::tool_error;
-use crate::prompt;
+use crate::{out, prompt};
 use anyhow::{Context as _, bail, ensure};
 use flate2::Compression;
 use flate2::read::GzEncoder;
@@ -17,6 +17,8 @@ use steersman_provisioning::ports::{Input, Shell};
 const MARKER: &str = "steersman-output";
 /// The exit code with which `ssh` reports its own failures.
 const SSH_FAILED: i32 = 255;
+/// The same as sudo's own default.
+const PASSWORD_ATTEMPTS: u32 = 3;
 
 enum Elevation {
     /// The user is root.
@@ -38,21 +40,30 @@ impl RootShell {
         let mut shell = RootShell { hostname: ssh.hostname().await?, ssh, elevation: Elevation::None };
         let probe = "if [ \"$(id -u)\" = 0 ]; then echo root; elif ! command -v sudo >/dev/null; then echo user
             elif sudo -n -k sh -c true 2>/dev/null; then echo sudo; else echo password; fi";
-        shell.elevation = match shell.execute(probe, &Input::None).await?.trim() {
-            "root" => Elevation::None,
-            "sudo" => Elevation::Sudo,
-            "password" => {
-                let password = prompt::read_password(&format!("sudo password for {destination}: "))?;
-                Elevation::SudoWithPassword(password.with_context(|| {
-                    format!("sudo on {destination} needs a password: run this in a terminal, or log in as root")
-                })?)
-            }
+        match shell.execute(probe, &Input::None).await?.trim() {
+            "root" => {}
+            "sudo" => shell.elevation = Elevation::Sudo,
+            "password" => shell.ask_for_password().await?,
             _ => bail!("{destination} is not root, and the machine has no sudo: log in as root"),
-        };
-        if let Elevation::SudoWithPassword(_) = shell.elevation {
-            shell.execute("true", &Input::None).await.with_context(|| format!("cannot use sudo on {destination}"))?;
         }
         Ok(shell)
+    }
+
+    async fn ask_for_password(&mut self) -> anyhow::Result<()> {
+        let destination = self.ssh.destination.clone();
+        let mut attempt = 1;
+        loop {
+            let password = prompt::read_password(&format!("sudo password for {destination}: "))?;
+            self.elevation = Elevation::SudoWithPassword(password.with_context(|| {
+                format!("sudo on {destination} needs a password: run this in a terminal, or log in as root")
+            })?);
+            match self.execute("true", &Input::None).await {
+                Ok(_) => return Ok(()),
+                Err(error) if attempt < PASSWORD_ATTEMPTS => out::eprintln(error.to_string()),
+                Err(error) => return Err(error.context(format!("cannot use sudo on {destination}"))),
+            }
+            attempt += 1;
+        }
     }
 
     async fn execute(&self, script: &str, input: &Input) -> anyhow::Result<String> {
