@@ -22,14 +22,14 @@ impl Profile {
     /// # Errors
     /// When the root of the workspace is unknown.
     pub(crate) fn cargo(self, args: &[&str]) -> Result<Command> {
-        let mut command = match self {
-            Self::Test => cargo(args)?,
-            Self::Suite => cargo_in_suite_profile(args)?,
-        };
+        let mut command = cargo(args)?;
         command.arg("--workspace");
-        if self == Self::Test {
-            command.arg("--exclude=steersman-system-tests");
-        }
+        match self {
+            Self::Test => command.arg("--exclude=steersman-system-tests"),
+            Self::Suite => {
+                command.arg("--profile=suite").env("RUSTC_WORKSPACE_WRAPPER", root()?.join("tests/xtask/rustc-wrapper"))
+            }
+        };
         Ok(command)
     }
 
@@ -61,16 +61,6 @@ pub(crate) struct Binary {
 
 /// The feature of the programs that only their tasks run, as an argument of cargo.
 pub(crate) const TASK_PROGRAMS: &str = "--features=steersman-tests/task-programs";
-
-/// Prepares a cargo command in the `suite` profile, with no package selected.
-///
-/// # Errors
-/// When the root of the workspace is unknown.
-pub(crate) fn cargo_in_suite_profile(args: &[&str]) -> Result<Command> {
-    let mut command = cargo(args)?;
-    command.arg("--profile=suite").env("RUSTC_WORKSPACE_WRAPPER", root()?.join("tests/xtask/rustc-wrapper"));
-    Ok(command)
-}
 
 /// Builds `steer` and further targets in the profile `suite`. Returns `steer`; other programs are beside it.
 ///

@@ -18,7 +18,7 @@ const NOT_COMBINED: [&str; 3] = ["cli", "default", "testing"];
 const OF_THE_CORE: [&[&str]; 5] = [&["testing"], &["raft"], &["postgres"], &["redis"], &["postgres", "raft"]];
 
 /// Arguments that select other crates beside the library, with their features in the whole workspace.
-pub(crate) const SELECTION: [&str; 6] = [
+const SELECTION: [&str; 6] = [
     "--lib",
     // Its dependencies are those of the guides.
     "--bin=xtask",

@@ -2,14 +2,13 @@
 //!
 //! Cargo replays the warnings of crates that are up to date, so this compiles only what the tests do not need.
 
-use crate::binaries::{Profile, TASK_PROGRAMS, cargo_in_suite_profile};
-use crate::features;
+use crate::binaries::{Profile, TASK_PROGRAMS};
 use crate::run::Steps;
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use std::process::{Command, Stdio};
 
-/// Checks every target of the workspace, and the core without its features.
+/// Checks every target of the workspace.
 ///
 /// # Errors
 /// Names the failed steps; all steps run.
@@ -21,9 +20,6 @@ pub(crate) fn check_suite_build() -> Result<()> {
     // This is a separate build, because the feature would recompile every test that uses `steersman-tests`.
     steps.step("clippy on the programs, examples and benchmarks", || {
         deny_warnings(&mut Profile::Suite.cargo(&["build", "--bins", "--examples", "--bench=*", TASK_PROGRAMS])?)
-    });
-    steps.step("the core without features", || {
-        deny_warnings(cargo_in_suite_profile(&["build", "--package=steersman-core"])?.args(features::SELECTION))
     });
     steps.finish()
 }

@@ -61,7 +61,8 @@ pub(crate) fn qualify() -> Result<()> {
 /// Returns the checks, with the short ones first.
 fn checks() -> Vec<Check> {
     let upgrade = format!("suite guides {UPGRADE_SCENARIO}");
-    let of_code = ["test --suite released", "vm", "suite released", &upgrade, "outside"].map(|line| (line, false));
+    let of_code =
+        ["test --suite released", "vm", "suite life", "suite released", &upgrade, "outside"].map(|line| (line, false));
     let of_documents = ["suite guides", "verify --all"].map(|line| (line, true));
     let all = of_code.into_iter().chain(of_documents);
     all.map(|(line, reads_documents)| Check { line: line.to_owned(), reads_documents }).collect()

@@ -80,11 +80,6 @@ pub(crate) fn find(name: &str) -> Result<&'static Suite> {
     suite.with_context(|| format!("there is no suite {name:?}: choose from {}", names()))
 }
 
-/// Returns the targets of the second tier, as arguments of cargo.
-pub(crate) fn second_tier_targets() -> impl Iterator<Item = &'static str> {
-    SECOND_TIER.iter().flat_map(|suite| suite.targets).copied()
-}
-
 /// Lists the suites of the second tier.
 pub(crate) fn names() -> String {
     SECOND_TIER.map(|suite| suite.name).join(", ")
@@ -109,7 +104,7 @@ mod tests {
         }
 
         let mut in_tiers = FIRST_TIER.to_vec();
-        in_tiers.extend(second_tier_targets());
+        in_tiers.extend(SECOND_TIER.iter().flat_map(|suite| suite.targets));
         in_tiers.sort_unstable();
         assert_eq!(in_tiers, Vec::from_iter(in_workspace));
     }

@@ -21,15 +21,15 @@ struct Task {
 const TASKS: &[Task] = &[
     Task {
         name: "test",
-        options: "[--all | --second-tier | --suite NAME...] [--filter TEXT] [--install-packages] [--background-build]",
+        options: "[--all | --second-tier | --suite NAME...] [--filter TEXT] [--install-packages]",
         about: "run the first tier of tests, which needs only Rust and a C compiler. The second tier needs Debian \
             12, and downloads the tools of its suites. --all runs both tiers. No package is installed without \
-            --install-packages. --background-build uses idle CPU time to prepare `build --lint`",
+            --install-packages",
         run: test::test,
     },
     Task {
         name: "build",
-        options: "[--second-tier | --lint] [--cache]",
+        options: "[--lint] [--cache]",
         about: "only build `steer` and the tests of both tiers, with optimised libraries. --lint builds all other \
             targets too, and fails on any rustc or clippy warning. --cache keeps the compiled third-party crates \
             for other checkouts, in ~/.cache/steersman-ci",

@@ -1,13 +1,13 @@
 //! `test`: builds and runs a tier of tests, or some suites with their tools.
 
 use crate::binaries::{self, Binary, Profile};
+use crate::prerequisites;
 use crate::run::is_root;
 use crate::stopwatch::Stopwatch;
 use crate::suites::{self, DOCUMENTATION, SIMULATOR};
 use crate::tally::Tally;
 use crate::test_options::Options;
 use crate::test_tools::Environment;
-use crate::{build, prerequisites};
 use anyhow::{Context, Result, bail};
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader};
@@ -64,9 +64,6 @@ impl Run<'_> {
         let binaries = self.build()?;
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
 
-        // Cargo locks the build directory, so this has to start after the tests are built.
-        let background_build = self.options.builds_in_background.then(build::start_in_background).transpose()?;
-
         // The simulator needs CPU but has no deadlines, while the other tests have deadlines and leave the CPU idle.
         // So the simulator runs beside them, with the lowest priority.
         let (simulators, others): (Vec<_>, Vec<_>) =
@@ -83,11 +80,6 @@ impl Run<'_> {
             self.add_arguments(&mut command, binary, THREADS_PER_CORE * cores)?;
             let child = self.start(&binary.name, &mut command)?;
             self.follow(&binary.name, child)?;
-        }
-        if let Some(mut child) = background_build {
-            let stopwatch = Stopwatch::start();
-            child.wait().context("cannot wait for the background build")?;
-            self.tally.costs.push(("background build, after the suites".to_owned(), stopwatch.stop()));
         }
         if self.options.suites.contains(&&DOCUMENTATION) {
             let mut command = self.profile.cargo(&["test", "--doc", "--no-fail-fast"])?;

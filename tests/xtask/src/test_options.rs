@@ -12,8 +12,6 @@ pub(crate) struct Options<'a> {
     /// Only tests whose names contain this text run.
     pub(crate) filter: Option<&'a str>,
     pub(crate) may_install_packages: bool,
-    /// Compiles the rest of the workspace while the tests wait.
-    pub(crate) builds_in_background: bool,
 }
 
 impl<'a> Options<'a> {
@@ -34,7 +32,6 @@ impl<'a> Options<'a> {
                 "--suite" => options.suites.push(suites::find(args.next().context("--suite needs a name")?)?),
                 "--filter" => options.filter = Some(args.next().context("--filter needs a text")?),
                 "--install-packages" => options.may_install_packages = true,
-                "--background-build" => options.builds_in_background = true,
                 other => bail!("test has no option {other}: see `cargo xtask help`"),
             }
         }

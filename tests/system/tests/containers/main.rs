@@ -27,7 +27,6 @@ mod host_routes;
 mod image;
 mod image_volumes;
 mod isolation;
-mod life;
 mod lost;
 mod monitoring;
 mod network;
