@@ -14,8 +14,9 @@ use std::process::{Command, Stdio};
 /// Names the failed steps; all steps run.
 pub(crate) fn check_suite_build() -> Result<()> {
     let mut steps = Steps::default();
+    // `--lib` adds the libraries that have `test = false`.
     steps.step("clippy on the libraries and tests", || {
-        deny_warnings(&mut Profile::Suite.cargo(&["build", "--bin=steer", "--tests"])?)
+        deny_warnings(&mut Profile::Suite.cargo(&["test", "--no-run", "--lib", "--tests"])?)
     });
     // This is a separate build, because the feature would recompile every test that uses `steersman-tests`.
     steps.step("clippy on the programs, examples and benchmarks", || {
@@ -25,7 +26,7 @@ pub(crate) fn check_suite_build() -> Result<()> {
 }
 
 fn deny_warnings(build: &mut Command) -> Result<()> {
-    build.args(["--quiet", "--keep-going", "--message-format=json"]).stderr(Stdio::inherit());
+    build.args(["--quiet", "--message-format=json"]).stderr(Stdio::inherit());
     let output = build.output().context("cannot start cargo")?;
     let diagnostics = diagnostics(&output.stdout)?;
     eprint!("{}", diagnostics.concat());
