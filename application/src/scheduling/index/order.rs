@@ -344,6 +344,11 @@ mod tests {
             prop_assert!(!need.fits(&free) || PackedResources::need(&need).passes(PackedResources::free(&free)));
             prop_assert!(PackedResources::need(&FreeResources::NOTHING).passes(PackedResources::free(&free)));
         }
+    }
+
+    proptest! {
+        // Each case has thousands of steps.
+        #![proptest_config(ProptestConfig::with_cases(32))]
 
         #[test]
         #[cfg_attr(not(optimised), ignore = "slow")]

@@ -162,6 +162,11 @@ proptest! {
     ) {
         run_steps(start, &templates, &steps)?;
     }
+}
+
+proptest! {
+    // Each step compares hundreds of nodes with the reference.
+    #![proptest_config(ProptestConfig::with_cases(32))]
 
     #[test]
     #[cfg_attr(not(optimised), ignore = "slow")]
