@@ -11,6 +11,7 @@
 //! | `POST /session` | signs in; `GET` returns the user, `DELETE` signs out |
 //! | `/cluster` | all objects that the pages show, then their changes, in one stream |
 //! | `/logs` | the logs of several pods in one stream |
+//! | `POST /merge` | merges the editor's text with the current object |
 //! | `POST /rollback` | rolls a project back, or prepares the undo of a Deployment |
 //! | `/machines/…` | adds or deletes a node, if the server has [`Machines`] |
 //! | `/api/…`, `/apis/…` | the API. Of its streams to pods, only `exec` as a WebSocket |
@@ -23,10 +24,12 @@ mod cluster;
 mod credentials;
 mod files;
 mod forward;
+mod json_body;
 mod listener;
 mod logs;
 mod machines;
 mod members;
+mod merges;
 mod rejection;
 mod remote;
 mod rollbacks;

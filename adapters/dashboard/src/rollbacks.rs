@@ -2,11 +2,12 @@
 //! and protect the project's data. That code calls the API as the signed-in user.
 
 use crate::api::Api;
+use crate::json_body;
 use crate::rejection::{Rejection, json_response};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use http::{Method, Request, Response, StatusCode, header};
-use http_body_util::{BodyExt as _, Full, Limited};
+use http::{Request, Response, StatusCode, header};
+use http_body_util::{BodyExt as _, Full};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -53,13 +54,7 @@ pub(crate) async fn respond<B>(api: Api, request: Request<B>) -> Result<Response
 where
     B: hyper::body::Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
 {
-    if request.method() != Method::POST {
-        return Err(Rejection::method_not_allowed());
-    }
-    let malformed = |message: String| Rejection::new(StatusCode::BAD_REQUEST, message);
-    let body = Limited::new(request.into_body(), MAX_REQUEST_BYTES).collect().await;
-    let body = body.map_err(|error| malformed(error.to_string()))?.to_bytes();
-    let rollback = serde_json::from_slice(&body).map_err(|error| malformed(error.to_string()))?;
+    let rollback = json_body::read(request, MAX_REQUEST_BYTES).await?;
     // A browser that leaves must not cancel a rollback before its objects are sent.
     let result = tokio::task::spawn_blocking(move || run_blocking(api, rollback)).await;
     result.map_err(|error| Rejection::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?

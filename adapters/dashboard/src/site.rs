@@ -9,6 +9,7 @@ use crate::forward;
 use crate::logs;
 use crate::machines::{self, Machines};
 use crate::members;
+use crate::merges;
 use crate::rejection::{Rejection, json_response};
 use crate::remote::Remote;
 use crate::rollbacks;
@@ -139,7 +140,7 @@ impl Site {
         }
         let is_api = forward::is_api(&path);
         let machine = self.1.clone().zip(path.strip_prefix("/machines/"));
-        if !is_api && !matches!(&*path, "/cluster" | "/logs" | "/rollback") && machine.is_none() {
+        if !is_api && !matches!(&*path, "/cluster" | "/logs" | "/merge" | "/rollback") && machine.is_none() {
             return self.file(&request);
         }
         self.check_origin(&request)?;
@@ -151,6 +152,9 @@ impl Site {
         let api = self.0.api.of_user(&user);
         if is_api {
             return forward::respond(&api, request).await;
+        }
+        if path == "/merge" {
+            return merges::respond(request).await;
         }
         if path == "/rollback" {
             return rollbacks::respond(api, request).await;

@@ -41,6 +41,7 @@ pub mod apply;
 pub mod data;
 pub mod deploy;
 pub mod diagnosis;
+pub mod edits;
 mod environment;
 pub mod errors;
 pub mod files;

@@ -1,4 +1,4 @@
-// Differences between two texts by line, and the merge of two edits.
+// Differences between two texts by line.
 import {h} from './dom.js';
 
 const MOST_CELLS = 4e6; // size of the comparison table; larger changes count as one replacement
@@ -55,28 +55,4 @@ export function diff(before, after) {
     keep(end, next);
   });
   return shown.flat();
-}
-
-/** Splits the replacement of some lines by as many lines, so that changes of neighbouring fields do not collide. */
-const byLine = change =>
-  change.end - change.start === change.lines.length
-    ? change.lines.map((line, i) => ({start: change.start + i, end: change.start + i + 1, lines: [line]}))
-    : [change];
-
-/** Applies two edits of `base`. Where both change the same lines, `mine` wins and `collides` is true. */
-export function merge(base, mine, theirs) {
-  const lines = split(base);
-  const own = changes(lines, split(mine)).flatMap(byLine);
-  const isOwn = change => own.some(other => JSON.stringify(other) === JSON.stringify(change));
-  const others = changes(lines, split(theirs))
-    .flatMap(byLine)
-    .filter(change => !isOwn(change));
-  const kept = others.filter(({start, end}) => !own.some(other => start < other.end && other.start < end));
-  const parts = [];
-  let next = 0;
-  for (const change of [...kept, ...own].sort((a, b) => a.start - b.start || a.end - b.end)) {
-    parts.push(lines.slice(next, change.start), change.lines);
-    next = change.end;
-  }
-  return {text: `${[...parts, lines.slice(next)].flat().join('\n')}\n`, collides: kept.length < others.length};
 }

@@ -1,6 +1,6 @@
 // <steer-yaml path="API PATH" secret fixed>: an object as YAML, and its editor. The server writes and parses the YAML.
 import {forget, get, reasons, send} from './api.js';
-import {diff, merge} from './diff.js';
+import {diff} from './diff.js';
 import {h, patch} from './dom.js';
 import {exact, mark, section} from './parts.js';
 import {user} from './sign-in.js';
@@ -97,7 +97,7 @@ customElements.define(
       return send(`/yaml${this.path}?${query}`, {method: 'PUT', body, type: 'application/yaml'});
     }
 
-    /** Runs the method of a button, and shows its answer: {state, title, lines, changes, next}. */
+    /** Runs the method of a button, and shows its answer: {state, title, lines, changes, reviewed, next}. */
     async run(step) {
       if (this.busy) return;
       this.busy = this.input.readOnly = true;
@@ -131,24 +131,28 @@ customElements.define(
     async review() {
       const before = await this.current();
       const response = await this.put(this.draft.text, true);
-      const changes = diff(before, await response.text());
+      // Saving sends this result with the version that it is compared to, so any change after the review is a conflict.
+      const reviewed = (await response.text()).replace(VERSION, line => VERSION.exec(before)?.[0] ?? line);
+      const changes = diff(before, reviewed);
       const lines = warningsOf(response);
       if (!changes.length) return {state: 'done', title: 'No changes to save', lines};
-      return {state: 'ready', title: 'The dry run succeeded. Saving makes these changes', lines, changes, next: 'save'};
+      const title = 'The dry run succeeded. Saving makes these changes';
+      return {state: 'ready', title, lines, changes, reviewed, next: 'save'};
     }
 
     async rebase() {
       const current = await this.current();
-      const {text, collides} = merge(this.draft.base, this.draft.text, current);
-      this.input.value = text.replace(VERSION, line => VERSION.exec(current)?.[0] ?? line);
-      drafts.set(this.key, {base: current, text: this.input.value});
+      const body = {base: this.draft.base, edited: this.draft.text, current};
+      const {text, conflicts} = await get('/merge', {method: 'POST', body});
+      this.input.value = text;
+      drafts.set(this.key, {base: current, text});
       const answer = await this.review();
-      if (collides) answer.lines.push('Some lines were changed on both sides. Your version of those lines was kept.');
+      if (conflicts.length) answer.lines.push(`Changed on both sides, and your version was kept: ${conflicts.join(', ')}.`);
       return answer;
     }
 
     async save() {
-      const lines = warningsOf(await this.put(this.draft.text, false));
+      const lines = warningsOf(await this.put(this.answer.reviewed, false));
       this.discard();
       forget();
       return {state: 'ready', title: 'Saved', lines};

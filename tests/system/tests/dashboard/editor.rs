@@ -87,21 +87,27 @@ pub(crate) async fn check_secrets(page: &mut Page, k: &Kubectl) {
     assert_eq!(k.json(&["get", "secret/database"])["data"], json!({"password": "aHVudGVyMg==", "user": "YW5u"}));
 }
 
-/// Merges texts in which each letter stands for a line.
-pub(crate) async fn check_merges(page: &mut Page) {
-    for (mine, theirs, merged, collides) in [
-        ("aXcd", "abYd", "aXYd", false),
-        ("Xabcd", "abc", "Xabc", false),
-        ("abXcd", "abXcd", "abXcd", false),
-        ("ad", "abcdY", "adY", false),
-        ("aXcd", "aYZd", "aXZd", true),
-        ("ad", "abYcd", "ad", true),
-    ] {
-        let texts = json!(["abcd", mine, theirs]);
-        let merge = format!(
-            "import('/js/diff.js').then(({{merge}}) => merge(...{texts}.map(text => [...text].join('\\n'))))\
-             .then(({{text, collides}}) => [text.replaceAll('\\n', ''), collides])"
-        );
-        assert_eq!(page.eval(&merge).await, json!([merged, collides]), "{texts}");
-    }
+/// A pasted manifest has no `resourceVersion`, so only the review can tell which version the user has seen.
+pub(crate) async fn check_pasted_manifest(page: &mut Page, k: &Kubectl) {
+    k.ok(&["create", "configmap", "shared", "--from-literal=a=old", "--from-literal=b=old"]);
+    page.navigate("#/object/ConfigMap/default/shared").await;
+    page.wait_text("a: old").await;
+    page.click("Edit").await;
+    replace(page, "a: old", "a: mine").await;
+    page.eval("document.querySelector('steer-yaml textarea').select()").await;
+    page.type_text("{apiVersion: v1, kind: ConfigMap, metadata: {name: shared}, data: {a: mine, b: old}}").await;
+    review(page, "+   a: mine").await;
+
+    let theirs = json!({"a": "theirs", "aa": "theirs", "b": "theirs"});
+    k.ok(&["patch", "configmap/shared", "--type=merge", "--patch", &json!({"data": theirs}).to_string()]);
+    let data = || k.json(&["get", "configmap/shared"])["data"].take();
+    page.click("Save").await;
+    page.wait_text("Conflict: the object has changed on the server").await;
+    assert_eq!(data(), theirs);
+
+    page.click("Merge with the current version").await;
+    page.wait_text("your version was kept: data.a.").await;
+    page.click("Save").await;
+    page.wait_text("Saved").await;
+    assert_eq!(data(), json!({"a": "mine", "aa": "theirs", "b": "theirs"}));
 }

@@ -26,7 +26,7 @@ async fn every_kind_is_found_read_and_edited() {
     check_search(&mut page).await;
     editor::check_edits(&mut page, &k).await;
     editor::check_secrets(&mut page, &k).await;
-    editor::check_merges(&mut page).await;
+    editor::check_pasted_manifest(&mut page, &k).await;
     check_graph(&mut page).await;
     check_helm(&mut page).await;
     check_deletion(&mut page, &k).await;
