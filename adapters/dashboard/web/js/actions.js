@@ -73,6 +73,7 @@ const LOSSES = {
 
 const deletion = (path, name, text, after) => ({
   title: `Delete ${name}`,
+  ns: /\/namespaces\/([^/]+)\//.exec(path)?.[1],
   yes: 'Delete',
   // Finalizers and grace periods can keep the object for a long time.
   done: `Deletion requested: ${name}`,
@@ -101,7 +102,7 @@ const recreation = ({name, uid, told}) => ({
 });
 
 /**
- * The actions: {title, text, yes, done, send(dry, value)}. `text` may depend on a numeric input (`value`).
+ * The actions: {title, ns, text, yes, done, send(dry, value)}. `text` may depend on a numeric input (`value`).
  * `look` runs first, to fetch details from the server. `done` says only what `send` has achieved.
  */
 const ACTIONS = {
@@ -114,6 +115,7 @@ const ACTIONS = {
         : `Replicas: ${replicas} → ${value}.${value ? '' : ' All of its pods are deleted.'}`;
     return {
       title: `Scale ${name}`,
+      ns,
       yes: 'Scale',
       done: `Replicas set: ${name}`,
       value: wanted ?? replicas,
@@ -125,6 +127,7 @@ const ACTIONS = {
     const annotations = {'kubectl.kubernetes.io/restartedAt': new Date().toISOString().replace(/\.\d+/, '')};
     return {
       title: `Restart ${name}`,
+      ns,
       yes: 'Restart',
       done: `Restart requested: ${name}`,
       text: () => rollout(workload(kind, ns, name)),
@@ -134,6 +137,7 @@ const ACTIONS = {
   undo(kind, ns, name) {
     return {
       title: `Roll back ${name}`,
+      ns,
       yes: 'Roll back',
       done: `Rollback requested: ${name}`,
       look: () => former(ns, name),
@@ -279,7 +283,7 @@ export async function ask(dialog, [verb, ...about], said) {
   const answer = h('p.answer', {role: 'status'});
   const text = h('p');
   const yes = h('button.button.strong', {disabled: ''}, action.yes);
-  const no = h('button.button', {value: 'no'}, 'Cancel');
+  const no = h('button.button', {value: 'no', formnovalidate: ''}, 'Cancel');
   const unit = action.unit ?? 'Replicas';
   const input =
     action.value !== undefined && h('input', {type: 'number', min: 0, max: 10000, value: action.value, 'aria-label': unit});
@@ -287,6 +291,7 @@ export async function ask(dialog, [verb, ...about], said) {
     'form',
     {method: 'dialog'},
     h('h2', {id: 'asked'}, `${action.title}?`),
+    action.ns && h('p.empty', `In namespace ${action.ns}`),
     input && h('label', unit, input),
     text,
     answer,

@@ -78,8 +78,10 @@ function world() {
   return {...(then ?? now()), later: all.filter(({time}) => time > past)};
 }
 
+const showsSignIn = () => $('main').firstChild.matches?.('.sign-in');
+
 function show() {
-  if ($('main').firstChild.matches?.('.sign-in')) return;
+  if (showsSignIn()) return;
   const time = Date.now();
   const [name = '', ...object] = address();
   const shown = world();
@@ -171,6 +173,7 @@ const draw = slider($('time'), go);
 function enter() {
   filter = '';
   if (/^#\/sign-in\//.test(location.hash)) return location.reload();
+  if (showsSignIn()) return;
   const at = Date.parse(location.hash.split('?at=')[1]) || past;
   $('main').replaceChildren(h('div'));
   go(at);
@@ -184,7 +187,7 @@ function find() {
   const verb = (word, verb, test) =>
     workloads
       .filter(workload => acts && owners.has(workload.uid) && test(workload))
-      .map(({kind, ns, name}) => [`${word} ${name}`, 'action', [verb, kind, ns, name]]);
+      .map(({kind, ns, name}) => [`${word} ${name}`, `action in ${ns}`, [verb, kind, ns, name]]);
   palette(
     $('palette'),
     [
@@ -267,10 +270,16 @@ function run(command) {
 }
 
 addEventListener('hashchange', enter);
+// The URL's fragment is the route, so the link must not change it.
+document.querySelector('.skip').addEventListener('click', event => {
+  event.preventDefault();
+  $('main').focus();
+});
 addEventListener('news', soon);
 addEventListener('signed-out', () => {
   link.out = true;
   $('confirm').close();
+  $('palette').close();
   signIn('Your session has ended. Sign in to return to this page.');
 });
 document.addEventListener('visibilitychange', soon);
@@ -297,14 +306,19 @@ addEventListener('keydown', event => {
 });
 
 function signIn(reason) {
-  if ($('main').firstChild.matches?.('.sign-in')) return;
+  if (showsSignIn()) return;
   root.dataset.when = 'out';
+  document.title = 'Sign in · Steersman';
   $('main').replaceChildren(form(reason, begin));
   $('main').querySelector('input').focus();
 }
 
 let began = false;
+let cachedUser; // the user whose data the modules hold
 function begin() {
+  // Only a reload drops all of that data.
+  if (began && user.user !== cachedUser) return location.reload();
+  cachedUser = user.user;
   $('main').replaceChildren(h('div'));
   wake();
   if (!began) {

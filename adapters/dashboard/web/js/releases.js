@@ -118,6 +118,7 @@ export function rollBack(ns, name, target) {
   const start = (number, dryRun) => sendRollback({of: 'project', namespace: ns, name, target, number, dryRun});
   return {
     title: `Roll back ${name} to release ${target}`,
+    ns,
     yes: 'Roll back',
     done: `Rollback requested: ${name}`,
     async look() {

@@ -44,6 +44,8 @@ export async function signOut() {
   await send('/session', {method: 'DELETE'});
   user = null;
   dispatchEvent(new CustomEvent('signed-out'));
+  // This drops the cluster's data from memory.
+  location.reload();
 }
 
 /** Returns the token form. Calls `done` after sign-in. */

@@ -2,6 +2,7 @@
 import {clock, h, span} from './dom.js';
 
 const HOUR = 36e5;
+const MIN_AGE = 2000; // ms; a time within the last second would count as now
 const day = new Intl.DateTimeFormat('en', {weekday: 'short'});
 const STEPS = [60e3, 300e3, 900e3, 3600e3, 6 * HOUR, 24 * HOUR];
 
@@ -14,7 +15,7 @@ export function slider(root, go) {
     'aria-label': 'Show the cluster at an earlier time'});
   root.append(label, h('div.strip', bars, range), back);
   let length = HOUR;
-  range.addEventListener('input', () => go(+range.value ? Date.now() + (range.value / 1000) * length : null));
+  range.addEventListener('input', () => go(+range.value ? Date.now() - Math.max(MIN_AGE, (-range.value / 1000) * length) : null));
   back.addEventListener('click', () => go(null));
 
   return (now, past, oldest, happened) => {
@@ -44,6 +45,7 @@ export function slider(root, go) {
     if (document.activeElement !== range || !past) range.value = past ? Math.round(((past - now) / length) * 1000) : 0;
     range.setAttribute('aria-valuetext', past ? `${clock(past)}, ${span(now - past)} ago` : 'now');
     label.textContent = clock(past ?? now, 8);
-    back.hidden = !past;
+    // The button keeps its space, because the track must not resize under the pointer.
+    back.style.visibility = past ? '' : 'hidden';
   };
 }

@@ -105,6 +105,7 @@ async fn users_view_and_control_a_cluster() {
     page.navigate("#/workload/Deployment/default/checkout").await;
     page.click("Scale").await;
     page.wait_text("It already has 6 replicas.").await;
+    page.wait_text("In namespace default").await;
     page.eval("document.querySelector('dialog input').select()").await;
     page.type_text("8").await;
     page.wait_text("Replicas: 6 → 8.").await;
@@ -153,6 +154,14 @@ async fn check_history(page: &mut Page) {
     page.navigate("#/?at=2001-01-01T00:00:00Z").await;
     page.click("Back to now").await;
     page.wait_text("No problems found.").await;
+
+    // The hidden button keeps its space, so the track does not resize. The slider's smallest step leaves the present.
+    assert_eq!(page.eval("document.querySelector('#time button').offsetWidth > 0").await, true);
+    page.eval("document.querySelector('#time input').focus()").await;
+    page.press("ArrowLeft").await;
+    page.until("document.documentElement.dataset.when === 'past'").await;
+    page.click("Back to now").await;
+    page.wait_text("Live").await;
 }
 
 /// Creates a workload with the form; the server validates the input.

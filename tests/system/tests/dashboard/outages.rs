@@ -34,6 +34,11 @@ async fn the_dashboard_resumes_after_a_server_restart() {
     page.eval("import('/js/api.js').then(api => api.request('/session', {method: 'DELETE'})).then(() => 0)").await;
     page.wait_text("Your session has ended.").await;
     page.screenshot("signed-out").await;
+
+    // Going back must not replace the form with the cached cluster.
+    page.eval("new Promise(done => { addEventListener('hashchange', () => done(0)); history.back(); })").await;
+    assert!(page.contains("Your session has ended.").await && !page.contains("2 nodes are ready.").await);
+
     page.eval("document.querySelector('[name=token]').focus()").await;
     page.type_text("guess").await;
     page.press("Enter").await;
