@@ -335,5 +335,8 @@ fn crash(view: &View<'_>, container: Observed<'_>, end: &ContainerStateTerminate
         remedy: if detail.is_empty() { "Check its command, its arguments and its configuration." } else { "" }.into(),
     });
     let finding = observed::of_container(view, container, crash.reason, &crash.what).remedy(crash.remedy);
-    explanations::with_line(view, container, finding.since(end.finished_at).last_occurred(end.finished_at), &detail)
+    // The status has only the latest exit. The first back-off shows when the crashes began.
+    let back_offs = observed::warnings_about(view, container, "Back-off");
+    let since = back_offs.iter().filter_map(|event| event.first_timestamp).chain(end.finished_at).min();
+    explanations::with_line(view, container, finding.since(since).last_occurred(end.finished_at), &detail)
 }
