@@ -30,6 +30,7 @@ use steersman_apiserver::ApiServer;
 use steersman_apiserver::access::user::User;
 use steersman_apiserver::builders::BuilderSettings;
 use steersman_application::client::ApiError;
+use steersman_domain::backups::{BackupStore, RepositoryBackup};
 use steersman_domain::meter::{Meters, MetricsSnapshot};
 use steersman_domain::ports::{ClusterAdmin, Membership, Messenger, Meter as _};
 use steersman_domain::{Str, Time};
@@ -63,6 +64,18 @@ pub trait BackupRequests: Send + Sync {
     /// The channel has no limit, so that a client that does not read cannot hold up a backup. A response has about one
     /// line for each object.
     async fn serve(&self, request: &[u8], lines: UnboundedSender<String>);
+
+    /// Returns the repository's address.
+    fn location(&self) -> String;
+
+    /// Lists the backups, oldest first, or says why that failed.
+    async fn list(&self) -> Result<Vec<RepositoryBackup>, String>;
+}
+
+/// The folder to which a server writes its backups.
+pub(crate) struct BackupFolder {
+    pub(crate) server: String,
+    pub(crate) store: Arc<dyn BackupStore>,
 }
 
 /// The cluster that a service mirrors.
@@ -136,6 +149,7 @@ pub(crate) struct Shared {
     dashboard: OnceLock<Arc<dyn LinkIssuer>>,
     mirrored: Option<Mirrored>,
     backups: Mutex<Option<Arc<dyn BackupRequests>>>,
+    backup_folder: OnceLock<BackupFolder>,
 }
 
 impl std::fmt::Debug for ApiService {
@@ -301,6 +315,15 @@ impl ApiService {
     /// Removes that receiver.
     pub fn unset_backups(&self) {
         *self.0.backups.lock() = None;
+    }
+
+    /// Sets the folder with this server's backups. Only the first call has an effect.
+    pub fn set_backup_folder(&self, server: &str, store: Arc<dyn BackupStore>) {
+        let _first = self.0.backup_folder.set(BackupFolder { server: server.to_owned(), store });
+    }
+
+    pub(crate) fn backup_folder(&self) -> Option<&BackupFolder> {
+        self.0.backup_folder.get()
     }
 
     pub(crate) fn backups(&self) -> Option<Arc<dyn BackupRequests>> {

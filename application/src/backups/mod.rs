@@ -8,6 +8,7 @@
 //! - [`timetable`], [`changes`]: when a backup is due, by the schedule or after a release.
 //! - [`emptied`]: the volumes that have lost all their files.
 //! - [`health`]: the record from which `steer why` knows that protection has stopped.
+//! - [`listing`]: the backups that exist, and the last copy of each volume.
 //! - [`protocol`]: the requests of `steer backup repository`.
 
 pub mod binds;
@@ -16,6 +17,7 @@ pub mod contents;
 pub mod emptied;
 pub mod folder;
 pub mod health;
+pub mod listing;
 pub mod protocol;
 pub mod recorded_binds;
 pub mod restore;

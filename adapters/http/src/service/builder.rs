@@ -150,6 +150,7 @@ impl ApiServiceBuilder {
             dashboard: OnceLock::new(),
             mirrored: self.mirrored,
             backups: Mutex::new(None),
+            backup_folder: OnceLock::new(),
         }))
     }
 }

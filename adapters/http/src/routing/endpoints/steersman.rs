@@ -116,7 +116,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     },
     Endpoint {
         paths: &["/apis/steersman.io/v1/backups"],
-        methods: POST,
+        methods: READ_AND_POST,
         access: Access::HANDLER,
         label: ["steersman.io", "v1", "backups", ""],
         handler: |call, _, body| Box::pin(async move { call.backups(body).await }),

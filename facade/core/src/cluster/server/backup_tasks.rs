@@ -92,13 +92,17 @@ impl BackupTasks {
         options: &ClusterBuilder,
         settings: &Settings,
     ) -> Result<(), StartError> {
-        let Some(backups) = &options.server.backups else { return Ok(()) };
-        let folder = BackupFolder::new(match (&backups.folder, &cluster.server.data_dir) {
+        let backups = options.server.backups.as_ref();
+        let folder = BackupFolder::new(match (backups.and_then(|it| it.folder.as_ref()), &cluster.server.data_dir) {
             (Some(dir), _) => dir.clone(),
             (None, Some(data_dir)) => data_dir.dir.path().join(Backups::FOLDER),
+            (None, None) if backups.is_none() => return Ok(()),
             (None, None) => return Err(StartError::NoPlace),
         });
         let store = Arc::new(FolderStore::new(folder.clone()));
+        // Even without a schedule, `steer backup save` writes to this folder.
+        cluster.server.service.set_backup_folder(&self.server.name, store.clone());
+        let Some(backups) = backups else { return Ok(()) };
         let repository = settings.repository.subscribe();
         let settings = FolderSettings {
             retention: BackupRetention::last(backups.retention),

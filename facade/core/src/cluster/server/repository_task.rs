@@ -9,14 +9,14 @@ use std::sync::Arc;
 use steersman_application::backups::contents::KINDS;
 use steersman_application::backups::protocol::{RepositoryReply, RepositoryRequest};
 use steersman_backup::{DiskQueue, ResticStore, objects_of};
-use steersman_domain::backups::Report;
+use steersman_domain::backups::{Report, RepositoryBackup};
 use steersman_domain::ports::{
     ClusterAdmin, ClusterAdminError, Consensus, Meter, Page, SavedSecrets, SavedState, Task,
 };
 use steersman_driver::backups::{Filler, RepositoryService, RepositorySettings, SavedStates, StateWithObjects, Stores};
 use steersman_http::{ApiService, BackupRequests};
 use steersman_store::StateFile;
-use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::sync::watch;
 
 /// The parts of a server that each repository needs.
@@ -81,6 +81,7 @@ impl RepositoryTask {
         self.queue.set_repository(repository.clone());
         let (retention, binds) = repository.policy();
         let schedule = plan.backups.as_ref().map(|backups| backups.schedule);
+        let address = repository.address().to_owned();
         let stores: Stores = Box::new(move |report| Arc::new(ResticStore::new(&repository, report)));
         let service = Arc::new(RepositoryService::new(
             self.filler.server.clone(),
@@ -90,7 +91,7 @@ impl RepositoryTask {
             self.filler.fills.clone(),
             RepositorySettings { schedule, retention, binds },
         ));
-        self.api_service.set_backups(Arc::new(Requests(service.clone())));
+        self.api_service.set_backups(Arc::new(Requests { service: service.clone(), address }));
         *opened = Some(Opened { plan: plan.clone(), service: service.clone() });
         Some(service)
     }
@@ -121,14 +122,17 @@ fn decode_state(state: SavedState) -> io::Result<StateWithObjects> {
 }
 
 /// The endpoint of `steer backup repository`.
-struct Requests(Arc<RepositoryService>);
+struct Requests {
+    service: Arc<RepositoryService>,
+    address: String,
+}
 
 #[async_trait]
 impl BackupRequests for Requests {
     async fn serve(&self, request: &[u8], lines: UnboundedSender<String>) {
         let response = Arc::new(Response(lines));
         let result = match serde_json::from_slice::<RepositoryRequest>(request) {
-            Ok(request) => self.0.perform(request, response.clone()).await.map_err(|error| error.to_string()),
+            Ok(request) => self.service.perform(request, response.clone()).await.map_err(|error| error.to_string()),
             Err(error) => Err(format!("the server does not support this request: {error}")),
         };
         match result {
@@ -138,6 +142,16 @@ impl BackupRequests for Requests {
             }
             Err(reason) => response.send(&RepositoryReply::Failed(reason)),
         }
+    }
+
+    fn location(&self) -> String {
+        self.address.clone()
+    }
+
+    async fn list(&self) -> Result<Vec<RepositoryBackup>, String> {
+        let (unread_progress, _) = unbounded_channel();
+        let listed = self.service.perform(RepositoryRequest::List, Arc::new(Response(unread_progress))).await;
+        listed.map_err(|error| error.to_string())
     }
 }
 
