@@ -99,7 +99,8 @@
 //! | `redis` | Uses Redis for leader election among servers that share a PostgreSQL database |
 //! | `testing` | Adds mocks to [`domain::ports`] and conformance suites in `domain::testing` |
 //! | `kube` | Adds `Cluster::kube_client`, which returns a [kube-rs](https://docs.rs/kube) client for the cluster |
-//! | `cli` (default) | Builds the `steer` binary, and enables `sqlite`, `postgres` and `raft` |
+//! | `dashboard` | Adds `Dashboard`, a `tower` service with the dashboard's pages |
+//! | `cli` (default) | Builds the `steer` binary, and enables `dashboard`, `sqlite`, `postgres` and `raft` |
 //!
 //! When you embed a cluster, set `default-features = false`. If you don't need containers or the HTTP API, you can use
 //! the [`steersman-core`](guides::small_library) crate instead. It is the same code with half the dependencies.
@@ -108,6 +109,8 @@
 
 // The core lists its names one by one.
 pub use steersman_core::*;
+#[cfg(feature = "dashboard")]
+pub use steersman_dashboard::Dashboard;
 
 /// Guides to embedding a cluster and to testing against one.
 ///

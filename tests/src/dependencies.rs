@@ -107,8 +107,11 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("steersman-trends", &["steersman-application", "steersman-domain", "steersman-driver", "steersman-files"]),
-    // A second listener, which forwards to the API and rolls back as `steer` does; ADR 0029.
-    ("steersman-dashboard", &["steersman-http", "steersman-network", "steersman-projects", "steersman-system"]),
+    // A second listener, which forwards to the API and calls the same services as `steer`; ADR 0029.
+    (
+        "steersman-dashboard",
+        &["steersman-domain", "steersman-http", "steersman-network", "steersman-projects", "steersman-system"],
+    ),
     // The clock, entropy and tasks of the machine, which the small library needs without a runtime of containers.
     ("steersman-system", &["steersman-domain"]),
     // It keeps the proxy, the gateway and the devices in step with the API; ADR 0061.
@@ -189,6 +192,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "steersman-backup",
             "steersman-cli",
             "steersman-core",
+            "steersman-dashboard",
             "steersman-data-path",
             "steersman-diagnosis",
             "steersman-domain",

@@ -50,9 +50,7 @@ use steersman_application::client::IdempotencyKey;
 use steersman_domain::Time;
 use steersman_network::retries::failover_order;
 use steersman_projects::Error;
-pub(crate) use steersman_projects::api::{
-    ACCEPT_TABLE, JSON_PATCH, MERGE_PATCH, ResumingWatch, STRATEGIC_PATCH, encode,
-};
+pub(crate) use steersman_projects::api::{ACCEPT_TABLE, MERGE_PATCH, ResumingWatch, encode};
 pub use steersman_projects::api::{
     ApiClient, ApiRequest, ChannelReceiver, ChannelSender, Discovery, Resource, StatusError,
 };

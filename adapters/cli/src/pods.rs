@@ -1,8 +1,9 @@
 //! Finds the pods and containers that an argument such as `deploy/web` refers to.
 
-use crate::client::{self, Api, ApiRequest, Discovery, Resource};
-use anyhow::{Context as _, bail};
+use crate::client::{self, Api, ApiRequest, Discovery};
+use anyhow::Context as _;
 use serde_json::Value;
+use steersman_projects::workloads::selector_of;
 
 /// Returns the pods of `POD` or `TYPE/NAME`, running ones first, and the named object.
 pub(crate) async fn pods_of(api: &Api, namespace: &str, target: &str) -> anyhow::Result<(Vec<Value>, Value)> {
@@ -31,34 +32,6 @@ pub(crate) async fn pod_of(api: &Api, namespace: &str, target: &str) -> anyhow::
     Ok((pods.into_iter().next().with_context(|| format!("{target} has no pods"))?, named))
 }
 
-/// Returns the pod selector of an object as text.
-///
-/// # Errors
-/// When the kind has no pod selector.
-pub(crate) fn selector_of(resource: &Resource, object: &Value) -> anyhow::Result<String> {
-    let selector = &object["spec"]["selector"];
-    let labels = if resource.is("", "Service") { selector } else { &selector["matchLabels"] };
-    let labels = labels.as_object().into_iter().flatten();
-    let mut parts: Vec<_> =
-        labels.map(|(name, value)| format!("{name}={}", value.as_str().unwrap_or_default())).collect();
-    for requirement in selector["matchExpressions"].as_array().into_iter().flatten() {
-        let key = requirement["key"].as_str().unwrap_or_default();
-        let values = requirement["values"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        let values = values.collect::<Vec<_>>().join(",");
-        parts.push(match requirement["operator"].as_str().unwrap_or_default() {
-            "In" => format!("{key} in ({values})"),
-            "NotIn" => format!("{key} notin ({values})"),
-            "Exists" => key.to_owned(),
-            "DoesNotExist" => format!("!{key}"),
-            other => bail!("the selector has an unknown operator {other:?}"),
-        });
-    }
-    if parts.is_empty() {
-        bail!("{} have no pod selector", resource.qualified());
-    }
-    Ok(parts.join(","))
-}
-
 /// Returns the container in the pod's annotation, else the first.
 ///
 /// # Errors
@@ -82,6 +55,7 @@ pub(crate) fn container_names(pod: &Value, field: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::client::Resource;
     use serde_json::json;
 
     #[test]

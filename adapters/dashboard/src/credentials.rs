@@ -48,6 +48,11 @@ impl Credentials {
     }
 }
 
+/// Removes the page key from a request, and returns whether there was one. Only scripts can add it.
+pub(crate) fn remove_page_key(headers: &mut HeaderMap) -> bool {
+    take_protocol_key(headers).is_some() || headers.remove(KEY_HEADER).is_some()
+}
+
 fn take_protocol_key(headers: &mut HeaderMap) -> Option<String> {
     let lines = headers.get_all(header::SEC_WEBSOCKET_PROTOCOL).into_iter().filter_map(|line| line.to_str().ok());
     let protocols = lines.flat_map(|line| line.split(',')).map(str::trim);

@@ -1,14 +1,19 @@
-//! Forwards the requests of pages to the API.
+//! Forwards the requests of pages to the API, and masks the responses that can contain confidential values.
 
-use crate::api::Api;
+use crate::caller::Caller;
+use crate::input::Query;
 use crate::rejection::Rejection;
-use crate::yaml;
+use crate::texts;
 use http::header::{self, HeaderName};
 use http::request::Parts;
-use http::{Extensions, HeaderMap, Method, Request, Response, StatusCode};
+use http::{Extensions, HeaderMap, HeaderValue, Method, Request, Response};
 use hyper::upgrade::OnUpgrade;
-use steersman_http::{Body, BoxError, WithoutStreams};
+use serde_json::Value;
+use steersman_http::{Body, WithoutStreams};
+use steersman_projects::hiding::Place;
 
+/// The resources whose messages the pages show.
+const QUOTING_RESOURCES: [&str; 4] = ["events", "jobqueues", "queuedjobs", "releases"];
 /// Prefix of an API path whose response is for the editor.
 const YAML_PREFIX: &str = "/yaml";
 /// Request headers that are forwarded. Cookies and headers that name a user are not.
@@ -28,11 +33,10 @@ pub(crate) fn is_api(path: &str) -> bool {
     matches!(path, "/api" | "/apis" | "/version") || path.starts_with("/api/") || path.starts_with("/apis/")
 }
 
-/// Returns the response of an API that has its user.
-pub(crate) async fn respond<B>(api: &Api, request: Request<B>) -> Result<Response<Body>, Rejection>
-where
-    B: hyper::body::Body<Data = bytes::Bytes, Error: Into<BoxError>> + Send + 'static,
-{
+/// Returns the API's response. With the prefix `/yaml`, that is the object as YAML, masked unless the query has
+/// `showValues=true`.
+pub(crate) async fn respond(caller: &Caller, request: Request<Body>) -> Result<Response<Body>, Rejection> {
+    let shows_values = Query::of(&request).text("showValues") == "true";
     let (mut parts, body) = request.into_parts();
     let upgrade = parts.extensions.remove::<OnUpgrade>().filter(|_| is_shell(&parts));
     let handshake = HANDSHAKE_HEADERS.into_iter().filter(|_| upgrade.is_some());
@@ -46,15 +50,52 @@ where
         parts.extensions.insert(WithoutStreams);
     }
     let uri = parts.uri.clone();
-    let yaml_target = uri.path_and_query().and_then(|target| target.as_str().strip_prefix(YAML_PREFIX));
-    if let Some(target) = yaml_target {
-        parts.uri = target.parse().map_err(|_| Rejection::new(StatusCode::BAD_REQUEST, "the path is not valid"))?;
+    let is_yaml = uri.path().starts_with(YAML_PREFIX);
+    let path = uri.path().strip_prefix(YAML_PREFIX).unwrap_or(uri.path());
+    let (namespace, resource) = location(path);
+    let is_masked = parts.method == Method::GET && !shows_values && (is_yaml || QUOTING_RESOURCES.contains(&resource));
+    let hiding = if is_masked { "hideSecrets=true&" } else { "" };
+    parts.uri =
+        format!("{path}?{hiding}{}", uri.query().unwrap_or_default()).parse().map_err(Rejection::bad_request)?;
+    if is_yaml {
         parts.headers.remove(header::ACCEPT);
     }
-    let response = api.call(Request::from_parts(parts, body)).await;
-    match yaml_target {
-        Some(_) => yaml::convert(response, uri.query().unwrap_or_default()).await,
-        None => Ok(response),
+    let response = caller.api.call(Request::from_parts(parts, body)).await;
+    if !response.status().is_success() || !(is_yaml || is_masked) {
+        return Ok(response);
+    }
+    let (mut head, body) = response.into_parts();
+    let body = body.collect_all().await.map_err(Rejection::bad_gateway)?;
+    let mut json: Value = serde_json::from_slice(&body).map_err(Rejection::bad_gateway)?;
+    head.headers.remove(header::CONTENT_LENGTH);
+    if !is_yaml {
+        let list = ["items", "rows"].into_iter().find(|field| json[field].is_array());
+        let items = match list {
+            Some(field) => json[field].as_array_mut().map(Vec::as_mut_slice).unwrap_or_default(),
+            None => std::slice::from_mut(&mut json),
+        };
+        caller.mask_messages(items, namespace).await;
+        return Ok(Response::from_parts(head, Body::whole(json.to_string())));
+    }
+    if let Some(metadata) = json.get_mut("metadata").and_then(Value::as_object_mut) {
+        metadata.remove("managedFields");
+    }
+    if is_masked {
+        let mut known = caller.mask(namespace).await.known.clone();
+        known.add_live_object(json.clone());
+        known.filter().hide(&mut json, Place::default());
+    }
+    head.headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/yaml"));
+    Ok(Response::from_parts(head, texts::yaml(&json)?))
+}
+
+/// Returns the namespace and the resource in an API path. Either may be empty.
+fn location(path: &str) -> (&str, &str) {
+    let segments = Vec::from_iter(path.split('/').skip(if path.starts_with("/api/") { 3 } else { 4 }));
+    match segments[..] {
+        ["namespaces", namespace, resource, ..] => (namespace, resource),
+        [resource, ..] => ("", resource),
+        [] => ("", ""),
     }
 }
 

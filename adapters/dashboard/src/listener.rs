@@ -1,6 +1,7 @@
 //! Listener of the dashboard: connections with or without TLS, with limits on their number and on
 //! handshake time.
 
+use crate::input::body_from;
 use crate::site::Site;
 use crate::tls::Tls;
 use std::future::pending;
@@ -21,6 +22,6 @@ pub async fn serve(listener: TcpListener, site: Site, tls: Option<Tls>) {
     settings.header_timeout = HEADER_TIMEOUT;
     settings.http2_and_upgrades = true;
     settings.tls = tls.map(|tls| Arc::new(tls) as Arc<dyn TlsSource>);
-    let handler = Handler::new(site, |site, request| async move { site.respond(request).await });
+    let handler = Handler::new(site, |site, request| async move { site.respond(request.map(body_from)).await });
     http_server::serve(listener, settings, handler, pending()).await;
 }

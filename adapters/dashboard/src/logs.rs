@@ -1,132 +1,112 @@
-//! Streams the logs of several pods over one connection, since browsers open few connections. Each
-//! line is a pair: the index of the pod in the query, and a JSON-escaped line of its log. `null`
-//! marks the end of a log:
+//! `POST /logs` returns the end of a merged log, and can then follow it. The first line of the response describes the
+//! log, and each further one has new log lines:
 //!
 //! ```text
-//! [0,"2026-03-01T09:12:04.123456Z GET / 200"]
-//! [1,null]
+//! {"runs":[…],"gaps":[],"hasEarlier":true,"lines":[{"pod":"web-0","container":"app","time":"…","text":"GET / 200"}]}
+//! {"lines":[…]}
 //! ```
+//!
+//! `POST /logs/download` returns all of it as text.
 
-use crate::api::Api;
-use crate::cluster::{HEARTBEAT_INTERVAL, get_body};
-use crate::rejection::Rejection;
+use crate::caller::Caller;
+use crate::input::read_json;
+use crate::rejection::{JSON_LINES, Rejection, typed_response};
 use bytes::Bytes;
-use form_urlencoded::{Serializer, parse};
-use futures_util::stream::{self, BoxStream, StreamExt as _};
-use http::{HeaderValue, Response, StatusCode, header};
-use http_body_util::BodyStream;
-use std::borrow::Cow;
+use futures_util::stream::{self, StreamExt as _};
+use http::{Request, Response};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::fmt::Write as _;
+use std::future::ready;
+use steersman_domain::MicroTime;
 use steersman_http::{Body, BoxError};
+use steersman_projects::errors::format_causes;
+use steersman_projects::pod_logs::{LogQuery, LogSource, LogViewer};
+use tokio::sync::mpsc;
 
-/// Maximum pods per stream: more than a person can follow.
-const MAX_PODS: usize = 20;
-/// Maximum length of a line, in bytes. Longer lines are split.
-const MAX_LINE_BYTES: usize = 16 * 1024;
+/// The number of lines that a page gets at a time.
+const PAGE_LINES: usize = 500;
+/// A page keeps no more lines than this, so it never has to skip more.
+const MAX_SKIPPED_LINES: usize = 10_000;
+/// The number of runs that a page offers for selection, starting from the newest.
+const MAX_LISTED_RUNS: usize = 200;
+/// The size of a download's chunks.
+const CHUNK_BYTES: usize = 64 * 1024;
 
-type Chunk = Result<Bytes, BoxError>;
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct TailRequest {
+    query: LogQuery,
+    /// The number of lines at the end that the page already has.
+    #[serde(default)]
+    skip: usize,
+    /// The running containers whose new lines to add.
+    #[serde(default)]
+    follow: Vec<LogSource>,
+}
 
-/// Returns the logs of `pod=NAMESPACE/NAME/CONTAINER…`. `follow`, `tailLines` and `sinceTime` work
-/// as in the API.
-pub(crate) async fn stream(api: &Api, query: &str) -> Result<Response<Body>, Rejection> {
-    let (pods, params): (Vec<_>, Vec<_>) = parse(query.as_bytes()).partition(|(key, _)| key == "pod");
-    let follows = params.iter().any(|(key, value)| key == "follow" && value == "true");
-    let mut logs: Vec<BoxStream<'static, Chunk>> = Vec::new();
-    for (index, (_, pod)) in pods.into_iter().take(MAX_PODS).enumerate() {
-        let parts: Vec<&str> = pod.split('/').collect();
-        let [namespace, name, container] = parts[..] else {
-            return Err(Rejection::new(StatusCode::BAD_REQUEST, "write pods as NAMESPACE/NAME/CONTAINER"));
-        };
-        let forwarded =
-            params.iter().filter(|(key, _)| ["follow", "tailLines", "sinceTime", "previous"].contains(&&**key));
-        let query = Serializer::new(String::new())
-            .extend_pairs(forwarded)
-            .append_pair("timestamps", "true")
-            .append_pair("container", container)
-            .finish();
-        let uri = format!("/api/v1/namespaces/{}/pods/{}/log?{query}", url_encode(namespace), url_encode(name));
-        // The log of a container that has not started is empty. The other logs are still streamed.
-        let log = match get_body(api, uri).await {
-            Ok(body) => lines(index, body),
-            Err(rejection) if rejection.code == StatusCode::FORBIDDEN => return Err(rejection),
-            Err(_) => end_marker(index).boxed(),
-        };
-        logs.push(log);
+/// Handles `POST /logs`. The response ends when any followed log does, so that the page can reconnect.
+pub(crate) async fn tail(caller: &Caller, request: Request<Body>) -> Result<Response<Body>, Rejection> {
+    let TailRequest { query, skip, follow } = read_json(request).await?;
+    if skip > MAX_SKIPPED_LINES {
+        return Err(Rejection::bad_request(format!("skip must be at most {MAX_SKIPPED_LINES}")));
     }
-    if follows {
-        let heartbeat = stream::unfold((), |()| async {
-            tokio::time::sleep(HEARTBEAT_INTERVAL).await;
-            Some((Ok(Bytes::from_static(b"\n")), ()))
-        });
-        logs.push(heartbeat.boxed());
-    }
-    let mut response = Response::new(Body::stream(stream::select_all(logs)));
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/x-ndjson"));
-    Ok(response)
+    let client = caller.client();
+    let mut viewer = LogViewer::open(&client, &query, caller.mask(&query.namespace).await.filter.clone()).await?;
+    let tail = viewer.tail(PAGE_LINES, skip).await?;
+    let followed = viewer.follow(&follow, &tail).await;
+    let omitted_runs = viewer.runs.len().saturating_sub(MAX_LISTED_RUNS);
+    let mut first = json!(tail);
+    first["runs"] = json!(viewer.runs[omitted_runs..]);
+    first["omittedRuns"] = omitted_runs.into();
+    first["gaps"] = viewer.gaps.into();
+    let followed = followed.into_iter().map(|lines| lines.map(Some).chain(stream::iter([None])));
+    let new_lines = stream::select_all(followed).take_while(|lines| ready(lines.is_some()));
+    let frames = stream::iter([first]).chain(new_lines.map(|lines| json!({"lines": lines})));
+    Ok(typed_response(JSON_LINES, Body::stream(frames.map(|frame: Value| Ok(format!("{frame}\n").into())))))
 }
 
-fn url_encode(part: &str) -> Cow<'_, str> {
-    form_urlencoded::byte_serialize(part.as_bytes()).collect()
-}
-
-fn end_marker(index: usize) -> impl futures_util::Stream<Item = Chunk> + Send {
-    stream::iter([Ok(Bytes::from(format!("[{index},null]\n")))])
-}
-
-/// Splits one log into lines, each delivered when it is complete.
-fn lines(index: usize, body: Body) -> BoxStream<'static, Chunk> {
-    let chunks = BodyStream::new(body).map(Some).chain(stream::iter([None]));
-    let lines = chunks.scan(Vec::new(), move |rest, chunk| {
-        let chunk = match chunk {
-            Some(Ok(frame)) => frame.into_data().unwrap_or_default(),
-            // A read error ends the log.
-            Some(Err(_)) => Bytes::new(),
-            None if rest.is_empty() => Bytes::new(),
-            None => Bytes::from_static(b"\n"),
+/// Handles `POST /logs/download`. If part of the log cannot be read, the file says so in its last lines.
+pub(crate) async fn download(caller: &Caller, request: Request<Body>) -> Result<Response<Body>, Rejection> {
+    let query: LogQuery = read_json(request).await?;
+    let (sender, mut receiver) = mpsc::channel(1);
+    let caller = caller.clone();
+    tokio::spawn(async move {
+        let rest = tokio::select! {
+            biased;
+            () = sender.closed() => return,
+            rest = write_lines(&caller, &query, &sender) => rest,
         };
-        std::future::ready(Some(Ok(push_chunk(index, rest, &chunk))))
+        let _client_is_gone = sender.send(rest).await;
     });
-    lines
-        .filter(|chunk| std::future::ready(!matches!(chunk, Ok(chunk) if chunk.is_empty())))
-        .chain(end_marker(index))
-        .boxed()
+    let first = receiver.recv().await.ok_or_else(|| Rejection::bad_gateway("the log could not be read"))??;
+    let rest = stream::poll_fn(move |context| receiver.poll_recv(context));
+    let chunks =
+        stream::iter([Ok(first)]).chain(rest).map(|chunk| chunk.map_err(|error| BoxError::from(error.message)));
+    Ok(typed_response("text/plain; charset=utf-8", Body::stream(chunks)))
 }
 
-/// Appends a chunk of a log and returns the lines that are now complete.
-fn push_chunk(index: usize, rest: &mut Vec<u8>, chunk: &[u8]) -> Bytes {
-    let mut text = String::new();
-    let mut parts = chunk.split(|byte| *byte == b'\n');
-    let last = parts.next_back().unwrap_or_default();
-    let mut put = |line: &[u8]| {
-        let line = String::from_utf8_lossy(line);
-        text.push_str(&serde_json::json!([index, line.trim_end_matches('\r')]).to_string());
-        text.push('\n');
-    };
-    for part in parts {
-        rest.extend_from_slice(part);
-        put(rest);
-        rest.clear();
+/// Sends the log in chunks, and returns the last one.
+async fn write_lines(
+    caller: &Caller,
+    query: &LogQuery,
+    sender: &mpsc::Sender<Result<Bytes, Rejection>>,
+) -> Result<Bytes, Rejection> {
+    let client = caller.client();
+    let mut viewer = LogViewer::open(&client, query, caller.mask(&query.namespace).await.filter.clone()).await?;
+    let mut lines = viewer.all_lines().await?;
+    let mut chunk = String::new();
+    while let Some(line) = lines.next().await {
+        if viewer.is_in_period(&line)
+            && let Some(text) = viewer.filter.text(&line)
+        {
+            let _infallible = writeln!(chunk, "[{}] {} {text}", line.source, MicroTime(line.time));
+        }
+        if chunk.len() >= CHUNK_BYTES {
+            let _client_is_gone = sender.send(Ok(std::mem::take(&mut chunk).into())).await;
+        }
     }
-    rest.extend_from_slice(last);
-    if rest.len() > MAX_LINE_BYTES {
-        put(rest);
-        rest.clear();
-    }
-    text.into()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn lines_are_reassembled_and_json_escaped() {
-        let mut rest = Vec::new();
-        assert_eq!(push_chunk(0, &mut rest, b"a \x1b[31m\"re"), "");
-        assert_eq!(
-            push_chunk(0, &mut rest, b"d\"\r\nb\xff\nc"),
-            "[0,\"a \\u001b[31m\\\"red\\\"\"]\n[0,\"b\u{fffd}\"]\n"
-        );
-        assert_eq!(push_chunk(0, &mut rest, b"\n"), "[0,\"c\"]\n");
-        assert!(push_chunk(1, &mut rest, &[b'x'; MAX_LINE_BYTES + 1]).ends_with(b"\"]\n") && rest.is_empty());
-    }
+    let failures = lines.failures.iter().map(|error| format_causes(error));
+    chunk.extend(viewer.gaps.iter().cloned().chain(failures).map(|gap| format!("Warning: {gap}\n")));
+    Ok(chunk.into())
 }

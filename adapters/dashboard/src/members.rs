@@ -1,7 +1,6 @@
 //! Users who may read only some namespaces. They sign in by a token, and their session ends with it.
 
-use crate::api::Api;
-use crate::cluster::{body_of, get_body};
+use crate::api::{Api, body_of};
 use crate::rejection::Rejection;
 use bytes::Bytes;
 use http::{Request, StatusCode, header};
@@ -9,7 +8,7 @@ use http_body_util::Full;
 use serde_json::{Value, json};
 use steersman_http::{Body, User};
 
-/// Maximum namespaces that are shown to one user. Each takes 13 watches.
+/// Maximum namespaces that are shown to one user. Each takes nine watches.
 const MAX_NAMESPACES: usize = 50;
 const USER_REVIEWS: &str = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
 
@@ -47,7 +46,7 @@ async fn candidates(api: &Api) -> Result<Vec<String>, Rejection> {
         return Ok(vec![remote.namespace.to_string()]);
     }
     let of_viewer = api.of_user(&User::viewer("steersman-dashboard"));
-    let list = json_of(get_body(&of_viewer, "/api/v1/namespaces".into()).await?).await?;
+    let list = json_of(of_viewer.get("/api/v1/namespaces".into()).await?).await?;
     let names = list["items"].as_array().into_iter().flatten().filter_map(|item| item["metadata"]["name"].as_str());
     Ok(names.map(str::to_owned).collect())
 }
@@ -55,17 +54,12 @@ async fn candidates(api: &Api) -> Result<Vec<String>, Rejection> {
 /// Returns the namespaces in which a user may do something with pods. The empty name stands for all.
 pub(crate) async fn namespaces(api: &Api, user: &User, verb: &str) -> Result<Vec<String>, Rejection> {
     let of_user = api.of_user(user);
-    let may = async |namespace: &str| {
-        let spec = json!({"resourceAttributes": {"verb": verb, "resource": "pods", "namespace": namespace}});
-        let request = Request::post("/apis/authorization.k8s.io/v1/selfsubjectaccessreviews");
-        review(&of_user, request, json!({"spec": spec})).await.map(|status| status["allowed"] == true)
-    };
-    if may("").await? {
+    if may(&of_user, verb, "").await? {
         return Ok(vec![String::new()]);
     }
     let mut found = Vec::new();
     for name in candidates(api).await? {
-        if may(&name).await? {
+        if may(&of_user, verb, &name).await? {
             found.push(name);
         }
     }
@@ -75,4 +69,10 @@ pub(crate) async fn namespaces(api: &Api, user: &User, verb: &str) -> Result<Vec
         return Err(Rejection::new(StatusCode::FORBIDDEN, message));
     }
     Ok(found)
+}
+
+async fn may(api: &Api, verb: &str, namespace: &str) -> Result<bool, Rejection> {
+    let spec = json!({"resourceAttributes": {"verb": verb, "resource": "pods", "namespace": namespace}});
+    let request = Request::post("/apis/authorization.k8s.io/v1/selfsubjectaccessreviews");
+    Ok(review(api, request, json!({"spec": spec})).await?["allowed"] == true)
 }

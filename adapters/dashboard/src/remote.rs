@@ -1,17 +1,14 @@
 //! The API of a cluster on another machine, with the credentials of a kubeconfig.
-//!
-//! That server cannot tell the requests of pages from those of kubectl. So this side refuses what a server refuses to its
-//! own dashboard: the streams to pods other than a shell, and in a read-only session all changes and Secrets.
 
 use crate::rejection::Rejection;
+use crate::restrictions;
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::StreamExt as _;
 use http::header::{self, HeaderName};
-use http::{Method, Request, Response, StatusCode};
+use http::{Request, Response, StatusCode};
 use http_body_util::{BodyDataStream, BodyExt as _, Limited};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use percent_encoding::percent_decode_str;
 use std::sync::Arc;
 use steersman_http::{Body, BoxError, Transport};
 
@@ -19,11 +16,6 @@ use steersman_http::{Body, BoxError, Transport};
 const MAX_REQUEST_BYTES: usize = 3 << 20;
 /// Maximum length of a line of a watch in bytes: several times the largest object.
 const MAX_LINE_BYTES: usize = 16 << 20;
-/// The subresources through which a pod or a node could serve content from the origin of the site.
-const STREAMS: [&str; 4] = ["attach", "exec", "portforward", "proxy"];
-/// The requests that are sent by POST and change nothing.
-const REVIEWS: [&str; 2] =
-    ["/apis/authentication.k8s.io/v1/selfsubjectreviews", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"];
 /// Response headers that reach the browser.
 const RESPONSE_HEADERS: [HeaderName; 2] = [header::CONTENT_TYPE, header::WARNING];
 
@@ -56,9 +48,7 @@ impl Remote {
     {
         let (mut parts, body) = request.into_parts();
         let shell = parts.extensions.remove::<OnUpgrade>();
-        if let Some(reason) = refusal(&parts.method, parts.uri.path(), shell.is_some(), self.is_read_only) {
-            return Err(Rejection::new(StatusCode::FORBIDDEN, reason));
-        }
+        restrictions::check(&parts.method, parts.uri.path(), shell.is_some(), self.is_read_only)?;
         let body = Limited::new(body, MAX_REQUEST_BYTES).collect().await;
         let body = body.map_err(|error| Rejection::new(StatusCode::BAD_REQUEST, error.to_string()))?.to_bytes();
         let is_watch = parts.uri.query().is_some_and(|query| query.split('&').any(|pair| pair == "watch=true"));
@@ -75,32 +65,6 @@ impl Remote {
         parts.headers = kept.map(|(name, value)| (name.clone(), value.clone())).collect();
         let body = if is_watch && parts.status.is_success() { whole_lines(body) } else { body };
         Ok(Response::from_parts(parts, body))
-    }
-}
-
-/// Returns why a request is not passed on.
-fn refusal(method: &Method, path: &str, is_shell: bool, is_read_only: bool) -> Option<&'static str> {
-    let decoded: Vec<_> =
-        path.trim_matches('/').split('/').map(|segment| percent_decode_str(segment).decode_utf8_lossy()).collect();
-    let segments: Vec<&str> = decoded.iter().map(|segment| &**segment).collect();
-    let below_version = match &segments[..] {
-        ["api", _, "watch", rest @ ..] | ["api", _, rest @ ..] => rest,
-        _ => &[],
-    };
-    let address = match below_version {
-        ["namespaces", _, rest @ ..] if !rest.is_empty() => rest,
-        other => other,
-    };
-    let is_stream = address.get(2).is_some_and(|subresource| STREAMS.contains(subresource));
-    let only_reads = matches!(*method, Method::GET | Method::HEAD) || REVIEWS.contains(&path);
-    if is_stream && !is_shell {
-        Some("the dashboard does not proxy connections to pods: use the API server's address")
-    } else if is_read_only && (is_stream || !only_reads) {
-        Some("this dashboard is read-only: start it without --view, and specify the kubeconfig")
-    } else if is_read_only && address.first() == Some(&"secrets") {
-        Some("a read-only dashboard may not read secrets")
-    } else {
-        None
     }
 }
 
@@ -131,35 +95,6 @@ fn whole_lines(body: Body) -> Body {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn no_spelling_of_a_path_opens_a_stream() {
-        let is_refused = |path| refusal(&Method::GET, path, false, false).is_some();
-        for path in [
-            "/api/v1/namespaces/a/pods/b/proxy/app.js",
-            "/api/v1/namespaces/a/services/b:80/%70roxy/",
-            "/api/v1/watch/namespaces/a/pods/b/proxy",
-            "/api/v1/nodes/b/proxy/metrics",
-            "/api/v1/namespaces/a/pods/b/exec",
-        ] {
-            assert!(is_refused(path), "{path}");
-        }
-        for path in ["/api/v1/namespaces/proxy", "/api/v1/namespaces/proxy/pods/proxy/log", "/apis"] {
-            assert!(!is_refused(path), "{path}");
-        }
-        assert_eq!(refusal(&Method::GET, "/api/v1/namespaces/a/pods/b/exec", true, false), None);
-    }
-
-    #[test]
-    fn a_read_only_session_has_no_changes_shells_or_secrets() {
-        let is_refused = |method: Method, path: &str| refusal(&method, path, path.ends_with("exec"), true).is_some();
-        assert!(is_refused(Method::DELETE, "/api/v1/namespaces/a/pods/b"));
-        assert!(is_refused(Method::GET, "/api/v1/namespaces/a/pods/b/exec"));
-        assert!(is_refused(Method::GET, "/api/v1/secrets"));
-        assert!(is_refused(Method::GET, "/api/v1/namespaces/a/secrets/b/history"));
-        assert!(!is_refused(Method::GET, "/api/v1/namespaces/secrets/pods"));
-        assert!(!is_refused(Method::POST, REVIEWS[1]));
-    }
 
     #[tokio::test]
     async fn the_chunks_of_a_watch_end_with_a_line() {

@@ -30,16 +30,20 @@ struct Entry {
     #[serde(skip, default = "persistent")]
     persistent: bool,
     #[serde(skip)]
-    token: Option<Token>,
+    token: Option<BoundToken>,
 }
 
 /// The token with which a session ends. It is never saved or printed.
 #[derive(Clone)]
-struct Token(String);
+pub(crate) struct BoundToken {
+    pub(crate) value: String,
+    /// True if the user asked for a read-only session.
+    pub(crate) is_read_only: bool,
+}
 
-impl std::fmt::Debug for Token {
+impl std::fmt::Debug for BoundToken {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Token")
+        f.write_str("BoundToken")
     }
 }
 
@@ -126,15 +130,15 @@ impl Sessions {
     }
 
     /// Lets a session end with a token.
-    pub(crate) fn bind(&self, credentials: &Credentials, token: String) {
+    pub(crate) fn bind(&self, credentials: &Credentials, token: BoundToken) {
         if let Some(entry) = self.sessions.lock().get_mut(&hash(&credentials.joined())) {
-            entry.token = Some(Token(token));
+            entry.token = Some(token);
         }
     }
 
     /// Returns the token with which a session ends, if any.
-    pub(crate) fn token(&self, credentials: &Credentials) -> Option<String> {
-        Some(self.sessions.lock().get(&hash(&credentials.joined()))?.token.as_ref()?.0.clone())
+    pub(crate) fn token(&self, credentials: &Credentials) -> Option<BoundToken> {
+        self.sessions.lock().get(&hash(&credentials.joined()))?.token.clone()
     }
 
     /// Ends a session.

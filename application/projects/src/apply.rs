@@ -4,6 +4,7 @@
 mod applier;
 mod dry_run;
 mod override_file;
+pub mod pasted;
 mod placement;
 pub mod project;
 mod three_way;

@@ -2,10 +2,12 @@
 //!
 //! A value is recognised by its [`Place`] in an object, or because it is [`KnownSecrets`] from the objects of its namespace.
 
+mod changes;
 mod exposed;
 mod known;
 mod places;
 
+pub use changes::Changes;
 pub use known::KnownSecrets;
 pub use places::Place;
 use serde_json::Value;

@@ -38,9 +38,11 @@
 pub mod addresses;
 pub mod api;
 pub mod apply;
+pub mod changes;
 pub mod data;
 pub mod deploy;
 pub mod diagnosis;
+pub mod drain;
 pub mod edits;
 mod environment;
 pub mod errors;
@@ -67,6 +69,7 @@ pub mod typed;
 mod variables;
 mod wait;
 pub mod watchdog;
+pub mod workloads;
 
 pub use api::ApiClient;
 pub use apply::{ApplyOptions, apply};

@@ -1,9 +1,15 @@
 //! Reads the runs of containers from the nodes that have them, also after their pods are deleted.
 
+mod follow;
+mod merge;
+mod viewer;
+
 use crate::api::{ApiClient, ApiRequest};
 use crate::errors::{Error, Result, WithContext as _};
+pub use merge::{LogAccess, LogLine, LogSource, MergedLines, RunLines};
 use steersman_domain::pod_logs::{LogPage, LogRun, PageQuery, RunList};
 use steersman_domain::{Pod, Str};
+pub use viewer::{LineFilter, LogQuery, LogViewer, ShownLine, Tail};
 
 /// The nodes that a message names.
 const MAX_NAMED_NODES: usize = 5;
@@ -46,12 +52,12 @@ fn named(nodes: &[Str]) -> String {
 }
 
 /// Returns the request for a run from its beginning.
-pub fn first_page(run: &LogRun) -> PageQuery {
+fn first_page(run: &LogRun) -> PageQuery {
     PageQuery { node: run.node.clone(), pod: run.origin.pod.clone(), run: run.id.clone(), ..PageQuery::default() }
 }
 
 /// Appends the next page of a run to a text, and advances `query`, which is `None` after the last page.
-pub async fn read_page(
+async fn read_page(
     api: &ApiClient,
     namespace: &str,
     hides_secrets: bool,

@@ -13,13 +13,14 @@ pub mod one_off;
 pub(crate) mod progress;
 mod rollback;
 pub mod scope;
-pub mod undo;
+pub(crate) mod undo;
 pub(crate) mod verdict;
 
 use crate::errors::{Error, Result};
 use history::History;
-pub use rollback::{RollbackOptions, SecretChoice, rollback, start_rollback};
-use steersman_application::releases::{Release, current};
+pub use rollback::{RollbackOptions, SecretChoice, rollback};
+use serde::Serialize;
+use steersman_application::releases::{Record, Release, current};
 
 /// The reminder that goes with every rollback.
 pub const DATA_NOTE: &str = "data is not rolled back: volumes stay as they are, and no migration is reversed";
@@ -47,13 +48,39 @@ pub async fn compare(history: History<'_>, numbers: &[u64], shows_variables: boo
     }
     let mut records = Vec::new();
     for release in compared {
-        let record = history.record(release).await?;
-        records.push(
-            record.ok_or_else(|| Error::NotFound(format!("release {} has no stored objects", release.spec.number)))?,
-        );
+        records.push(stored_objects(history, release).await?);
     }
     let [from, to] = records.as_slice() else {
         return Err(Error::Invalid("--diff takes one or two releases".to_owned()));
     };
     Ok(diff::lines(from, to, shows_variables))
+}
+
+/// The objects of a release, and how they differ from those of another one.
+#[derive(Debug, Serialize)]
+pub struct Contents {
+    /// The objects, each as `Kind/name`.
+    pub objects: Vec<String>,
+    /// The lines that [`compare`] returns.
+    pub changes: Vec<String>,
+}
+
+/// Returns the contents of release `number`, compared with release `base` or else with an empty project.
+///
+/// # Errors
+/// When a release does not exist, or its objects cannot be read.
+pub async fn contents(history: History<'_>, number: u64, base: Option<u64>) -> Result<Contents> {
+    let all = history.list().await?;
+    let record = stored_objects(history, numbered(&all, number)?).await?;
+    let base = match base {
+        Some(base) => stored_objects(history, numbered(&all, base)?).await?,
+        None => Record::default(),
+    };
+    let objects = record.objects.iter().map(|entry| format!("{}/{}", entry.reference.kind, entry.reference.name));
+    Ok(Contents { objects: objects.collect(), changes: diff::lines(&base, &record, false) })
+}
+
+async fn stored_objects(history: History<'_>, release: &Release) -> Result<Record> {
+    let record = history.record(release).await?;
+    record.ok_or_else(|| Error::NotFound(format!("release {} has no stored objects", release.spec.number)))
 }

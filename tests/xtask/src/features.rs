@@ -11,8 +11,8 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 use std::process::Command;
 
-/// Features that the step `lints` covers: those of the binary, and one that only adds to `raft`.
-const NOT_COMBINED: [&str; 3] = ["cli", "default", "testing"];
+/// Features that the step `lints` covers: those of the binary, one that only adds a crate, and one that only adds to `raft`.
+const NOT_COMBINED: [&str; 4] = ["cli", "dashboard", "default", "testing"];
 
 /// The combinations that only `steersman-core` has: those without a server.
 const OF_THE_CORE: [&[&str]; 5] = [&["testing"], &["raft"], &["postgres"], &["redis"], &["postgres", "raft"]];

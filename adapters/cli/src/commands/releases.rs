@@ -191,6 +191,7 @@ pub async fn roll_back(args: Rollback) -> anyhow::Result<()> {
         observe: args.observe,
         dry_run: args.dry_run,
         allow_volume_change: args.volumes.allow_volume_change,
+        expected_number: None,
     };
     Ok(rollback(history, &options, host::ctrl_c()).await?)
 }

@@ -14,7 +14,6 @@ use crate::dump::Dump;
 use crate::errors::AlreadyPrinted;
 use crate::lookup::{self, Located};
 use crate::out;
-use crate::pods::selector_of;
 use crate::point_in_time::PointInTime;
 use anyhow::{Context as _, ensure};
 use clap::Args;
@@ -30,6 +29,7 @@ use steersman_domain::{Key, Kind};
 use steersman_projects::api::path_of;
 use steersman_projects::diagnosis::ApiReader;
 use steersman_projects::typed;
+use steersman_projects::workloads::selector_of;
 
 /// The arguments of `why`.
 #[derive(Debug, Args)]

@@ -1,6 +1,8 @@
 // Requests to the server. They are authenticated by the session cookie, which scripts cannot read, together with the page
 // key, which services on other ports of this host never receive.
 
+/** The path at which a host program has mounted the dashboard. It is empty otherwise. */
+const PREFIX = new URL('..', import.meta.url).pathname.slice(0, -1);
 const PAGE_KEY = 'steersman-page-key';
 /** The page key in a browser that blocks storage. It lasts until the page is closed. */
 let unstoredKey = null;
@@ -25,11 +27,12 @@ export function setPageKey(key) {
 }
 
 /** Like `fetch`, as the signed-in user. */
-export const request = (path, options = {}) => fetch(path, {...options, headers: {...options.headers, [PAGE_KEY]: pageKey()}});
+export const request = (path, options = {}) =>
+  fetch(PREFIX + path, {...options, headers: {...options.headers, [PAGE_KEY]: pageKey()}});
 
 /** Opens a WebSocket as the signed-in user. */
 export const openSocket = (path, protocol) =>
-  new WebSocket(location.origin.replace('http', 'ws') + path, [protocol, `${PAGE_KEY}.${pageKey()}`]);
+  new WebSocket(location.origin.replace('http', 'ws') + PREFIX + path, [protocol, `${PAGE_KEY}.${pageKey()}`]);
 
 /** An error response, with the server's message. */
 export class Refused extends Error {
@@ -100,6 +103,23 @@ export async function* lines(response) {
   }
 }
 
+/**
+ * Runs an action on the server, and passes each line of its output to `print`. Returns its result once it has really
+ * finished, and throws if it failed.
+ */
+export async function runAction(body, {dry, print, signal}) {
+  const response = await send('/action', {method: 'POST', body: {...body, dryRun: dry}, signal});
+  for await (const piece of lines(response)) {
+    for (const frame of piece.map(line => JSON.parse(line))) {
+      if ('line' in frame) print(frame.line);
+      else if ('done' in frame) return frame.done;
+      else throw new Refused(frame.code, frame.failed || 'It failed. See the output above for the cause.');
+    }
+  }
+  throw Error('The connection was lost before the result arrived. The change may still be in progress.');
+}
+
+const MOST_CACHED = 1000; // more than one page requests
 const cache = new Map();
 
 /**
@@ -110,10 +130,15 @@ export function use(path, age = 5000, {accept, read} = {}) {
   const key = `${path} ${accept}`;
   let entry = cache.get(key);
   if (!entry) {
-    if (cache.size > 200) cache.delete(cache.keys().next().value);
-    cache.set(key, (entry = {time: 0}));
+    if (cache.size > MOST_CACHED) cache.delete(cache.keys().next().value);
+    entry = {time: 0};
   }
-  if ((!entry.loads && performance.now() - entry.time > age) || (!entry.time && !entry.loads)) {
+  // The least recently used entry comes first.
+  cache.delete(key);
+  cache.set(key, entry);
+  // An outage is retried even if the response would never change.
+  const isOutage = entry.error && !(entry.error.code < 500);
+  if (!entry.loads && (!entry.time || performance.now() - entry.time > (isOutage ? Math.min(age, 5000) : age))) {
     entry.loads = true;
     get(path, {accept})
       .then(read)

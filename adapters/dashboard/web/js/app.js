@@ -1,15 +1,18 @@
 // The application shell: routing, clock, shortcuts, actions and connection.
-import {ask} from './actions.js';
+import {ACTIONS} from './actions.js';
+import {backups} from './backups.js';
 import {connect, link, now, past as readPast, wake} from './cluster.js';
-import {h, patch, span} from './dom.js';
+import {confirm} from './dialog.js';
+import {h, patch, plain, span} from './dom.js';
 import {graph} from './graph.js';
 import {helm, release} from './helm.js';
-import {happened, history as kept, look} from './history.js';
+import {happened, history as kept, refreshHistory} from './history.js';
 import * as watched from './pages.js';
 import {pageOf} from './parts.js';
 import {palette} from './palette.js';
 import {project} from './project.js';
-import {projects} from './projects.js';
+import {previewOf, projects} from './projects.js';
+import {queue, queues} from './queues.js';
 import {releases} from './releases.js';
 import * as resources from './resources.js';
 import {shell} from './shell.js';
@@ -17,18 +20,19 @@ import {byLink, form, signOut, user} from './sign-in.js';
 import {slider} from './time.js';
 import {start as measure} from './usage.js';
 import './create.js';
-import './logs.js';
 import './map.js';
 
 const $ = id => document.getElementById(id);
 const root = document.documentElement;
-const pages = {...watched, ...resources, graph, helm, project, release, releases, shell};
+const pages = {...watched, ...resources, backups, graph, helm, project, queue, queues, release, releases, shell};
 const PAGES = {
   o: '#/',
   m: '#/map',
   w: '#/workloads',
   s: '#/services',
   l: '#/releases',
+  b: '#/backups',
+  q: '#/queues',
   g: '#/graph',
   r: '#/resources',
   h: '#/helm',
@@ -46,6 +50,7 @@ const TABS = {
   object: 'resources',
   release: 'helm',
   project: 'releases',
+  queue: 'queues',
 };
 const SETTLE = 150; // debounce of the time slider, in ms
 
@@ -74,7 +79,7 @@ const address = () =>
 /** Returns the cluster at the time that is shown. */
 function world() {
   if (!past) return now();
-  const all = happened({time: Date.now(), events: now().events});
+  const all = happened(now());
   return {...(then ?? now()), later: all.filter(({time}) => time > past)};
 }
 
@@ -87,7 +92,7 @@ function show() {
   const shown = world();
   const known = Object.hasOwn(pages, name || 'overview') && !['missing', 'forgotten'].includes(name);
   const view = known ? pages[name || 'overview'] : () => pages.missing(shown, 'page', '', name);
-  const fresh = past && refused ? pages.forgotten(refused, kept.oldest) : view(shown, object, filter);
+  const fresh = past && refused ? pages.forgotten(refused, kept.oldest) : view(shown, object, filter.toLowerCase());
   for (const button of fresh.querySelectorAll('[data-do^="["]')) {
     if (button.dataset.do.startsWith('["time"')) continue;
     if (!user?.canWrite) button.remove();
@@ -123,7 +128,7 @@ function show() {
   if ($('link').textContent !== said) $('link').textContent = said;
   $('link').title = user?.mirror ? `A read-only mirror of ${user.mirror.source}; ${user.mirror.stale ?? 'up to date'}` : '';
   document.title = `${fresh.querySelector('h1')?.textContent.trim() ?? ''} · ${user?.mirror?.source ?? 'Steersman'}`;
-  draw(time, past, kept.oldest || Math.min(time, ...now().nodes.map(({since}) => since)), happened({time, events: now().events}));
+  draw(time, past, kept.oldest || Math.min(time, ...now().nodes.map(({since}) => since)), happened(now()));
 }
 
 let next = 0;
@@ -143,12 +148,18 @@ function soon() {
   );
 }
 
-/** Shows another time, and stores it in the URL for sharing. */
+/** Stores the time and the filter in the URL, for sharing and for the Back button. */
+function saveAddress() {
+  const time = past && `at=${new Date(past).toISOString().replace(/\.\d+/, '')}`;
+  const query = [time, filter && `filter=${encodeURIComponent(filter)}`].filter(Boolean).join('&');
+  history.replaceState(null, '', `#/${address().map(encodeURIComponent).join('/')}${query && `?${query}`}`);
+}
+
+/** Shows another time. */
 function go(time) {
   messageUntil = 0;
   past = time && time < Date.now() - 1000 ? time : null;
-  const query = past ? `?at=${new Date(past).toISOString().replace(/\.\d+/, '')}` : '';
-  history.replaceState(null, '', `#/${address().map(encodeURIComponent).join('/')}${query}`);
+  saveAddress();
   clearTimeout(settles);
   if (past) settles = setTimeout(read, SETTLE);
   else [then, refused] = [];
@@ -171,10 +182,12 @@ async function read() {
 const draw = slider($('time'), go);
 
 function enter() {
-  filter = '';
   if (/^#\/sign-in\//.test(location.hash)) return location.reload();
   if (showsSignIn()) return;
-  const at = Date.parse(location.hash.split('?at=')[1]) || past;
+  const query = new URLSearchParams(location.hash.split('?')[1]);
+  const at = Date.parse(query.get('at')) || past;
+  filter = query.get('filter') ?? '';
+  $('confirm').close();
   $('main').replaceChildren(h('div'));
   go(at);
   scrollTo(0, 0);
@@ -196,6 +209,8 @@ function find() {
       ['Workloads and pods', 'page', PAGES.w, 'W'],
       ['Services', 'page', PAGES.s, 'S'],
       ['Releases', 'page', PAGES.l, 'L'],
+      ['Backups', 'page', PAGES.b, 'B'],
+      ['Job queues', 'page', PAGES.q, 'Q'],
       ['Graph', 'page', PAGES.g, 'G'],
       ['Resources', 'page', PAGES.r, 'R'],
       ['Helm releases', 'page', PAGES.h, 'H'],
@@ -207,8 +222,8 @@ function find() {
       ['Now', 'time', 'now', 'N'],
       ['Toggle dark mode', 'view', 'theme', 'T'],
       [`Single-key shortcuts: ${keys ? 'on' : 'off'}`, 'view', 'keys'],
-      [`Sign out ${user?.user ?? ''}`, 'view', 'leave'],
-      ...projects(world()).map(({name, ns, href}) => [name, `Project in ${ns}`, href]),
+      ...(user?.isEmbedded ? [] : [[`Sign out ${user?.user ?? ''}`, 'view', 'leave']]),
+      ...projects(world()).map(({name, ns, href}) => [name, `${previewOf(world(), ns) ? 'Preview' : 'Project'} in ${ns}`, href]),
       ...workloads.filter(({kind}) => kind !== 'Pod').map(({kind, name, ns, href}) => [name, `${kind} in ${ns}`, href]),
       ...nodes.map(({name}) => [name, 'Node', pageOf({kind: 'Node', name})]),
       ...services.map(({name, ns}) => [name, `Service in ${ns}`, pageOf({kind: 'Service', namespace: ns, name})]),
@@ -259,7 +274,8 @@ function run(command) {
   if (Array.isArray(command)) {
     if (command[0] === 'time') go(command[1] ?? null);
     else {
-      ask($('confirm'), command, said => {
+      const [verb, ...target] = command;
+      confirm($('confirm'), ACTIONS[verb](...target), said => {
         [message, messageUntil] = [said, Date.now() + 4000];
         soon();
       });
@@ -277,6 +293,8 @@ document.querySelector('.skip').addEventListener('click', event => {
 });
 addEventListener('news', soon);
 addEventListener('signed-out', () => {
+  // The host program decides how its users sign in.
+  if (user?.isEmbedded) return location.reload();
   link.out = true;
   $('confirm').close();
   $('palette').close();
@@ -289,7 +307,8 @@ addEventListener('click', ({target}) => {
 });
 addEventListener('input', ({target}) => {
   if (!target.matches('.filter')) return;
-  filter = target.value.toLowerCase();
+  filter = target.value;
+  saveAddress();
   show();
 });
 addEventListener('keydown', event => {
@@ -317,8 +336,11 @@ let began = false;
 let cachedUser; // the user whose data the modules hold
 function begin() {
   // Only a reload drops all of that data.
-  if (began && user.user !== cachedUser) return location.reload();
-  cachedUser = user.user;
+  if (began && JSON.stringify(user) !== cachedUser) return location.reload();
+  cachedUser = JSON.stringify(user);
+  const name = user.user.replace(/^system:serviceaccount:steersman-access:/, '');
+  $('user').firstChild.textContent = plain(user.canWrite ? name : `${name} (read-only)`);
+  $('user').lastChild.hidden = !!user.isEmbedded;
   $('main').replaceChildren(h('div'));
   wake();
   if (!began) {
@@ -327,7 +349,7 @@ function begin() {
     measure();
     setInterval(() => {
       if (document.hidden || link.out) return;
-      if (link.ready && !link.lost) look();
+      if (link.ready && !link.lost) refreshHistory();
       soon();
     }, 1000);
   }

@@ -3,17 +3,7 @@ import {get, lines, Refused, send} from './api.js';
 import {build, read, WORKLOADS} from './model.js';
 import {user} from './sign-in.js';
 
-const SOURCES = [
-  ...Object.keys(WORKLOADS),
-  'nodes',
-  'pods',
-  'services',
-  'autoscalers',
-  'warnings',
-  'healing',
-  'scaling',
-  'rescaling',
-];
+const SOURCES = [...Object.keys(WORKLOADS), 'nodes', 'pods', 'services', 'autoscalers'];
 const SILENCE = 10e3; // heartbeat timeout in ms; the server sends one every four seconds
 const PAUSE = 5e3; // ms in a hidden tab until the stream ends: a browser has few connections for all its tabs
 
@@ -25,15 +15,15 @@ class Objects {
     for (const source of SOURCES) this[source] = new Map();
   }
 
-  /** Applies a watch event or a list. */
-  take(source, {type, object, items}) {
-    if (items) return items.forEach(item => this[source].set(item.metadata.uid, read(source, item)));
+  /** Applies a watch event. */
+  take(source, frame) {
+    const {type, object} = frame;
     const {uid, resourceVersion, annotations} = object.metadata;
     if (resourceVersion) this.revisions[source] = resourceVersion;
     if (type === 'BOOKMARK') {
       if (annotations?.['k8s.io/initial-events-end']) this.whole.add(source);
     } else if (type === 'DELETED') this[source].delete(uid);
-    else this[source].set(uid, read(source, object));
+    else this[source].set(uid, read(source, frame));
   }
 }
 
@@ -152,7 +142,7 @@ export async function past(time, signal) {
       for (const line of piece) {
         const frame = line ? JSON.parse(line) : {};
         if (frame.from) source = frame.from;
-        else if (frame.items) then.take(source, frame);
+        else if (frame.type) then.take(source, frame);
       }
     }
     if (snapshots.size > 8) snapshots.delete(snapshots.keys().next().value);

@@ -53,8 +53,12 @@ export const count = n => english.format(n);
 export const plural = (n, word) => `${count(n)} ${word}${n === 1 ? '' : 's'}`;
 /** Formats "Its pod …" in singular or plural: `own(1, 'ends', 'end')`. */
 export const own = (n, one, more) => (n === 1 ? `Its pod ${one}` : `Its ${plural(n, 'pod')} ${more}`);
+/** Capitalises a message, unless it starts with a name such as `statefulset/web` or `spec.replicas`. */
+export const capital = text => text.replace(/^[a-z](?=[a-z']*(?:[ ,:]|$))/, letter => letter.toUpperCase());
 /** Gives a message a capital letter and exactly one full stop. */
-export const sentence = text => text && `${text[0].toUpperCase()}${text.slice(1).replace(/[.\s]+$/, '')}.`;
+export const sentence = text => text && `${capital(text.replace(/[.\s]+$/, ''))}.`;
+/** Formats "2 of 3 pods are ready", without a full stop. */
+export const podsReady = (ready, all) => `${count(ready)} of ${plural(all, 'pod')} ${all === 1 ? 'is' : 'are'} ready`;
 export const clock = (time, length = 5) => new Date(time).toTimeString().slice(0, length);
 export const span = ms =>
   ms < 6e4

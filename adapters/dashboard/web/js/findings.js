@@ -1,7 +1,10 @@
-// The diagnosis of `steer why`, with the actions that fit each finding. Those that need an operator come first.
+// The diagnosis of `steer why`, with the actions that fit each finding.
 import {use} from './api.js';
-import {h, own, plural, round, sentence, span} from './dom.js';
-import {action, address, mark, pageOf} from './parts.js';
+import {h, plural, sentence, span} from './dom.js';
+import {paged} from './paging.js';
+import {action, address, mark, note, pageOf, section} from './parts.js';
+import {phaseOf, releasePage} from './releases.js';
+import {user} from './sign-in.js';
 
 /** Rewords a scheduler reason to follow "8 nodes" or a node name. */
 export const reasonOf = text =>
@@ -10,16 +13,8 @@ export const reasonOf = text =>
     .replace(/^node\(s\) /, '')
     .replace(/^Insufficient (\S+)$/, 'without enough $1');
 
-/** Describes the node that comes closest to a pod's CPU request. */
-function closest({nodes}, pod) {
-  const fits = nodes.filter(({lost, closed, off, runtimes}) => !lost && !closed && !off && runtimes.includes(pod.runtime));
-  const lacks = ({cpu, pods}) => pod.cpu - cpu + pods.reduce((all, {state, cpu}) => all + (state === 'done' ? 0 : cpu), 0);
-  const [best] = fits.map(node => ({name: node.name, lacks: lacks(node)})).sort((a, b) => a.lacks - b.lacks);
-  return best?.lacks > 0 ? ` ${best.name} is closest: it lacks ${round(best.lacks)} CPU.` : '';
-}
-
 /** Explains in plain language why a pod is unschedulable. */
-export function unplaced(message, world, pod) {
+export function unplaced(message) {
   const [, all, rest] = /^0\/(\d+) nodes are available: (.*)$/s.exec(message) ?? [];
   if (!rest) return message || 'The scheduler has not tried to schedule it yet.';
   const reasons = rest
@@ -27,25 +22,29 @@ export function unplaced(message, world, pod) {
     .replace(/\.$/, '')
     .replaceAll('node(s) ', '')
     .replace(/Insufficient (\w+)/g, 'without enough $1');
-  return `None of ${plural(+all, 'node')} can run it: ${reasons}.${world && /Insufficient cpu/.test(rest) ? closest(world, pod) : ''}`;
+  return `None of ${plural(+all, 'node')} can run it: ${reasons}.`;
 }
 
 const CRASHES = /^(Crashed|Killed|Completed|OOMKilled|CommandFailed|ExecFormat|NotReady|InitRunning|\w+Probe)$/;
 const is = (object, kind, ns, name) => object.kind === kind && object.namespace === (ns ?? '') && object.name === name;
 
 function ofFinding(world, finding) {
-  const {severity, reason, object, cause, headline, detail, log, change, fields = [], remedy, affected, evidence, since, place} = finding;
+  const {severity, reason, object, cause, headline, detail, log, change, fields = [], remedy, affected, evidence, since} = finding;
   const {kind, namespace, name} = object;
   const objects = [object, ...affected];
   const pod = objects.find(({kind}) => kind === 'Pod');
   const workload = world.workloads.find(it => is(object, it.kind, it.ns, it.name));
+  const node = kind === 'Node' && world.nodes.find(node => node.name === name);
+  const hasFailed = node?.life === 'PermanentlyFailed';
   const placed = workload?.pods.filter(({state}) => state !== 'waits').length;
   const isPending = /^a (pod|container) fits on no node/.test(cause);
   // If no field is singled out, the change names only the object, and its likeliest field comes first.
   const isOfTemplate = /^(spec\.template|(\S+: )?the image of)/.test(change.includes(' of ') ? change : (fields[0] ?? ''));
   return {
     state: severity === 'Warning' ? 'starts' : isPending ? 'waits' : 'fails',
-    title: `${place ?? `${kind} ${name}`}: ${headline ?? cause}`,
+    title: `${finding.place ?? `${kind} ${name}`}: ${headline ?? cause}`,
+    reason,
+    ns: namespace,
     text: remedy,
     notes: [
       detail && `Detail: ${detail}`,
@@ -62,48 +61,40 @@ function ofFinding(world, finding) {
       kind === 'Deployment' && workload?.revision > 1 && isOfTemplate && ['Roll back', ['undo', kind, namespace, name]],
       isPending && /Deployment|StatefulSet/.test(kind) && placed > 0 && [`Scale to ${placed}`, ['scale', kind, namespace, name, placed]],
       reason === 'Cordoned' && ['Uncordon', ['uncordon', name]],
+      hasFailed && !user?.hasMachines && ['Recreate', ['recover', name]],
+      node?.off && !hasFailed && ['Return to service', ['recover', name]],
       pod && [CRASHES.test(reason) ? 'Logs' : 'Pod', address('pod', pod.namespace, pod.name)],
     ].filter(Boolean),
   };
 }
 
-function ofNode(node, time) {
-  const {name, pods, since, off, life, told} = node;
-  const href = `#/node/${name}`;
-  const stay = pods.filter(pod => pod.state !== 'done');
-  if (off && life !== 'PermanentlyFailed') {
-    return {
-      state: 'lost',
-      heals: stay.length > 0,
-      since,
-      href,
-      title: `${name} is out of service`,
-      text: stay.length
-        ? `${own(stay.length, 'is', 'are')} replaced on other nodes.`
-        : 'No pods will be scheduled on it until it returns to service.',
-      help: [['Return to service', ['recover', name]]],
-    };
-  }
-  const wait = Math.min(...stay.map(pod => pod.leaves ?? Infinity)) * 1e3 - (time - since);
-  const text =
-    life === 'PermanentlyFailed'
-      ? told || 'It was restarted too many times.'
-      : !stay.length
-        ? 'It has no pods. Check its power and network.'
-        : wait === Infinity
-          ? `${own(stay.length, 'waits', 'wait')} for it to return. Check its power and network.`
-          : wait > 0
-            ? `${own(stay.length, 'moves', 'move')} to other nodes in ${span(wait)}, unless it returns.`
-            : `Its pods are moving to other nodes: ${stay.length} to go.`;
-  return {
-    state: 'lost',
-    heals: stay.length > 0 && wait !== Infinity,
-    since,
-    href,
-    title: `${name} stopped responding`,
-    text,
-    help: life === 'PermanentlyFailed' ? [['Recreate', ['recover', name]]] : stay.length ? [['Its pods', href]] : [],
-  };
+/** Returns a finding that a release has stored as text. Its first line is the headline. */
+export function storedFinding({message}) {
+  const [title, ...lines] = message.trimEnd().split('\n');
+  const state = title.startsWith('Warning ') ? 'starts' : 'fails';
+  return {state, title: title.replace(/^(Error|Warning) /, ''), fields: lines.map(line => line.replace(/^ {2}/, ''))};
+}
+
+/** Returns a finding for each project whose latest release failed. `releases` has the newest first. */
+export function failedReleases(releases) {
+  const projects = Map.groupBy(releases, ({metadata, spec}) => `${metadata.namespace} ${spec.project}`);
+  const latest = [...projects.values()].map(([release]) => release);
+  return latest
+    .filter(release => ['Undone', 'Failed'].includes(phaseOf(release)))
+    .map(release => {
+      const {metadata, spec, status} = release;
+      const end = phaseOf(release) === 'Undone' ? 'failed and was undone' : 'failed';
+      return {
+        state: 'waits',
+        title: `${spec.rollbackTo ? 'Rollback' : 'Release'} ${spec.number} of ${spec.project} ${end}`,
+        ns: metadata.namespace,
+        notes: [sentence(status.message)],
+        fields: (status.findings ?? []).slice(0, 1).map(({message}) => message.trimEnd()),
+        since: Date.parse(status.finishedAt) || undefined,
+        href: releasePage(release),
+        help: [['Details', releasePage(release)]],
+      };
+    });
 }
 
 /** Returns the server's diagnosis. Its cost grows with the pods, and so does the pause between two. */
@@ -115,40 +106,39 @@ export function diagnosis({revision, nodes, pods, workloads, services}) {
   return use(`/apis/steersman.io/v1/diagnosis?${query}`, revision ? Infinity : Math.max(2000, pods.length * 3));
 }
 
-/** Returns the problems of a cluster: {state, title, text, notes, fields, evidence, objects, since, href, heals, help}. */
-export function findings(world) {
-  const found = (diagnosis(world).data?.findings ?? []).map(finding => ofFinding(world, finding));
-  // The page knows more about a lost node: when its pods will move, and how it can return.
-  for (const node of world.nodes.filter(({lost, off}) => lost || off)) {
-    const at = found.findIndex(({objects: [object]}) => is(object, 'Node', '', node.name));
-    const [same] = at < 0 ? [] : found.splice(at, 1);
-    found.unshift({notes: same ? [sentence(same.title)] : [], evidence: [], objects: same?.objects ?? [], ...ofNode(node, world.time)});
-  }
-  return found.sort((a, b) => !!a.heals - !!b.heals);
+/** Returns the problems of a cluster: {state, title, ns, text, notes, fields, evidence, objects, since, href, help}. */
+export const findings = world => (diagnosis(world).data?.findings ?? []).map(finding => ofFinding(world, finding));
+
+/** Shows what the diagnosis could not check, and the findings that an annotation has accepted. */
+export function caveats(world) {
+  const {unseen = [], accepted = []} = diagnosis(world).data ?? {};
+  const lines = [...unseen.map(line => `Not checked: ${line}`), ...accepted.map(line => `Accepted: ${line}`)];
+  return lines.length > 0 && section('Left out of the diagnosis', paged('caveats', lines, 5, shown => shown.map(line => note(line))));
 }
 
 /** Returns the problems that an object has or causes. */
 export const findingsOf = (world, kind, ns, name) =>
   findings(world).filter(({objects}) => objects.some(object => is(object, kind, ns, name)));
 
-/** Shows problems, on an object's page with their evidence. */
-export const findingList = (found, time, hasEvidence) =>
-  h(
-    'ol.findings',
-    found.map(({state, href, title, text, notes, fields = [], evidence, since, help}) =>
-      h(
-        'li',
-        mark(state),
-        h(
-          'div',
-          h('h2', h('a', {href}, title)),
-          notes.map(note => h('p', note)),
-          fields.length > 0 && h('pre', fields.join('\n')),
-          text && h('p', text),
-          hasEvidence && evidence.length > 0 && h('pre', evidence.join('\n')),
-        ),
-        h('div.actions', help.map(action)),
-        since !== undefined && h('time', span(time - since)),
-      ),
+function card({state, href, title, ns, text, notes = [], fields = [], evidence = [], since, help = []}, time, hasEvidence) {
+  const block = lines => lines.length > 0 && h('pre', lines.join('\n'));
+  return h(
+    'li',
+    mark(state),
+    h(
+      'div',
+      h('h2', href ? h('a', {href}, title) : title),
+      ns && ns !== 'default' && h('small', `In namespace ${ns}`),
+      notes.map(note => h('p', note)),
+      block(fields),
+      text && h('p', text),
+      hasEvidence && block(evidence),
     ),
+    h('div.actions', help.map(action)),
+    since !== undefined && h('time', span(time - since)),
   );
+}
+
+/** Shows problems. This is the only component that does so. */
+export const findingList = (found, time, hasEvidence) =>
+  found.length > 0 && paged('findings', found, 20, shown => h('ol.findings', shown.map(finding => card(finding, time, hasEvidence))));

@@ -2,7 +2,7 @@
 import {use} from './api.js';
 import {bytesOf, h, plural, span} from './dom.js';
 import {METADATA, pathIn, useLists} from './kinds.js';
-import {address, exact, filterBox, head, mark, page, rows} from './parts.js';
+import {address, exact, filterBox, head, mark, page, pagedRows} from './parts.js';
 
 const SECRETS = {root: '/api/v1', resource: 'secrets', namespaced: true};
 const SELECTOR = 'labelSelector=owner%3Dhelm&fieldSelector=type%3Dhelm.sh%2Frelease.v1';
@@ -66,20 +66,19 @@ export function helm(world, _, filter) {
   return page(
     head('Helm releases', problem || `${plural(releases.length, 'release')}.`),
     filterBox(filter, 'Filter by name or namespace'),
-    found.length > 0 && rows(['Release', ...TITLES, 'Revision', 'Namespace'], found.slice(0, MOST).map(line)),
-    found.length > MOST && h('p.empty', `${plural(found.length - MOST, 'more release')}: filter to see them.`),
+    found.length > 0 && h('div', pagedRows(['Release', ...TITLES, 'Revision', 'Namespace'], found, line, MOST)),
   );
 }
 
 export function release(world, [ns = '', name = '']) {
   const {all, problem} = revisions(world);
   const own = all.filter(({namespace, labels}) => namespace === ns && labels.name === name);
-  const lines = own.slice(0, MOST).map(revision => [revision.labels.version, ...cells(world, revision)]);
+  const line = revision => [revision.labels.version, ...cells(world, revision)];
   const text = own.length ? `Helm release in ${ns} with ${plural(own.length, 'revision')}.` : `No such release in ${ns}.`;
   return page(
     head(name, problem || text, [['Graph', address('graph', ns)]]),
     own.length > 0 && [
-      rows(['Revision', ...TITLES, 'Description'], lines),
+      pagedRows(['Revision', ...TITLES, 'Description'], own, line, MOST),
       h('p.empty', 'Values are hidden because they can contain passwords. To see them: ',
         h('code', `helm get values ${name} -n ${ns}`)),
     ],

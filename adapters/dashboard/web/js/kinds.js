@@ -54,8 +54,8 @@ export const pathIn = ({root, resource, namespaced}, ns, name) =>
 export const collections = kind => ((kind.namespaced && user?.namespaces) || ['']).map(ns => pathIn(kind, ns));
 
 /** Returns the objects of a kind in one namespace for a screen: {items, error, loading}. A kind that is not defined has none. */
-export function useList(kind, ns, query = '') {
-  const {data, error} = use(`${pathIn(kind, ns)}?${query}`);
+export function useList(kind, ns, query = '', age = 5000) {
+  const {data, error} = use(`${pathIn(kind, ns)}?${query}`, age);
   // An error without a code means that the server is unreachable. The last response then stays on the screen.
   if (error && (error.code || !data)) return {items: [], error: error.code === 404 ? undefined : error};
   return {items: data?.items ?? [], loading: !data};

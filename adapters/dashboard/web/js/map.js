@@ -1,7 +1,8 @@
 // <steer-map>: nodes and pods on one canvas. 10,000 pods are 10,000 rectangles, not elements.
-import {h, plain, plural, round} from './dom.js';
-import {address, alive, stateOf} from './parts.js';
+import {h, plain, plural, round, sum} from './dom.js';
+import {address, reserving, stateOf} from './parts.js';
 
+const STRIP = 8; // height in px of the row below a node, for its pods without a CPU request
 const MOVE = 700; // duration of a pod's move animation, in ms
 
 /** Returns boxes with the given areas, in their order, in as many rows as make them near squares. */
@@ -31,15 +32,14 @@ export function tile(areas, {x, y, w, h}) {
   });
 }
 
-/** Truncates a name to a width. */
+/** Shortens a name from its start, because the names of nodes usually differ at the end. */
 function fit(pen, text, width) {
   let shown = plain(text);
-  while (shown.length > 1 && pen.measureText(shown).width > width) shown = `${shown.slice(0, -2)}…`;
+  while (shown.length > 1 && pen.measureText(shown).width > width) shown = `…${shown.slice(2)}`;
   return shown;
 }
 
-/** Returns the area of a pod on the map, with a minimum so that pods without requests are visible. */
-const room = ({cpu}, node) => Math.max(cpu, node.cpu / 100);
+const problemOf = ({lost, off, closed}) => (lost ? 'not ready' : off ? 'out of service' : closed ? 'cordoned' : '');
 
 customElements.define(
   'steer-map',
@@ -101,18 +101,19 @@ customElements.define(
     refresh(world) {
       if (!this.clientWidth) return;
       const {color} = getComputedStyle(this);
-      const pods = alive(world.pods);
+      const pods = world.pods.filter(({isReserved, state}) => isReserved || state === 'waits');
       let hash = 0;
-      for (const {uid, state, nodeName} of pods)
+      for (const {uid, state, nodeName, cpu} of pods)
         hash =
           (hash * 31 +
             uid.charCodeAt(2) * 7 +
             uid.charCodeAt(5) +
+            cpu * 1000 +
             state.length * 131 +
             state.charCodeAt(0) +
             (nodeName?.length ?? 0)) %
           1e9;
-      const nodes = world.nodes.map(({name, lost, closed}) => name + lost + closed);
+      const nodes = world.nodes.map(node => node.name + problemOf(node) + node.cpu);
       const sign = [pods.length, hash, nodes, this.clientWidth, innerHeight, color].join();
       if (sign === this.sign) return;
       const still = matchMedia('(prefers-reduced-motion: reduce)').matches;
@@ -146,11 +147,17 @@ customElements.define(
       this.frames = boxes.map(({x, y, w, h}, i) => ({node: nodes[i], named, x, y: y + head, w: w - gap, h: h - head - gap}));
       const wide = Math.min(80, (width - 64) / pending.length);
       this.places = top ? pending.map((pod, i) => ({pod, box: {x: 64 + i * wide, y: 0, w: wide * 0.95, h: 26}})) : [];
-      for (const {node, x, y, w, h} of this.frames) {
-        const pods = alive(node.pods).sort((a, b) => b.cpu - a.cpu || (a.name < b.name ? -1 : 1));
-        const rooms = pods.map(pod => room(pod, node));
-        const filled = h * Math.min(1, rooms.reduce((all, room) => all + room, 0) / (node.cpu || 1));
-        tile(rooms, {x, y: y + h - filled, w, h: filled}).forEach((box, i) => this.places.push({pod: pods[i], box}));
+      for (const frame of this.frames) {
+        const pods = reserving(frame.node.pods).sort((a, b) => b.cpu - a.cpu || (a.name < b.name ? -1 : 1));
+        const [sized, unsized] = [pods.filter(({cpu}) => cpu > 0), pods.filter(({cpu}) => !cpu)];
+        const strip = unsized.length ? Math.min(STRIP, frame.h / 5) : 0;
+        frame.h -= strip;
+        const {node, x, y, w, h} = frame;
+        const filled = h * Math.min(1, sum(sized, 'cpu') / (node.cpu || 1));
+        const boxes = tile(sized.map(({cpu}) => cpu), {x, y: y + h - filled, w, h: filled});
+        boxes.forEach((box, i) => this.places.push({pod: sized[i], box}));
+        const side = Math.min(STRIP * 2, w / unsized.length);
+        unsized.forEach((pod, i) => this.places.push({pod, box: {x: x + i * side, y: y + h + 1, w: side, h: strip}}));
       }
       const old = this.known ?? new Map();
       this.known = new Map(this.places.map(place => [place.pod.uid, place]));
@@ -189,15 +196,16 @@ customElements.define(
       fill('var(--wait)');
       if (places[0] && !places[0].pod.node) pen.fillText('Pending', 0, 17);
       for (const {node, named, x, y, w, h} of this.frames) {
-        fill(node.lost ? 'var(--fail)' : 'var(--ink)');
-        if (named)
-          pen.fillText(
-            fit(pen, node.lost ? `${node.name} is not ready` : node.closed ? `${node.name} is cordoned` : node.name, w),
-            x,
-            y - 6,
-          );
-        fill('color-mix(in srgb, var(--line) 70%, var(--paper))');
+        const isDown = node.lost || node.off;
+        const problem = problemOf(node);
+        const full = problem ? `${node.name} is ${problem}` : node.name;
+        fill(isDown ? 'var(--fail)' : node.closed ? 'var(--wait)' : 'var(--ink)');
+        if (named) pen.fillText(fit(pen, pen.measureText(full).width > w ? node.name : full, w), x, y - 6);
+        if (problem) box(x - 2, y - 2, w + 4, h + 4);
+        fill(`color-mix(in srgb, ${isDown ? 'var(--fail) 25%' : 'var(--line) 70%'}, var(--paper))`);
         box(x, y, w, h);
+        fill('var(--ink)');
+        if (named && problem && pen.measureText(full).width > w) pen.fillText(problem, x + 4, y + 14, w - 8);
       }
       for (const place of places) {
         const {
@@ -206,12 +214,12 @@ customElements.define(
         } = place;
         const hollow = {waits: 'var(--wait)', lost: 'var(--lost)', starts: 'var(--sea)'}[state];
         const [x, y, w, h] = ['x', 'y', 'w', 'h'].map(key => from[key] + (place.box[key] - from[key]) * eased);
-        const gap = w > 8 ? 1 : 0.2;
+        const gap = Math.min(w, h) > 8 ? 1 : Math.min(w, h) / 20;
         const color = state === 'fails' ? 'var(--fail)' : `oklch(from var(--sea) l c ${workload.hue})`;
         pen.globalAlpha = chosen && chosen.pod.workload.uid !== workload.uid ? 0.35 : state === 'ends' ? 0.5 : 1;
         fill(place === chosen ? 'var(--ink)' : (hollow ?? color));
         box(x + gap, y + gap, w - 2 * gap, h - 2 * gap);
-        if (w < 8) continue;
+        if (w < 8 || h < 7) continue;
         fill('var(--sheet)');
         if (hollow) box(x + 3, y + 3, w - 6, h - 6);
         if (this.small || w < 40 || h < 18) continue;

@@ -9,16 +9,18 @@ const UNITS = {
   M: 1e6,
   G: 1e9,
   T: 1e12,
+  P: 1e15,
   Ki: 2 ** 10,
   Mi: 2 ** 20,
   Gi: 2 ** 30,
   Ti: 2 ** 40,
+  Pi: 2 ** 50,
 };
 const GIB = 2 ** 30;
 
 /** Parses a quantity. Returns 0 if it is missing. */
 export function amount(quantity) {
-  const [, number, unit] = /^([-+]?\d*\.?\d+(?:e[-+]?\d+)?)([numkMGT]?i?)$/i.exec(quantity ?? '') ?? [];
+  const [, number, unit] = /^([-+]?\d*\.?\d+(?:e[-+]?\d+)?)([numkMGTP]?i?)$/i.exec(quantity ?? '') ?? [];
   return number * (UNITS[unit] ?? 1) || 0;
 }
 export const cores = quantities => amount(quantities?.cpu);
@@ -39,9 +41,8 @@ export function projectOf({labels, annotations}) {
   return released || composed || undefined;
 }
 
-function requests(containers, read) {
-  return (containers ?? []).reduce((total, {resources}) => total + read(resources?.requests ?? resources?.limits), 0);
-}
+/** Returns a pod's image, or else its program. The arguments may contain passwords. */
+const imageOf = ({containers: [first] = []}) => first?.image || first?.command?.[0] || '';
 
 /** Returns the problem of a container, if any. */
 const trouble = ({state}) => (BAD.test(state?.waiting?.reason ?? '') ? state.waiting : null);
@@ -70,8 +71,10 @@ function uses(spec, podName) {
 }
 
 const READ = {
-  pods({metadata, spec, status = {}}) {
-    const containers = [...(status.initContainerStatuses ?? []), ...(status.containerStatuses ?? [])];
+  pods({metadata, spec, status = {}}, {requests, isReserved}) {
+    const containers = [status.initContainerStatuses, status.containerStatuses, status.ephemeralContainerStatuses].flatMap(
+      list => list ?? [],
+    );
     const wrong = containers.map(trouble).find(Boolean);
     const ready = condition({status}, 'Ready');
     const owner = metadata.ownerReferences?.find(({controller}) => controller);
@@ -83,11 +86,15 @@ const READ = {
       labels: metadata.labels ?? {},
       owner,
       nodeName: spec.nodeName,
-      cpu: requests(spec.containers, cores),
-      memory: requests(spec.containers, gib),
-      image: spec.containers?.[0]?.image || spec.containers?.[0]?.command?.join(' ') || '',
+      cpu: requests.cpuMilli / 1000,
+      memory: requests.memoryBytes / GIB,
+      isReserved,
+      image: imageOf(spec),
       runtime: spec.runtimeClassName ?? '',
-      containers: (spec.containers ?? []).map(({name}) => name),
+      // The containers that have started.
+      containers: containers
+        .filter(({state, restartCount, lastState}) => !state?.waiting || restartCount || lastState?.terminated)
+        .map(({name, state}) => ({name, isRunning: !!state?.running})),
       uses: uses(spec, metadata.name),
       phase: status.phase ?? 'Pending',
       wrong,
@@ -98,11 +105,6 @@ const READ = {
       unplaced: spec.nodeName ? '' : (placed?.message ?? ''),
       ip: status.podIP,
       restarts: containers.reduce((total, {restartCount = 0}) => total + restartCount, 0),
-      message: status.message ?? ready?.message ?? '',
-      leaves: spec.tolerations?.find(
-        ({effect, key, tolerationSeconds}) =>
-          effect === 'NoExecute' && /unreachable|not-ready/.test(key) && tolerationSeconds !== undefined,
-      )?.tolerationSeconds,
     };
   },
   nodes(object) {
@@ -161,37 +163,6 @@ const READ = {
       metrics: (spec.metrics ?? []).map((metric, i) => reading(metric, status.currentMetrics?.[i])),
     };
   },
-  events({
-    metadata,
-    involvedObject,
-    regarding,
-    message,
-    note,
-    reason,
-    type,
-    lastTimestamp,
-    eventTime,
-    series,
-    source,
-    reportingComponent,
-    count,
-  }) {
-    return {
-      uid: metadata.uid,
-      time:
-        time(series?.lastObservedTime ?? eventTime) > time(lastTimestamp)
-          ? time(series?.lastObservedTime ?? eventTime)
-          : time(lastTimestamp) || time(metadata.creationTimestamp),
-      object: involvedObject ?? regarding ?? {},
-      reason,
-      // The kubelet's message repeats the pod's name and UID.
-      message: (message ?? note ?? '').replace(/ pod=\S+_\S+\([\w-]+\)$/, ''),
-      type: type === 'Warning' ? type : '',
-      by: reportingComponent || source?.component || '',
-      count: series?.count ?? count ?? 1,
-      labels: metadata.labels ?? {},
-    };
-  },
 };
 
 /** Formats an autoscaler metric: the current value and the target. */
@@ -219,8 +190,6 @@ export const WORKLOADS = {
 function workload(source, {metadata, spec, status = {}}) {
   const kind = WORKLOADS[source];
   const {spec: template = {}, metadata: podMetadata} = (spec.jobTemplate?.spec ?? spec).template ?? {};
-  const failed = condition({status}, 'Failed');
-  const refused = condition({status}, 'ReplicaFailure');
   const wanted = {daemonsets: status.desiredNumberScheduled ?? 0, jobs: spec.completions ?? spec.parallelism ?? 1, cronjobs: 0}[
     source
   ];
@@ -230,24 +199,17 @@ function workload(source, {metadata, spec, status = {}}) {
     ns: metadata.namespace,
     name: metadata.name,
     project: projectOf(metadata),
-    generation: metadata.generation ?? 0,
     owner: metadata.ownerReferences?.find(({controller}) => controller),
     created: time(metadata.creationTimestamp),
     replicas: wanted ?? spec.replicas ?? 1,
-    image: template.containers?.[0]?.image || template.containers?.[0]?.command?.join(' ') || '',
+    image: imageOf(template),
     runtime: template.runtimeClassName ?? '',
     podLabels: podMetadata?.labels ?? {},
     uses: uses(template),
     claimTemplates: (spec.volumeClaimTemplates ?? []).map(({metadata}) => metadata?.name),
     hostPaths: (template.volumes ?? []).flatMap(({hostPath}) => hostPath?.path ?? []),
-    paused: !!spec.paused,
-    onDelete: spec.updateStrategy?.type === 'OnDelete',
     revision: +metadata.annotations?.['deployment.kubernetes.io/revision'] || 0,
-    updated: status.updatedReplicas,
-    observed: (status.observedGeneration ?? 0) >= (metadata.generation ?? 0),
     done: condition({status}, 'Complete')?.status === 'True',
-    failed: [failed, refused].find(condition => condition?.status === 'True')?.message,
-    failedSince: time((failed ?? refused)?.lastTransitionTime),
     schedule: spec.schedule,
     selector: spec.selector?.matchExpressions
       ? ''
@@ -257,11 +219,8 @@ function workload(source, {metadata, spec, status = {}}) {
   };
 }
 
-const EVENTS = ['warnings', 'healing', 'scaling', 'rescaling'];
-
-/** Converts an object of a source to its view model. */
-export const read = (source, object) =>
-  WORKLOADS[source] ? workload(source, object) : READ[EVENTS.includes(source) ? 'events' : source](object);
+/** Converts a source's watch event to the view model of its object. */
+export const read = (source, frame) => (WORKLOADS[source] ? workload(source, frame.object) : READ[source](frame.object, frame));
 
 const hues = new Map();
 
@@ -337,7 +296,6 @@ export function build(objects, time, hasRoles) {
     pod.workload.pods.push(pod);
     pod.node?.pods.push(pod);
   }
-  const events = new Map(EVENTS.flatMap(list).map(event => [event.uid, event]));
   return {
     time,
     nodes,
@@ -347,7 +305,6 @@ export function build(objects, time, hasRoles) {
     services: list('services').sort((a, b) => (a.name < b.name ? -1 : 1)),
     autoscalers: list('autoscalers'),
     workloads: [...workloads.values()].sort((a, b) => (a.name === b.name ? (a.ns < b.ns ? -1 : 1) : a.name < b.name ? -1 : 1)),
-    events: [...events.values()].sort((a, b) => a.time - b.time),
   };
 }
 

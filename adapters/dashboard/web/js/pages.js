@@ -1,38 +1,41 @@
 // The screens: functions from the cluster at a time to elements.
-import {use} from './api.js';
 import {applications} from './applications.js';
 import {link as connection} from './cluster.js';
-import {clock, count, h, plural, round, sentence, span} from './dom.js';
-import {diagnosis, findingList, findings, findingsOf} from './findings.js';
-import {describe, happened, latest, pathOf, timeline} from './history.js';
-import {useLists} from './kinds.js';
-import {read, selects} from './model.js';
+import {clock, h, plural, podsReady, round, sentence, span} from './dom.js';
+import {useEvents} from './events.js';
+import {caveats, diagnosis, failedReleases, findingList, findings, findingsOf} from './findings.js';
+import {happened, history, historyOf, latest, pathOf, timeline, useHistory} from './history.js';
+import {isWatched} from './kinds.js';
+import {logs, ownerIds} from './logs.js';
+import {selects} from './model.js';
+import {paged} from './paging.js';
 import {
-  action,
   address,
   alive,
   capacity,
   charts,
   columns,
-  exact,
   feed,
   filterBox,
   head,
   mark,
   nodeLink,
+  note,
   objectPage,
   page,
+  pagedRows,
   pips,
+  podSection,
+  podTable,
   projectPage,
   quantity,
   ready,
-  rows,
   section,
   stateOf,
-  table,
   workloadRows,
 } from './parts.js';
 import {projectList} from './projects.js';
+import {useAllReleases} from './releases.js';
 import {object} from './resources.js';
 import {user} from './sign-in.js';
 import {trends} from './trends.js';
@@ -58,48 +61,44 @@ const labelled = labels =>
     ),
   );
 
-function title(world, found) {
+function title(world, found, failed) {
   if (!world.nodes.length && !connection.ready && !world.revision) return 'Reading the cluster…';
   if (!world.nodes.length && !world.hidesNodes) return 'No node has joined yet.';
   const {data, error} = diagnosis(world);
-  if (!found.length && !data) return error ? `Diagnosis failed: ${error.message}` : 'Looking for problems…';
-  if (!found.length) return world.pods.length ? 'No problems found.' : 'No pods yet.';
-  const heals = found.filter(finding => finding.heals).length;
-  const needs = found.length - heals;
+  if (!found.length && (error || !data)) return error ? `Diagnosis failed: ${error.message}` : 'Looking for problems…';
+  if (!found.length && !failed.length) return world.pods.length ? 'No problems found.' : 'No pods yet.';
   const say = (n, one, more) => n > 0 && h('span', `${WORDS[n] ?? n} ${n > 1 ? more : one}. `);
-  return [say(needs, 'problem needs attention', 'problems need attention'), say(heals, 'is recovering', 'are recovering')];
+  return [say(found.length, 'problem needs attention', 'problems need attention'), say(failed.length, 'release failed', 'releases failed')];
 }
 
-function problems(world, kind, ns, name) {
-  const found = findingsOf(world, kind, ns, name);
-  return found.length > 0 && findingList(found, world.time, true);
-}
+// The wrapper keeps the elements after it in place, so that they keep their state when a problem appears.
+const problems = (world, kind, ns, name) => h('div', findingList(findingsOf(world, kind, ns, name), world.time, true));
 
 export function overview(world) {
   const {nodes, pods, time, later = []} = world;
   const found = findings(world);
   const up = nodes.filter(node => !node.lost);
   const own = alive(pods);
-  const podsReady = `${count(ready(own))} of ${plural(own.length, 'pod')} are ready`;
+  const readiness = podsReady(ready(own), own.length);
+  const failed = failedReleases(useAllReleases(world).items);
   return h(
     'div.page.overview',
     h(
       'div.main',
       head(
-        title(world, found),
+        title(world, found, failed),
         world.hidesNodes
-          ? `${podsReady} in ${user?.namespaces?.join(', ') || 'all namespaces'}.`
+          ? `${readiness} in ${user?.namespaces?.join(', ') || 'all namespaces'}.`
           : own.length
-            ? `${podsReady}, on ${up.length} of ${plural(nodes.length, 'node')}.`
+            ? `${readiness}, on ${up.length} of ${plural(nodes.length, 'node')}.`
             : `${plural(up.length, 'node')} ${up.length === 1 ? 'is' : 'are'} ready.`,
         !pods.length && nodes.length ? [['Create a workload', '#/create']] : [],
       ),
-      findingList(found.slice(0, 20), time),
-      found.length > 20 &&
-        h('p.empty', `${plural(found.length - 20, 'more finding')}. Open a workload to see its findings.`),
+      h('div.problems', findingList([...found, ...failed], time)),
       projectList(world),
       applications(world),
-      world.workloads.length > 0 && section('Workloads', workloadRows(world.workloads, time)),
+      world.workloads.length > 0 && section('Workloads', workloadRows(world.workloads, time, 20)),
+      caveats(world),
     ),
     h(
       'div',
@@ -117,46 +116,41 @@ export function overview(world) {
   );
 }
 
-export const map = world =>
-  page(
-    head('Map', 'Each box is a pod, sized by its CPU request. Empty space on a node is free capacity.', [
-      user?.hasMachines && ['Add a node', ['addNode']],
-    ]),
+const nodeCard = (node, time) =>
+  h(
+    'li',
+    h('b', nodeLink(node.name)),
+    node.lost ? ' is not ready' : node.off ? ' is out of service' : node.closed && ' is cordoned',
+    pips(node.pods),
+    capacity([node], time, ['cpu']),
+  );
+
+export function map(world, _, filter) {
+  const isDown = ({lost, off}) => lost || off;
+  const nodes = world.nodes.filter(({name}) => name.includes(filter)).sort((a, b) => isDown(b) - isDown(a));
+  const text = 'Each box is a pod, sized by its CPU request, and empty space is free capacity. Pods without one are below the node.';
+  return page(
+    head('Map', text, [user?.hasMachines && ['Add a node', ['addNode']]]),
     h('steer-map'),
     section(
       'Nodes',
-      h(
-        'ul.nodes',
-        world.nodes
-          .slice(0, 200)
-          .map(node =>
-            h(
-              'li',
-              h('b', nodeLink(node.name)),
-              node.lost ? ' is not ready' : node.closed && ' is cordoned',
-              pips(node.pods),
-              capacity([node], world.time, ['cpu']),
-            ),
-          ),
-      ),
+      world.nodes.length > 10 && filterBox(filter, 'Filter nodes'),
+      paged('nodes', nodes, 24, shown => h('ul.nodes', shown.map(node => nodeCard(node, world.time)))),
     ),
-  );
-
-export function workloads(world, _, filter) {
-  const {workloads, pods, time} = world;
-  const matches = pod => `${pod.ns}/${pod.name} ${pod.node?.name ?? ''} ${stateOf(pod)}`.toLowerCase().includes(filter);
-  return page(
-    head('Workloads', `${plural(workloads.length, 'workload')} with ${plural(pods.length, 'pod')}.`),
-    filterBox(filter, 'Filter by name, namespace, node or status'),
-    workloadRows(
-      workloads.filter(({ns, name, kind}) => `${ns}/${name} ${kind}`.toLowerCase().includes(filter)),
-      time,
-    ),
-    section('Pods', table(pods.filter(matches), time)),
   );
 }
 
-export function workload(world, [kind, ns, name]) {
+export function workloads(world, _, filter) {
+  const {workloads, pods, time} = world;
+  return page(
+    head('Workloads', `${plural(workloads.length, 'workload')} with ${plural(pods.length, 'pod')}.`),
+    filterBox(filter, 'Filter by name, namespace, node or status'),
+    h('div', workloadRows(workloads.filter(({ns, name, kind}) => `${ns}/${name} ${kind}`.toLowerCase().includes(filter)), time)),
+    section('Pods', podTable(pods, time, filter)),
+  );
+}
+
+export function workload(world, [kind, ns, name], filter) {
   const workload = world.workloads.find(item => item.kind === kind && item.ns === ns && item.name === name);
   if (!workload) {
     const isOwned = [...world.owners.values()].some(item => item.kind === kind && item.ns === ns && item.name === name);
@@ -170,25 +164,26 @@ export function workload(world, [kind, ns, name]) {
     ...views(kind, workload),
     isBuiltIn && scales && ['Scale', ['scale', kind, ns, name]],
     isBuiltIn && /Deployment|StatefulSet|DaemonSet/.test(kind) && ['Restart', ['restart', kind, ns, name]],
-    kind === 'Deployment' && revision > 1 && ['Roll back', ['undo', kind, ns, name]],
+    (revision > 1 || (isBuiltIn && /StatefulSet|DaemonSet/.test(kind))) && ['Roll back', ['undo', kind, ns, name]],
     isBuiltIn && ['Delete', ['delete', kind, ns, name]],
   ];
+  const scaling = scaler ? ` An autoscaler keeps it between ${scaler.least} and ${scaler.most} replicas.` : '';
   const state = schedule
     ? `Schedule: ${schedule}.`
     : workload.done
       ? 'Complete.'
-      : `${ready(pods)} of ${plural(replicas || pods.length, 'pod')} are ready.`;
+      : `${podsReady(ready(pods), replicas || pods.length)}.`;
   return page(
     head(
       name,
-      `${kind} in ${ns}${image && ` with the image ${image}`}. ${state}${scaler ? ` An autoscaler keeps it between ${scaler.least} and ${scaler.most} replicas.` : ''}`,
+      `${kind} in ${ns}${image && ` with the image ${image}`}. ${state}${scaling}`,
       actions,
     ),
     problems(world, kind, ns, name),
     columns(
       [
-        pods.length > 0 && section('Logs of all pods', h('steer-logs', {of: workload.uid})),
-        section('Pods', pods.length ? table(pods, world.time) : h('p.empty', 'It has no pods.')),
+        section('Logs of all pods', logs(world, {ns, owners: ownerIds(world, [workload])})),
+        podSection(pods, world.time, filter, 'It has no pods.'),
       ],
       [charts(alive(pods), world.time, metricsOf.workload(workload)), trends(world, kind, workload), timeline(world, kind, workload)],
     ),
@@ -219,14 +214,14 @@ export function pod(world, [ns, name]) {
     problems(world, 'Pod', ns, name),
     node
       ? columns(
-          [section('Logs', h('steer-logs', {of: pod.uid})), events],
+          [section('Logs', logs(world, {ns, pods: [name]})), events],
           [reasons, charts([pod], world.time, metricsOf.pod(pod)), labelled(pod.labels)],
         )
       : columns(reasons, [events, labelled(pod.labels)]),
   );
 }
 
-export function node(world, [name]) {
+export function node(world, [name], filter) {
   const node = world.nodes.find(node => node.name === name);
   if (world.hidesNodes) return page(head(name, 'Your role does not allow you to view nodes.', [['Overview', '#/']]));
   if (!node) return missing(world, 'Node', undefined, name);
@@ -252,8 +247,9 @@ export function node(world, [name]) {
   ];
   return page(
     head(name, text, actions),
+    problems(world, 'Node', '', name),
     columns(
-      [section('Pods', pods.length ? table(pods, world.time) : h('p.empty', 'No pods are on this node.'))],
+      podSection(pods, world.time, filter, 'No pods are on this node.'),
       [
         section('Capacity', capacity([node], world.time)),
         charts(alive(pods), world.time, metricsOf.node(name)),
@@ -264,8 +260,8 @@ export function node(world, [name]) {
   );
 }
 
-export function services(world) {
-  const lines = world.services.map(service => {
+export function services(world, _, filter) {
+  const line = service => {
     const pods = world.pods.filter(pod => selects(service, pod));
     return [
       h('a', {href: address('service', service.ns, service.name)}, service.name),
@@ -274,20 +270,22 @@ export function services(world) {
       service.ports.join(', '),
       service.ns,
     ];
-  });
+  };
+  const found = world.services.filter(({ns, name, address}) => `${ns}/${name} ${address}`.includes(filter));
   return page(
-    head('Services', `${plural(lines.length, 'service')}. Each sends its traffic to the pods that are ready.`),
-    lines.length > 0 && rows(['Service', 'Pods ready', 'Address', 'Ports', 'Namespace'], lines),
+    head('Services', `${plural(world.services.length, 'service')}. Each sends its traffic to the pods that are ready.`),
+    filterBox(filter, 'Filter by name, namespace or address'),
+    h('div', pagedRows(['Service', 'Pods ready', 'Address', 'Ports', 'Namespace'], found, line)),
   );
 }
 
-export function service(world, [ns, name]) {
+export function service(world, [ns, name], filter) {
   const service = world.services.find(service => service.ns === ns && service.name === name);
   if (!service) return missing(world, 'Service', ns, name);
   const pods = world.pods.filter(pod => selects(service, pod));
   const {type, address, ports} = service;
   const text = service.selector
-    ? `${ready(pods)} of ${plural(pods.length, 'pod')} are ready to receive its traffic.`
+    ? `${podsReady(ready(pods), pods.length)} to receive its traffic.`
     : 'It has no selector.';
   return page(
     head(name, `${type} in ${ns} at ${address || 'no address'}, ${ports.join(', ') || 'no ports'}. ${text}`, [
@@ -296,25 +294,18 @@ export function service(world, [ns, name]) {
     ]),
     problems(world, 'Service', ns, name),
     columns(
-      [section('Pods', pods.length ? table(pods, world.time) : h('p.empty', 'No pod matches its selector.'))],
+      podSection(pods, world.time, filter, 'No pod matches its selector.'),
       [labelled(service.selector ?? {}), timeline(world, 'Service', service)],
     ),
   );
 }
 
 const TABS = {'': 'Warnings and changes', healing: 'Healing and scaling', all: 'All events'};
-const EVENTS = {root: '/api/v1', resource: 'events', namespaced: true};
-const MANY = 3000; // number of pods above which a page cannot load all events
 
 export function events(world, [tab = ''], filter) {
   const heals = ({labels, reason, people}) => !people && (labels['steersman.io/healing-event'] || reason === 'SuccessfulRescale');
-  const all = tab === 'all' && world.pods.length < MANY ? useLists(EVENTS, exact(world), undefined, 10e3) : {lists: []};
-  const list =
-    {
-      '': () => happened(world),
-      healing: () => happened(world).filter(heals),
-      all: () => all.lists.flatMap(({items}) => items ?? []).map(item => read('warnings', item)).sort((a, b) => a.time - b.time),
-    }[tab]?.() ?? [];
+  const {items, omitted, error} = useEvents(world, tab === 'all');
+  const list = tab === 'all' ? items : happened(world).filter(item => tab !== 'healing' || heals(item));
   const matches = ({object, message, by}) => `${object.kind} ${object.name} ${message} ${by}`.toLowerCase().includes(filter);
   return page(
     head('Events', 'What the cluster decided, what went wrong, and what users changed.'),
@@ -329,42 +320,51 @@ export function events(world, [tab = ''], filter) {
       world.autoscalers.length > 0 &&
       section(
         'Autoscalers',
-        rows(
+        pagedRows(
           ['Autoscaler', 'Target', 'Replicas', 'Range', 'Metrics', 'Last scaled'],
-          world.autoscalers.map(({name, ns, target, replicas, wanted, least, most, metrics, scaled}) => [
+          world.autoscalers,
+          ({name, ns, target, replicas, wanted, least, most, metrics, scaled}) => [
             name,
             h('a', {href: address('workload', target.kind, ns, target.name)}, target.name),
             wanted === replicas ? replicas : `${replicas} → ${wanted}`,
             `${least} to ${most}`,
             metrics.join('; '),
             scaled ? `${span(world.time - scaled)} ago` : 'never',
-          ]),
+          ],
         ),
       ),
     filterBox(filter, 'Filter events'),
-    tab === 'all' && world.pods.length >= MANY
-      ? h('p.empty', 'There are too many to show at once. Open a pod, node or workload to narrow the list.')
-      : feed(all.error?.message ?? TABS[tab] ?? 'Events', list.filter(matches), 200),
+    feed(error?.message ?? TABS[tab] ?? 'Events', list.filter(matches), 100),
+    omitted > 0 && note(`${plural(omitted, 'older event')} left out. Open an object to see all of its events.`),
+    !tab && history.isCut && note('Many objects changed at once, so some changes are left out. Open an object to see its history.'),
   );
 }
 
 export const create = () =>
   page(
-    head('Create', 'Edit the form or the YAML. A dry run checks each change; nothing is created until you press Create.'),
+    head('Create', 'Fill in the form, or paste any manifests. A dry run checks each change, and nothing is applied until you confirm.'),
     h('steer-create'),
   );
 
-/** The page of a missing object. Shows its last change, if it ever existed. */
+/** The page of a missing object, with its history and a pod's retained logs. */
 export function missing(world, kind, ns, name) {
-  const known = /^(Pod|Node|Service|Deployment|StatefulSet|DaemonSet|ReplicaSet|Job|CronJob)$/.test(kind);
-  const last = known && connection.ready && use(`${pathOf(kind, ns, name)}/history?limit=1`, 10e3).data?.items?.at(-1);
+  const overview = [['Overview', '#/']];
+  const title = `No ${kind.toLowerCase()} ${name}`;
+  if (ns && !isWatched(ns)) return page(head(name, `Your role does not allow you to view the namespace ${ns}.`, overview));
+  if (!connection.ready) return page(head(name, 'Reading the cluster…'));
+  if (!/^(Pod|Node|Service|Deployment|StatefulSet|DaemonSet|ReplicaSet|Job|CronJob)$/.test(kind)) return page(head(title, '', overview));
+  const path = pathOf(kind, ns, name);
+  const {data, error} = useHistory(path);
+  if (error?.code === 404) return page(head(title, `It did not exist at ${clock(world.time)}.`, overview));
+  if (!data) return page(head(name, error ? sentence(error.message) : 'Loading…', overview));
+  const {deletion} = data;
   const text =
-    last?.type === 'DELETED'
-      ? `${describe(last)} at ${clock(Date.parse(last.time))} by ${last.by}. Move the time slider back to see it.`
-      : connection.ready
-        ? `It did not exist at ${clock(world.time)}.`
-        : 'Reading the cluster…';
-  return page(head(`No ${kind.toLowerCase()} ${name}`, text, [['Overview', '#/']]));
+    deletion && Date.parse(deletion.time) <= world.time
+      ? `Deleted at ${clock(deletion.time)} by ${deletion.by}. Move the time slider back to see it.`
+      : `It did not exist at ${clock(world.time)}.`;
+  const selection = kind === 'Pod' ? {ns, pods: [name]} : {ns, owners: [`${kind}/${name}`]};
+  const retained = !/Node|Service|CronJob/.test(kind) && section('Retained logs', logs(world, selection));
+  return page(head(title, text, overview), retained ? columns(retained, historyOf(world, path)) : historyOf(world, path));
 }
 
 /** The page for a time that cannot be shown. */

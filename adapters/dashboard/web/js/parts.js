@@ -1,6 +1,7 @@
 // Components that several screens share.
 import {clock, count, h, plural, round, span, sum} from './dom.js';
 import {groupOf, idOf} from './kinds.js';
+import {paged} from './paging.js';
 import {series, usage} from './usage.js';
 
 export const STATES = {
@@ -18,11 +19,14 @@ const WORDS = {
   memory: gib => (gib < 1 ? `${Math.round(gib * 1024)} MiB` : `${round(gib)} GiB`),
 };
 export const quantity = (key, n) => WORDS[key](n);
-const percent = part => `${Math.round(Math.min(1, part || 0) * 100)}%`;
+// As in `kubectl describe node`, percentages are rounded down.
+const percent = part => `${Math.floor((Number.isFinite(part) ? part : 0) * 100 + 1e-9)}%`;
 
 export const stateOf = pod => (pod.state === 'fails' && pod.wrong ? pod.wrong.reason : STATES[pod.state]);
 export const ready = pods => pods.filter(({state}) => state === 'ready').length;
 export const alive = pods => pods.filter(({state}) => state !== 'done');
+/** Returns the pods whose requests count against their node. */
+export const reserving = pods => pods.filter(({isReserved}) => isReserved);
 export const mark = state => h('i.mark', {'data-state': state});
 export const page = (...children) => h('div.page', children);
 export const columns = (left, right) => h('div.columns', h('div', left), h('div', right));
@@ -76,7 +80,7 @@ export const pips = pods => {
 export const capacity = (nodes, time, keys = ['cpu', 'memory']) =>
   keys.map(key => {
     const label = RESOURCES[key];
-    const pods = alive(nodes.flatMap(node => node.pods));
+    const pods = reserving(nodes.flatMap(node => node.pods));
     const all = sum(nodes, key);
     const requested = sum(pods, key);
     const used = usage(pods, key, time);
@@ -139,30 +143,25 @@ export function charts(pods, time, path) {
   );
 }
 
+const feedItem = ({time, by, object, message, type, people, count: times = 1}) =>
+  h(
+    'li',
+    h('time', {'data-type': type, datetime: new Date(time).toISOString()}, clock(time)),
+    h(
+      'p',
+      h('a', {href: pageOf(object)}, object.name),
+      ` ${message}`,
+      h('small', people && `${object.kind} · `, by, times > 1 && ` · ${times} times`),
+    ),
+  );
+
 /** A feed of decisions, events and user changes, newest first. */
-export const feed = (title, happened, most = 12) =>
+export const feed = (title, happened, size = 12) =>
   section(
     title,
     happened.length > 0
-      ? h(
-          'ol.feed',
-          happened
-            .slice(-most)
-            .reverse()
-            .map(({time, by, object, message, type, people, count: times = 1}) => {
-              return h(
-                'li',
-                h('time', {'data-type': type, datetime: new Date(time).toISOString()}, clock(time)),
-                h(
-                  'p',
-                  h('a', {href: pageOf(object)}, object.name),
-                  ` ${message}`,
-                  h('small', people && `${object.kind} · `, by, times > 1 && ` · ${times} times`),
-                ),
-              );
-            }),
-        )
-      : h('p.empty', 'No events in the retained history.'),
+      ? paged(title, happened.toReversed(), size, shown => h('ol.feed', shown.map(feedItem)))
+      : note('No events in the retained history.'),
   );
 
 /** A table with column titles. */
@@ -195,60 +194,60 @@ const ORDER = Object.keys(STATES);
 /** Orders pods: unhealthy ones first, then new ones. */
 export const byHealth = (a, b) => ORDER.indexOf(a.state) - ORDER.indexOf(b.state) || b.created - a.created;
 
-/** A table of pods, unhealthy ones first. */
-export function table(pods, time) {
-  const more = pods.length - 100;
-  const shown = pods.toSorted(byHealth).slice(0, 100);
+/** A table that grows page by page. `line` returns the cells of an item. */
+export const pagedRows = (titles, items, line, size = 100, id = titles[0]) =>
+  paged(id, items, size, shown => rows(titles, shown.map(line)));
+
+/** A table of the pods that match a filter, unhealthy ones first. */
+export function podTable(pods, time, filter) {
+  const matches = pod => `${pod.ns}/${pod.name} ${pod.node?.name ?? ''} ${stateOf(pod)}`.toLowerCase().includes(filter);
+  const found = (filter ? pods.filter(matches) : pods).toSorted(byHealth);
   const milli = pod => {
     const used = usage([pod], 'cpu', time);
     return used === undefined ? '–' : `${Math.round(used * 1e3)}m`;
   };
-  if (!shown.length) return h('p.empty', 'No pods match.');
-  return [
-    rows(
-      ['Pod', 'Status', 'Node', 'CPU', 'Restarts', 'Since'],
-      shown.map(pod => [
-        podLink(pod),
-        [mark(pod.state), stateOf(pod)],
-        pod.node ? nodeLink(pod.node.name) : '–',
-        milli(pod),
-        pod.restarts,
-        span(time - pod.since),
-      ]),
-    ),
-    more > 0 && h('p.empty', `${plural(more, 'more pod')}: filter to see them.`),
-  ];
+  if (!found.length) return note('No pods match.');
+  return pagedRows(['Pod', 'Status', 'Node', 'CPU', 'Restarts', 'Since'], found, pod => [
+    podLink(pod),
+    [mark(pod.state), stateOf(pod)],
+    pod.node ? nodeLink(pod.node.name) : '–',
+    milli(pod),
+    pod.restarts,
+    span(time - pod.since),
+  ]);
 }
 
-export const workloadRows = (workloads, time) =>
-  workloads.length > 0 &&
-  h(
-    'ul.workloads',
-    workloads.slice(0, 100).map(workload => {
-      const {ns, name, kind, image, runtime, replicas, hue, href} = workload;
-      const pods = alive(workload.pods);
-      const used = usage(pods, 'cpu', time);
-      const requested = sum(pods, 'cpu');
-      return h(
-        'li',
-        {'--hue': hue},
-        h(
-          'a',
-          {href},
-          h('b', name),
-          h('small', [ns !== 'default' && ns, kind !== 'Deployment' && kind, image, runtime].filter(Boolean).join(' · ')),
-          pips(pods),
-          h(
-            'small.use',
-            used === undefined
-              ? requested > 0 && `${round(requested)} cores requested`
-              : `${round(used)} of ${round(requested)} cores`,
-          ),
-          h(
-            'strong',
-            workload.done ? 'Complete' : (workload.schedule ?? `${count(ready(pods))}/${count(replicas || pods.length)}`),
-          ),
-        ),
-      );
-    }),
+/** The section with the pods of a workload, node or Service. */
+export const podSection = (pods, time, filter, empty) =>
+  section(
+    'Pods',
+    (pods.length > 10 || filter) && filterBox(filter, 'Filter by name, node or status'),
+    pods.length ? podTable(pods, time, filter) : note(empty),
   );
+
+function workloadRow(workload, time) {
+  const {ns, name, kind, image, runtime, replicas, hue, href} = workload;
+  const pods = alive(workload.pods);
+  const used = usage(pods, 'cpu', time);
+  const requested = sum(pods, 'cpu');
+  return h(
+    'li',
+    {'--hue': hue},
+    h(
+      'a',
+      {href},
+      h('b', name),
+      h('small', [ns !== 'default' && ns, kind !== 'Deployment' && kind, image, runtime].filter(Boolean).join(' · ')),
+      pips(pods),
+      h(
+        'small.use',
+        used === undefined ? requested > 0 && `${round(requested)} cores requested` : `${round(used)} of ${round(requested)} cores`,
+      ),
+      h('strong', workload.done ? 'Complete' : (workload.schedule ?? `${count(ready(pods))}/${count(replicas || pods.length)}`)),
+    ),
+  );
+}
+
+export const workloadRows = (workloads, time, size = 50) =>
+  workloads.length > 0 &&
+  paged('workloads', workloads, size, shown => h('ul.workloads', shown.map(workload => workloadRow(workload, time))));

@@ -1,20 +1,16 @@
 // The page of one project: its URLs, services, health, releases, previews and volumes.
 import {MOST_ROUTES, routeLink, urls} from './applications.js';
 import {link as connection} from './cluster.js';
-import {count, h, plural, sentence, span} from './dom.js';
-import {diagnosis, findingList, findings} from './findings.js';
-import {isWatched, useList, useLists} from './kinds.js';
-import {address, columns, exact, facts, head, mark, note, page, projectPage, ready, rows, section, workloadRows} from './parts.js';
-import {membersOf, podsOf} from './projects.js';
-import {useRecord} from './records.js';
+import {h, plural, podsReady, span} from './dom.js';
+import {diagnosis, failedReleases, findingList, findings} from './findings.js';
+import {isWatched, useList} from './kinds.js';
+import {logs, ownerIds} from './logs.js';
+import {address, columns, exact, facts, head, mark, note, page, pagedRows, projectPage, ready, section, workloadRows} from './parts.js';
+import {membersOf, podsOf, previewOf, PREVIEWS} from './projects.js';
 import {releaseView} from './release-page.js';
-import {currentOf, detailsOf, releasePage, releaseRows, runningOf, statusOf, useReleases} from './releases.js';
+import {currentOf, detailsOf, releasePage, releaseRows, runningOf, statusOf, useContents, useReleases} from './releases.js';
 import {user} from './sign-in.js';
 import {useClaims, volumes} from './volumes.js';
-
-const PREVIEWS = {root: '/apis/steersman.io/v1', resource: 'previews', namespaced: true};
-const MOST_FINDINGS = 10;
-const MOST_SERVICES = 100;
 
 /** Returns the note for a list that has no rows to show. */
 const placeholder = ({error, loading}, what, empty) =>
@@ -36,30 +32,29 @@ function problemsOf(world, ns, {workloads, services, routes}, claims, releases) 
     ...releases.map(({metadata}) => `Release/${metadata.name}`),
   ]);
   const isMember = ({kind, namespace, name}) => namespace === ns && ids.has(`${kind}/${name}`);
-  const found = findings(world).filter(({objects}) => objects.some(isMember));
-  // A finding's notes quote the old and new values of a change, which the diffs of this page hide.
-  return found.map(finding => ({...finding, notes: []}));
+  const needsBackups = ({reason}) => claims.length > 0 && reason.startsWith('Backup');
+  return findings(world).filter(finding => finding.objects.some(isMember) || needsBackups(finding));
 }
 
-function health(world, place, workloads, problems) {
+function health(world, place, workloads, problems, hasFailedRelease) {
   const {pods, wanted} = podsOf(workloads);
   const {data, error} = diagnosis(world);
   const isShort = ready(pods) < wanted;
   const hasFailed = problems.some(({state}) => state === 'fails') || pods.some(({state}) => state === 'fails');
   return [
-    mark(hasFailed ? 'fails' : isShort || problems.length ? 'waits' : wanted ? 'ready' : 'done'),
+    mark(hasFailed ? 'fails' : isShort || problems.length || hasFailedRelease ? 'waits' : wanted ? 'ready' : 'done'),
     place,
-    wanted ? `${count(ready(pods))} of ${plural(wanted, 'pod')} ${wanted === 1 ? 'is' : 'are'} ready. ` : 'No services are running. ',
+    wanted ? `${podsReady(ready(pods), wanted)}. ` : 'No services are running. ',
     problems.length > 0 && `${plural(problems.length, 'problem')} found. `,
-    !problems.length && !isShort && wanted > 0 && data && !error && 'No problems found. ',
+    hasFailedRelease && 'The latest release failed. ',
+    !problems.length && !hasFailedRelease && !isShort && wanted > 0 && data && !error && 'No problems found. ',
     error && wanted > 0 && 'The diagnosis is unavailable. ',
   ];
 }
 
 /** Returns "Preview NAME of …" if the namespace is a preview, or else the namespace. */
 function placeOf(world, ns, name) {
-  const all = ns.includes('-preview-') ? useLists(PREVIEWS, exact(world)).lists.flatMap(({items}) => items ?? []) : [];
-  const {metadata} = all.find(({status}) => status?.namespace === ns) ?? {};
+  const {metadata} = previewOf(world, ns) ?? {};
   if (!metadata) return `Project in ${ns}. `;
   return [`Preview ${metadata.name} of `, h('a.inward', {href: projectPage(metadata.namespace, name)}, name), '. '];
 }
@@ -67,27 +62,25 @@ function placeOf(world, ns, name) {
 function urlRows(world, routes) {
   if (world.revision) return note('URLs are shown only for the present.');
   if (!routes.items.length) return placeholder(routes, 'Ingresses', 'No Ingress or route leads to this project.');
-  return [
-    rows(['URL', 'Ingress or route'], routes.items.slice(0, MOST_ROUTES).map(route => [urls(route), routeLink(route)])),
-    routes.items.length > MOST_ROUTES && note('See Resources for the full list of Ingresses and routes.'),
-  ];
+  return pagedRows(['URL', 'Ingress or route'], routes.items, route => [urls(route), routeLink(route)], MOST_ROUTES);
 }
 
 function ports(services) {
-  const shown = services.filter(({ports}) => ports.length).slice(0, MOST_SERVICES);
+  const shown = services.filter(({ports}) => ports.length);
   const line = ({ns, name, ports}) => [h('a', {href: address('service', ns, name)}, name), ports.join(', ')];
-  return shown.length > 0 && section('Ports', rows(['Service', 'Ports'], shown.map(line)));
+  return shown.length > 0 && section('Ports', pagedRows(['Service', 'Ports'], shown, line));
 }
 
-function currentRelease(releases, time) {
+function currentRelease(releases, time, isRemoved) {
   const {items} = releases;
   if (!items.length) return placeholder(releases, 'releases', ['No releases yet. Run ', h('code', 'steer deploy'), ' to create one.']);
   const current = currentOf(items);
   const [latest] = items;
+  const result = isRemoved ? 'Its services have since been removed.' : `At the time: ${current?.status.message}.`;
   const link = release => h('a.inward', {href: releasePage(release)}, `Release ${release.spec.number}`);
   return [
     current
-      ? facts([['Release', link(current)], ['Result', sentence(current.status.message)], ...detailsOf(current, time)])
+      ? facts([['Release', link(current)], ['Result', result], ...detailsOf(current, time)])
       : note('No release has succeeded yet.'),
     latest !== current &&
       h('p.quote', mark(runningOf([latest]) ? 'starts' : 'fails'), link(latest), runningOf([latest]) ? ' is in progress.' : ' failed.'),
@@ -120,7 +113,7 @@ function previews(world, ns, name) {
   return section(
     'Previews',
     own.length
-      ? rows(['Preview', 'Last release'], own.map(entry => previewRow(world, name, entry)))
+      ? pagedRows(['Preview', 'Last release'], own, entry => previewRow(world, name, entry), 20)
       : placeholder({...list, loading}, 'previews', ['No previews. Run ', h('code', 'steer deploy --preview NAME'), ' to create one.']),
   );
 }
@@ -134,7 +127,8 @@ export function project(world, path) {
   const releases = releasesOf(world, ns, name);
   const current = currentOf(releases.items);
   // Read-only users cannot read Secrets, so there is no point in asking.
-  const members = membersOf(world, ns, name, current && user?.canWrite ? useRecord(current).data : undefined);
+  const recorded = current && user?.canWrite ? useContents(current).data?.objects : undefined;
+  const members = membersOf(world, ns, name, new Set(recorded));
   const {workloads, services, routes} = members;
   if (!connection.ready || releases.loading) return notice('Loading…');
   if (number && releases.error) return notice(`The releases could not be listed: ${releases.error.message}`);
@@ -144,14 +138,14 @@ export function project(world, path) {
     return notice(claims.loading ? 'Loading…' : `There is no project with this name in ${ns}.`);
   }
   const problems = problemsOf(world, ns, members, claims.items, releases.items);
+  const failed = failedReleases(releases.items);
+  const isRemoved = !workloads.length && !!recorded?.some(id => /^(Deployment|StatefulSet|DaemonSet)\//.test(id));
   return h(
     'div.page.project',
     h(
       'div',
-      head(name, health(world, placeOf(world, ns, name), workloads, problems), [['Graph', address('graph', ns)]]),
-      findingList(problems.slice(0, MOST_FINDINGS), world.time),
-      problems.length > MOST_FINDINGS &&
-        note(`${plural(problems.length - MOST_FINDINGS, 'more finding')}. Open a service to see its findings.`),
+      head(name, health(world, placeOf(world, ns, name), workloads, problems, failed.length > 0), [['Graph', address('graph', ns)]]),
+      findingList([...problems, ...failed], world.time),
     ),
     columns(
       [
@@ -159,10 +153,17 @@ export function project(world, path) {
         section('Services', workloadRows(workloads, world.time) || note('This project has no services.')),
         ports(services),
       ],
-      [section('Current release', currentRelease(releases, world.time)), previews(world, ns, name), volumes(world, claims, workloads)],
+      [
+        section('Current release', currentRelease(releases, world.time, isRemoved)),
+        previews(world, ns, name),
+        volumes(world, claims, workloads),
+      ],
     ),
-    releases.items.length > 0 &&
-      section('Release history', releaseRows(releases.items, world.time), note('Open a release to see its diff and logs.')),
-    workloads.length > 0 && section('Logs', h('steer-logs', {of: workloads.map(({uid}) => uid).join(' ')})),
+    h(
+      'div',
+      releases.items.length > 0 &&
+        section('Release history', releaseRows(releases.items, world.time), note('Open a release to see its diff and logs.')),
+    ),
+    workloads.length > 0 && section('Logs', logs(world, {ns, owners: ownerIds(world, workloads)})),
   );
 }

@@ -1,11 +1,19 @@
 // Which projects exist, and which objects belong to each. A project is a name in a namespace, from a Compose file or a release.
 import {backends, useRoutes} from './applications.js';
 import {count, h, plural} from './dom.js';
+import {useLists} from './kinds.js';
 import {projectOf, selects} from './model.js';
-import {alive, note, pips, projectPage, ready, section} from './parts.js';
+import {paged} from './paging.js';
+import {alive, exact, pips, projectPage, ready, section} from './parts.js';
 import {currentOf, runningOf, useAllReleases} from './releases.js';
 
-const MOST_PROJECTS = 50; // on the overview
+export const PREVIEWS = {root: '/apis/steersman.io/v1', resource: 'previews', namespaced: true};
+
+/** Returns the Preview that a namespace belongs to, if any. */
+export function previewOf(world, ns) {
+  const all = ns.includes('-preview-') ? useLists(PREVIEWS, exact(world)).lists.flatMap(({items}) => items ?? []) : [];
+  return all.find(({status}) => status?.namespace === ns);
+}
 
 /** Returns all projects that the user can see, by name: {ns, name, href, workloads, releases}. */
 export function projects(world) {
@@ -23,8 +31,8 @@ export function projects(world) {
 /**
  * Returns a project's {workloads, services, routes}, and `owns(kind, metadata)` for other kinds.
  *
- * A release leaves no annotation on an object that it did not have to change, so the current release's `record`
- * completes the list if the user can read it. An object without a project also counts if it sends traffic to this one.
+ * A release leaves no annotation on an object that it did not have to change, so the current release's `record` (a set
+ * of KIND/NAME) completes the list if the user can read it. An object without a project also counts if it sends traffic to this one.
  */
 export function membersOf(world, ns, name, record) {
   const has = (kind, object) => (object.project ? object.project === name : !!record?.has(`${kind}/${object.name}`));
@@ -61,12 +69,13 @@ export function projectList(world) {
   const all = projects(world);
   const line = ({ns, name, href, workloads, releases}) => {
     const {pods, wanted} = podsOf(workloads);
+    const preview = previewOf(world, ns);
     return h(
       'li',
       h(
         'a',
         {href},
-        h('b', name),
+        h('b', name, preview && [' ', h('span.badge', `preview ${preview.metadata.name}`)]),
         h('small', [ns, releaseSummary(releases)].filter(Boolean).join(' · ')),
         pips(pods),
         h('small.use', workloads.length > 0 && plural(workloads.length, 'service')),
@@ -74,12 +83,5 @@ export function projectList(world) {
       ),
     );
   };
-  return (
-    all.length > 0 &&
-    section(
-      'Projects',
-      h('ul.workloads', all.slice(0, MOST_PROJECTS).map(line)),
-      all.length > MOST_PROJECTS && note(`${plural(all.length - MOST_PROJECTS, 'more project')}: press / to search.`),
-    )
-  );
+  return all.length > 0 && section('Projects', paged('projects', all, 50, shown => h('ul.workloads', shown.map(line))));
 }

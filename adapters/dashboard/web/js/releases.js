@@ -1,15 +1,15 @@
-// The releases of projects, and the rollback to one. Only their numbers, authors, images and results are shown.
-import {get, send} from './api.js';
-import {h, plural, sentence, span} from './dom.js';
-import {pathIn, useList, useLists} from './kinds.js';
-import {exact, filterBox, head, mark, page, projectPage, rows, section} from './parts.js';
+// The releases of projects.
+import {use} from './api.js';
+import {h, plural, span} from './dom.js';
+import {useList, useLists} from './kinds.js';
+import {paged} from './paging.js';
+import {exact, filterBox, head, mark, page, pagedRows, projectPage, section} from './parts.js';
 
 const RELEASES = {root: '/apis/steersman.io/v1', resource: 'releases', namespaced: true};
 const FINAL = {Succeeded: 'done', Undone: 'fails', Failed: 'fails'};
 const TITLES = ['Release', 'Status', 'Age', 'Author', 'Commit', 'Images', 'Action'];
 const NONE = 'No releases yet. Run steer deploy to create one.';
-const MOST_PROJECTS = 50;
-const MOST_RELEASES = 30; // rows of one project
+const INTERVAL = 1000; // ms between two reads of one namespace's releases, so that a page can follow a deploy
 
 export const phaseOf = ({status}) => status?.phase || 'Pending';
 const newestFirst = list => list.toSorted((a, b) => b.spec.number - a.spec.number);
@@ -21,25 +21,34 @@ const authorOf = ({spec}) => spec.author?.replace(/^system:serviceaccount:steers
 const commitOf = ({spec}) => spec.commit?.replace(/^([0-9a-f]{12})[0-9a-f]+/, '$1');
 const ageOf = ({metadata}, time) => span(time - Date.parse(metadata.creationTimestamp));
 export const releasePage = ({metadata, spec}, ...base) => projectPage(metadata.namespace, spec.project, spec.number, ...base);
-// A release's status can quote a program's output, in which the server then masks the values of Secrets.
-const queryOf = world => `hideSecrets=true${exact(world)}`;
 
 /** Returns the releases in all namespaces that the user can see, newest first: {items, error, loading}. */
 export function useAllReleases(world) {
-  const {lists, error, loading} = useLists(RELEASES, queryOf(world));
+  const {lists, error, loading} = useLists(RELEASES, exact(world), undefined, 3 * INTERVAL);
   return {items: newestFirst(lists.flatMap(({items}) => items ?? [])), error, loading};
 }
 
 /** Returns the releases in one namespace, newest first: {items, error, loading}. */
 export function useReleases(world, ns) {
-  const list = useList(RELEASES, ns, queryOf(world));
+  const list = useList(RELEASES, ns, exact(world), INTERVAL);
   return {...list, items: newestFirst(list.items)};
+}
+
+/** Returns a release's objects, and its diff from the `base` release, as `use` does. `data` is {objects, changes}. */
+export function useContents({metadata, spec}, base) {
+  // A later release can reuse the number, so the UID is part of the cache key.
+  const query = {namespace: metadata.namespace, project: spec.project, number: spec.number, base: base?.spec.number ?? ''};
+  const path = `/release?${new URLSearchParams({...query, uid: metadata.uid})}`;
+  const entry = use(path, Infinity);
+  // The objects arrive a moment after the release. Each forbidden attempt is a line in the audit log.
+  return entry.error ? use(path, entry.error.code === 403 ? 60e3 : 2 * INTERVAL) : entry;
 }
 
 /** Returns the status of a release, given all releases of its project. */
 export function statusOf(release, list) {
   const phase = phaseOf(release);
-  return release === currentOf(list) ? [mark('ready'), `${phase}, current`] : [mark(FINAL[phase] ?? 'starts'), phase];
+  if (release !== currentOf(list)) return [mark(FINAL[phase] ?? 'starts'), phase];
+  return [mark(release.status.isSiteDown ? 'fails' : 'ready'), `${phase}, current`];
 }
 
 /** Returns the details of a release as [term, description] pairs. */
@@ -51,16 +60,12 @@ export const detailsOf = (release, time) => [
   ['Images', release.spec.images?.length > 0 && release.spec.images.map(imageOf)],
 ];
 
-/** Returns the button that rolls back to a release, if that is an earlier successful one. */
+/** Returns the button that rolls back to a successful release. For the current one, that aborts a release in progress. */
 export function rollBackButton(release, list) {
   const {metadata, spec} = release;
-  const running = runningOf(list);
-  const button = {
-    'data-do': JSON.stringify(['rollBack', metadata.namespace, spec.project, spec.number]),
-    disabled: running && '',
-    title: running && `Release ${running.spec.number} is still in progress`,
-  };
-  return phaseOf(release) === 'Succeeded' && release !== currentOf(list) && h('button.button', button, 'Roll back');
+  const running = runningOf(list.slice(0, 1))?.spec.number;
+  const button = {'data-do': JSON.stringify(['rollBack', metadata.namespace, spec.project, spec.number, running])};
+  return phaseOf(release) === 'Succeeded' && (!!running || release !== currentOf(list)) && h('button.button', button, 'Roll back');
 }
 
 /** Returns the table of one project's releases. */
@@ -80,10 +85,7 @@ export function releaseRows(list, time) {
       rollBackButton(release, list),
     ];
   };
-  return [
-    rows(TITLES, list.slice(0, MOST_RELEASES).map(line)),
-    list.length > MOST_RELEASES && h('p.empty', `${plural(list.length - MOST_RELEASES, 'earlier release')}: see steer releases.`),
-  ];
+  return pagedRows(TITLES, list, line, 10, list[0].metadata.uid);
 }
 
 function project(list, time) {
@@ -102,34 +104,6 @@ export function releases(world, _, filter) {
   return page(
     head('Releases', error?.message ?? (loading ? 'Loading…' : text)),
     all.length > 0 && filterBox(filter, 'Filter by project or namespace'),
-    found.slice(0, MOST_PROJECTS).map(([, list]) => project(list, world.time)),
-    found.length > MOST_PROJECTS && h('p.empty', `${plural(found.length - MOST_PROJECTS, 'more project')}: filter to see them.`),
+    paged('projects', found, 20, shown => shown.map(([, list]) => project(list, world.time))),
   );
-}
-
-/** Sends a rollback to the server, which keeps the current secrets. Its `note` becomes a sentence for a dialog. */
-export async function sendRollback(body) {
-  const {note, template} = await (await send('/rollback', {method: 'POST', body})).json();
-  return {template, note: note ? ` ${sentence(note.replace(/^note: /, ''))}` : ''};
-}
-
-/** The action that returns a project to a release. The new release takes the next number, so that two cannot begin at once. */
-export function rollBack(ns, name, target) {
-  const start = (number, dryRun) => sendRollback({of: 'project', namespace: ns, name, target, number, dryRun});
-  return {
-    title: `Roll back ${name} to release ${target}`,
-    ns,
-    yes: 'Roll back',
-    done: `Rollback requested: ${name}`,
-    async look() {
-      const list = newestFirst((await get(pathIn(RELEASES, ns))).items.filter(({spec}) => spec.project === name));
-      const number = (list[0]?.spec.number ?? 0) + 1;
-      return {number, ...(await start(number, true))};
-    },
-    text: (_, {number, note}) =>
-      `This restores the whole project to the images and configuration of release ${target}, as release ${number}. ` +
-      `Data is not rolled back: volumes and databases stay as they are, including changes made by later migrations.${note}`,
-    // `look` has already done the dry run.
-    send: (dry, _, {number}) => dry || start(number, false),
-  };
 }

@@ -1,13 +1,12 @@
 // The screens for every kind: all kinds, the objects of one kind, and one object as YAML.
 import {use} from './api.js';
-import {count, h, plural} from './dom.js';
+import {h, plural} from './dom.js';
 import './editor.js';
-import {timeline} from './history.js';
+import {historyOf, timeline} from './history.js';
 import {findKind, pathIn, TABLE, useKinds, useLists} from './kinds.js';
-import {address, columns, exact, filterBox, head, objectPage, page, pageOf, rows, section} from './parts.js';
+import {address, columns, exact, filterBox, head, objectPage, page, pagedRows, pageOf, section} from './parts.js';
 
 const FETCHED = 5000; // objects per list
-const SHOWN = 200;
 const IN_GRAPH = /^(Ingress|\w+Route|Service|Deployment|\w+Set|(Cron)?Job|Pod|PersistentVolumeClaim|ConfigMap|Secret)$/;
 
 /** Calls `view` with a kind once discovery has it. */
@@ -60,8 +59,7 @@ export const kind = (world, [id = ''], filter) =>
     return page(
       head(kind.kind, error?.message ?? (loading ? 'Loading…' : total), [['All kinds', '#/resources']]),
       filterBox(filter, 'Filter objects'),
-      found.length > 0 && rows(titles, found.slice(0, SHOWN).map(line)),
-      found.length > SHOWN && h('p.empty', `${count(found.length - SHOWN)} more: filter to see them.`),
+      found.length > 0 && h('div', pagedRows(titles, found, line, 200)),
     );
   });
 
@@ -91,7 +89,7 @@ export const object = (world, [id = '', namespace = '', name = '']) =>
       ),
       columns(
         h('steer-yaml', {path, secret: kind.id === 'Secret' && '', fixed: !kind.verbs.includes('update') && ''}),
-        metadata && [
+        !metadata ? historyOf(world, path) : [
           owners.length > 0 &&
             section(
               'Owners',
@@ -100,7 +98,7 @@ export const object = (world, [id = '', namespace = '', name = '']) =>
                 owners.map(owner => ownerLink(owner, ns)),
               ),
             ),
-          timeline(world, kind.kind, {ns, name, uid: metadata.uid}),
+          timeline(world, kind.kind, {ns, name, uid: metadata.uid}, path),
         ],
       ),
     );

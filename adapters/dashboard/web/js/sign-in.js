@@ -1,6 +1,6 @@
 // Sign-in by a token, or by a one-time link that is removed from the URL at once. Neither is stored.
 import {get, send, setPageKey} from './api.js';
-import {h} from './dom.js';
+import {capital, h} from './dom.js';
 
 /** The signed-in user: {user, canWrite, hasMachines, mirror}. */
 export let user = null;
@@ -52,7 +52,7 @@ export async function signOut() {
 export function form(reason, done) {
   const token = h('input', {type: 'password', name: 'token', autocomplete: 'off', required: '', 'aria-describedby': 'refused'});
   const view = h('input', {type: 'checkbox', name: 'view'});
-  const refused = h('p.answer', {role: 'alert', id: 'refused', 'data-bad': ''}, reason);
+  const refused = h('p.answer', {role: 'alert', id: 'refused', 'data-bad': ''}, capital(reason));
   const fields = h(
     'form',
     h('label', 'Token', token),
@@ -68,7 +68,7 @@ export function form(reason, done) {
       token.value = '';
       done();
     } catch ({message}) {
-      refused.textContent = message;
+      refused.textContent = capital(message);
     }
   });
   return h(

@@ -3,6 +3,7 @@ import {clock, h, span} from './dom.js';
 
 const HOUR = 36e5;
 const MIN_AGE = 2000; // ms; a time within the last second would count as now
+const MARK_WIDTH = 90; // px that a time label needs
 const day = new Intl.DateTimeFormat('en', {weekday: 'short'});
 const STEPS = [60e3, 300e3, 900e3, 3600e3, 6 * HOUR, 24 * HOUR];
 
@@ -26,7 +27,8 @@ export function slider(root, go) {
     for (const {time, count = 1} of recent)
       counts[59 - Math.min(59, Math.floor(((now - time) / length) * 60))] += Math.min(count, 4);
     const place = time => ({'--at': `${(100 - ((now - time) / length) * 100).toFixed(2)}%`});
-    const step = STEPS.find(step => length / step <= 6) ?? length / 4;
+    const mostMarks = Math.max(1, Math.min(6, bars.clientWidth / MARK_WIDTH));
+    const step = STEPS.find(step => length / step <= mostMarks) ?? length / mostMarks;
     const marks = [];
     for (let time = Math.floor((now - length * 0.05) / step) * step; time > now - length * 0.97; time -= step) marks.push(time);
     const spaced = [];
@@ -40,7 +42,7 @@ export function slider(root, go) {
         .filter(({type}) => type)
         .slice(-100)
         .map(({time}) => h('em', place(time))),
-      ...spaced.map(({time, object}) => h('span', {...place(time), 'data-late': time > now - length / 8 && ''}, object.name)),
+      ...spaced.map(({time, object}) => h('span', place(time), object.name)),
     );
     if (document.activeElement !== range || !past) range.value = past ? Math.round(((past - now) / length) * 1000) : 0;
     range.setAttribute('aria-valuetext', past ? `${clock(past)}, ${span(now - past)} ago` : 'now');

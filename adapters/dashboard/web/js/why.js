@@ -1,12 +1,12 @@
 // Renders `steer why`: feasible nodes by score, then the reasons against the others.
 import {use} from './api.js';
-import {h, plural} from './dom.js';
+import {capital, h, plural} from './dom.js';
 import {reasonOf, unplaced} from './findings.js';
 import {pathOf} from './history.js';
 import {nodeLink, section} from './parts.js';
 
 const WORDS = {
-  LeastAllocated: 'free room',
+  LeastAllocated: 'free capacity',
   BalancedAllocation: 'balance of CPU and memory',
   PodTopologySpread: 'spread',
   TaintToleration: 'no taints',
@@ -67,7 +67,7 @@ export function why(pod, world) {
   const decided = data.history?.at(-1);
   return section(
     title,
-    h('p.answer', pod.node ? data.summary : unplaced(pod.unplaced || data.summary, world, pod)),
+    h('p.answer', pod.node ? capital(data.summary) : unplaced(pod.unplaced || data.summary)),
     data.waitingFor?.length > 0 &&
       h(
         'ul.ruled',

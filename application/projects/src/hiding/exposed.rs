@@ -7,14 +7,14 @@ use steersman_application::hiding::{exposes_variables, literal_variables};
 use steersman_domain::Str;
 use steersman_domain::compose::FILES;
 
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Variable {
     name: Str,
     value: Str,
 }
 
 /// The variables of the workloads and revisions that [expose](exposes_variables) them.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct ExposedVariables {
     /// Those that may have come from a Compose variable or an env file.
     uncertain: BTreeSet<Variable>,

@@ -35,7 +35,7 @@ const LISTED: [Listed; 8] = [
 ];
 
 /// Values that are hidden wherever they appear.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct KnownSecrets {
     /// The values with their lengths, so that the longest one is the last.
     values: BTreeSet<(usize, String)>,

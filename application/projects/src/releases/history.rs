@@ -90,7 +90,7 @@ pub fn author(release: &Release) -> &str {
 }
 
 /// Returns the number of the next release. Its name is unique, so only one client gets it.
-pub(crate) fn next_number(releases: &[Release]) -> u64 {
+pub fn next_number(releases: &[Release]) -> u64 {
     releases.iter().map(|release| release.spec.number).max().unwrap_or(0) + 1
 }
 

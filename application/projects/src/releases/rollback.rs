@@ -51,6 +51,8 @@ pub struct RollbackOptions {
     pub dry_run: bool,
     /// True to roll back even if a path that holds data would get another volume, or none.
     pub allow_volume_change: bool,
+    /// The number that the rollback must get, so that it cannot override a release that the user has not seen.
+    pub expected_number: Option<u64>,
 }
 
 /// What a rollback does with secrets that have changed since the release that it returns to.
@@ -78,6 +80,7 @@ impl Default for RollbackOptions {
             observe: None,
             dry_run: false,
             allow_volume_change: false,
+            expected_number: None,
         }
     }
 }
@@ -100,6 +103,13 @@ impl RollbackOptions {
                     "{flag}: no container in release {number} sets the variable {name}"
                 )));
             }
+        }
+        Ok(())
+    }
+
+    fn check_number(&self, all: &[Release], project: &str) -> Result<()> {
+        if self.expected_number.is_some_and(|number| number != next_number(all)) {
+            return Err(Error::Conflict(format!("another release of {project} has started: check its result first")));
         }
         Ok(())
     }
@@ -290,6 +300,7 @@ pub async fn rollback(
     let mut first_concurrent = None;
     loop {
         let all = history.list().await?;
+        options.check_number(&all, history.project)?;
         let first_concurrent = *first_concurrent.get_or_insert(next_number(&all));
         let unfinished: Vec<&Release> = all.iter().filter(|release| !release.phase().is_final()).collect();
         // During an incident, two people often run the same command.
@@ -339,34 +350,6 @@ pub async fn rollback(
         host.note(format!("note: {DATA_NOTE}"));
         return conclude(history, &release, &options.waivers, interrupt).await;
     }
-}
-
-/// Starts a rollback to `target` that keeps the current secrets, and does not wait for it. Returns the notes that list
-/// the secrets and access rules that it keeps, if any have changed.
-///
-/// The rollback becomes release `number`, so it cannot override a release that the user has not seen. A dry run fails for
-/// the same reasons as a real one.
-///
-/// # Errors
-/// When another release has started, `target` differs only in secrets, or the rollback would put data at risk.
-pub async fn start_rollback(
-    history: History<'_>,
-    target: u64,
-    number: u64,
-    is_dry_run: bool,
-) -> Result<Option<String>> {
-    let busy = || format!("Another release of {} has started. Check its result first.", history.project);
-    let all = history.list().await?;
-    if next_number(&all) != number || all.iter().any(|release| !release.phase().is_final()) {
-        return Err(Error::Conflict(busy()));
-    }
-    let options = RollbackOptions { secrets: SecretChoice::Keep, ..RollbackOptions::default() };
-    let plan = RollbackPlan::new(history, &all, numbered(&all, target)?, &options).await?;
-    if !is_dry_run {
-        plan.start(history, target, number, &options).await?.ok_or_else(|| Error::Conflict(busy()))?;
-    }
-    let notes = Vec::from_iter(plan.kept_notes.iter().map(|text| format!("note: {text}")).chain(plan.note));
-    Ok((!notes.is_empty()).then(|| notes.join("\n")))
 }
 
 /// Waits for a rollback, and then checks its sites as a deploy does.

@@ -14,12 +14,12 @@ use steersman_domain::Kind;
 
 /// The undo of one workload.
 #[derive(Clone, Copy)]
-pub struct Undo<'a> {
-    pub api: &'a ApiClient,
-    pub namespace: &'a str,
+pub(crate) struct Undo<'a> {
+    pub(crate) api: &'a ApiClient,
+    pub(crate) namespace: &'a str,
     /// The workload's kind, such as `Deployment`.
-    pub kind: &'a str,
-    pub name: &'a str,
+    pub(crate) kind: &'a str,
+    pub(crate) name: &'a str,
 }
 
 impl Undo<'_> {
@@ -28,7 +28,7 @@ impl Undo<'_> {
     ///
     /// # Errors
     /// When the Secrets cannot be read, or the templates differ only in secrets.
-    pub async fn keep_secrets(self, current: &Value, earlier: &mut Value) -> Result<Option<String>> {
+    pub(crate) async fn keep_secrets(self, current: &Value, earlier: &mut Value) -> Result<Option<String>> {
         let mut live = self.record(current);
         if secrets_of_record(&live).is_empty() {
             return Ok(None);
@@ -60,6 +60,11 @@ impl Undo<'_> {
             )));
         }
         Ok(Some(format!("note: these secrets keep their current values: {kept}. {remedy}")))
+    }
+
+    /// Returns the lines that describe the change from the `current` pod template to an `earlier` one.
+    pub(crate) fn changes(self, current: &Value, earlier: &Value) -> Vec<String> {
+        super::diff::of_rollback(&self.record(current), &self.record(earlier))
     }
 
     fn reference(self) -> Reference {

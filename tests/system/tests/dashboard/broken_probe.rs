@@ -55,7 +55,7 @@ async fn a_phone_shows_the_whole_change_and_the_usage_of_pods() {
         page.screenshot(name).await;
         assert_eq!(width, 390, "{name} is wider than the screen");
     }
-    wait_for_text_of(&mut page, ".feed", "Replicas 2 → 1; spec.template.spec.containers").await;
+    wait_for_text_of(&mut page, ".history", "spec.replicas: 2 -> 1, spec.template.spec.containers").await;
     wait_for_text_of(&mut page, ".trends", "Revision 2").await;
     page.until("document.querySelector('[data-span=Week]').click() ?? true").await;
     page.until(

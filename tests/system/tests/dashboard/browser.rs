@@ -97,6 +97,8 @@ impl Browser {
         for domain in ["Page", "Runtime", "Log", "Network"] {
             page.call(&format!("{domain}.enable"), json!({})).await;
         }
+        // A dashboard with TLS has a certificate from its own cluster.
+        page.call("Security.setIgnoreCertificateErrors", json!({"ignore": true})).await;
         page.resize(width, height).await;
         page
     }
@@ -292,6 +294,30 @@ impl Page {
         for kind in ["rawKeyDown", "keyUp"] {
             self.call("Input.dispatchKeyEvent", json!({"type": kind, "key": key, "modifiers": 2})).await;
         }
+    }
+
+    /// Replaces the text of an input, as if the user had typed it.
+    pub(crate) async fn fill(&mut self, selector: &str, text: &str) {
+        let input = format!("document.querySelector({})", json!(selector));
+        self.until(&format!("({input}.focus(), {input}.select(), document.activeElement === {input})")).await;
+        self.type_text(text).await;
+    }
+
+    /// Chooses the first option that contains a text, once the list has one.
+    pub(crate) async fn choose(&mut self, list: &str, text: &str) {
+        let select = format!("document.querySelector('select[aria-label={list}]')");
+        let option = format!("[...{select}.options].find(option => option.text.includes({}))", json!(text));
+        self.until(&format!("({select}.value = {option}.value, {select}.dispatchEvent(new Event('change')))")).await;
+    }
+
+    /// Signs in with the token in a kubeconfig.
+    pub(crate) async fn sign_in(&mut self, origin: &str, kubeconfig: &str, is_read_only: bool) {
+        let kubeconfig: Value = serde_saphyr::from_str(kubeconfig).expect("YAML");
+        self.open(origin).await;
+        self.fill("[name=token]", kubeconfig["users"][0]["user"]["token"].as_str().expect("a token")).await;
+        self.eval(&format!("document.querySelector('[name=view]').checked = {is_read_only}")).await;
+        self.press("Enter").await;
+        self.wait_text("Live").await;
     }
 
     /// Types into the focused element.

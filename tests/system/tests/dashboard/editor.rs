@@ -68,21 +68,21 @@ pub(crate) async fn check_edits(page: &mut Page, k: &Kubectl) {
 pub(crate) async fn check_secrets(page: &mut Page, k: &Kubectl) {
     let has_value = async |page: &mut Page| page.contains("hunter2").await || page.contains("aHVudGVyMg").await;
     page.navigate("#/object/Secret/default/database").await;
-    page.wait_text("password: (hidden)").await;
-    page.wait_text("last-applied-configuration: (hidden)").await;
+    page.wait_text("password: \"***\"").await;
+    page.wait_text("last-applied-configuration: \"***\"").await;
     assert!(!has_value(page).await);
     page.click("Show values").await;
     page.wait_text("password\nhunter2").await;
     check_appearance(page, "secret").await;
     page.click("Hide values").await;
-    page.wait_text("password: (hidden)").await;
+    page.wait_text("password: \"***\"").await;
     assert!(!has_value(page).await);
 
     page.click("Show values and edit").await;
     replace(page, "type: Opaque", "type: Opaque\nstringData: {user: ann}").await;
     review(page, "+   user: YW5u").await;
     page.click("Save").await;
-    page.wait_text("user: (hidden)").await;
+    page.wait_text("user: \"***\"").await;
     assert!(!has_value(page).await);
     assert_eq!(k.json(&["get", "secret/database"])["data"], json!({"password": "aHVudGVyMg==", "user": "YW5u"}));
 }

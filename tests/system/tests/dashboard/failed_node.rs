@@ -35,9 +35,7 @@ async fn a_permanently_failed_node_is_recreated() {
     page.wait_text("Live").await;
     page.navigate(&format!("#/node/{name}")).await;
     page.wait_text("out of service. It has failed permanently").await;
-    // The node's changes are listed, without those of the annotations that hold its state.
-    page.wait_text(&format!("{name} Created")).await;
-    assert!(!page.contains("metadata.annotations").await && !page.contains("Return to service").await);
+    assert!(!page.contains("Return to service").await);
 
     page.click("Recreate").await;
     page.wait_text("The dry run succeeded.").await;

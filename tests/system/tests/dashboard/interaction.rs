@@ -113,6 +113,7 @@ async fn users_view_and_control_a_cluster() {
     page.screenshot("scale").await;
     page.press("Enter").await;
     page.wait_text("8 of 8 pods are ready.").await;
+    page.until("!document.querySelector('dialog[open]')").await;
 
     // Changes appear within 200 ms on an idle machine, but other tests run in parallel.
     page.navigate("#/map").await;
@@ -168,15 +169,12 @@ async fn check_history(page: &mut Page) {
 async fn create(page: &mut Page) {
     page.navigate("#/create").await;
     page.wait_text("The server would accept this").await;
-    // With an image, the example no longer runs on the host.
-    page.eval("document.querySelector('[name=image]').select()").await;
-    page.type_text("nginx").await;
-    page.until("/^(?!.*runtimeClassName).*image: nginx/s.test(document.querySelector('steer-create textarea').value)")
+    // With an image, the pod runs the image's command, and not on the host.
+    page.fill("[name=image]", "nginx").await;
+    page.until("/^(?!.*(runtimeClassName|command)).*image: nginx/s.test(document.querySelector('textarea').value)")
         .await;
-    page.navigate("#/map").await;
-    page.until("document.querySelector('steer-create') === null").await;
-    page.navigate("#/create").await;
-    page.wait_text("The server would accept this").await;
+    page.fill("[name=image]", " ").await;
+    page.fill("[name=command]", "sh -c \"echo hello, world; exec sleep 999\"").await;
     page.eval("document.querySelector('[name=name]').select()").await;
     page.type_text("Not A Name").await;
     page.wait_text("The server would refuse this").await;
@@ -184,13 +182,31 @@ async fn create(page: &mut Page) {
     page.screenshot("refused").await;
     page.eval("document.querySelector('[name=name]').select()").await;
     page.type_text("hello").await;
-    page.wait_text("Deployment hello in default").await;
+    page.wait_text("deployment.apps/hello created (server dry run)").await;
     page.click("Create").await;
     page.wait_text("2 of 2 pods are ready.").await;
+    page.until("document.querySelector('.lines').textContent.includes('hello, world')").await;
+
+    // Pasted manifests survive Back, and can create their own namespace.
+    page.navigate("#/create").await;
+    page.wait_text("This changes objects that already exist").await;
+    let namespace = "{apiVersion: v1, kind: Namespace, metadata: {name: new}}";
+    let map = "apiVersion: v1\nkind: ConfigMap\nmetadata:\n\n  name: pasted\n  namespace: new\n";
+    page.fill("textarea", &format!("{namespace}\n---\n{map}")).await;
+    page.navigate("#/map").await;
+    page.until("document.querySelector('steer-create') === null").await;
+    page.eval("history.back()").await;
+    page.wait_text("ConfigMap pasted cannot be checked until its namespace exists").await;
+    page.click("Create").await;
+    page.until("location.hash === '#/object/ConfigMap/new/pasted'").await;
+    page.wait_text("resourceVersion").await;
 }
 
 /// Navigates and performs actions with the keyboard only.
 async fn check_keyboard(page: &mut Page) {
+    page.eval("document.querySelector('.skip').focus()").await;
+    page.press("Enter").await;
+    assert_eq!(page.eval("document.activeElement.id === 'main' && location.hash.includes('pasted')").await, true);
     page.press("m").await;
     page.until("location.hash === '#/map'").await;
     page.press("/").await;

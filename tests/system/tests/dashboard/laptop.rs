@@ -47,7 +47,7 @@ async fn a_grant_opens_the_dashboard_of_its_namespace_and_rolls_back() {
     let browser = Browser::start();
     let mut page = browser.page(1280, 800).await;
     let _dashboard = open(&steer, &["dashboard"], &mut page).await;
-    page.wait_text("1 of 1 pod are ready in shop.").await;
+    page.wait_text("1 of 1 pod is ready in shop.").await;
     page.until(r"/^http:\/\/shop.example.com(:\d+)?\/cart$/.test(document.querySelector('a.outward').href)").await;
     page.until("/problems? (found|need)/.test(document.querySelector('h1').textContent)").await;
     assert!(!page.contains("theirs").await);
@@ -69,10 +69,10 @@ async fn a_grant_opens_the_dashboard_of_its_namespace_and_rolls_back() {
     viewer.wait_text("ours").await;
     assert_eq!(status(&mut viewer, "GET", "/api/v1/namespaces/shop/secrets").await, 403);
     assert_eq!(status(&mut viewer, "DELETE", "/api/v1/namespaces/shop/pods/ours").await, 403);
-    let rollback =
-        json!({"of": "project", "namespace": "shop", "name": "shop", "target": 2, "number": 5, "dryRun": false});
     k.ok(&["delete", "release", "shop-5"]);
-    let request = format!("api.send('/rollback', {{method: 'POST', body: {rollback}}})");
+    let rollback = json!({"action": "rollback", "namespace": "shop", "project": "shop", "target": 2,
+        "restoresSecrets": false, "restoresAccess": false});
+    let request = format!("api.runAction({rollback}, {{dry: false, print() {{}}}})");
     assert_eq!(
         viewer.eval(&format!("import('/js/api.js').then(api => {request}).catch(error => error.code)")).await,
         403
@@ -117,14 +117,15 @@ async fn check_releases(page: &mut Page, steer: &Kubectl, k: &Kubectl) {
     page.wait_text("The dry run succeeded.").await;
     deploy(steer, "third");
     page.click("Roll back").await;
-    page.wait_text("Another release of shop has started.").await;
+    page.wait_text("Another release of shop has started").await;
     page.click("Close").await;
 
-    page.until(&format!("{ROWS}.length === 3 && !{ROWS}[2].querySelector('button').disabled")).await;
+    page.until(&format!("{ROWS}.length === 3 && {ROWS}[0].textContent.includes('current')")).await;
     page.eval(&format!("{ROWS}[2].querySelector('button').click()")).await;
-    page.wait_text("of release 1, as release 4").await;
-    page.wait_text("These secrets keep their current values: secret/db.").await;
+    page.wait_text("a rollback to release 1 would make these changes").await;
+    page.wait_text("these secrets keep their current values: secret/db.").await;
     page.click("Roll back").await;
+    page.wait_text("Rolled back: shop runs release 1 again").await;
     page.until(&format!("/back to 1.*current/.test({ROWS}[0].textContent)")).await;
     k.wait_for(TIMEOUT, "configmap/app", "{.data.mode}", "first");
     k.wait_for(TIMEOUT, "secret/db", "{.data.password}", THIRD_PASSWORD);
@@ -149,6 +150,7 @@ async fn check_releases(page: &mut Page, steer: &Kubectl, k: &Kubectl) {
             "images": [{"name": "shop-web", "id": format!("sha256:{}", "fe".repeat(32))}]}});
     k.ok_with(&["create", "-f", "-"], &pending.to_string());
     page.wait_text("shop-web fefefefefefe").await;
-    page.until("document.querySelector('tbody button').disabled").await;
+    page.click("Roll back").await;
+    page.wait_text("This aborts release 5").await;
     page.screenshot("releases-pending").await;
 }

@@ -9,8 +9,7 @@ use steersman_tests::steer::Options;
 /// Responds to the first request for the cluster with 10,000 pods of realistic size.
 const LIST: &str = r#"{
     const real = fetch, revision = 'REVISION', time = '2026-01-01T00:00:00Z', text = [];
-    const names = ['nodes', 'deployments', 'statefulsets', 'daemonsets', 'replicasets', 'cronjobs', 'jobs', 'services', 'autoscalers', 'pods',
-        'warnings', 'healing', 'scaling', 'rescaling'];
+    const names = ['nodes', 'deployments', 'statefulsets', 'daemonsets', 'replicasets', 'cronjobs', 'jobs', 'services', 'autoscalers', 'pods'];
     const node = i => ({metadata: {uid: `node-${i}`, name: `far-${i}`, resourceVersion: revision},
         status: {allocatable: {cpu: '32', memory: '64Gi'}, conditions: [{type: 'Ready', status: 'True'}]}});
     const conditions = ['PodScheduled', 'PodReadyToStartContainers', 'Initialized', 'ContainersReady', 'Ready']
@@ -24,12 +23,13 @@ const LIST: &str = r#"{
     });
     const objects = {nodes: Array.from({length: 100}, (_, i) => node(i)), pods: Array.from({length: 10000}, (_, i) => pod(i))};
     const end = {type: 'BOOKMARK', object: {metadata: {resourceVersion: revision, annotations: {'k8s.io/initial-events-end': 'true'}}}};
+    const requests = {cpuMilli: 200, memoryBytes: 2 ** 26};
     let first = true;
     window.fetch = (path, options) => {
         if (!first || !path.startsWith('/cluster?')) return real(path, options);
         first = false;
         for (const from of names) {
-            text.push({from}, ...(objects[from] ?? []).map(object => ({type: 'ADDED', object})), end);
+            text.push({from}, ...(objects[from] ?? []).map(object => ({type: 'ADDED', object, requests, isReserved: true})), end);
         }
         const body = text.map(line => `${JSON.stringify(line)}\n`).join('');
         window.began = performance.now();

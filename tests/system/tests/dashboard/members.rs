@@ -14,18 +14,10 @@ async fn a_member_sees_its_namespace_until_its_access_is_revoked() {
     k.ok(&["create", "deployment", "ours", "--image=a", "--namespace=team"]);
     k.ok(&["create", "deployment", "theirs", "--image=a"]);
     let kubeconfig = steer.ok(&["access", "grant", "ann", "--role=edit", "--namespace=team"]);
-    let kubeconfig: serde_json::Value = serde_saphyr::from_str(&kubeconfig).expect("YAML");
 
     let browser = Browser::start();
     let mut page = browser.page(1280, 800).await;
-    page.open(origin(&link)).await;
-    page.until("document.querySelector('input[name=token]') !== null").await;
-    page.eval(&format!(
-        "document.querySelector('input[name=token]').value = {}",
-        kubeconfig["users"][0]["user"]["token"]
-    ))
-    .await;
-    page.click("Sign in").await;
+    page.sign_in(origin(&link), &kubeconfig, false).await;
     page.wait_text("ours").await;
     k.ok(&["create", "deployment", "later", "--image=a", "--namespace=team"]);
     page.wait_text("later").await;
@@ -43,6 +35,25 @@ async fn a_member_sees_its_namespace_until_its_access_is_revoked() {
         page.eval("import('/js/api.js').then(api => api.get('/session')).then(user => user.canWrite)").await,
         true
     );
+    page.navigate("#/workload/Deployment/default/theirs").await;
+    page.wait_text("Your role does not allow you to view the namespace default.").await;
+
+    // A read-only session has fewer rights than the role. After signing out, Back shows none of its data.
+    let mut viewer = browser.page(1280, 800).await;
+    viewer.sign_in(origin(&link), &kubeconfig, true).await;
+    viewer.wait_text("ann (read-only)").await;
+    assert_eq!(viewer.eval(&status("/api/v1/namespaces/team/secrets")).await, 403);
+    viewer.navigate("#/workloads").await;
+    viewer.wait_text("later").await;
+    viewer.eval("void document.querySelector('#user button').click()").await;
+    viewer
+        .until(
+            "performance.getEntriesByType('navigation')[0].type === 'reload' && !!document.querySelector('.sign-in')",
+        )
+        .await;
+    viewer.eval("history.back()").await;
+    viewer.until("location.hash === '#/' && !!document.querySelector('.sign-in')").await;
+    assert!(!viewer.contains("later").await);
 
     steer.ok(&["access", "revoke", "ann"]);
     assert_eq!(page.eval(&status("/api/v1/namespaces/team/pods")).await, 401);

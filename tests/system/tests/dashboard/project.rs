@@ -17,6 +17,7 @@ fn create_projects(up: &SteerUp, dir: &Path) {
     let mut command = Command::new("sh");
     command.args(["-c", SETUP]).current_dir(dir).env_clear();
     command.env("PATH", std::env::var_os("PATH").unwrap_or_default()).env("HOME", dir).env("HTTPS_PROXY", NO_INTERNET);
+    command.env("BACKUPS", up.data().path().join("backups"));
     let output = command.env("STEER", binary()).env("KUBECONFIG", up.kubeconfig()).output().expect("sh starts");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{}{errors}", String::from_utf8_lossy(&output.stdout));
@@ -58,5 +59,16 @@ async fn each_project_has_a_page_that_hides_secrets() {
 
     let mut admin = browser.page(360, 740).await;
     admin.open(&link).await;
-    run_steps(&mut admin, &["admin-project"]).await;
+    run_steps(&mut admin, &["admin-project", "admin-backups"]).await;
+
+    // The page lists what the CLI lists, and no longer reports a backup that has been deleted.
+    let folder = up.data().path().join("backups");
+    let listed =
+        up.kubectl().with_program(binary()).ok(&["backup", "list", &format!("--backup-dir={}", folder.display())]);
+    for file in listed.lines().skip(1).filter_map(|row| row.split(' ').next()).filter(|name| name.starts_with("full-"))
+    {
+        assert!(admin.contains(file.trim_end_matches(".state.gz")).await, "{listed}");
+        std::fs::remove_file(folder.join(file)).expect("removed");
+    }
+    assert_eq!(admin.eval("runStep('admin-lost-backup')").await, json!(true));
 }

@@ -1,6 +1,6 @@
 //! The two forms of `logs` that reach ended pods: a workload since some time, and a pod or workload that is deleted.
 
-use super::merge::{self, RunLines};
+use super::merge;
 use super::{Logs, containers, log_request};
 use crate::client::{self, Api, ApiRequest, Discovery, has_status};
 use crate::out;
@@ -11,7 +11,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use steersman_domain::pod_logs::{LogRun, RunList, owner};
 use steersman_domain::{Pod, Str, Time};
-use steersman_projects::pod_logs;
+use steersman_projects::pod_logs::{self, LogSource, RunLines};
 
 /// The groups and kinds that nodes record as the owners of pods, and that have a selector.
 const WORKLOADS: [[&str; 2]; 5] =
@@ -99,7 +99,7 @@ pub(super) async fn print_workload(logs: &Logs, api: &Api, namespace: &str) -> a
         bail!("no logs for {target} were found on the nodes that responded");
     }
     let since = start_of(logs, &list)?;
-    lines.extend(selected.into_iter().map(|run| RunLines::of_run(run, since, logs.tail_lines())));
+    lines.extend(selected.into_iter().map(|run| RunLines::of_run(run, since, None, logs.tail_lines())));
     merge::print(logs, api, namespace, lines).await?;
     Ok(if follows_pod { Remaining::LivePod } else { Remaining::Nothing })
 }
@@ -132,7 +132,9 @@ async fn unlisted_lines(logs: &Logs, api: &Api, pod: &Pod, object: &Value) -> an
         let request = log_request(logs, &path, &container);
         let request = if logs.timestamps { request } else { request.query("timestamps", "true") };
         match pod_logs::read_live(api, request).await {
-            Ok(text) => lines.push(RunLines::of_text(name, &container, text)),
+            Ok(text) => {
+                lines.push(RunLines::of_text(LogSource { pod: name.clone(), container: container.into() }, text))
+            }
             Err(error) if has_status(&error, 400) || has_status(&error, 404) => {
                 out::eprintln(format!("Warning: skipping pod/{name}: {error}"));
             }
@@ -169,7 +171,7 @@ pub(super) async fn print_deleted(
         if logs.previous && runs.len() > 1 {
             runs.pop();
         }
-        lines.extend(runs.last().map(|run| RunLines::of_run(run, since, logs.tail_lines())));
+        lines.extend(runs.last().map(|run| RunLines::of_run(run, since, None, logs.tail_lines())));
     }
     merge::print(logs, api, namespace, lines).await
 }

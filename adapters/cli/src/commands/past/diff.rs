@@ -1,13 +1,14 @@
 //! `steer diff`: shows the differences between two points in time, for all or some objects.
 
+use super::Point;
 use super::history::Output;
-use super::{Change, ObjectName, Point, format_difference};
 use crate::client::{self, Api, ApiRequest, Discovery, Target, TargetFlags, has_status};
 use crate::out::{self, Colour};
 use crate::point_in_time::PointInTime;
 use clap::Args;
 use serde::Deserialize;
 use steersman_domain::views::decode;
+use steersman_projects::changes::{Change, ObjectName};
 
 /// Maximum length of a value unless the output is `wide`.
 const MAX_VALUE_CHARS: usize = 80;
@@ -118,7 +119,7 @@ fn block(item: &Change, max: usize, colour: bool) -> String {
     let sign = if colour { shade.paint(sign) } else { sign.to_owned() };
     let mut block = format!("{sign} {}/{name}{location} (revision {}{by})\n", item.resource, item.resource_version);
     for difference in &item.differences {
-        block.push_str(&format!("    {}\n", format_difference(difference, max)));
+        block.push_str(&format!("    {}\n", difference.format(max)));
     }
     block
 }

@@ -1,16 +1,12 @@
 //! `steer history`: shows the changes of an object with their times and authors.
 
-use super::{Change, Point, format_difference};
+use super::Point;
 use crate::client::{self, Api, ApiRequest, Discovery, TargetFlags};
 use crate::out;
 use clap::{Args, ValueEnum};
 use serde::Deserialize;
 use steersman_domain::views::{decode, if_valid};
-
-/// Maximum fields per change, unless the output is `wide`.
-const MAX_FIELDS: usize = 3;
-/// Maximum length of a value in that case.
-const MAX_VALUE_CHARS: usize = 32;
+use steersman_projects::changes::Change;
 
 /// The arguments of `history`.
 #[derive(Debug, Args)]
@@ -93,47 +89,13 @@ fn lines(items: &[Change], wide: bool) -> Vec<Vec<String>> {
     for item in items {
         let by = if item.by.is_empty() { "<unknown>" } else { &item.by };
         let mut cells = vec![item.resource_version.clone(), item.time.clone(), by.to_owned()];
-        for description in describe_change(item, wide) {
+        for description in if wide { item.details() } else { vec![item.summary()] } {
             cells.push(description);
             // Further fields of the same change follow on their own lines.
             lines.push(std::mem::replace(&mut cells, vec![String::new(); 3]));
         }
     }
     lines
-}
-
-/// Describes a change, on one line or on one line per field.
-fn describe_change(item: &Change, wide: bool) -> Vec<String> {
-    match item.kind.as_str() {
-        "ADDED" => return vec!["created".to_owned()],
-        "DELETED" => return vec!["deleted".to_owned()],
-        _ => {}
-    }
-    let all = &item.differences;
-    if all.is_empty() {
-        return vec!["no visible change".to_owned()];
-    }
-    if wide {
-        return all.iter().map(|difference| format_difference(difference, usize::MAX)).collect();
-    }
-    let mut all: Vec<_> = all.iter().collect();
-    all.sort_by_key(|difference| rank(&difference.path));
-    let mut shown: Vec<_> =
-        all.iter().take(MAX_FIELDS).map(|difference| format_difference(difference, MAX_VALUE_CHARS)).collect();
-    if all.len() > MAX_FIELDS {
-        shown.push(format!("{} more", all.len() - MAX_FIELDS));
-    }
-    vec![shown.join(", ")]
-}
-
-/// Sorts specification fields before status fields, and explanations last.
-fn rank(path: &str) -> u8 {
-    match path.split('.').next() {
-        _ if path.ends_with(".message") => 3,
-        Some("metadata") => 1,
-        Some("status") => 2,
-        _ => 0,
-    }
 }
 
 #[cfg(test)]

@@ -61,13 +61,13 @@ window.runStep = (() => {
   const BLOG = '#/project/team/blog';
 
   async function shop() {
-    await shows('', '2 of 2 pods are ready.');
+    await shows('', '2 of 2 pods are ready.', 'The latest release failed.');
     await linksTo('URLs', 'shop.example.com');
     await shows('Services', 'shop/web:2', 'shop/db:1');
     await shows('Current release', 'Release 2', 'editor', 'Release 3 failed.');
     await shows('Release history', 'Undone', 'Succeeded, current');
     await linksTo('Previews', 'pr-7.shop.example.com');
-    await shows('Logs', '<b>web 2</b> started', 'db started');
+    await shows('Logs', '<b>web 2</b> started with ***', 'db started');
     await shows('Volumes', 'data', '1Gi');
     lacks('URLs', 'maintenance', 'blog');
     lacks('Services', 'blog', 'wiki');
@@ -79,7 +79,8 @@ window.runStep = (() => {
       await follow(SHOP, 'my-shop');
       await shop();
       await shows('Volumes', 'Unknown', 'your role cannot read them');
-      lacks('Volumes', 'None', 'disk is full');
+      lacks('Volumes', 'None');
+      lacks('', 'disk is full', 'No problems found');
       await follow('#/project/team-preview-pr-7/my-shop', 'my-shop');
       await shows('', 'Preview pr-7 of my-shop');
       await follow(SHOP, 'my-shop');
@@ -90,12 +91,12 @@ window.runStep = (() => {
 
     async 'editor-release'() {
       await follow(`${SHOP}/1`, 'my-shop, release 1');
-      await shows('Changes', 'Deployment web added', 'StatefulSet db added');
+      await shows('Changes', '+ deployment/web', '+ statefulset/db');
       // The pod that wrote this line no longer exists.
       await shows('Logs until release 2', '<b>web 1</b> started');
       lacks('Logs', 'wiki started');
       await follow(`${SHOP}/1/2`, 'my-shop, release 1');
-      await shows('Changes from release 2 to release 1', '- shop/web:2', '+ shop/web:1');
+      await shows('Changes from release 2 to release 1', 'shop/web:2 -> shop/web:1');
       await shows('', 'Roll back');
       await open(`${SHOP}/3`, 'my-shop, release 3');
       await shows('Logs until it ended', '<b>web 3</b> started');
@@ -103,14 +104,14 @@ window.runStep = (() => {
       assertClean();
 
       await open(`${BLOG}/2`, 'blog, release 2');
-      await shows('Changes', 'stringData.key~ changed', 'data.TOKEN~ changed', '+ <img src=x onerror=alert(2)>');
+      await shows('Changes', 'stringData.key: changed', 'data.TOKEN: changed', '-> <img src=x onerror=alert(2)>');
       assertClean();
 
       await open(`${SHOP}/2`, 'my-shop, release 2');
-      await shows('Changes from release 1 to release 2', '- shop/web:1', '+ shop/web:2', 'args~ changed');
-      await shows('Changes', 'env[DB_PASSWORD].value~ changed', 'env[ONLY_IN_1].value- removed', 'env[ONLY_IN_2].value+ added');
+      await shows('Changes from release 1 to release 2', 'shop/web:1 -> shop/web:2');
+      await shows('Changes', 'env[DB_PASSWORD].value: changed', 'env[ONLY_IN_1].value: removed', 'env[ONLY_IN_2].value: added');
       await shows('Logs since it started', '<b>web 2</b> started');
-      lacks('Changes', 'REGION', 'StatefulSet');
+      lacks('Changes', 'REGION', 'statefulset');
       assertClean();
     },
 
@@ -145,13 +146,42 @@ window.runStep = (() => {
       await shows('Logs', '<b>web 1</b> started');
       lacks('', 'Roll back', 'forbidden');
       assertClean();
+      await open(`${SHOP}/3`, 'my-shop, release 3');
+      await until(() => main().querySelector('.findings')?.textContent.includes('compose.yaml:'), 'the stored finding');
+      assertClean();
+      await open('#/object/Release.steersman.io/team/my-shop-3', 'my-shop-3');
+      await shows('', 'phase: Undone');
+      assertClean();
+      await open('#/object/Deployment.apps/team/web', 'web');
+      await shows('', 'DB_PASSWORD');
+      await shows('History', 'shop/web:2');
+      assertClean();
     },
 
     async 'admin-project'() {
+      await shows('', 'One release failed.', 'Release 3 of my-shop failed and was undone');
       await follow(SHOP, 'my-shop');
       await shop();
       await until(() => /^\d+ \w+ ago$/.test(section('Volumes').querySelector('td:last-child').textContent));
-      await shows('Volumes', 'last complete backup was', 'The last scheduled backup failed: the disk is full');
+      await shows('', 'the disk is full');
+      // The newer backup has no volumes.
+      const link = section('Volumes').querySelector('td:last-child a');
+      await follow(link.hash, link.hash.split('/').at(-1));
+      await shows('Volumes', 'team/data', 'This backup');
+      lacks('', 'objects-only');
+    },
+
+    async 'admin-backups'() {
+      await open('#/backups', 'Backups');
+      await shows('In ', 'objects-only-', 'None: only objects', 'full-');
+      assertClean();
+    },
+
+    async 'admin-lost-backup'() {
+      // The page would otherwise keep its listing for half a minute.
+      (await import('/js/api.js')).forget();
+      await open(SHOP, 'my-shop');
+      await until(() => section('Volumes')?.querySelector('td:last-child')?.textContent === 'None');
     },
   };
 

@@ -1,8 +1,9 @@
 #!/bin/sh
 # Creates the projects that checks.js expects, all in the namespace `team`. Runs in an empty directory, with the binary
-# in $STEER and an administrator's $KUBECONFIG. Writes the tokens `editor.token` and `viewer.token`.
+# in $STEER, an administrator's $KUBECONFIG and the server's folder in $BACKUPS. Writes
+# the tokens `editor.token` and `viewer.token`.
 #
-# Every value that a diff must hide contains "hush".
+# Every value that a page must hide contains "hush".
 set -eu
 
 for grant in editor:edit viewer:view; do
@@ -25,10 +26,10 @@ name: my_shop
 services:
   web:
     image: shop/web:$1
-    command: [sh, -c, "echo '<b>web $1</b> started'; $2", hush-argument-$1]
-    environment: {DB_PASSWORD: hush-password-$1, REGION: hush-unchanged, ONLY_IN_$1: hush-only}
-    labels: {auth: hush-label-$1}
-    healthcheck: {test: [CMD, sh, -c, "$3", hush-probe-$1], interval: 1s, start_period: 5m}
+    command: [sh, -c, "echo '<b>web $1</b> started with' \$\$DB_PASSWORD; $2", --token, hush-argument-$1]
+    environment: {DB_PASSWORD: hush-password-$1, REGION: unchanged, ONLY_IN_$1: '\${ONLY}'}
+    labels: {api-key: hush-label-$1}
+    healthcheck: {test: [CMD, sh, -c, "$3", --token, hush-probe-$1], interval: 1s, start_period: 5m}
     stop_grace_period: 0s
     x-steersman: {host: shop.example.com, port: 8000}
   db:
@@ -40,6 +41,8 @@ services:
 volumes: {data: {}}
 EOF
 }
+echo ONLY=hush-only >shop/.env
+echo ONLY=hush-preview >shop/.env.preview
 write_shop 1 'exec sleep 3600' true
 deploy -f shop
 # The line counts as part of release 1 only if it is logged before release 2 starts.
@@ -122,7 +125,8 @@ services:
 EOF
 as_editor apply -f wiki --namespace team
 
-"$STEER" backup save --backup-dir "$PWD/backups"
+"$STEER" backup save --name full --backup-dir "$BACKUPS"
+"$STEER" backup save --name objects-only --without-volumes --backup-dir "$BACKUPS"
 # The record that scheduled backups to a repository write.
 "$STEER" apply -f - <<EOF
 apiVersion: v1
