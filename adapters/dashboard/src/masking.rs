@@ -34,9 +34,12 @@ struct Cached {
     expires: Instant,
 }
 
+/// It stays locked while the namespace is read, so that the requests of one page share that work.
+type Slot = Arc<tokio::sync::Mutex<Option<Cached>>>;
+
 /// The masks of large namespaces.
 #[derive(Default)]
-pub(crate) struct MaskCache(Mutex<BTreeMap<CacheKey, Cached>>);
+pub(crate) struct MaskCache(Mutex<BTreeMap<CacheKey, Slot>>);
 
 impl std::fmt::Debug for MaskCache {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -51,8 +54,11 @@ impl MaskCache {
             return Arc::default();
         }
         let key = CacheKey { user: user.name.to_string(), groups: user.groups.to_vec(), namespace: namespace.into() };
-        if let Some(mask) = self.find(&key) {
-            return mask;
+        let slot = self.slot(key);
+        let asked = Instant::now();
+        let mut cached = slot.lock().await;
+        if let Some(cached) = cached.as_ref().filter(|cached| cached.expires >= asked) {
+            return cached.mask.clone();
         }
         let started = Instant::now();
         let mut known = KnownSecrets::default();
@@ -61,17 +67,17 @@ impl MaskCache {
         }
         let mask = Arc::new(Mask { filter: Arc::new(known.filter()), known });
         let duration = started.elapsed();
-        if duration > MIN_CACHED_READ {
-            let expires = Instant::now() + duration * LIFETIME_PER_READ;
-            self.0.lock().insert(key, Cached { mask: mask.clone(), expires });
-        }
+        let lifetime = if duration > MIN_CACHED_READ { duration * LIFETIME_PER_READ } else { Duration::ZERO };
+        *cached = Some(Cached { mask: mask.clone(), expires: started + lifetime });
         mask
     }
 
-    fn find(&self, key: &CacheKey) -> Option<Arc<Mask>> {
-        let mut entries = self.0.lock();
+    /// Returns the slot for a key, and drops the expired ones that nobody is using.
+    fn slot(&self, key: CacheKey) -> Slot {
         let now = Instant::now();
-        entries.retain(|_, cached| cached.expires > now);
-        entries.get(key).map(|cached| cached.mask.clone())
+        let is_fresh = |slot: &Slot| slot.try_lock().is_ok_and(|it| it.as_ref().is_some_and(|it| it.expires > now));
+        let mut slots = self.0.lock();
+        slots.retain(|_, slot| Arc::strong_count(slot) > 1 || is_fresh(slot));
+        slots.entry(key).or_default().clone()
     }
 }

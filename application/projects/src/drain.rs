@@ -65,7 +65,9 @@ pub async fn drain(api: &ApiClient, node: &str) -> Result<()> {
         for pod in pods.iter().filter(|pod| !pod.metadata.is_deleting()) {
             let line = match api.find(eviction(pod)).await {
                 Ok(_) => format!("evicting pod {}", name_of(pod)),
-                Err(error) if error.has_status(429) => format!("waiting to evict pod {}: {error}", name_of(pod)),
+                Err(error) if error.has_status(429) => {
+                    format!("waiting to evict pod {}: its disruption budget does not allow that yet", name_of(pod))
+                }
                 // A pod with the same name has replaced it, probably on another node.
                 Err(error) if error.has_status(409) => continue,
                 Err(error) => return Err(error.context(format!("node {node} is cordoned, but not drained"))),

@@ -6,6 +6,7 @@ mod changes;
 mod exposed;
 mod known;
 mod places;
+mod replicas;
 
 pub use changes::Changes;
 pub use known::KnownSecrets;

@@ -89,7 +89,8 @@ export function failedReleases(releases) {
         title: `${spec.rollbackTo ? 'Rollback' : 'Release'} ${spec.number} of ${spec.project} ${end}`,
         ns: metadata.namespace,
         notes: [sentence(status.message)],
-        fields: (status.findings ?? []).slice(0, 1).map(({message}) => message.trimEnd()),
+        // The release's page has the rest of the finding.
+        fields: status.findings?.[0]?.message.trimEnd().split('\n').slice(0, 2),
         since: Date.parse(status.finishedAt) || undefined,
         href: releasePage(release),
         help: [['Details', releasePage(release)]],

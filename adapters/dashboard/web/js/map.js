@@ -133,12 +133,12 @@ customElements.define(
     /** Positions nodes and pods. A new pod moves in from where a pod of its workload was removed. */
     lay(nodes, pending) {
       const small = (this.small = this.hasAttribute('small'));
-      const named = !small && nodes.length < 50;
+      const named = !small && nodes.length <= Math.max(12, this.clientWidth / 12);
       const head = named ? 20 : 0;
       const gap = named ? 8 : small ? 5 : 2;
       const top = pending.length && !small ? 40 : 0;
       const width = this.clientWidth;
-      const height = small ? 190 : Math.max(420, innerHeight - 300, 3e5 / width);
+      const height = small ? 190 : Math.max(420, innerHeight - 300, 3e5 / width, named ? (nodes.length * 12e3) / width : 0);
       const most = Math.max(1, ...nodes.map(({cpu}) => cpu)); // keeps small nodes visible
       const boxes = tile(
         nodes.map(({cpu}) => Math.max(cpu, most / 6)),

@@ -4,7 +4,9 @@ use super::disconnects::Disconnects;
 use super::{ApiClient, ApiRequest, StatusError};
 use crate::errors::{Error, Result, WithContext as _};
 use crate::lists::items;
+use serde::Deserialize;
 use serde_json::Value;
+use serde_json::value::RawValue;
 use std::time::Duration;
 
 /// Objects per chunk, as in kubectl.
@@ -69,15 +71,42 @@ impl Chunks<'_> {
     /// # Errors
     /// As [`ApiClient::json`].
     pub async fn next(&mut self) -> Result<Option<Value>> {
-        let Some(next) = &self.next else { return Ok(None) };
-        let chunk = self.api.json(self.call.clone().query("limit", CHUNK_SIZE).continue_from(next)).await?;
-        let token = chunk["metadata"]["continue"].as_str().filter(|token| !token.is_empty()).map(str::to_owned);
+        let Some(request) = self.request() else { return Ok(None) };
+        let chunk = self.api.json(request).await?;
+        self.advance(chunk["metadata"]["continue"].as_str().unwrap_or_default())?;
+        Ok(Some(chunk))
+    }
+
+    /// Like [`Self::next`], but returns the chunk's items as JSON text, for callers that parse only some of them.
+    ///
+    /// # Errors
+    /// As [`ApiClient::json`].
+    pub async fn next_items(&mut self) -> Result<Option<Vec<Box<RawValue>>>> {
+        let Some(request) = self.request() else { return Ok(None) };
+        let chunk: RawChunk = serde_json::from_slice(&self.api.bytes(&request).await?)?;
+        self.advance(chunk.metadata["continue"].as_str().unwrap_or_default())?;
+        Ok(Some(chunk.items.unwrap_or_default()))
+    }
+
+    fn request(&self) -> Option<ApiRequest> {
+        Some(self.call.clone().query("limit", CHUNK_SIZE).continue_from(self.next.as_ref()?))
+    }
+
+    fn advance(&mut self, token: &str) -> Result<()> {
+        let token = (!token.is_empty()).then(|| token.to_owned());
         if token.is_some() && token == self.next {
             return Err(Error::InvalidResponse("the server keeps returning the same page of the list".to_owned()));
         }
         self.next = token;
-        Ok(Some(chunk))
+        Ok(())
     }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct RawChunk {
+    metadata: Value,
+    items: Option<Vec<Box<RawValue>>>,
 }
 
 /// A watch that reconnects after a disconnect.

@@ -3,6 +3,7 @@
 use super::Filter;
 use super::exposed::ExposedVariables;
 use super::places::{Place, visit};
+use super::replicas::PodOutline;
 use crate::api::{ApiClient, ApiRequest, encode};
 use crate::errors::Result;
 use crate::{lists, typed};
@@ -68,7 +69,9 @@ impl KnownSecrets {
         }
         for Listed { version, plural } in LISTED {
             let request = ApiRequest::get(format!("{version}{scope}/{plural}")).at(revision);
-            match self.read_list(api, request).await {
+            let read =
+                if plural == "pods" { self.read_pods(api, request).await } else { self.read_list(api, request).await };
+            match read {
                 Err(error) if error.has_status(403) => self.are_secrets_unread |= plural == "secrets",
                 result => result?,
             }
@@ -80,6 +83,25 @@ impl KnownSecrets {
         let mut chunks = api.in_chunks(request);
         while let Some(chunk) = chunks.next().await? {
             lists::items(&chunk).into_iter().for_each(|object| self.add_live_object(object));
+        }
+        Ok(())
+    }
+
+    /// Works like [`Self::read_list`], but decodes only one of each set of replicas.
+    async fn read_pods(&mut self, api: &ApiClient, request: ApiRequest) -> Result<()> {
+        let mut chunks = api.in_chunks(request);
+        let mut seen = BTreeSet::new();
+        while let Some(pods) = chunks.next_items().await? {
+            for pod in pods {
+                let outline: PodOutline<'_> = serde_json::from_str(pod.get())?;
+                if outline.replica_key().is_none_or(|key| seen.insert(key)) {
+                    let mut object: Value = serde_json::from_str(pod.get())?;
+                    object["kind"] = "Pod".into();
+                    self.add_live_object(object);
+                } else {
+                    self.add_name(outline.name());
+                }
+            }
         }
         Ok(())
     }
