@@ -14,7 +14,7 @@ use crate::status::Failure;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use steersman_application::client::ApiError;
-use steersman_application::hiding::{Mask, decoded, unmasked_keys};
+use steersman_application::hiding::{Mask, confidential_variables, decoded, unmasked_keys};
 use steersman_diagnosis::Collection;
 use steersman_domain::ports::{Change, Scope};
 use steersman_domain::{Key, Kind, Pod, Secret, Stored, Str};
@@ -25,14 +25,20 @@ use steersman_driver::api::{Api, PageQuery};
 const MAX_BYTES: usize = 256 * 1024;
 
 /// The values to hide in the log of one pod.
-pub struct LogMask(Mask);
+#[derive(Default)]
+pub struct LogMask {
+    secrets: Mask,
+    /// The passwords in the spec of a deleted pod, which the reader can no longer look up.
+    literals: Mask,
+}
 
 impl LogMask {
     /// Returns some whole lines of the log without the values. Bytes that are no UTF-8 stay as they are.
     pub fn apply(&self, lines: &[u8]) -> Vec<u8> {
         let mut hidden = Vec::with_capacity(lines.len());
         for chunk in lines.utf8_chunks() {
-            hidden.extend_from_slice(self.0.hide_whole_values(chunk.valid()).as_bytes());
+            let text = self.secrets.hide_whole_values(chunk.valid());
+            hidden.extend_from_slice(self.literals.hide_whole_values(&text).as_bytes());
             hidden.extend_from_slice(chunk.invalid());
         }
         hidden
@@ -75,16 +81,18 @@ impl<'a> Masks<'a> {
             pod.references().into_iter().filter(|key| key.kind == Kind::Secret).map(|key| key.name).collect()
         });
         if used.as_ref().is_some_and(BTreeSet::is_empty) {
-            return Ok(LogMask(Mask::default()));
+            return Ok(LogMask::default());
         }
-        let mask = self.read(&key.namespace, used.as_ref(), Extent::Unknown).await?;
-        if mask.is_empty() {
-            return Ok(LogMask(mask));
+        let secrets = self.read(&key.namespace, used.as_ref(), Extent::Unknown).await?;
+        let literals = if pod.is_none() { deleted_literals(api, key).await? } else { Mask::default() };
+        if secrets.is_empty() && literals.is_empty() {
+            return Ok(LogMask::default());
         }
         let services = list(api, Kind::Service, &key.namespace).await?;
         let services: BTreeSet<&str> = services.iter().map(|stored| stored.key.name.as_str()).collect();
         // The name of a Service is known to all, and a remedy has to name it.
-        Ok(LogMask(mask.except(|value| services.contains(value))))
+        let is_public = |value: &str| services.contains(value);
+        Ok(LogMask { secrets: secrets.except(is_public), literals: literals.except(is_public) })
     }
 
     /// Reads the values of some Secrets of a namespace, or of all.
@@ -126,6 +134,16 @@ impl<'a> Masks<'a> {
         let attributes = Attributes { verb: "list", resource: "secrets", namespace, ..Attributes::default() };
         Ok(matches!(self.server.decide(user, &attributes).await?, Decision::Allowed(_)))
     }
+}
+
+/// Returns the confidential values in the specs of the deleted pods with a name, while the history has them.
+async fn deleted_literals(api: &Api, key: &Key) -> Result<Mask, ApiError> {
+    let changes = api.retained_changes(Scope::around(key)).await?;
+    let deleted = changes.iter().filter_map(|change| match change {
+        Change::Delete { before, .. } if before.key == *key => before.typed::<Pod>(),
+        Change::Delete { .. } | Change::Put { .. } => None,
+    });
+    Ok(Mask::new(deleted.flat_map(|pod| confidential_variables(&pod.spec))))
 }
 
 /// Returns whether a Secret is among `names`, where `None` selects all Secrets.
