@@ -3,10 +3,10 @@
 
 use crate::binaries::build_steer;
 use crate::compose_config::docker_compose;
-use crate::conda;
 use crate::packages::with_libraries;
 use crate::run::{root, run, target_dir};
 use crate::test_tools::TestTool;
+use crate::{conda, go};
 use anyhow::Result;
 use std::process::{Command, Stdio};
 
@@ -24,7 +24,7 @@ pub(crate) fn beside_docker(task: &str, options: &[&str]) -> Result<()> {
     script.env("STEERSMAN_DOCKER", std::env::join_paths(roots)?).env("STEERSMAN_DOCKER_COMPOSE", docker_compose()?);
     script.envs(TestTool::Images.fetch()?);
     if task == "compose-builds" {
-        script.envs(TestTool::BuildKit.fetch()?);
+        script.env("STEERSMAN_BUILDKIT", go::tools("tests/system/buildkit", go::Build::Optimised)?);
         script.env("STEERSMAN_BUILDX", conda::programs("docker-buildx", &["docker-buildx=0.34.1"])?);
     }
     if !options.contains(&"--steer") {

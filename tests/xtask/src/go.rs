@@ -27,6 +27,15 @@ pub(crate) fn toolchain() -> Result<PathBuf> {
     Ok(dir.join(format!("usr/lib/go-{VERSION}/bin")))
 }
 
+/// How a program is compiled.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Build {
+    /// Without optimisation, which takes a fraction of the time.
+    Quick,
+    /// As its makers release it, for benchmarks.
+    Optimised,
+}
+
 /// Returns the directory with a program, given as `PACKAGE@VERSION`.
 ///
 /// # Errors
@@ -35,7 +44,7 @@ pub(crate) fn program(name: &str, package: &str) -> Result<PathBuf> {
     let dir = tools_dir()?.join(package.replace('/', "-"));
     if !dir.join(name).is_file() {
         println!("-- building {name} once into {}", dir.display());
-        run(&mut install(package, &dir)?)?;
+        run(&mut install(package, &dir, Build::Quick)?)?;
     }
     Ok(dir)
 }
@@ -44,24 +53,25 @@ pub(crate) fn program(name: &str, package: &str) -> Result<PathBuf> {
 ///
 /// # Errors
 /// When Go or a module is not available.
-pub(crate) fn tools(module: &str) -> Result<PathBuf> {
+pub(crate) fn tools(module: &str, build: Build) -> Result<PathBuf> {
     let source = root()?.join(module);
-    let dir = tools_dir()?.join(module.replace('/', "-"));
+    let suffix = if build == Build::Optimised { "-optimised" } else { "" };
+    let dir = tools_dir()?.join(module.replace('/', "-") + suffix);
     let wanted = std::fs::read(source.join("go.mod"))?;
     let built_from = dir.join("go.mod");
     if !std::fs::read(&built_from).is_ok_and(|built| built == wanted) {
         println!("-- building the tools of {module} once into {}", dir.display());
-        run(install("tool", &dir)?.current_dir(source))?;
+        run(install("tool", &dir, build)?.current_dir(source))?;
         // Written last, so that an interrupted build is repeated.
         std::fs::write(built_from, wanted)?;
     }
     Ok(dir)
 }
 
-fn install(packages: &str, dir: &Path) -> Result<Command> {
+fn install(packages: &str, dir: &Path, build: Build) -> Result<Command> {
     let mut go = Command::new(toolchain()?.join("go"));
-    // Without optimization, the build takes a fraction of the time.
-    go.args(["install", "-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w", packages]);
+    go.arg("install").args((build == Build::Quick).then_some("-gcflags=all=-N -l -dwarf=false"));
+    go.args(["-ldflags=-s -w", packages]);
     go.env("GOBIN", dir).env("CGO_ENABLED", "0").env_remove("GOROOT").stdin(Stdio::null());
     Ok(go)
 }

@@ -54,7 +54,7 @@ impl TestTool {
             Self::ClientLibraries => return clients::libraries(),
             Self::Axe => ("STEERSMAN_AXE", npm::files(AXE).context("axe-core needs npm")?.join("axe.min.js").into()),
             Self::Bind => ("STEERSMAN_BIND", package("bind9")?),
-            Self::BuildKit => ("STEERSMAN_BUILDKIT", go::tools("tests/system/buildkit")?.into()),
+            Self::BuildKit => ("STEERSMAN_BUILDKIT", go::tools("tests/system/buildkit", go::Build::Quick)?.into()),
             Self::Chromium => ("STEERSMAN_CHROMIUM", package("chromium")?),
             Self::ClientPrograms => ("STEERSMAN_CLIENT_TOOLS", clients::programs()?.into()),
             Self::Curl => ("STEERSMAN_CURL", package("curl")?),
