@@ -7,7 +7,7 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_domain::{Kind, Pod};
+use steersman_domain::{Kind, Node, Pod};
 
 /// How long disruption budgets and slow shutdowns may hold up a drain.
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -42,19 +42,32 @@ pub async fn plan(api: &ApiClient, node: &str) -> Result<()> {
 /// finished pods stay.
 ///
 /// # Errors
-/// When pods are still there after five minutes. The node stays cordoned.
+/// When someone uncordons the node, pods keep arriving, or some are still there after five minutes.
 pub async fn drain(api: &ApiClient, node: &str) -> Result<()> {
     let host = &api.host;
     api.json(cordon(node)).await?;
     host.show(&format!("node/{node} cordoned"));
     let started = host.monotonic();
     let mut printed = BTreeSet::new();
-    loop {
-        // Each round lists the pods again, because the scheduler may have bound one just before the cordon.
+    let mut to_evict = BTreeSet::new();
+    for round in 0.. {
         let pods = evictable_pods(api, node).await?;
         if pods.is_empty() {
-            host.show(&format!("node/{node} drained"));
-            return Ok(());
+            break;
+        }
+        if !typed::resource::<Node>(&api.json(ApiRequest::get(node_path(node))).await?).spec.unschedulable {
+            return Err(Error::Interrupted(format!("the drain has stopped, because node {node} was uncordoned")));
+        }
+        // The second round finds pods that were bound just before the cordon. Any later ones would keep coming back.
+        if round < 2 {
+            to_evict.extend(pods.iter().map(|pod| pod.metadata.uid.clone()));
+        }
+        if !pods.iter().any(|pod| to_evict.contains(&pod.metadata.uid)) {
+            return Err(Error::NotReady(format!(
+                "node {node} is cordoned, but these pods have arrived since, because they tolerate that or name the \
+                 node: {}",
+                names(&pods)
+            )));
         }
         if host.elapsed(started) > TIMEOUT {
             return Err(Error::NotReady(format!(
@@ -62,7 +75,7 @@ pub async fn drain(api: &ApiClient, node: &str) -> Result<()> {
                 names(&pods)
             )));
         }
-        for pod in pods.iter().filter(|pod| !pod.metadata.is_deleting()) {
+        for pod in pods.iter().filter(|pod| to_evict.contains(&pod.metadata.uid) && !pod.metadata.is_deleting()) {
             let line = match api.find(eviction(pod)).await {
                 Ok(_) => format!("evicting pod {}", name_of(pod)),
                 Err(error) if error.has_status(429) => {
@@ -78,12 +91,18 @@ pub async fn drain(api: &ApiClient, node: &str) -> Result<()> {
         }
         host.sleep(POLL_INTERVAL).await;
     }
+    host.show(&format!("node/{node} drained"));
+    Ok(())
+}
+
+fn node_path(node: &str) -> String {
+    let mut path = format!("{}/", path_of(Kind::Node, None));
+    encode(node, &mut path);
+    path
 }
 
 fn cordon(node: &str) -> ApiRequest {
-    let mut path = format!("{}/", path_of(Kind::Node, None));
-    encode(node, &mut path);
-    ApiRequest::patch(path, MERGE_PATCH, &json!({"spec": {"unschedulable": true}})).idempotent()
+    ApiRequest::patch(node_path(node), MERGE_PATCH, &json!({"spec": {"unschedulable": true}})).idempotent()
 }
 
 fn eviction(pod: &Pod) -> ApiRequest {

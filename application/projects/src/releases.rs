@@ -13,7 +13,7 @@ pub mod one_off;
 pub(crate) mod progress;
 mod rollback;
 pub mod scope;
-pub(crate) mod undo;
+pub mod undo;
 pub(crate) mod verdict;
 
 use crate::errors::{Error, Result};

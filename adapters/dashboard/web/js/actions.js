@@ -183,7 +183,7 @@ export const ACTIONS = {
     staysOpen: true,
     text: () =>
       'The node is cordoned. Then all of its pods except those of DaemonSets are evicted as disruption budgets allow, ' +
-      'including any that arrive before you confirm.',
+      'including any that arrive before you confirm. To stop the drain, uncordon the node.',
     send: run => runAction({action: 'drain', node: name}, run),
   }),
   fail(name) {

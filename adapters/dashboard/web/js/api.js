@@ -113,7 +113,7 @@ export async function runAction(body, {dry, print, signal}) {
     for (const frame of piece.map(line => JSON.parse(line))) {
       if ('line' in frame) print(frame.line);
       else if ('done' in frame) return frame.done;
-      else throw new Refused(frame.code, frame.failed || 'It failed. See the output above for the cause.');
+      else throw new Refused(frame.code, frame.failed || `The ${body.action} failed. See the output above for the cause.`);
     }
   }
   throw Error('The connection was lost before the result arrived. The change may still be in progress.');

@@ -22,7 +22,7 @@ const volumeName = ({volume, claim, bind}) => (bind ? `${bind.path} on ${bind.no
 function contents({copies, missing, is_damaged: isDamaged}) {
   if (isDamaged) return [mark('fails'), 'Damaged'];
   if (missing.length) return [mark('waits'), `${count(copies.length)}, and ${count(missing.length)} missing`];
-  return copies.length ? count(copies.length) : 'None: only objects';
+  return copies.length ? count(copies.length) : 'None';
 }
 
 function storeSection(store, filter) {

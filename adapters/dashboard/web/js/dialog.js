@@ -9,11 +9,13 @@
 //
 // `run` is {dry, values, plan, print, signal}, where `plan` is what the first dry run returned.
 import {forget} from './api.js';
-import {capital, h, plain} from './dom.js';
+import {capital, count, h, plain, withoutColours} from './dom.js';
+
+const MAX_NUMBER = 10000;
 
 function inputOf({name, label, value}) {
   if (typeof value === 'boolean') return h('label.check', h('input', {type: 'checkbox', name, checked: value && ''}), label);
-  return h('label', label, h('input', {type: 'number', name, min: 0, max: 10000, value}));
+  return h('label', label, h('input', {type: 'number', name, min: 0, max: MAX_NUMBER, value}));
 }
 
 class Confirmation {
@@ -56,8 +58,8 @@ class Confirmation {
 
   get values() {
     const values = this.inputs.map(input => [input.name, input.type === 'number' ? input.valueAsNumber : input.checked]);
-    if (values.some(([, value]) => typeof value === 'number' && !(value >= 0 && Number.isInteger(value)))) {
-      throw Error('Enter a whole number, 0 or more.');
+    if (values.some(([, value]) => typeof value === 'number' && !(value >= 0 && value <= MAX_NUMBER && Number.isInteger(value)))) {
+      throw Error(`Enter a whole number from 0 to ${count(MAX_NUMBER)}.`);
     }
     return Object.fromEntries(values);
   }
@@ -75,7 +77,7 @@ class Confirmation {
     this.output.replaceChildren();
     const print = line => {
       if (signal.aborted) return;
-      this.output.append(`${plain(line)}\n`);
+      this.output.append(`${plain(withoutColours(line))}\n`);
       this.output.scrollTop = dry ? 0 : this.output.scrollHeight;
     };
     return {dry, plan: this.plan, print, signal};

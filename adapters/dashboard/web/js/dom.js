@@ -10,6 +10,9 @@ export const plain = text =>
     return code < 0x20 ? String.fromCharCode(0x2400 + code) : `\\u${code.toString(16).padStart(4, '0')}`;
   });
 
+/** Removes the terminal escape sequences from a program's output. */
+export const withoutColours = text => text.replace(/\u001b\[[\d;?]*[A-Za-z]/g, '');
+
 /** Returns an element: h('a.name', {href: '#/'}, 'text', child…). An attribute `--name` sets a CSS variable. */
 export function h(spec, ...children) {
   const [tag, ...classes] = spec.split('.');

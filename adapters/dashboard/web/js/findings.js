@@ -1,6 +1,6 @@
 // The diagnosis of `steer why`, with the actions that fit each finding.
 import {use} from './api.js';
-import {h, plural, sentence, span} from './dom.js';
+import {h, plural, sentence, span, withoutColours} from './dom.js';
 import {paged} from './paging.js';
 import {action, address, mark, note, pageOf, section} from './parts.js';
 import {phaseOf, releasePage} from './releases.js';
@@ -88,7 +88,7 @@ export function failedReleases(releases) {
         state: 'waits',
         title: `${spec.rollbackTo ? 'Rollback' : 'Release'} ${spec.number} of ${spec.project} ${end}`,
         ns: metadata.namespace,
-        notes: [sentence(status.message)],
+        notes: [sentence(status.message ?? '')],
         // The release's page has the rest of the finding.
         fields: status.findings?.[0]?.message.trimEnd().split('\n').slice(0, 2),
         since: Date.parse(status.finishedAt) || undefined,
@@ -122,7 +122,7 @@ export const findingsOf = (world, kind, ns, name) =>
   findings(world).filter(({objects}) => objects.some(object => is(object, kind, ns, name)));
 
 function card({state, href, title, ns, text, notes = [], fields = [], evidence = [], since, help = []}, time, hasEvidence) {
-  const block = lines => lines.length > 0 && h('pre', lines.join('\n'));
+  const block = lines => lines.length > 0 && h('pre', withoutColours(lines.join('\n')));
   return h(
     'li',
     mark(state),
@@ -130,7 +130,7 @@ function card({state, href, title, ns, text, notes = [], fields = [], evidence =
       'div',
       h('h2', href ? h('a', {href}, title) : title),
       ns && ns !== 'default' && h('small', `In namespace ${ns}`),
-      notes.map(note => h('p', note)),
+      notes.map(note => h('p', withoutColours(note))),
       block(fields),
       text && h('p', text),
       hasEvidence && block(evidence),

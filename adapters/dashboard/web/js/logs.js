@@ -1,9 +1,8 @@
 // <steer-logs selection="JSON">: the merged logs of some pods, including earlier runs and deleted pods. The server searches
 // and masks them. The JSON is {ns, owners, pods, since, until}: see `logs`.
 import {lines, send} from './api.js';
-import {capital, clock, count, h, patch} from './dom.js';
+import {capital, clock, count, h, patch, withoutColours} from './dom.js';
 
-const COLOURS = /\u001b\[[\d;?]*[A-Za-z]/g; // terminal escape sequences
 const FOLLOWED_LINES = 500; // the lines that stay while new ones arrive
 const MOST_LINES = 10000; // after loading earlier lines
 const FLUSH_INTERVAL = 100; // ms in which new lines are collected
@@ -200,7 +199,7 @@ customElements.define(
     }
 
     element(line) {
-      const text = line.text.replace(COLOURS, '');
+      const text = withoutColours(line.text);
       const label = this.labelOf(line);
       return h(
         'p',

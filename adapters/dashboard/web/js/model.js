@@ -199,6 +199,7 @@ function workload(source, {metadata, spec, status = {}}) {
     ns: metadata.namespace,
     name: metadata.name,
     project: projectOf(metadata),
+    generation: metadata.generation ?? 0,
     owner: metadata.ownerReferences?.find(({controller}) => controller),
     created: time(metadata.creationTimestamp),
     replicas: wanted ?? spec.replicas ?? 1,

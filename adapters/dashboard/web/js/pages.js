@@ -164,7 +164,7 @@ export function workload(world, [kind, ns, name], filter) {
     ...views(kind, workload),
     isBuiltIn && scales && ['Scale', ['scale', kind, ns, name]],
     isBuiltIn && /Deployment|StatefulSet|DaemonSet/.test(kind) && ['Restart', ['restart', kind, ns, name]],
-    (revision > 1 || (isBuiltIn && /StatefulSet|DaemonSet/.test(kind))) && ['Roll back', ['undo', kind, ns, name]],
+    (/StatefulSet|DaemonSet/.test(kind) ? workload.generation : revision) > 1 && ['Roll back', ['undo', kind, ns, name]],
     isBuiltIn && ['Delete', ['delete', kind, ns, name]],
   ];
   const scaling = scaler ? ` An autoscaler keeps it between ${scaler.least} and ${scaler.most} replicas.` : '';

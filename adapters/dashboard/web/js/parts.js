@@ -241,7 +241,9 @@ function workloadRow(workload, time) {
       pips(pods),
       h(
         'small.use',
-        used === undefined ? requested > 0 && `${round(requested)} cores requested` : `${round(used)} of ${round(requested)} cores`,
+        used === undefined
+          ? requested > 0 && `${round(requested)} cores requested`
+          : `${round(used)}${requested > 0 ? ` of ${round(requested)}` : ''} cores`,
       ),
       h('strong', workload.done ? 'Complete' : (workload.schedule ?? `${count(ready(pods))}/${count(replicas || pods.length)}`)),
     ),

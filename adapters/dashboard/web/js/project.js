@@ -1,14 +1,25 @@
 // The page of one project: its URLs, services, health, releases, previews and volumes.
 import {MOST_ROUTES, routeLink, urls} from './applications.js';
 import {link as connection} from './cluster.js';
-import {h, plural, podsReady, span} from './dom.js';
+import {h, plural, podsReady, sentence, span} from './dom.js';
 import {diagnosis, failedReleases, findingList, findings} from './findings.js';
 import {isWatched, useList} from './kinds.js';
 import {logs, ownerIds} from './logs.js';
 import {address, columns, exact, facts, head, mark, note, page, pagedRows, projectPage, ready, section, workloadRows} from './parts.js';
 import {membersOf, podsOf, previewOf, PREVIEWS} from './projects.js';
 import {releaseView} from './release-page.js';
-import {currentOf, detailsOf, releasePage, releaseRows, runningOf, statusOf, useContents, useReleases} from './releases.js';
+import {
+  currentOf,
+  detailsOf,
+  messageOf,
+  recordedWorkloads,
+  releasePage,
+  releaseRows,
+  runningOf,
+  statusOf,
+  useContents,
+  useReleases,
+} from './releases.js';
 import {user} from './sign-in.js';
 import {useClaims, volumes} from './volumes.js';
 
@@ -71,16 +82,15 @@ function ports(services) {
   return shown.length > 0 && section('Ports', pagedRows(['Service', 'Ports'], shown, line));
 }
 
-function currentRelease(releases, time, isRemoved) {
+function currentRelease(world, releases) {
   const {items} = releases;
   if (!items.length) return placeholder(releases, 'releases', ['No releases yet. Run ', h('code', 'steer deploy'), ' to create one.']);
   const current = currentOf(items);
   const [latest] = items;
-  const result = isRemoved ? 'Its services have since been removed.' : `At the time: ${current?.status.message}.`;
   const link = release => h('a.inward', {href: releasePage(release)}, `Release ${release.spec.number}`);
   return [
     current
-      ? facts([['Release', link(current)], ['Result', result], ...detailsOf(current, time)])
+      ? facts([['Release', link(current)], ['Result', sentence(messageOf(world, current, items))], ...detailsOf(current, world.time)])
       : note('No release has succeeded yet.'),
     latest !== current &&
       h('p.quote', mark(runningOf([latest]) ? 'starts' : 'fails'), link(latest), runningOf([latest]) ? ' is in progress.' : ' failed.'),
@@ -139,7 +149,7 @@ export function project(world, path) {
   }
   const problems = problemsOf(world, ns, members, claims.items, releases.items);
   const failed = failedReleases(releases.items);
-  const isRemoved = !workloads.length && !!recorded?.some(id => /^(Deployment|StatefulSet|DaemonSet)\//.test(id));
+  const owners = [...ownerIds(world, workloads), ...((current && recordedWorkloads(current)) ?? [])];
   return h(
     'div.page.project',
     h(
@@ -154,7 +164,7 @@ export function project(world, path) {
         ports(services),
       ],
       [
-        section('Current release', currentRelease(releases, world.time, isRemoved)),
+        section('Current release', currentRelease(world, releases)),
         previews(world, ns, name),
         volumes(world, claims, workloads),
       ],
@@ -162,8 +172,8 @@ export function project(world, path) {
     h(
       'div',
       releases.items.length > 0 &&
-        section('Release history', releaseRows(releases.items, world.time), note('Open a release to see its diff and logs.')),
+        section('Release history', releaseRows(world, releases.items), note('Open a release to see its diff and logs.')),
     ),
-    workloads.length > 0 && section('Logs', logs(world, {ns, owners: ownerIds(world, workloads)})),
+    owners.length > 0 && section('Logs', logs(world, {ns, owners})),
   );
 }

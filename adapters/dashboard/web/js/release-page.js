@@ -4,7 +4,7 @@ import {findingList, findings, storedFinding} from './findings.js';
 import {logs, ownerIds} from './logs.js';
 import {paged} from './paging.js';
 import {action, facts, head, mark, note, page, projectPage, section} from './parts.js';
-import {currentOf, detailsOf, phaseOf, releasePage, rollBackButton, runningOf, statusOf, useContents} from './releases.js';
+import {currentOf, detailsOf, messageOf, phaseOf, releasePage, rollBackButton, runningOf, statusOf, useContents} from './releases.js';
 
 const WORKLOAD = /^(Deployment|StatefulSet|DaemonSet|Job)\//;
 const TAGS = {'+': 'ins', '-': 'del', '~': 'mark'};
@@ -84,15 +84,16 @@ export function releaseView(world, [ns, name, number, baseNumber], list, workloa
   const release = list.find(({spec}) => `${spec.number}` === number);
   const title = `${name}, release ${number}`;
   const back = ['Project', projectPage(ns, name)];
-  if (!release) return page(head(title, 'This release does not exist, or is no longer kept.', [back]));
-  const {message, warning, isSiteDown, sites = [], changes: failedChanges = []} = release.status ?? {};
+  if (!release) return page(head(title, 'This release does not exist: it has not started yet, or is no longer kept.', [back]));
+  const message = messageOf(world, release, list);
+  const {warning, isSiteDown, sites = [], changes: failedChanges = []} = release.status ?? {};
   return h(
     'div.page.project',
     h(
       'div.head',
       h('h1', title),
       h('p', {role: 'status'}, statusOf(release, list), '. ', isSiteDown && 'Its site was still down. ', sentence(message)),
-      h('div.actions', action(back), rollBackButton(release, list)),
+      h('div.actions', action(back), rollBackButton(world, release, list)),
     ),
     h('div', findingList(diagnosisOf(world, release, workloads), world.time, true)),
     h(

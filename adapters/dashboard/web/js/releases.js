@@ -1,9 +1,11 @@
 // The releases of projects.
 import {use} from './api.js';
+import {link} from './cluster.js';
 import {h, plural, span} from './dom.js';
 import {useList, useLists} from './kinds.js';
 import {paged} from './paging.js';
 import {exact, filterBox, head, mark, page, pagedRows, projectPage, section} from './parts.js';
+import {user} from './sign-in.js';
 
 const RELEASES = {root: '/apis/steersman.io/v1', resource: 'releases', namespaced: true};
 const FINAL = {Succeeded: 'done', Undone: 'fails', Failed: 'fails'};
@@ -44,6 +46,28 @@ export function useContents({metadata, spec}, base) {
   return entry.error ? use(path, entry.error.code === 403 ? 60e3 : 2 * INTERVAL) : entry;
 }
 
+/** Returns the IDs of a release's services, or undefined if they are not known. */
+export function recordedWorkloads(release) {
+  // Read-only users cannot read Secrets, so there is no point in asking.
+  const objects = user?.canWrite ? useContents(release).data?.objects : undefined;
+  return objects?.filter(id => /^(Deployment|StatefulSet|DaemonSet)\//.test(id));
+}
+
+/** Returns whether a project's services have been removed since its current release, as by `steer compose down`. */
+export function isRemoved(world, list) {
+  const current = currentOf(list);
+  if (!current || !link.ready || runningOf(list)) return false;
+  const workloads = world.workloads.filter(({ns}) => ns === current.metadata.namespace);
+  if (workloads.some(({project}) => project === current.spec.project)) return false;
+  const recorded = recordedWorkloads(current);
+  if (!recorded) return current.spec.images?.length > 0;
+  return recorded.length > 0 && !workloads.some(({kind, name}) => recorded.includes(`${kind}/${name}`));
+}
+
+/** Returns a release's progress or result. The result of the current release must not describe pods that are gone. */
+export const messageOf = (world, release, list) =>
+  release === currentOf(list) && isRemoved(world, list) ? 'its services have since been removed' : release.status?.message;
+
 /** Returns the status of a release, given all releases of its project. */
 export function statusOf(release, list) {
   const phase = phaseOf(release);
@@ -60,38 +84,39 @@ export const detailsOf = (release, time) => [
   ['Images', release.spec.images?.length > 0 && release.spec.images.map(imageOf)],
 ];
 
-/** Returns the button that rolls back to a successful release. For the current one, that aborts a release in progress. */
-export function rollBackButton(release, list) {
+/** Returns the button that rolls back to a successful release. For the current one, that aborts a deploy or undoes a removal. */
+export function rollBackButton(world, release, list) {
   const {metadata, spec} = release;
   const running = runningOf(list.slice(0, 1))?.spec.number;
   const button = {'data-do': JSON.stringify(['rollBack', metadata.namespace, spec.project, spec.number, running])};
-  return phaseOf(release) === 'Succeeded' && (!!running || release !== currentOf(list)) && h('button.button', button, 'Roll back');
+  const hasEffect = !!running || release !== currentOf(list) || isRemoved(world, list);
+  return phaseOf(release) === 'Succeeded' && hasEffect && h('button.button', button, 'Roll back');
 }
 
 /** Returns the table of one project's releases. */
-export function releaseRows(list, time) {
+export function releaseRows(world, list) {
   const line = release => {
-    const {spec, status} = release;
+    const {spec} = release;
     return [
       [
         h('a.number', {href: releasePage(release), 'aria-label': `Release ${spec.number}`}, spec.number),
         spec.rollbackTo && h('small', ` back to ${spec.rollbackTo}`),
       ],
-      [statusOf(release, list), status?.message && h('small.message', status.message)],
-      ageOf(release, time),
+      [statusOf(release, list), h('small.message', messageOf(world, release, list))],
+      ageOf(release, world.time),
       authorOf(release),
       commitOf(release),
       spec.images?.map(imageOf),
-      rollBackButton(release, list),
+      rollBackButton(world, release, list),
     ];
   };
-  return pagedRows(TITLES, list, line, 10, list[0].metadata.uid);
+  return h('div.releases', pagedRows(TITLES, list, line, 10, list[0].metadata.uid));
 }
 
-function project(list, time) {
+function project(world, list) {
   const [{metadata, spec}] = list;
   const title = spec.project === metadata.namespace ? spec.project : `${spec.project} in ${metadata.namespace}`;
-  return section(h('a.inward', {href: projectPage(metadata.namespace, spec.project)}, title), releaseRows(list, time));
+  return section(h('a.inward', {href: projectPage(metadata.namespace, spec.project)}, title), releaseRows(world, list));
 }
 
 export function releases(world, _, filter) {
@@ -104,6 +129,6 @@ export function releases(world, _, filter) {
   return page(
     head('Releases', error?.message ?? (loading ? 'Loading…' : text)),
     all.length > 0 && filterBox(filter, 'Filter by project or namespace'),
-    paged('projects', found, 20, shown => shown.map(([, list]) => project(list, world.time))),
+    paged('projects', found, 20, shown => shown.map(([, list]) => project(world, list))),
   );
 }

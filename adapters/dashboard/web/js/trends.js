@@ -15,7 +15,7 @@ const FIGURES = [
   {key: 'requests', label: 'Requests', summary: counted},
   {key: 'errors', label: 'Errors (5xx)', summary: counted, isBad: true},
   {key: 'cpuNanoCores', label: 'Mean CPU', summary: values => quantity('cpu', total(values) / values.length / 1e9)},
-  {key: 'memoryBytes', label: 'Most memory', summary: values => quantity('memory', Math.max(...values) / GIB)},
+  {key: 'memoryBytes', label: 'Peak memory', summary: values => quantity('memory', Math.max(...values) / GIB)},
   {key: 'restarts', label: 'Restarts', summary: counted, isBad: true},
 ];
 

@@ -67,11 +67,17 @@ impl LineFilter {
 
     /// Returns a line's masked text, if it matches. A masked value never matches, or a search could confirm a guess.
     pub fn text(&self, line: &LogLine) -> Option<String> {
-        let matches =
-            |text: &str| self.lowercase_search.is_empty() || text.to_lowercase().contains(&self.lowercase_search);
         let text = String::from_utf8_lossy(line.text());
         // Masking takes much longer than searching, so only the candidates are masked.
-        matches(&text).then(|| self.secrets.text(text.trim_end_matches('\r'))).filter(|masked| matches(masked))
+        self.matches(&text)
+            .then(|| self.secrets.text(text.trim_end_matches('\r')))
+            .filter(|masked| self.matches(masked))
+    }
+
+    /// Searches the text as the reader sees it, without its colour codes.
+    fn matches(&self, text: &str) -> bool {
+        let search = &self.lowercase_search;
+        search.is_empty() || anstream::adapter::strip_str(text).to_string().to_lowercase().contains(search)
     }
 
     pub(super) fn show(&self, line: &LogLine) -> Option<ShownLine> {

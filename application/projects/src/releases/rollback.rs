@@ -23,7 +23,7 @@ use steersman_domain::{Kind, Str};
 /// ready, and fail only when they use it.
 const OBSERVE_OLD_SECRETS: Duration = Duration::from_secs(30);
 
-const RESTORE_HINT: &str = "To get the old values back, repeat this command with --restore-secrets, or with \
+const RESTORE_HINT: &str = "To get the old values back, roll back with --restore-secrets, or with \
     --restore-variable NAME for one variable";
 const NOTHING_SUCCEEDED: &str = "no release of the project has succeeded, so there is nothing to roll back to. To stop \
     a first release, run `steer delete release NAME`";
@@ -338,6 +338,9 @@ pub async fn rollback(
         let plan = RollbackPlan::new(history, &all, target, options).await?;
         if options.dry_run {
             host.show(&format!("a rollback to release {number} would make these changes:"));
+            if plan.changes.is_empty() {
+                host.show("  none");
+            }
             plan.show(host);
             return Ok(());
         }

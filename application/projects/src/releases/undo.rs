@@ -14,12 +14,12 @@ use steersman_domain::Kind;
 
 /// The undo of one workload.
 #[derive(Clone, Copy)]
-pub(crate) struct Undo<'a> {
-    pub(crate) api: &'a ApiClient,
-    pub(crate) namespace: &'a str,
+pub struct Undo<'a> {
+    pub api: &'a ApiClient,
+    pub namespace: &'a str,
     /// The workload's kind, such as `Deployment`.
-    pub(crate) kind: &'a str,
-    pub(crate) name: &'a str,
+    pub kind: &'a str,
+    pub name: &'a str,
 }
 
 impl Undo<'_> {
@@ -28,7 +28,7 @@ impl Undo<'_> {
     ///
     /// # Errors
     /// When the Secrets cannot be read, or the templates differ only in secrets.
-    pub(crate) async fn keep_secrets(self, current: &Value, earlier: &mut Value) -> Result<Option<String>> {
+    pub async fn keep_secrets(self, current: &Value, earlier: &mut Value) -> Result<Option<String>> {
         let mut live = self.record(current);
         if secrets_of_record(&live).is_empty() {
             return Ok(None);

@@ -71,7 +71,14 @@ async fn check_drain(page: &mut Page, k: &Kubectl) {
     page.click("Drain").await;
     page.wait_text("waiting to evict pod default/guarded").await;
     assert!(!page.contains("Drained").await);
+
+    // Uncordoning the node stops the drain, which would otherwise evict each pod that lands there.
+    k.ok(&["uncordon", NODE]);
+    page.wait_text("was uncordoned").await;
+    page.click("Close").await;
     k.ok(&["delete", "pdb/guard"]);
+    page.click("Drain").await;
+    page.click("Drain").await;
     page.wait_text(&format!("node/{NODE} drained")).await;
     assert_eq!(k.json(&["get", "pods", &format!("--field-selector=spec.nodeName={NODE}")])["items"], json!([]));
     page.screenshot("drain").await;

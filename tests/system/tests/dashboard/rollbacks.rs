@@ -15,7 +15,7 @@ fn deploy(steer: &Kubectl, dir: &Path, version: u32) {
     std::fs::write(&file, "").expect("written");
     let web = json!({
         "image": format!("web:{version}"),
-        "command": ["sh", "-c", format!("cat {} && exec sleep 600", file.display())],
+        "command": ["sh", "-c", format!("echo using $$DB_PASSWORD; cat {} && exec sleep 600", file.display())],
         "environment": {"DB_PASSWORD": format!("hush-{version}")},
         "healthcheck": {"test": ["CMD", "test", "-e", file], "interval": "1s", "start_period": "5m"},
         "stop_grace_period": "0s",
@@ -51,7 +51,7 @@ async fn a_rollback_that_cannot_start_is_reported_as_failed() {
     page.eval("document.querySelector('[name=restoresSecrets]').click()").await;
     page.wait_text("these secrets get their old values back").await;
     page.click("Roll back").await;
-    page.wait_text("It failed. See the output above").await;
+    page.wait_text("The rollback failed. See the output above").await;
     page.screenshot("rollback-failed").await;
 
     let release = steer.json(&["releases", "-n", "shop"])["items"][2].take();
@@ -66,5 +66,17 @@ async fn a_rollback_that_cannot_start_is_reported_as_failed() {
     page.navigate("#/").await;
     page.wait_text("Rollback 3 of shop failed and was undone").await;
     assert!(!page.contains("hush").await);
+
+    // The logs outlive the project, and its passwords stay masked. On a phone, the current release can be started again.
+    page.resize(390, 844).await;
+    up.kubectl().ok(&["delete", "deployment/web", "-n", "shop", "--cascade=foreground"]);
+    page.navigate("#/project/shop/shop").await;
+    page.wait_text("Its services have since been removed.").await;
+    page.wait_text("using ***").await;
+    assert!(!page.contains("hush").await);
+    assert_eq!(
+        page.eval("[...document.querySelectorAll('.releases button')].filter(it => it.checkVisibility()).length").await,
+        2
+    );
     assert_eq!(page.errors, Vec::<String>::new());
 }

@@ -7,7 +7,7 @@ use steersman_domain::pod_logs::{LogOrigin, LogPage, RunList};
 /// The lines of two pods, each with its second. Three of them were written at the same time.
 const LOGS: [(&str, &[(i64, &str)]); 2] = [
     ("a", &[(1, "first NEEDLE"), (3, "a1"), (3, "a2"), (3, "a3"), (5, "login with hunter22")]),
-    ("b", &[(2, "b1"), (4, "second needle")]),
+    ("b", &[(2, "\x1b[31mb\x1b[0m1"), (4, "second needle")]),
 ];
 
 fn second(number: i64) -> MicroTime {
@@ -48,7 +48,7 @@ async fn paging_back_misses_no_line_even_if_times_are_equal() {
     assert_eq!(last, ["a3", "second needle", "login with ***"]);
     assert!(has_earlier);
     let until = |time| LogQuery { until: Some(second(time)), ..LogQuery::default() };
-    assert_eq!(tail(until(3), 3, 1).await.0, ["b1", "a1", "a2"]);
+    assert_eq!(tail(until(3), 3, 1).await.0, ["\x1b[31mb\x1b[0m1", "a1", "a2"]);
     assert_eq!(tail(until(2), 3, 1).await, (vec!["first NEEDLE".to_owned()], false));
 }
 
@@ -57,6 +57,7 @@ async fn a_search_covers_all_runs_but_no_masked_value() {
     let search = |text: &str| LogQuery { search: text.into(), ..LogQuery::default() };
     assert_eq!(tail(search("Needle"), 2, 0).await.0, ["first NEEDLE", "second needle"]);
     assert_eq!(tail(search("hunter2"), 2, 0).await.0, [""; 0]);
+    assert_eq!(tail(search("b1"), 2, 0).await.0.len(), 1, "colour codes are ignored");
     let run = Some(RunId { uid: "b".into(), container: "app".into(), attempt: 0 });
     assert_eq!(tail(LogQuery { run, ..search("needle") }, 2, 0).await.0, ["second needle"]);
 }

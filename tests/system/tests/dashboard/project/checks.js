@@ -173,7 +173,7 @@ window.runStep = (() => {
 
     async 'admin-backups'() {
       await open('#/backups', 'Backups');
-      await shows('In ', 'objects-only-', 'None: only objects', 'full-');
+      await shows('In ', 'objects-only-', 'None', 'full-');
       assertClean();
     },
 
