@@ -17,7 +17,7 @@ DOCS = Path(__file__).resolve().parents[2] / "docs"
 COLUMNS = 118
 COLOURS = {"$": "#8ddbd2", "Error": "#ff9a8f"}
 # The part of the overview with its headline and its problem. The README shows it at full size.
-PROBLEM = {"x": 0, "y": 68, "width": 852, "height": 332, "scale": 1}
+PROBLEM = {"x": 0, "y": 98, "width": 852, "height": 332, "scale": 1}
 
 
 def terminal(text: str) -> str:
@@ -65,7 +65,7 @@ def screenshots(host: Host, chromium: Path, link: str, pictures: Path) -> None:
             return text in call("Runtime.evaluate", expression="document.body?.innerText")["result"].get("value", "")
 
         session |= call("Target.attachToTarget", flatten=True, **call("Target.createTarget", url=link))
-        call("Emulation.setDeviceMetricsOverride", width=1280, height=620, deviceScaleFactor=1, mobile=False)
+        call("Emulation.setDeviceMetricsOverride", width=1280, height=650, deviceScaleFactor=1, mobile=False)
         wait(lambda: shows("was killed"), "the dashboard shows no problem")
         (pictures / "dashboard.png").write_bytes(b64decode(call("Page.captureScreenshot")["data"]))
         (pictures / "problem.png").write_bytes(b64decode(call("Page.captureScreenshot", clip=PROBLEM)["data"]))

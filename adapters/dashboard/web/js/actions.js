@@ -1,5 +1,5 @@
 // The actions that a user can take. See dialog.js for their fields.
-import {runAction, send} from './api.js';
+import {get, runAction, send} from './api.js';
 import {now} from './cluster.js';
 import {own, plural, sentence} from './dom.js';
 import {pathOf} from './history.js';
@@ -20,6 +20,18 @@ const wait = ms =>
   new Promise(resolve => {
     setTimeout(resolve, ms);
   });
+
+/** Replaces a node's taints with `edit(taints)`, without overwriting those that another client adds meanwhile. */
+async function editTaints(name, edit, dry, attempts = 5) {
+  const path = pathOf('Node', '', name);
+  const {metadata, spec} = await get(path);
+  try {
+    await patch(path, {metadata: {resourceVersion: metadata.resourceVersion}, spec: {taints: edit(spec.taints ?? [])}}, dry);
+  } catch (error) {
+    if (error.code !== 409 || attempts === 1) throw error;
+    await editTaints(name, edit, dry, attempts - 1);
+  }
+}
 
 /** Describes what follows the deletion of a pod. */
 function afterPod({owner, workload, phase}) {
@@ -194,12 +206,7 @@ export const ACTIONS = {
       text: () =>
         `This adds the ${OFF.key} taint, which evicts all pods that do not tolerate it. ` +
         '"Return to service" removes the taint.',
-      send: ({dry}) =>
-        patch(
-          pathOf('Node', '', name),
-          {spec: {taints: [...nodeOf(name).taints, {...OFF, timeAdded: new Date().toISOString().replace(/\.\d+/, '')}]}},
-          dry,
-        ),
+      send: ({dry}) => editTaints(name, taints => [...taints, {...OFF, timeAdded: new Date().toISOString()}], dry),
     };
   },
   recover(name) {
@@ -210,7 +217,7 @@ export const ACTIONS = {
       yes: 'Remove the taint',
       done: `Taint removed: ${name}`,
       text: () => `The taint ${OFF.key} is removed. ${prospect({...node, off: false})}`,
-      send: ({dry}) => patch(pathOf('Node', '', name), {spec: {taints: nodeOf(name).taints.filter(({key}) => key !== OFF.key)}}, dry),
+      send: ({dry}) => editTaints(name, taints => taints.filter(({key}) => key !== OFF.key), dry),
     };
   },
 };

@@ -120,7 +120,6 @@ const READ = {
       labels: metadata.labels ?? {},
       lost,
       closed: !!spec.unschedulable,
-      taints,
       off: !!off,
       life: life?.reason,
       told: life?.message,

@@ -103,11 +103,11 @@ customElements.define(
     /** Offers the containers of the pod. The first time, it connects if there is no choice. */
     refresh({pods}) {
       const pod = pods.find(({ns, name}) => ns === this.getAttribute('ns') && name === this.getAttribute('pod'));
-      const names = pod?.containers ?? [];
+      const names = pod?.containers.filter(({isRunning}) => isRunning).map(({name}) => name) ?? [];
       if (!this.socket && names.join() !== [...this.container.options].map(({value}) => value).join()) {
         this.container.replaceChildren(...names.map(name => h('option', name)));
       }
-      this.button.disabled = !this.socket && (!pod || document.documentElement.dataset.when !== 'now');
+      this.button.disabled = !this.socket && (!names.length || document.documentElement.dataset.when !== 'now');
       if (this.button.disabled || this.hasBegun) return;
       this.hasBegun = true;
       // Keys are shortcuts unless a field has the focus. A new page first gives the focus to `main`, so this waits.

@@ -263,6 +263,13 @@ impl Page {
         panic!("something covers {text:?}");
     }
 
+    /// Clicks an action's button, confirms it with the dialog's button, and waits until it has succeeded.
+    pub(crate) async fn perform(&mut self, action: &str, confirmation: &str) {
+        self.click(action).await;
+        self.click(confirmation).await;
+        self.until("!document.querySelector('dialog[open]')").await;
+    }
+
     /// Presses a key, given as a letter or by name.
     pub(crate) async fn press(&mut self, key: &str) {
         let code = match key {

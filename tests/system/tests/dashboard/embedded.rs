@@ -55,9 +55,7 @@ async fn a_host_serves_the_page_on_which_a_failed_job_is_retried() {
     // The retried job waits while the queue is paused.
     is_up.store(true, Ordering::SeqCst);
     for (button, result) in [("Pause", "paused"), ("Retry", "1, and 0 delayed"), ("Resume", "0, and 0 delayed")] {
-        page.click(button).await;
-        page.click(button).await;
-        page.until("!document.querySelector('dialog[open]')").await;
+        page.perform(button, button).await;
         page.wait_text(result).await;
     }
     page.click("Succeeded").await;

@@ -83,6 +83,18 @@ async fn check_drain(page: &mut Page, k: &Kubectl) {
     assert_eq!(k.json(&["get", "pods", &format!("--field-selector=spec.nodeName={NODE}")])["items"], json!([]));
     page.screenshot("drain").await;
     page.click("Close").await;
+
+    for (action, confirmation, is_cordoned, is_out_of_service) in [
+        ("Uncordon", "Uncordon", false, false),
+        ("Simulate a failure", "Mark as out of service", false, true),
+        ("Cordon", "Cordon", true, true),
+        ("Return to service", "Remove the taint", true, false),
+    ] {
+        page.perform(action, confirmation).await;
+        let spec = k.json(&["get", "node", NODE])["spec"].take();
+        let has_taint = spec["taints"].to_string().contains("out-of-service");
+        assert_eq!((spec["unschedulable"] == true, has_taint), (is_cordoned, is_out_of_service), "{action}");
+    }
 }
 
 async fn check_lists_and_history(page: &mut Page, k: &Kubectl) {
@@ -109,6 +121,10 @@ async fn check_lists_and_history(page: &mut Page, k: &Kubectl) {
     page.wait_text("Enter a whole number").await;
     page.click("Cancel").await;
     page.until("!document.querySelector('dialog[open]')").await;
+    page.perform("Restart", "Restart").await;
+    let restarted = k.json(&["get", "deployment/idle-10"]);
+    assert!(restarted["spec"]["template"].to_string().contains("restartedAt"), "{restarted}");
+    assert_eq!(restarted["status"]["observedGeneration"], restarted["metadata"]["generation"]);
     page.eval("history.back()").await;
     page.until("document.querySelector('.filter').value === 'idle-10' && document.querySelectorAll('.workloads li').length === 1").await;
 

@@ -32,6 +32,7 @@ pub(crate) async fn check_shell(page: &mut Page, k: &Kubectl) {
     page.press("Backspace").await;
     page.press("Enter").await;
     page.wait_text("<b>ü42</b>").await;
+    assert_eq!(page.eval("document.querySelector('steer-shell select').value").await, "main");
     check_appearance(page, "shell").await;
     page.type_text("sh -c 'echo runs $((1 + 1)); exec sleep 600'\n").await;
     page.wait_text("runs 2").await;
