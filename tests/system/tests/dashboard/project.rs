@@ -44,7 +44,8 @@ async fn run_steps(page: &mut Page, steps: &[&str]) {
 
 #[tokio::test]
 async fn each_project_has_a_page_that_hides_secrets() {
-    let (up, link) = cluster(Options::with(&["--default-runtime", "process"]));
+    // A scheduled backup would add another copy of the volume.
+    let (up, link) = cluster(Options::with(&["--default-runtime", "process", "--backup-schedule-cron", "off"]));
     let dir = tempfile::tempdir().expect("a folder");
     create_projects(&up, dir.path());
     let browser = Browser::start();
