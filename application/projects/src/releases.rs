@@ -56,7 +56,7 @@ pub async fn compare(history: History<'_>, numbers: &[u64], shows_variables: boo
     Ok(diff::lines(from, to, shows_variables))
 }
 
-/// The objects of a release, and how they differ from those of another one.
+/// A release's objects, and its diff from another release.
 #[derive(Debug, Serialize)]
 pub struct Contents {
     /// The objects, each as `Kind/name`.

@@ -24,7 +24,7 @@ const DEPLOYMENT_ANNOTATIONS: [&str; 7] = [
     "steersman.io/completed-jobs",
 ];
 
-/// Which revision to return to, and how.
+/// Options for undoing a rollout.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct UndoOptions {
     /// The revision, or 0 for the previous one.

@@ -16,7 +16,7 @@ use steersman_domain::{Key, Kind, Object, Pod};
 /// How long a workload must stay unchanged before its pods are checked for closed ports.
 const CLOSED_PORT_DELAY: Duration = Duration::from_secs(2);
 
-/// How to follow a rollout.
+/// Options for following a rollout.
 #[derive(Clone, Copy, Debug)]
 pub struct StatusOptions {
     /// False to print the current state and return.
