@@ -194,8 +194,16 @@ async fn copy(api: ApiClient, requests: Vec<ApiRequest>, prefix: String) -> anyh
             Err(error) if requests.peek().is_some() || has_status(&error, 404) => continue,
             Err(error) => return Err(error.into()),
         };
-        while let Some(line) = lines.next().await? {
-            out::println(format!("{prefix}{}", String::from_utf8_lossy(&line).trim_end_matches('\r')))?;
+        let mut start = prefix.as_str();
+        while let Some(piece) = lines.next_piece().await? {
+            let text = String::from_utf8_lossy(&piece.bytes);
+            if piece.ends_line {
+                out::println(format!("{start}{}", text.trim_end_matches('\r')))?;
+                start = &prefix;
+            } else {
+                out::print_escaped(&format!("{start}{text}"))?;
+                start = "";
+            }
         }
     }
     Ok(())

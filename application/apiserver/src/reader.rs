@@ -71,7 +71,7 @@ impl ServerReader {
 
     /// Returns the text of a pod's log without the values of Secrets that the diagnosis cannot know.
     async fn hidden(&self, pod: &Key, log: &[u8]) -> Option<String> {
-        let mask = self.masks().of_log(pod, None).await.ok()?;
+        let mask = self.masks().of_log(pod, None, &[]).await.ok()?;
         Some(String::from_utf8_lossy(&mask.apply(log)).into_owned())
     }
 

@@ -16,7 +16,7 @@ use bytes::Bytes;
 pub use channels::{ChannelReceiver, ChannelSender};
 pub use deletion::{ObjectAddress, wait_gone};
 pub use discovery::{Discovery, Resource};
-pub use lines::Lines;
+pub use lines::{Lines, Piece};
 pub use objects::{Chunks, ResumingWatch};
 pub use paths::path_of;
 use serde_json::Value;

@@ -77,9 +77,9 @@ async fn read_page(
 pub async fn read_live(api: &ApiClient, request: ApiRequest) -> Result<Vec<u8>> {
     let mut lines = api.lines(request).await?;
     let mut text = Vec::new();
-    while let Some(line) = lines.next().await? {
-        text.extend(line);
-        text.push(b'\n');
+    while let Some(piece) = lines.next_piece().await? {
+        text.extend(piece.bytes);
+        text.extend(piece.ends_line.then_some(b'\n'));
     }
     Ok(text)
 }
@@ -155,7 +155,7 @@ mod tests {
         let api = stub_client(move |_, target| match live_uid {
             _ if target.contains("/logs?") => test_response(200, &json!(list).to_string()),
             _ if target.contains("/logs/") => {
-                test_response(200, &json!(LogPage { text: target.into(), next: None }).to_string())
+                test_response(200, &json!(LogPage { text: target.into(), ..LogPage::default() }).to_string())
             }
             Some(uid) if target.ends_with("/web") => test_response(200, &json!({"metadata": {"uid": uid}}).to_string()),
             Some(_) if target.contains("previous=false") => test_response(400, "waiting to start"),

@@ -27,6 +27,10 @@ pub struct LogOrigin {
     pub owners: Vec<Str>,
     /// The container to read if none is specified.
     pub default_container: Str,
+    /// The passwords that are written in the pod's spec, so that its logs can still be masked once the spec is gone. The
+    /// node stores them apart from the other fields, and passes them on only in [`LogPage::passwords`].
+    #[serde(skip)]
+    pub passwords: Vec<Str>,
 }
 
 impl LogOrigin {
@@ -44,7 +48,7 @@ impl LogOrigin {
                 owners.push(owner("Deployment", deployment));
             }
         }
-        LogOrigin { namespace_uid, pod: pod.metadata.name.clone(), owners, default_container }
+        LogOrigin { namespace_uid, pod: pod.metadata.name.clone(), owners, default_container, passwords: Vec::new() }
     }
 }
 

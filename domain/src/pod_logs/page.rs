@@ -54,6 +54,9 @@ pub struct LogPage {
     /// The start of the next page; `None` at the end of the log.
     #[serde(rename = "continue")]
     pub next: Option<LogPosition>,
+    /// The pod's [passwords](super::LogOrigin::passwords). The server removes them before it responds to a client.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub passwords: Vec<Str>,
 }
 
 impl LogPage {

@@ -173,9 +173,12 @@ async fn print_live(logs: &Logs, api: &Arc<Api>, namespace: &str, pods: &[Value]
 
 async fn copy(api: Arc<Api>, call: ApiRequest, prefix: String) -> anyhow::Result<()> {
     let mut lines = api.lines(call).await?;
-    while let Some(line) = lines.next().await? {
+    let mut start = prefix.as_str();
+    while let Some(piece) = lines.next_piece().await? {
+        let end = if piece.ends_line { "\n" } else { "" };
         // Raw bytes, as the program wrote them.
-        out::print([prefix.as_bytes(), &line, b"\n"].concat())?;
+        out::print([start.as_bytes(), &piece.bytes, end.as_bytes()].concat())?;
+        start = if piece.ends_line { &prefix } else { "" };
     }
     Ok(())
 }

@@ -31,7 +31,7 @@ impl Call<'_> {
             }
         };
         // A forwarded log is hidden here too, since the other server does not know the user.
-        let mask = masks.of_log(&key, None).await?;
+        let mask = masks.of_log(&key, None, &[]).await?;
         let mut response = response.map(|log| hidden::hide(log, mask));
         response.headers_mut().remove(header::CONTENT_LENGTH);
         Ok(response)

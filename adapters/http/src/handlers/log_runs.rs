@@ -93,9 +93,10 @@ impl Call<'_> {
         let uid = query.run.uid.clone();
         let page = self.api().log_page(namespace, query).await?;
         let mut page = page.ok_or_else(|| Failure::new(StatusCode::NOT_FOUND, "NotFound", missing))?;
+        let passwords = std::mem::take(&mut page.passwords);
         if let Some(mut masks) = self.masks()? {
             let key = Key::new(Kind::Pod, namespace, pod);
-            let mask = masks.of_log(&key, Some(uid.0.as_str())).await?;
+            let mask = masks.of_log(&key, Some(uid.0.as_str()), &passwords).await?;
             page.text = mask.apply(&page.text);
         }
         Ok(self.json(StatusCode::OK, &json!(page)))

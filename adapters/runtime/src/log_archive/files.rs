@@ -11,10 +11,12 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use steersman_domain::pod_logs::{KeptRun, LogOrigin, LogPage, LogRun, PageQuery, RunId};
-use steersman_domain::{MicroTime, Time, Uid};
+use steersman_domain::{MicroTime, Str, Time, Uid};
 use steersman_files::{Durability, Replacement};
 
 const RECORD: &str = "run.json";
+/// In the directory of a pod or of a kept run, if the pod has [`LogOrigin::passwords`].
+const PASSWORDS: &str = "log-passwords.json";
 /// The time by which the modification time of a file may precede its last line. File systems use a coarse clock.
 const CLOCK_MARGIN: Duration = Duration::from_secs(1);
 
@@ -41,7 +43,16 @@ pub(super) fn origin(pod: &Path) -> Option<LogOrigin> {
 }
 
 pub(super) fn set_origin(pod: &Path, origin: &LogOrigin) -> io::Result<()> {
+    set_passwords(pod, &origin.passwords)?;
     write_json(&pod.join(layout::ORIGIN), origin)
+}
+
+pub(super) fn passwords(directory: &Path) -> Vec<Str> {
+    read_json(&directory.join(PASSWORDS)).unwrap_or_default()
+}
+
+fn set_passwords(directory: &Path, passwords: &[Str]) -> io::Result<()> {
+    if passwords.is_empty() { Ok(()) } else { write_json(&directory.join(PASSWORDS), &passwords) }
 }
 
 pub(super) fn record(kept: &Path) -> Option<KeptRun> {
@@ -95,16 +106,17 @@ fn first_time(mut file: &File) -> Option<MicroTime> {
 }
 
 /// Gives the log files of a run further names in a new directory, and writes its record.
-pub(super) fn link(source: &Path, target: &Path, kept: &KeptRun) -> io::Result<()> {
-    link_files(source, target, kept).inspect_err(|_| remove(target))
+pub(super) fn link(source: &Path, target: &Path, kept: &KeptRun, passwords: &[Str]) -> io::Result<()> {
+    link_files(source, target, kept, passwords).inspect_err(|_| remove(target))
 }
 
 /// Hard-links a run's log files into a new directory, and then writes the run's record there.
-fn link_files(source: &Path, target: &Path, kept: &KeptRun) -> io::Result<()> {
+fn link_files(source: &Path, target: &Path, kept: &KeptRun, passwords: &[Str]) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(target)?;
     for sequence in log_format::sequences(source)? {
         fs::hard_link(log_format::file(source, sequence), log_format::file(target, sequence))?;
     }
+    set_passwords(target, passwords)?;
     write_json(&target.join(RECORD), kept)
 }
 
@@ -130,7 +142,7 @@ pub(super) fn load(archive: &Path) -> Vec<KeptRun> {
     runs
 }
 
-pub(super) fn read_page(directory: &Path, query: &PageQuery) -> io::Result<LogPage> {
+pub(super) fn read_page(directory: &Path, query: &PageQuery, passwords: Vec<Str>) -> io::Result<LogPage> {
     let format = LineFormat {
         tail: query.tail,
         since: query.since.map(stamp),
@@ -144,10 +156,10 @@ pub(super) fn read_page(directory: &Path, query: &PageQuery) -> io::Result<LogPa
     };
     let mut text = Vec::new();
     while text.len() < LogPage::BYTES {
-        let Step::Text(more) = reader.step()? else { return Ok(LogPage { text, next: None }) };
+        let Step::Text(more) = reader.step()? else { return Ok(LogPage { text, next: None, passwords }) };
         text.extend(more);
     }
-    Ok(LogPage { text, next: Some(reader.position()?) })
+    Ok(LogPage { text, next: Some(reader.position()?), passwords })
 }
 
 /// Formats a time as it appears at the start of a log line.

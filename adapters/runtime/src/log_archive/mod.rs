@@ -81,6 +81,7 @@ impl LogArchive {
             return;
         }
         let Some(origin) = files::origin(pod) else { return };
+        let passwords = files::passwords(pod);
         let now = files::time_of(SystemTime::now());
         self.delete(|runs| {
             for id in ids {
@@ -90,7 +91,7 @@ impl LogArchive {
                     && let Some(run) = files::describe(&source, id, &origin)
                 {
                     let kept = KeptRun { run, kept: now };
-                    match files::link(&source, &target, &kept) {
+                    match files::link(&source, &target, &kept, &passwords) {
                         Ok(()) => runs.push(kept),
                         Err(error) => tracing::warn!(pod = %origin.pod, %error, "failed to archive a container's log"),
                     }
@@ -171,12 +172,14 @@ impl LogArchive {
         let is_kept = || files::record(&kept).is_some_and(|kept| is_allowed(&kept.run.origin));
         if !is_kept() {
             let pod = self.pod_directory(uid).filter(|pod| files::origin(pod).is_some_and(|it| is_allowed(&it)));
-            let page = pod.map(|pod| files::read_page(&layout::attempt_dir(&pod, container, *attempt), query));
+            let page = pod.map(|pod| {
+                files::read_page(&layout::attempt_dir(&pod, container, *attempt), query, files::passwords(&pod))
+            });
             // If the run is kept by now, its runtime may have deleted files during the read.
             if !is_kept() {
                 return page.ok_or(io::ErrorKind::NotFound)?;
             }
         }
-        files::read_page(&kept, query)
+        files::read_page(&kept, query, files::passwords(&kept))
     }
 }

@@ -71,8 +71,8 @@ impl<'a> Masks<'a> {
     }
 
     /// Returns the mask for a pod's log. `uid` names one of the pods that have had the name. The Secrets of a deleted
-    /// pod are not known, so all those of its namespace count.
-    pub async fn of_log(&mut self, key: &Key, uid: Option<&str>) -> Result<LogMask, Failure> {
+    /// pod are not known, so all those of its namespace count. `passwords` are those that the node has stored with the log.
+    pub async fn of_log(&mut self, key: &Key, uid: Option<&str>, passwords: &[Str]) -> Result<LogMask, Failure> {
         let api = self.server.api();
         let stored = api.get_local(key).await.ok();
         let pod = stored.as_ref().and_then(|stored| stored.typed::<Pod>());
@@ -84,7 +84,7 @@ impl<'a> Masks<'a> {
             return Ok(LogMask::default());
         }
         let secrets = self.read(&key.namespace, used.as_ref(), Extent::Unknown).await?;
-        let literals = if pod.is_none() { deleted_literals(api, key).await? } else { Mask::default() };
+        let literals = if pod.is_none() { deleted_literals(api, key, passwords).await? } else { Mask::default() };
         if secrets.is_empty() && literals.is_empty() {
             return Ok(LogMask::default());
         }
@@ -136,14 +136,14 @@ impl<'a> Masks<'a> {
     }
 }
 
-/// Returns the confidential values in the specs of the deleted pods with a name, while the history has them.
-async fn deleted_literals(api: &Api, key: &Key) -> Result<Mask, ApiError> {
+/// Returns the passwords in a deleted pod's spec. If an earlier release started the pod, only the history has them.
+async fn deleted_literals(api: &Api, key: &Key, stored: &[Str]) -> Result<Mask, ApiError> {
     let changes = api.retained_changes(Scope::around(key)).await?;
     let deleted = changes.iter().filter_map(|change| match change {
         Change::Delete { before, .. } if before.key == *key => before.typed::<Pod>(),
         Change::Delete { .. } | Change::Put { .. } => None,
     });
-    Ok(Mask::new(deleted.flat_map(|pod| confidential_variables(&pod.spec))))
+    Ok(Mask::new(deleted.flat_map(|pod| confidential_variables(&pod.spec)).chain(stored.iter().map(Str::as_str))))
 }
 
 /// Returns whether a Secret is among `names`, where `None` selects all Secrets.

@@ -4,7 +4,7 @@ use crate::errors::{Error, Result};
 use crate::ports::ByteStream;
 use futures_util::StreamExt as _;
 
-/// Maximum length of a watch line in bytes: an object of the largest size with its table row.
+/// The most bytes of one line to keep in memory. A watch line has at most an object of the largest size and its table row.
 const MAX_LINE_BYTES: usize = 16 * 1024 * 1024;
 
 /// A response that is read line by line.
@@ -12,6 +12,14 @@ pub struct Lines {
     body: ByteStream,
     buffer: Vec<u8>,
     ended: bool,
+}
+
+/// A line without its line feed, or a part of a very long one.
+#[derive(Debug)]
+pub struct Piece {
+    pub bytes: Vec<u8>,
+    /// False if the line continues in the next piece.
+    pub ends_line: bool,
 }
 
 impl Lines {
@@ -22,29 +30,46 @@ impl Lines {
     /// Returns the next line without its line feed, or `None` at the end. Cancel safe.
     ///
     /// # Errors
-    /// When the connection breaks.
+    /// When the connection breaks, or the line is too long.
     pub async fn next(&mut self) -> Result<Option<Vec<u8>>> {
+        match self.next_piece().await? {
+            Some(Piece { ends_line: false, .. }) => {
+                Err(Error::InvalidResponse(format!("a line of the response is longer than {MAX_LINE_BYTES} bytes")))
+            }
+            piece => Ok(piece.map(|piece| piece.bytes)),
+        }
+    }
+
+    /// Like [`next`](Self::next), for logs, whose lines can have any length.
+    ///
+    /// # Errors
+    /// When the connection breaks.
+    pub async fn next_piece(&mut self) -> Result<Option<Piece>> {
         let mut searched = 0;
         loop {
             if let Some(at) = self.buffer[searched..].iter().position(|byte| *byte == b'\n') {
-                let rest = self.buffer.split_off(searched + at + 1);
-                let mut line = std::mem::replace(&mut self.buffer, rest);
-                line.pop();
-                return Ok(Some(line));
+                let mut bytes = self.take(searched + at + 1);
+                bytes.pop();
+                return Ok(Some(Piece { bytes, ends_line: true }));
             }
             searched = self.buffer.len();
             if self.ended {
-                return Ok((!self.buffer.is_empty()).then(|| std::mem::take(&mut self.buffer)));
+                return Ok((searched > 0).then(|| Piece { bytes: self.take(searched), ends_line: true }));
             }
             if searched > MAX_LINE_BYTES {
-                return Err(Error::InvalidResponse(format!(
-                    "a line of the response is longer than {MAX_LINE_BYTES} bytes"
-                )));
+                // Keeping the last character avoids splitting it, and leaves a piece that ends the line.
+                let last = (searched - 4..searched).rfind(|at| self.buffer[*at] & 0xc0 != 0x80);
+                return Ok(Some(Piece { bytes: self.take(last.unwrap_or(searched - 1)), ends_line: false }));
             }
             match self.body.next().await {
                 None => self.ended = true,
                 Some(data) => self.buffer.extend_from_slice(&data?),
             }
         }
+    }
+
+    fn take(&mut self, count: usize) -> Vec<u8> {
+        let rest = self.buffer.split_off(count);
+        std::mem::replace(&mut self.buffer, rest)
     }
 }

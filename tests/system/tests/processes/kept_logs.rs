@@ -51,6 +51,26 @@ fn wait_for_log(steer: &Kubectl, args: &[&str], expected: &str) {
 }
 
 #[test]
+fn a_password_in_a_deleted_pods_spec_stays_masked_after_the_history_is_gone() {
+    let up = SteerUp::start_with(Options::with(&[&NODE[..], &["--history-retention=1"]].concat()));
+    up.kubectl().ok(&["create", "namespace", "shop"]);
+    let k = up.kubectl().in_namespace("shop");
+    migrate(&k, "near", "echo connecting with --password=hunter2-hunter2; echo retrying hunter2-hunter2");
+    let deleted = k.ok(&["create", "configmap", "later", "--output=jsonpath={.metadata.resourceVersion}"]);
+    k.ok(&["delete", "configmap", "later"]);
+    let past = format!("/api/v1/namespaces/shop/pods?resourceVersion={deleted}&resourceVersionMatch=Exact");
+    let list_past = || k.run(&["get", "--raw", &past]).to_string();
+    until(TIMEOUT, "the deletion leaves the history", || list_past().contains("too old"), list_past);
+    let path = "/apis/steersman.io/v1/namespaces/shop/logs";
+    let runs: Value = serde_json::from_str(&k.wait_for_output(TIMEOUT, &["get", "--raw", path], &["migrate"])).unwrap();
+    let [pod, uid] = ["pod", "uid"].map(|field| runs["runs"][0][field].as_str().unwrap());
+    let page = k.ok(&["get", "--raw", &format!("{path}/{pod}?node=near&uid={uid}&container=app&attempt=0")]);
+    assert!(!format!("{runs} {page}").contains("hunter2"), "only the encoded text has it: {runs} {page}");
+    let masked = "connecting with --password=***\nretrying ***\n";
+    wait_for_log(&steer(up.kubeconfig()), &["logs", pod, "--hide-secrets"], masked);
+}
+
+#[test]
 fn a_grant_reads_the_crash_of_a_replaced_pod_on_another_node() {
     let (up, k) = start_shop();
     let far = Agent::join(&up, "far");

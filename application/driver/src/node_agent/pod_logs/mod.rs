@@ -10,6 +10,7 @@ use crate::spawner::SpawnHandle;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
+use steersman_application::hiding::confidential_variables;
 use steersman_domain::pod_logs::{LogOrigin, LogRun, NodeLogs};
 use steersman_domain::ports::{PodStream, RuntimeError};
 use steersman_domain::{Key, Kind, Pod, Resource as _, Str};
@@ -80,7 +81,8 @@ impl PodLogs {
         if client.get(&pod.key()).await?.object.meta().uid != *uid {
             return Err(ApiError::NotFound(pod.key()));
         }
-        let origin = LogOrigin::of(pod, namespace.object.meta().uid.clone(), main_container(pod));
+        let mut origin = LogOrigin::of(pod, namespace.object.meta().uid.clone(), main_container(pod));
+        origin.passwords = confidential_variables(&pod.spec).map(Into::into).collect();
         store.set_origin(uid, origin).await.map_err(|error| ApiError::Unavailable(error.to_string()))
     }
 

@@ -19,7 +19,7 @@ fn server() -> ApiClient {
     stub_client(|_, target| {
         if let Some((_, lines)) = LOGS.iter().find(|(pod, _)| target.contains(&format!("/logs/{pod}?"))) {
             let text = String::from_iter(lines.iter().map(|(time, text)| format!("{} {text}\n", second(*time))));
-            return test_response(200, &json!(LogPage { text: text.into(), next: None }).to_string());
+            return test_response(200, &json!(LogPage { text: text.into(), ..LogPage::default() }).to_string());
         }
         let run = |pod: &str| LogRun {
             id: RunId { uid: pod.into(), container: "app".into(), attempt: 0 },
