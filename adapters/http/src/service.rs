@@ -35,6 +35,7 @@ use steersman_domain::meter::{Meters, MetricsSnapshot};
 use steersman_domain::ports::{ClusterAdmin, Membership, Messenger, Meter as _};
 use steersman_domain::{Str, Time};
 use steersman_driver::api::Api;
+use steersman_driver::backups::BackupError;
 use steersman_driver::spawner::Task;
 use steersman_driver::supervision::Supervisor;
 use steersman_notifications::Monitor;
@@ -68,8 +69,8 @@ pub trait BackupRequests: Send + Sync {
     /// Returns the repository's address.
     fn location(&self) -> String;
 
-    /// Lists the backups, oldest first, or says why that failed.
-    async fn list(&self) -> Result<Vec<RepositoryBackup>, String>;
+    /// Lists the backups, oldest first.
+    async fn list(&self) -> Result<Vec<RepositoryBackup>, BackupError>;
 }
 
 /// The folder to which a server writes its backups.

@@ -56,7 +56,10 @@ impl Call<'_> {
         let mut stores = Vec::new();
         if let Some(repository) = self.service.backups() {
             let listed = tokio::time::timeout(REPOSITORY_TIMEOUT, repository.list()).await;
-            let listed = listed.unwrap_or_else(|_| Err("the repository did not respond in time".to_owned()));
+            let listed = match listed {
+                Ok(listed) => listed.map_err(|error| error.to_string()),
+                Err(_) => Err("the repository did not respond in time".to_owned()),
+            };
             stores.push(StoreListing::new(repository.location(), None, listed));
         }
         if let Some(folder) = self.service.backup_folder() {

@@ -25,6 +25,11 @@ pub trait Source: Send + Sync {
     /// Returns the node that has a volume now.
     async fn node_of(&self, volume: &PersistentVolume) -> Result<Str, ApiError>;
 
+    /// Returns whether a volume is gone, or its files are being removed.
+    async fn is_deleted(&self, volume: &PersistentVolume) -> bool {
+        matches!(self.node_of(volume).await, Err(ApiError::NotFound(_)))
+    }
+
     /// Sends a command to a node. Returns `None` if the cluster is stopped.
     async fn command(&self, node: &str, command: &FilesCommand) -> Result<Option<PodStream>, ApiError>;
 
@@ -43,6 +48,11 @@ impl Source for Server {
         let key = volume.key();
         let present = self.find::<PersistentVolume>(&key).await?.ok_or(ApiError::NotFound(key))?;
         Ok(present.made_by().cloned().unwrap_or_default())
+    }
+
+    async fn is_deleted(&self, volume: &PersistentVolume) -> bool {
+        let is_going = |it: &PersistentVolume| it.status.phase == "Released" && it.spec.reclaim_policy == "Delete";
+        self.find::<PersistentVolume>(&volume.key()).await.is_ok_and(|present| present.is_none_or(|it| is_going(&it)))
     }
 
     async fn command(&self, node: &str, command: &FilesCommand) -> Result<Option<PodStream>, ApiError> {

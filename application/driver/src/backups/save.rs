@@ -11,7 +11,6 @@ use steersman_application::backups::contents::{Contents, Item, Unsupported};
 use steersman_application::backups::health::first_of;
 use steersman_application::backups::selection;
 use steersman_application::claims::last_backup::{BackupPlace, LastBackup};
-use steersman_application::client::ApiError;
 use steersman_domain::backups::{
     BackupRetention, BackupStore, CopyContent, Inventory, Report, RepositoryBackup, StoreFailure, VolumeCopy,
 };
@@ -220,16 +219,20 @@ impl<'a> Save<'a> {
             backup.clone_into(&mut copy.backup);
             return Outcome::Copied(copy);
         }
+        let Some(volume) = item.volume() else { return Outcome::Failed(cause) };
         // A store that shares copies falls back on the previous copy, which it does only for a gap.
-        if let Some(volume) = item.volume()
-            && !self.store.shares_copies()
-        {
-            if volume.metadata.annotations.contains_key(RESTORING) {
-                return Outcome::LeftOut("it is being restored from another backup");
-            }
-            if matches!(self.source.node_of(volume).await, Err(ApiError::NotFound(_))) {
+        if volume.metadata.annotations.contains_key(RESTORING) && !self.store.shares_copies() {
+            return Outcome::LeftOut("it is being restored from another backup");
+        }
+        if self.source.is_deleted(volume).await {
+            // The backup's objects still include the claim, so restoring them needs its files.
+            let Some(copy) = self.earlier_copy(item) else {
                 return Outcome::LeftOut("it was deleted during the backup");
-            }
+            };
+            let title = item.title();
+            self.report
+                .warn(format!("{title} was deleted during the backup, which reuses its files from {}", copy.backup));
+            return Outcome::Copied(copy.clone());
         }
         Outcome::Failed(cause)
     }

@@ -13,6 +13,7 @@ use steersman_domain::backups::{Report, RepositoryBackup};
 use steersman_domain::ports::{
     ClusterAdmin, ClusterAdminError, Consensus, Meter, Page, SavedSecrets, SavedState, Task,
 };
+use steersman_driver::backups::BackupError;
 use steersman_driver::backups::{Filler, RepositoryService, RepositorySettings, SavedStates, StateWithObjects, Stores};
 use steersman_http::{ApiService, BackupRequests};
 use steersman_store::StateFile;
@@ -148,10 +149,9 @@ impl BackupRequests for Requests {
         self.address.clone()
     }
 
-    async fn list(&self) -> Result<Vec<RepositoryBackup>, String> {
+    async fn list(&self) -> Result<Vec<RepositoryBackup>, BackupError> {
         let (unread_progress, _) = unbounded_channel();
-        let listed = self.service.perform(RepositoryRequest::List, Arc::new(Response(unread_progress))).await;
-        listed.map_err(|error| error.to_string())
+        self.service.perform(RepositoryRequest::List, Arc::new(Response(unread_progress))).await
     }
 }
 
