@@ -6,12 +6,15 @@
 //! The changes of a failed transaction are rolled back at once or after the next write, then at
 //! intervals, and when the cluster stops.
 
+mod error;
+
 use super::calls::{CallError, Repositories, port_of};
 use super::content::Content;
 use super::failures::{Failure, Failures, SLOW_CALL, Subject};
 use super::turns::{Turn, Turns};
 use crate::memory::CurrentState;
 use async_trait::async_trait;
+use error::{WriteError, describe};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use std::collections::BTreeSet;
@@ -39,43 +42,6 @@ fn repository_ops(txn: &Txn) -> impl Iterator<Item = &Op> {
 /// Returns the objects that transactions write, and their workloads.
 fn subjects(txns: &[Txn]) -> Vec<Subject> {
     txns.iter().flat_map(repository_ops).flat_map(|op| [Subject::Object(op.key().clone()), Subject::of(op)]).collect()
-}
-
-/// The reason why transactions were not applied.
-enum WriteError {
-    Store(StoreError),
-    Call {
-        key: Key,
-        error: CallError,
-        /// True if the call was slow and no other call got a response meanwhile, so the next one may hang too.
-        is_stalled: bool,
-    },
-}
-
-impl From<StoreError> for WriteError {
-    fn from(error: StoreError) -> Self {
-        WriteError::Store(error)
-    }
-}
-
-impl From<WriteError> for StoreError {
-    fn from(error: WriteError) -> Self {
-        match error {
-            WriteError::Store(error) => error,
-            WriteError::Call { key, error, .. } => StoreError::Unavailable(describe(&key, &error)),
-        }
-    }
-}
-
-fn describe(key: &Key, error: &CallError) -> String {
-    let mut message = format!("cannot write {key} to the {}, which {error}", port_of(key.kind));
-    if error.is_conflict() {
-        message.push_str(
-            ". A running cluster must be the repository's only writer: restart the cluster to pick up the other \
-                 change",
-        );
-    }
-    message
 }
 
 /// Selects the changes to revert after failed writes.
