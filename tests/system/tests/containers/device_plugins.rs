@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use std::convert::Infallible;
 use std::fs::{self, File};
 use std::os::fd::AsRawFd as _;
+use std::sync::{Arc, Mutex};
 use steersman_network::grpc::{self, framed};
 use steersman_tests::process::Signal;
 use steersman_tests::steer::{Options, SteerUp};
@@ -35,6 +36,7 @@ fn pair(number: u8, first: &str, second: &str) -> Vec<u8> {
 fn respond(method: &str, request: &[u8]) -> Vec<u8> {
     match method {
         "ListAndWatch" => [pair(1, "a", "Healthy"), pair(1, "b", "Healthy"), pair(1, "c", "Unhealthy")].concat(),
+        "GetDevicePluginOptions" => vec![1 << 3, 1],
         "Allocate" => {
             // The request ends with the ID of its only device.
             let id = str::from_utf8(&request[request.len() - 1..]).unwrap();
@@ -45,20 +47,27 @@ fn respond(method: &str, request: &[u8]) -> Vec<u8> {
     }
 }
 
-async fn serve(listener: UnixListener) {
+/// The methods that the node has called.
+type Calls = Arc<Mutex<Vec<String>>>;
+
+async fn serve(listener: UnixListener, calls: Calls) {
     loop {
         let (stream, _) = listener.accept().await.unwrap();
-        let service = service_fn(|request: Request<Incoming>| async move {
+        let calls = calls.clone();
+        let service = service_fn(move |request: Request<Incoming>| {
             let method = request.uri().path().rsplit('/').next().unwrap().to_owned();
-            let body = request.into_body().collect().await.unwrap().to_bytes();
-            let response = Full::new(framed(&respond(&method, &body[5..])));
-            let trailers = async move {
-                if method == "ListAndWatch" {
-                    std::future::pending::<()>().await;
-                }
-                Some(Ok(HeaderMap::from_iter([("grpc-status".parse().unwrap(), HeaderValue::from_static("0"))])))
-            };
-            Ok::<_, Infallible>(Response::new(response.with_trailers(trailers)))
+            calls.lock().unwrap().push(method.clone());
+            async move {
+                let body = request.into_body().collect().await.unwrap().to_bytes();
+                let response = Full::new(framed(&respond(&method, &body[5..])));
+                let trailers = async move {
+                    if method == "ListAndWatch" {
+                        std::future::pending::<()>().await;
+                    }
+                    Some(Ok(HeaderMap::from_iter([("grpc-status".parse().unwrap(), HeaderValue::from_static("0"))])))
+                };
+                Ok::<_, Infallible>(Response::new(response.with_trailers(trailers)))
+            }
         });
         let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
         tokio::spawn(server.serve_connection(TokioIo::new(stream), service));
@@ -66,7 +75,7 @@ async fn serve(listener: UnixListener) {
 }
 
 /// Runs the plugin until the returned runtime is dropped.
-fn start_plugin(up: &SteerUp) -> Runtime {
+fn start_plugin(up: &SteerUp, calls: &Calls) -> Runtime {
     let node = fs::read_dir(up.data().path().join("nodes")).unwrap().next().unwrap().unwrap().path();
     let directory = File::open(node.join("kubelet/device-plugins")).unwrap();
     let socket = |name: &str| format!("/proc/self/fd/{}/{name}", directory.as_raw_fd());
@@ -74,7 +83,7 @@ fn start_plugin(up: &SteerUp) -> Runtime {
     let kubelet = eventually(TIMEOUT, "the node listens", || {
         runtime.block_on(UnixStream::connect(socket("kubelet.sock"))).map_err(|error| error.to_string())
     });
-    runtime.spawn(serve(runtime.block_on(async { UnixListener::bind(socket(SOCKET)) }).unwrap()));
+    runtime.spawn(serve(runtime.block_on(async { UnixListener::bind(socket(SOCKET)) }).unwrap(), calls.clone()));
     let request = [field(1, "v1beta1"), field(2, SOCKET), field(3, RESOURCE)].concat();
     runtime.block_on(grpc::call(kubelet, "http://localhost/v1beta1.Registration/Register", &request)).unwrap();
     runtime
@@ -93,7 +102,7 @@ fn wait_for_allocatable(up: &SteerUp, amount: &str) {
 #[ignore = "needs root"]
 fn containers_get_the_devices_of_a_plugin_and_keep_them_when_the_node_restarts() {
     let (mut up, k) = cluster();
-    let plugin = start_plugin(&up);
+    let plugin = start_plugin(&up, &Calls::default());
     wait_for_allocatable(&up, "2");
     start(&k, &[requesting("first")]);
     assert_eq!(shell(&k, "first", "echo $STICK $MODE; head -c 4 /dev/stick | wc -c"), "a pod\n4");
@@ -108,7 +117,30 @@ fn containers_get_the_devices_of_a_plugin_and_keep_them_when_the_node_restarts()
     wait_for_status(&k, "second", |status| status.to_string().contains(RESOURCE));
     k.wait_for_output(TIMEOUT, &["describe", "node", &node], &["its device plugin is not connected"]);
 
-    let _plugin = start_plugin(&up);
+    let _plugin = start_plugin(&up, &Calls::default());
     wait_until_ready(&k, "second");
     assert_eq!(["first", "second"].map(|name| shell(&k, name, "echo $STICK")), ["a", "b"]);
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_restarted_container_keeps_its_allocation_and_only_repeats_the_pre_start_call() {
+    let (up, k) = cluster();
+    let calls = Calls::default();
+    let _plugin = start_plugin(&up, &calls);
+    wait_for_allocatable(&up, "2");
+    let mut restarting = requesting("restarting");
+    restarting["spec"]["restartPolicy"] = "Always".into();
+    restarting["spec"]["volumes"] = json!([{"name": "state", "emptyDir": {}}]);
+    let container = &mut restarting["spec"]["containers"][0];
+    container["volumeMounts"] = json!([{"name": "state", "mountPath": "/state"}]);
+    container["command"] = json!(["sh", "-c", "mkdir /state/ran && exit 1; exec sleep 600"]);
+    apply(&k, &[restarting]);
+    wait_for_status(&k, "restarting", |status| {
+        let container = &status["containerStatuses"][0];
+        container["restartCount"] == 1 && container["state"]["running"].is_object()
+    });
+    assert_eq!(shell(&k, "restarting", "echo $STICK; head -c 4 /dev/stick | wc -c"), "a\n4");
+    let count = |method: &str| calls.lock().unwrap().iter().filter(|called| *called == method).count();
+    assert_eq!(["Allocate", "PreStartContainer"].map(count), [1, 2]);
 }

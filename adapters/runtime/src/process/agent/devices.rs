@@ -6,7 +6,7 @@ use super::conditions::condition;
 use super::pod::Pod;
 use super::{Inner, ProcessRuntime};
 use crate::layout;
-use crate::process::devices::{DeviceError, Edits, Inventory, SeenFile, Share, choose};
+use crate::process::devices::{Allocation, DeviceError, Edits, Inventory, SeenFile, Share, choose};
 use crate::process::record;
 use crate::process::user_namespace::is_in_user_namespace;
 use crate::process::wire::Launch;
@@ -21,7 +21,7 @@ use steersman_domain::{Condition, Str};
 const GRACE: Duration = Duration::from_secs(3);
 
 /// An entry of `devices.json`: the devices of the latest attempt of a container.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Assignment {
     container: Str,
     attempt: u32,
@@ -29,6 +29,9 @@ struct Assignment {
     is_init: bool,
     shares: Vec<Share>,
     files: Vec<SeenFile>,
+    /// The plugins' responses for these shares, by resource.
+    #[serde(default)]
+    allocations: BTreeMap<Str, Allocation>,
 }
 
 fn read(pod: &Pod) -> Result<Vec<Assignment>, DeviceError> {
@@ -36,6 +39,27 @@ fn read(pod: &Pod) -> Result<Vec<Assignment>, DeviceError> {
 }
 
 impl Assignment {
+    /// Returns the sorted IDs of the devices that belong to plugins, by resource.
+    fn plugin_ids(&self) -> BTreeMap<&Str, Vec<String>> {
+        let mut by_resource = BTreeMap::<&Str, Vec<String>>::new();
+        for share in &self.shares {
+            if let Some(id) = share.plugin_id() {
+                by_resource.entry(&share.resource).or_default().push(id.to_owned());
+            }
+        }
+        by_resource.values_mut().for_each(|ids| ids.sort_unstable());
+        by_resource
+    }
+
+    /// Takes over the responses of an earlier attempt, for each resource whose devices are the same.
+    fn inherit_allocations(&mut self, earlier: &Assignment) {
+        let before = earlier.plugin_ids();
+        let now = self.plugin_ids();
+        let mut allocations = earlier.allocations.clone();
+        allocations.retain(|resource, _| before.get(resource) == now.get(resource));
+        self.allocations = allocations;
+    }
+
     fn is_running(&self, pod: &Pod) -> bool {
         pod.container(&self.container).is_some_and(|state| state.attempt == self.attempt && state.exit.is_none())
     }
@@ -93,8 +117,8 @@ pub(super) async fn add(
         let requests = requests.to_vec();
         move || assign(&inner, &pod, &requests, assignment)
     });
-    let (mut edits, shares) = assigned.await.map_err(|error| RuntimeError::Unavailable(error.to_string()))??;
-    let mut of_plugins = allocate(inner, &shares).await?;
+    let (mut edits, assignment) = assigned.await.map_err(|error| RuntimeError::Unavailable(error.to_string()))??;
+    let mut of_plugins = allocate(inner, pod, &assignment).await?;
     // As in Kubernetes, a plugin's variables override those of the image, but not those of the pod.
     of_plugins.yield_to(own_env);
     edits.merge(of_plugins);
@@ -112,15 +136,19 @@ pub(super) async fn add(
 }
 
 /// Returns the edits of the shares that belong to device plugins.
-async fn allocate(inner: &Inner, shares: &[Share]) -> Result<Edits, DeviceError> {
+async fn allocate(inner: &Arc<Inner>, pod: &Arc<Pod>, assignment: &Assignment) -> Result<Edits, DeviceError> {
     let mut edits = Edits::default();
     let Some(plugins) = &inner.plugins else { return Ok(edits) };
-    let mut by_resource = BTreeMap::<&Str, Vec<String>>::new();
-    for share in shares.iter().filter(|share| plugins.has(&share.resource)) {
-        by_resource.entry(&share.resource).or_default().extend(share.plugin_id().map(str::to_owned));
-    }
-    for (resource, ids) in by_resource {
-        edits.merge(plugins.allocate(resource, ids).await?);
+    for (resource, ids) in assignment.plugin_ids() {
+        let allocation = match assignment.allocations.get(resource) {
+            Some(stored) => stored.clone(),
+            None => {
+                let allocation = plugins.allocate(resource, &ids).await?;
+                store_allocation(inner, pod, &assignment.container, resource, &allocation).await?;
+                allocation
+            }
+        };
+        edits.merge(plugins.prepare(resource, ids, allocation).await?);
     }
     let linking = tokio::task::spawn_blocking(move || {
         edits.link_libraries();
@@ -129,21 +157,43 @@ async fn allocate(inner: &Inner, shares: &[Share]) -> Result<Edits, DeviceError>
     linking.await.map_err(|error| DeviceError::Record(error.into()))
 }
 
-/// Fills an assignment and records it. Returns its shares, and the edits of those that need no plugin. Blocks.
+async fn store_allocation(
+    inner: &Arc<Inner>,
+    pod: &Arc<Pod>,
+    container: &Str,
+    resource: &Str,
+    allocation: &Allocation,
+) -> Result<(), DeviceError> {
+    let inner = inner.clone();
+    let pod = pod.clone();
+    let container = container.clone();
+    let entry = (resource.clone(), allocation.clone());
+    let storing = tokio::task::spawn_blocking(move || {
+        let _only_one = inner.assigning.lock();
+        let mut of_pod = read(&pod)?;
+        if let Some(assignment) = of_pod.iter_mut().find(|assignment| assignment.container == container) {
+            assignment.allocations.extend([entry]);
+        }
+        record::write_json(&pod.dir.join(layout::DEVICES), &of_pod, true).map_err(DeviceError::Record)
+    });
+    storing.await.map_err(|error| DeviceError::Record(error.into()))?
+}
+
+/// Fills an assignment and records it. Returns it with the edits of the shares that need no plugin. Blocks.
 fn assign(
     inner: &Inner,
     pod: &Pod,
     requests: &[(Str, i64)],
     mut assignment: Assignment,
-) -> Result<(Edits, Vec<Share>), DeviceError> {
+) -> Result<(Edits, Assignment), DeviceError> {
     let _only_one = inner.assigning.lock();
     let mut inventory = Inventory::read(&inner.node.devices);
     if let Some(plugins) = &inner.plugins {
         plugins.add_to(&mut inventory);
     }
     let mut of_pod = read(pod)?;
-    let earlier = of_pod.extract_if(.., |other| other.container == assignment.container);
-    let before: Vec<Share> = earlier.flat_map(|earlier| earlier.shares).collect();
+    let earlier = of_pod.extract_if(.., |other| other.container == assignment.container).next().unwrap_or_default();
+    let before = &earlier.shares;
     if let Some(share) = before.iter().find(|share| !inventory.amounts.contains_key(&share.resource)) {
         return Err(DeviceError::Withdrawn(share.resource.clone()));
     }
@@ -156,21 +206,21 @@ fn assign(
     let mut taken = shares_of_other_pods(inner, pod)?;
     taken.extend(of_pod.iter().flat_map(|other| other.shares.iter().cloned()));
     for (resource, amount) in offered {
-        let shares = choose(&inventory.offers, resource, *amount, &taken, &before);
+        let shares = choose(&inventory.offers, resource, *amount, &taken, before);
         let shares = shares.ok_or_else(|| DeviceError::NoneFree { resource: resource.clone(), amount: *amount })?;
         taken.extend(shares.iter().cloned());
         assignment.shares.extend(shares);
     }
     let mut edits = Edits::default();
-    for share in &assignment.shares {
+    for share in assignment.shares.iter().filter(|share| share.plugin_id().is_none()) {
         edits.merge(inventory.edits(&share.resource, &share.device).cloned().unwrap_or_default());
     }
     edits.link_libraries();
     assignment.files.clone_from(&edits.seen);
-    let shares = assignment.shares.clone();
-    of_pod.push(assignment);
+    assignment.inherit_allocations(&earlier);
+    of_pod.push(assignment.clone());
     record::write_json(&pod.dir.join(layout::DEVICES), &of_pod, true).map_err(DeviceError::Record)?;
-    Ok((edits, shares))
+    Ok((edits, assignment))
 }
 
 fn shares_of_other_pods(inner: &Inner, pod: &Pod) -> Result<Vec<Share>, DeviceError> {

@@ -19,5 +19,5 @@ pub(super) use edits::Edits;
 pub(super) use error::DeviceError;
 pub(super) use files::SeenFile;
 pub(super) use inventory::Inventory;
-pub(super) use plugins::Plugins;
+pub(super) use plugins::{Allocation, Plugins};
 pub(super) use shares::{Share, choose};

@@ -2,6 +2,7 @@
 
 use super::inventory::Offer;
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, VecDeque};
 use steersman_domain::Str;
 
 /// A whole device. Shares are fractions of it, so that resources with different counts can offer the same device.
@@ -33,22 +34,33 @@ pub(in crate::process) fn choose(
     taken: &[Share],
     before: &[Share],
 ) -> Option<Vec<Share>> {
-    let mut candidates: Vec<&Offer> = offers.iter().filter(|offer| offer.resource == resource).collect();
+    let taken = loads(taken);
+    let before = loads(before);
+    let load = |offer: &Offer| taken.get(offer.device.as_str()).copied().unwrap_or(0);
+    let fits = |offer: &Offer, amount: i64| load(offer) + part(offer, amount) <= WHOLE;
+    // Without the full devices, the search below usually ends at the first candidate. A plugin can offer 100,000.
+    let mut candidates: Vec<&Offer> =
+        offers.iter().filter(|offer| offer.resource == resource && fits(offer, 1)).collect();
     // The sort is stable, so equal devices are used in the order of the settings.
-    candidates.sort_by_cached_key(|offer| (load(offer, before) == 0, -load(offer, taken)));
+    candidates.sort_by_cached_key(|offer| (!before.contains_key(offer.device.as_str()), -load(offer)));
+    let mut candidates = VecDeque::from(candidates);
     let mut shares = Vec::new();
     let mut left = amount;
     while left > 0 {
-        let position = candidates.iter().position(|offer| load(offer, taken) + part(offer, left) <= WHOLE)?;
-        let offer = candidates.remove(position);
+        let offer = candidates.remove(candidates.iter().position(|offer| fits(offer, left))?)?;
         shares.push(Share { resource: resource.into(), device: offer.device.clone(), millionths: part(offer, left) });
         left -= i64::from(offer.count);
     }
     Some(shares)
 }
 
-fn load(offer: &Offer, shares: &[Share]) -> i64 {
-    shares.iter().filter(|share| share.device == offer.device).map(|share| share.millionths).sum()
+/// Returns the part of each device that some shares take.
+fn loads(shares: &[Share]) -> BTreeMap<&str, i64> {
+    let mut loads = BTreeMap::new();
+    for share in shares {
+        *loads.entry(share.device.as_str()).or_default() += share.millionths;
+    }
+    loads
 }
 
 /// Returns the part of a device that an amount takes.
@@ -101,6 +113,16 @@ mod tests {
     fn a_share_lies_on_the_fullest_device_where_it_fits() {
         assert_eq!(serve(&[("milli", 600), ("milli", 400), ("gpu", 1)]), ["0", "0", "1"]);
         assert_eq!(serve(&[("milli", 600), ("milli", 700), ("milli", 500), ("milli", 300)]), ["0", "1", "", "1"]);
+    }
+
+    #[test]
+    fn containers_get_distinct_devices_from_a_plugin_that_offers_80_000() {
+        let offer =
+            |id: u32| Offer { resource: "memory".into(), count: 1, device: id.to_string(), edits: Edits::default() };
+        let offers: Vec<Offer> = (0..80_000).map(offer).collect();
+        let first = choose(&offers, "memory", 8000, &[], &[]).unwrap();
+        let second = choose(&offers, "memory", 8000, &first, &[]).unwrap();
+        assert_eq!(loads(&[first, second].concat()).len(), 16_000);
     }
 
     #[test]

@@ -27,6 +27,7 @@ use steersman_domain::Str;
 use steersman_network::grpc::{self, GrpcError};
 use tokio::net::UnixListener;
 use tokio::task::{AbortHandle, JoinSet};
+pub(in crate::process) use wire::Allocation;
 
 const VERSION: &str = "v1beta1";
 const SOCKET: &str = "kubelet.sock";
@@ -183,24 +184,36 @@ impl Plugins {
         }
     }
 
-    pub(in crate::process) fn has(&self, resource: &str) -> bool {
-        self.state.lock().resources.contains_key(resource)
+    fn connection(&self, resource: &Str) -> Result<Connection, DeviceError> {
+        match self.state.lock().resources.get(resource).map(|resource| &resource.status) {
+            Some(Status::Connected(connection)) => Ok(connection.clone()),
+            _ => Err(DeviceError::Plugin { resource: resource.clone(), reason: "it is not connected".into() }),
+        }
     }
 
-    /// Asks a resource's plugin to prepare devices for a container.
-    pub(in crate::process) async fn allocate(&self, resource: &Str, ids: Vec<String>) -> Result<Edits, DeviceError> {
+    /// Asks a resource's plugin what a container needs in order to use some devices. Call it once per container, because
+    /// some plugins fail if they are asked again.
+    pub(in crate::process) async fn allocate(&self, resource: &Str, ids: &[String]) -> Result<Allocation, DeviceError> {
         let failed = |reason: String| DeviceError::Plugin { resource: resource.clone(), reason };
-        let connection = match self.state.lock().resources.get(resource).map(|resource| &resource.status) {
-            Some(Status::Connected(connection)) => connection.clone(),
-            _ => return Err(failed("it is not connected".into())),
-        };
-        let devices = wire::DeviceIds { ids };
-        let request = wire::AllocateRequest { containers: vec![devices.clone()] };
-        let response: wire::AllocateResponse = call(&connection.socket, "Allocate", &request).await.map_err(failed)?;
-        let allocation =
-            response.containers.into_iter().next().ok_or_else(|| failed("its response is empty".into()))?;
+        let request = wire::AllocateRequest { containers: vec![wire::DeviceIds { ids: ids.to_vec() }] };
+        let socket = self.connection(resource)?.socket;
+        let response: wire::AllocateResponse = call(&socket, "Allocate", &request).await.map_err(failed)?;
+        response.containers.into_iter().next().ok_or_else(|| failed("its response is empty".into()))
+    }
+
+    /// Lets the plugin prepare allocated devices for a start or restart, and returns the container's edits.
+    pub(in crate::process) async fn prepare(
+        &self,
+        resource: &Str,
+        ids: Vec<String>,
+        allocation: Allocation,
+    ) -> Result<Edits, DeviceError> {
+        let failed = |reason: String| DeviceError::Plugin { resource: resource.clone(), reason };
+        let connection = self.connection(resource)?;
         if connection.needs_pre_start {
-            call::<wire::Empty>(&connection.socket, "PreStartContainer", &devices).await.map_err(failed)?;
+            call::<wire::Empty>(&connection.socket, "PreStartContainer", &wire::DeviceIds { ids })
+                .await
+                .map_err(failed)?;
         }
         let kubelet = KubeletDirectory::open(&self.node_dir).map_err(DeviceError::Record)?;
         let converted = tokio::task::spawn_blocking(move || allocation::edits(allocation, &kubelet)).await;

@@ -2,6 +2,7 @@
 //! `deviceplugin/v1beta1` in Kubernetes.
 
 use prost::Message;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 #[derive(Clone, PartialEq, Message)]
@@ -57,9 +58,9 @@ pub(super) struct AllocateResponse {
     pub(super) containers: Vec<Allocation>,
 }
 
-/// `ContainerAllocateResponse`.
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct Allocation {
+/// `ContainerAllocateResponse`. It is stored with the container's assignment, so its field names must stay.
+#[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
+pub(in crate::process) struct Allocation {
     #[prost(btree_map = "string, string", tag = "1")]
     pub(super) envs: BTreeMap<String, String>,
     #[prost(message, repeated, tag = "2")]
@@ -72,7 +73,7 @@ pub(super) struct Allocation {
     pub(super) cdi_devices: Vec<CdiDevice>,
 }
 
-#[derive(Clone, PartialEq, Message)]
+#[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
 pub(super) struct Mount {
     #[prost(string, tag = "1")]
     pub(super) container_path: String,
@@ -82,7 +83,7 @@ pub(super) struct Mount {
     pub(super) read_only: bool,
 }
 
-#[derive(Clone, PartialEq, Message)]
+#[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
 pub(super) struct DeviceSpec {
     #[prost(string, tag = "1")]
     pub(super) container_path: String,
@@ -92,7 +93,7 @@ pub(super) struct DeviceSpec {
     pub(super) permissions: String,
 }
 
-#[derive(Clone, PartialEq, Message)]
+#[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
 pub(super) struct CdiDevice {
     /// For example, `nvidia.com/gpu=0`.
     #[prost(string, tag = "1")]
