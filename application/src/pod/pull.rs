@@ -3,7 +3,7 @@
 
 use super::observation::Block;
 use std::time::Duration;
-use steersman_domain::ports::{Image, ImageError};
+use steersman_domain::ports::{Image, ImageError, RegistryCredential};
 use steersman_domain::sent_images::owner;
 use steersman_domain::{Backoff, Container, ImageReference, ImageVolumeSource, PullPolicy, Str};
 
@@ -47,6 +47,8 @@ pub struct PullFailures {
     failed_copy: Option<Str>,
     /// The number of lookups after which the container had to wait on.
     lookups: u32,
+    /// The credentials from the pod's pull secrets at the last failure.
+    credentials: Vec<RegistryCredential>,
 }
 
 impl PullFailures {
@@ -84,6 +86,23 @@ impl PullFailures {
     /// Records the ID of the image that another node offered at the last failure.
     pub fn set_failed_copy(&mut self, id: Option<Str>) {
         self.failed_copy = id;
+    }
+
+    /// Records the credentials that the failed pull has tried.
+    pub fn set_credentials(&mut self, credentials: Vec<RegistryCredential>) {
+        self.credentials = credentials;
+    }
+
+    /// Returns whether a waiting container should read its pull secrets again.
+    pub fn is_credential_check_due(&self, now: Duration) -> bool {
+        now < self.retry_at && self.is_search_due()
+    }
+
+    /// Ends the wait if some credentials are new. Both a refusal and a rate limit apply only to the ones that were tried.
+    pub fn offer_credentials(&mut self, credentials: &[RegistryCredential]) {
+        if credentials.iter().any(|credential| !self.credentials.contains(credential)) {
+            self.retry_at = Duration::ZERO;
+        }
     }
 
     /// Records a lookup after which the container waits on.
@@ -190,6 +209,19 @@ mod tests {
         let error = ImageError::Throttled { message: "slow down".into(), retry_after: Duration::from_secs(700) };
         failures.record(&image(), &error, false, Duration::ZERO);
         assert_eq!(delay(&failures), Some(700));
+    }
+
+    #[test]
+    fn only_new_credentials_end_the_wait() {
+        let credential = |password: &str| RegistryCredential { username: "a".into(), password: password.into() };
+        let mut failures = PullFailures::default();
+        failures.set_credentials(vec![credential("old")]);
+        let error = ImageError::Throttled { message: "slow down".into(), retry_after: Duration::from_secs(700) };
+        failures.record(&image(), &error, false, Duration::ZERO);
+        for (offered, expected) in [(vec![], 700), (vec![credential("old")], 700), (vec![credential("new")], 0)] {
+            failures.offer_credentials(&offered);
+            assert_eq!(delay(&failures), Some(expected));
+        }
     }
 
     #[test]

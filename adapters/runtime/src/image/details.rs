@@ -1,5 +1,6 @@
 //! The `HEALTHCHECK`, the ports and the volumes of an image. The check is Docker's addition to the OCI specification.
 
+use super::any_case::AnyCase;
 use super::manifest::RunConfig;
 use serde::Deserialize;
 use std::time::Duration;
@@ -13,11 +14,12 @@ const DEFAULT_RETRIES: i32 = 3;
 
 /// Durations are in nanoseconds. A 0 stands for the default.
 #[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
+#[serde(default)]
 struct HealthCheck {
     test: Vec<Str>,
     interval: u64,
     timeout: u64,
+    #[serde(rename = "startperiod")]
     start_period: u64,
     retries: i32,
 }
@@ -35,7 +37,7 @@ pub(super) fn of(config: &RunConfig) -> ImageDetails {
 }
 
 fn health_check(config: &RunConfig) -> Option<HealthCheck> {
-    HealthCheck::deserialize(config.healthcheck.as_ref()?).ok()
+    Some(AnyCase::deserialize(config.healthcheck.as_ref()?).ok()?.0)
 }
 
 /// Returns the health check as a probe. `None`: there is none, it is disabled, or it has a form that Docker ignores.
@@ -74,7 +76,7 @@ mod tests {
     #[test]
     fn only_the_exposed_ports_of_tcp_count() {
         let config = json!({"ExposedPorts": {"53/udp": {}, "5432/tcp": {}, "80": {}}});
-        assert_eq!(of(&RunConfig::deserialize(&config).unwrap()).ports, [5432, 80]);
+        assert_eq!(of(&AnyCase::deserialize(&config).unwrap().0).ports, [5432, 80]);
     }
 
     #[test]
@@ -82,6 +84,7 @@ mod tests {
         let by_shell = json!({"Test": ["CMD-SHELL", "a || b"], "Interval": 1_500_000_000_u64, "Retries": 5});
         for (config, expected) in [
             (json!({"Healthcheck": {"Test": ["CMD", "check", "-q"]}}), Some("check|-q 30 30 3")),
+            (json!({"HealthCheck": {"test": ["CMD", "check"], "RETRIES": 1}}), Some("check 30 30 1")),
             (json!({"Healthcheck": by_shell}), Some("/bin/sh|-c|a || b 2 30 5")),
             (json!({"Healthcheck": by_shell, "Shell": ["bash", "-ec"]}), Some("bash|-ec|a || b 2 30 5")),
             (json!({"Healthcheck": {"Test": ["NONE"]}}), None),
@@ -89,7 +92,7 @@ mod tests {
             (json!({"Healthcheck": null}), None),
             (json!({}), None),
         ] {
-            let found = probe(&RunConfig::deserialize(&config).unwrap()).map(|probe| {
+            let found = probe(&AnyCase::deserialize(&config).unwrap().0).map(|probe| {
                 let command = probe.exec.unwrap().command.join("|");
                 format!("{command} {} {} {}", probe.period_seconds, probe.timeout_seconds, probe.failure_threshold)
             });

@@ -3,7 +3,7 @@
 use super::compression::BUFFER_BYTES;
 use super::digest::Hashed;
 use super::disk::{BLOBS, Disk, PARTIAL};
-use super::http::HttpError;
+use super::http::{HttpError, Patience};
 use super::lock::FileLock;
 use super::manifest::Descriptor;
 use super::registry::{Blob, Repository};
@@ -122,9 +122,11 @@ async fn download(
     let writing = turn.clone().write(is_continued, chunks);
     let receiving = async move {
         let mut length = if is_continued { offset } else { 0 };
+        let mut patience = Patience::LayerStart;
         // A body that exceeds its size fails the verification.
         while length <= layer.size {
-            let Some(chunk) = repository.http.chunk(&mut body).await? else { break };
+            let Some(chunk) = repository.http.chunk(&mut body, patience).await? else { break };
+            patience = Patience::Usual;
             length += chunk.len() as u64;
             if sender.send(chunk).await.is_err() {
                 break;

@@ -1,6 +1,7 @@
 //! Requests to registries: redirects, timeouts, and errors that name their remedy.
 
 use super::confinement::TrustedServers;
+use super::settings::ImageSettings;
 use super::trust::{Certificates, explain};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, Uri, header};
@@ -106,6 +107,15 @@ pub(super) struct Http {
     client: Client,
     trusted: TrustedServers,
     timeout: Duration,
+    layer_timeout: Duration,
+}
+
+/// How long a server may be silent.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Patience {
+    Usual,
+    /// Until the first byte of a layer has arrived.
+    LayerStart,
 }
 
 impl Http {
@@ -113,8 +123,9 @@ impl Http {
         certificates: Certificates,
         proxies: Proxies,
         trusted: TrustedServers,
-        timeout: Duration,
+        settings: &ImageSettings,
     ) -> Self {
+        let ImageSettings { timeout, layer_timeout, .. } = *settings;
         let tls = OnceLock::new();
         let client = Client::builder(move || {
             tls.get_or_init(|| certificates.tls_config()).clone().map_err(outbound::Error::Configuration)
@@ -123,7 +134,12 @@ impl Http {
         let client = client.connect_timeout(timeout.saturating_mul(2));
         let exempt = trusted.clone();
         let client = client.avoid_host(move |url| exempt.contains(url));
-        Http { client: client.proxies(proxies).dial_timeout(timeout).idle_timeout(MAX_IDLE).build(), trusted, timeout }
+        Http {
+            client: client.proxies(proxies).dial_timeout(timeout).idle_timeout(MAX_IDLE).build(),
+            trusted,
+            timeout,
+            layer_timeout,
+        }
     }
 
     /// Returns whether the pull is for a pod that is not trusted with its host.
@@ -140,6 +156,7 @@ impl Http {
         headers: HeaderMap,
         authorizations: &BTreeMap<Origin, HeaderValue>,
         body: Bytes,
+        patience: Patience,
     ) -> Result<Response<Body>, HttpError> {
         let requested = Origin::of(&uri);
         for _ in 0..=MAX_REDIRECTS {
@@ -153,7 +170,7 @@ impl Http {
                 .headers_mut()
                 .extend(authorizations.get(&origin).map(|value| (header::AUTHORIZATION, value.clone())));
             let target = uri.authority().filter(|_| origin != requested).map(ToString::to_string);
-            let mut response = match (self.within_timeout(self.exchange(request)).await, &target) {
+            let mut response = match (self.within_timeout(patience, self.exchange(request)).await, &target) {
                 (Err(error), Some(host)) => return Err(error.after_redirect(host.clone())),
                 (sent, _) => sent?,
             };
@@ -176,17 +193,17 @@ impl Http {
     }
 
     /// Returns the next part of a body, or `None` at its end.
-    pub(super) async fn chunk(&self, body: &mut Body) -> Result<Option<Bytes>, HttpError> {
-        let frame = self.within_timeout(async { Ok(body.frame().await) }).await?;
+    pub(super) async fn chunk(&self, body: &mut Body, patience: Patience) -> Result<Option<Bytes>, HttpError> {
+        let frame = self.within_timeout(patience, async { Ok(body.frame().await) }).await?;
         let frame = frame.transpose().map_err(|error| HttpError::of_body(&error))?;
         Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
     }
 
     /// Returns a small body. All of it must arrive within the timeout.
     pub(super) async fn read(&self, mut body: Body, max_bytes: usize) -> Result<Bytes, HttpError> {
-        self.within_timeout(async {
+        self.within_timeout(Patience::Usual, async {
             let mut bytes = Vec::new();
-            while let Some(chunk) = self.chunk(&mut body).await? {
+            while let Some(chunk) = self.chunk(&mut body, Patience::Usual).await? {
                 bytes.extend_from_slice(&chunk);
                 if bytes.len() > max_bytes {
                     return Err(HttpError::Other(format!("cannot read a response of more than {max_bytes} bytes")));
@@ -202,9 +219,17 @@ impl Http {
         let _closed_otherwise = self.read(response.into_body(), MAX_MESSAGE_BYTES).await;
     }
 
-    async fn within_timeout<T>(&self, work: impl Future<Output = Result<T, HttpError>>) -> Result<T, HttpError> {
-        let timed_out = |_| HttpError::Other(format!("no response within {:?}", self.timeout));
-        tokio::time::timeout(self.timeout, work).await.map_err(timed_out)?
+    async fn within_timeout<T>(
+        &self,
+        patience: Patience,
+        work: impl Future<Output = Result<T, HttpError>>,
+    ) -> Result<T, HttpError> {
+        let timeout = match patience {
+            Patience::Usual => self.timeout,
+            Patience::LayerStart => self.layer_timeout,
+        };
+        let timed_out = |_| HttpError::Other(format!("no response within {timeout:?}"));
+        tokio::time::timeout(timeout, work).await.map_err(timed_out)?
     }
 
     async fn exchange(&self, request: Request<Bytes>) -> Result<Response<Body>, HttpError> {

@@ -1,6 +1,7 @@
 //! The JSON documents of an image: index, manifest and configuration. Docker's and OCI's formats
 //! differ only in media types, so the fields decide what a document is.
 
+use super::any_case::AnyCase;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use steersman_domain::is_digest;
@@ -125,26 +126,28 @@ struct RootFs {
     diff_ids: Option<Vec<String>>,
 }
 
-/// The defaults of an image's containers. Builders write `null` for fields without a value.
+/// The defaults of an image's containers, read through [`AnyCase`]. Builders write `null` for fields without a value.
 #[derive(Clone, Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase")]
 pub(crate) struct RunConfig {
     pub(crate) user: Option<String>,
     pub(crate) env: Option<Vec<String>>,
     pub(crate) entrypoint: Option<Vec<String>>,
     pub(crate) cmd: Option<Vec<String>>,
+    #[serde(rename = "workingdir")]
     pub(crate) working_dir: Option<String>,
+    #[serde(rename = "stopsignal")]
     pub(crate) stop_signal: Option<String>,
     pub(crate) volumes: Option<BTreeMap<String, serde::de::IgnoredAny>>,
     /// The fields for health checks are decoded only on request, so that a strange value stops no image.
     pub(super) healthcheck: Option<serde_json::Value>,
     pub(super) shell: Option<serde_json::Value>,
+    #[serde(rename = "exposedports")]
     pub(super) exposed_ports: Option<serde_json::Value>,
 }
 
 impl Config {
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, ImageError> {
-        let config: Config = parse_json("image configuration", bytes)?;
+        let AnyCase::<Config>(config) = parse_json("image configuration", bytes)?;
         if config.rootfs.is_none() {
             return Err(ImageError::Invalid(
                 "this is not a container image, but another kind of artifact, such as a Helm chart".into(),
@@ -238,6 +241,18 @@ mod tests {
         let error = parse(json!({"config": {"digest": "sha256:../../x", "size": 1}})).unwrap_err();
         assert!(error.to_string().contains("not a SHA-256 digest"), "{error}");
         assert!(Config::parse(br#"{"rootfs": {"diff_ids": ["../x"]}}"#).is_err());
+    }
+
+    #[test]
+    fn keys_match_in_any_case_and_the_last_spelling_counts() {
+        let text = r#"{"Config": {"EntryPoint": ["a"], "cmd": ["b"], "CMD": ["c"], "USER": "app", "workingDir": "/W",
+            "volumes": {"/Data": {}}}, "RootFS": {"Diff_IDs": []}, "OS": "windows"}"#;
+        let config = Config::parse(text.as_bytes()).unwrap();
+        assert!(!config.platform.is_linux());
+        let run = config.config.unwrap();
+        assert_eq!([run.entrypoint.unwrap(), run.cmd.unwrap()], [["a"], ["c"]]);
+        assert_eq!([run.user.unwrap(), run.working_dir.unwrap()], ["app", "/W"]);
+        assert!(run.volumes.unwrap().contains_key("/Data"));
     }
 
     #[test]

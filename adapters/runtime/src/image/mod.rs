@@ -10,6 +10,7 @@
 //! Several processes may use one store: nodes, and `steer image`. `disk` describes its files and
 //! locks.
 
+mod any_case;
 mod archive;
 mod auth;
 mod collection;

@@ -91,8 +91,7 @@ impl Pull {
         let mut failure: Option<ImageError> = None;
         for endpoint in Endpoint::all(&self.settings, registry) {
             let certificates = Certificates::find(&self.settings, registry, &endpoint.host);
-            let http =
-                Arc::new(Http::new(certificates, Proxies::from_environment(), trusted.clone(), self.settings.timeout));
+            let http = Arc::new(Http::new(certificates, Proxies::from_environment(), trusted.clone(), &self.settings));
             match self.with_any_account(&http, &endpoint, &protected, present.as_ref()).await {
                 Ok(image) => return Ok(image),
                 // No other server would help, and the errors of the others are beside the point.

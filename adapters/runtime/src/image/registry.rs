@@ -2,7 +2,7 @@
 
 use super::auth::Challenge;
 use super::digest::digest_of;
-use super::http::{Body, Http, HttpError, MAX_MESSAGE_BYTES, Origin, may_quote, redirect_target};
+use super::http::{Body, Http, HttpError, MAX_MESSAGE_BYTES, Origin, Patience, may_quote, redirect_target};
 use super::manifest::{ACCEPTED_TYPES, Document, MAX_DOCUMENT_BYTES, printable};
 use super::retry::{self, retry_after};
 use super::settings::ImageSettings;
@@ -161,6 +161,7 @@ impl Repository {
     }
 
     async fn request(&self, method: Method, path: &str, offset: u64) -> Result<Response<Body>, ImageError> {
+        let patience = if path.starts_with("blobs/") { Patience::LayerStart } else { Patience::Usual };
         let mut challengers = Vec::new();
         loop {
             let is_plain = self.is_plain.load(Ordering::Relaxed);
@@ -170,7 +171,7 @@ impl Repository {
             headers.extend(range.map(|range| (header::RANGE, range)));
             let uri = self.uri(path, is_plain)?;
             let authorizations = self.authorizations.lock().clone();
-            let response = match self.send(&method, &uri, &headers, &authorizations, Bytes::new()).await {
+            let response = match self.send(&method, &uri, &headers, &authorizations, Bytes::new(), patience).await {
                 // Without a port in the name, plain HTTP is at another one.
                 Err(error) if self.endpoint.allows_plain && !is_plain && self.may_be_plain(&error) => {
                     self.is_plain.store(true, Ordering::Relaxed);
@@ -208,11 +209,14 @@ impl Repository {
         headers: &HeaderMap,
         authorizations: &BTreeMap<Origin, HeaderValue>,
         body: Bytes,
+        patience: Patience,
     ) -> Result<Response<Body>, HttpError> {
         let mut retries = 0;
         loop {
-            let response =
-                self.http.send(method.clone(), uri.clone(), headers.clone(), authorizations, body.clone()).await?;
+            let response = self
+                .http
+                .send(method.clone(), uri.clone(), headers.clone(), authorizations, body.clone(), patience)
+                .await?;
             let Some(delay) = retry::delay(response.status(), response.headers(), retries) else {
                 return Ok(response);
             };
@@ -286,7 +290,8 @@ impl Repository {
             None => invalid(&format!("token service {service}: {error}")),
         };
         let authorizations = authorization.map(|value| (Origin::of(&uri), value)).into_iter().collect();
-        let response = self.send(&method, &uri, &headers, &authorizations, body).await.map_err(unavailable)?;
+        let response =
+            self.send(&method, &uri, &headers, &authorizations, body, Patience::Usual).await.map_err(unavailable)?;
         // OAuth 2 refuses an expired grant with 400, and some services refuse a password so.
         let is_refused = response.status().is_client_error() && credential.is_some();
         let response = self.expect_success(response).await.map_err(|error| match error {

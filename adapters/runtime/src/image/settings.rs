@@ -24,6 +24,9 @@ pub struct ImageSettings {
     pub docker_config: Option<PathBuf>,
     /// Time for which a registry may be silent. 30 seconds by default.
     pub timeout: Duration,
+    /// Time that a registry may take before it starts to send a layer. A pull-through cache may have to download all of
+    /// it first. Five minutes by default.
+    pub layer_timeout: Duration,
     /// Usage of the disk in percent at which unused images are removed, until it is five points
     /// lower. 85 by default, as in Kubernetes; 100 removes none.
     pub collection_threshold: u8,
@@ -41,6 +44,7 @@ impl Default for ImageSettings {
             ca_files: Vec::new(),
             docker_config: docker.map(|directory| directory.join("config.json")),
             timeout: Duration::from_secs(30),
+            layer_timeout: Duration::from_secs(300),
             collection_threshold: 85,
         }
     }

@@ -176,7 +176,7 @@ async fn a_download_starts_over_if_it_cannot_continue() {
 #[tokio::test]
 async fn failures_have_the_reason_of_the_registry_and_the_next_pull_succeeds() {
     type Fault = fn(Response) -> Response;
-    let f = Fixture::with(|settings| settings.timeout = Duration::from_secs(2));
+    let f = Fixture::with(|settings| settings.layer_timeout = Duration::from_secs(2));
     let cases: [(Fault, &str); 7] = [
         (|_| Response::error(404, "blob unknown\u{1b}[2J"), "404 Not Found: blob unknown [2J"),
         (|_| Response::error(401, "account locked"), "401 Unauthorized: account locked (check the name; a private"),
@@ -194,6 +194,17 @@ async fn failures_have_the_reason_of_the_registry_and_the_next_pull_succeeds() {
     f.filter_layers(move |response| match throttled.fetch_add(1, Ordering::Relaxed) {
         0 => Response::error(429, "wait").header("retry-after: 0"),
         _ => response,
+    });
+    f.pull(&f.name, &[]).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_cache_may_take_longer_to_start_sending_a_layer_than_to_send_a_manifest() {
+    let timeout = Duration::from_secs(3);
+    let f = Fixture::with(|settings| settings.timeout = timeout);
+    f.filter_layers(move |response| {
+        std::thread::sleep(timeout + Duration::from_millis(500));
+        response
     });
     f.pull(&f.name, &[]).await.unwrap();
 }

@@ -9,7 +9,9 @@ use steersman_application::image_sharing::{Offer, Provision, Sources, Start, sec
 use steersman_application::pod::config::pull_credentials;
 use steersman_application::pod::{Block, Observation, PULL_PROGRESS, image_reference, volume_image_reference};
 use steersman_domain::compose::ImagePin;
-use steersman_domain::ports::{Image, ImageError, ImageStore, ProgressFn, PullProgress, PullRequest};
+use steersman_domain::ports::{
+    Image, ImageError, ImageStore, ProgressFn, PullProgress, PullRequest, RegistryCredential,
+};
 use steersman_domain::{Container, ImageReference, Key, Kind, Secret, Str};
 use tokio::sync::watch;
 
@@ -91,6 +93,9 @@ pub(super) async fn find_or_pull(
     let reference = wanted.reference;
     let clock = &context.core.clock;
     let mut failures = state.pull_failures(reference);
+    if failures.is_credential_check_due(clock.monotonic()) {
+        failures.offer_credentials(&usable_credentials(context, reference).await);
+    }
     let sources = Box::pin(sources::find(context, store, wanted, &failures)).await;
     let sources = sources.map_err(|error| context.block("ImageInspectError", error.to_string(), RETRY_INTERVAL))?;
     let already_present = wanted.already_present();
@@ -107,6 +112,8 @@ pub(super) async fn find_or_pull(
         Provision::Copy(offer) => Some(offer),
         Provision::Pull => None,
     };
+    // Read before the pull, so that credentials that arrive during it count as new.
+    failures.set_credentials(usable_credentials(context, reference).await);
     let fetched = tokio::select! {
         biased;
         () = context.inbox.terminating() => return Err(context.block(CREATING, "", RETRY_INTERVAL)),
@@ -227,12 +234,7 @@ async fn request(context: &Context, reference: &ImageReference) -> PullRequest {
     let mut request = PullRequest::new(reference.clone());
     request.is_confined = is_confined(context);
     for name in context.pod.spec.image_pull_secrets() {
-        let stored = context.core.client.get(&Key::new(Kind::Secret, &context.pod.metadata.namespace, &name)).await;
-        let found = stored.map_err(|error| error.to_string()).and_then(|stored| {
-            let secret = stored.typed::<Secret>().ok_or("it is not a Secret")?;
-            pull_credentials(secret, reference).map_err(|error| error.0)
-        });
-        match found {
+        match credentials_in(context, &name, reference).await {
             Ok(credentials) => {
                 for credential in credentials {
                     request.secrets.insert(credential.clone(), secret_name(&context.pod, &name));
@@ -246,4 +248,24 @@ async fn request(context: &Context, reference: &ImageReference) -> PullRequest {
         }
     }
     request
+}
+
+/// Returns the credentials for an image from all of the pod's pull secrets that can be read.
+async fn usable_credentials(context: &Context, reference: &ImageReference) -> Vec<RegistryCredential> {
+    let mut credentials = Vec::new();
+    for name in context.pod.spec.image_pull_secrets() {
+        credentials.extend(credentials_in(context, &name, reference).await.unwrap_or_default());
+    }
+    credentials
+}
+
+async fn credentials_in(
+    context: &Context,
+    secret: &str,
+    reference: &ImageReference,
+) -> Result<Vec<RegistryCredential>, String> {
+    let key = Key::new(Kind::Secret, &context.pod.metadata.namespace, secret);
+    let stored = context.core.client.get(&key).await.map_err(|error| error.to_string())?;
+    let secret = stored.typed::<Secret>().ok_or("it is not a Secret")?;
+    pull_credentials(secret, reference).map_err(|error| error.0)
 }
