@@ -7,6 +7,9 @@ use functions::{call, is_true, text};
 use parse::{Expression, Node};
 use serde_json::Value;
 
+/// Limits the bytes that rendering one item may copy, which bounds its time, its memory and its output.
+const MAX_COPIED_BYTES: usize = 32 << 20;
+
 /// A template that is invalid, or that does not fit its data.
 #[derive(Debug, thiserror::Error)]
 #[error("invalid template: {0}")]
@@ -34,25 +37,52 @@ impl Template {
         self.fields.iter().map(String::as_str)
     }
 
-    pub(crate) fn render(&self, data: &Value) -> Result<String, TemplateError> {
-        let mut renderer = Renderer { variables: vec![("$".to_owned(), data.clone())], output: String::new() };
+    /// `labels` is the object in which `.Label` looks names up. The field `Labels` cannot serve, because it joins the labels
+    /// with commas, which a value may contain too.
+    pub(crate) fn render(&self, data: &Value, labels: &Value) -> Result<String, TemplateError> {
+        let variables = vec![("$".to_owned(), data.clone())];
+        let mut renderer = Renderer { variables, labels, output: String::new(), copied: 0 };
         renderer.render(&self.nodes, data)?;
         Ok(renderer.output)
     }
 }
 
-struct Renderer {
+struct Renderer<'a> {
     /// The variables in scope, with the innermost last.
     variables: Vec<(String, Value)>,
+    labels: &'a Value,
     output: String,
+    copied: usize,
 }
 
-impl Renderer {
+/// Returns roughly the bytes that a value takes.
+fn weight(value: &Value) -> usize {
+    size_of::<Value>()
+        + match value {
+            Value::String(text) => text.len(),
+            Value::Array(items) => items.iter().map(weight).sum(),
+            Value::Object(fields) => fields.iter().map(|(name, value)| name.len() + weight(value)).sum(),
+            Value::Null | Value::Bool(_) | Value::Number(_) => 0,
+        }
+}
+
+impl Renderer<'_> {
+    fn count(&mut self, bytes: usize) -> Result<(), TemplateError> {
+        self.copied += bytes;
+        if self.copied > MAX_COPIED_BYTES {
+            return invalid(format!("it processes more than {} MiB for one item", MAX_COPIED_BYTES >> 20));
+        }
+        Ok(())
+    }
+
     fn render(&mut self, nodes: &[Node], dot: &Value) -> Result<(), TemplateError> {
         let outer = self.variables.len();
         for node in nodes {
             match node {
-                Node::Text(literal) => self.output.push_str(literal),
+                Node::Text(literal) => {
+                    self.count(literal.len())?;
+                    self.output.push_str(literal);
+                }
                 Node::Print(expression) => {
                     let value = self.evaluate(expression, dot)?;
                     self.output.push_str(&text(&value));
@@ -84,10 +114,16 @@ impl Renderer {
         Ok(())
     }
 
-    fn evaluate(&self, expression: &Expression, dot: &Value) -> Result<Value, TemplateError> {
+    fn evaluate(&mut self, expression: &Expression, dot: &Value) -> Result<Value, TemplateError> {
+        let value = self.compute(expression, dot)?;
+        self.count(weight(&value)).map(|()| value)
+    }
+
+    fn compute(&mut self, expression: &Expression, dot: &Value) -> Result<Value, TemplateError> {
         match expression {
             Expression::Literal(value) => Ok(value.clone()),
             Expression::Dot => Ok(dot.clone()),
+            Expression::Labels => Ok(self.labels.clone()),
             Expression::Variable(name) => match self.variables.iter().rfind(|(known, _)| known == name) {
                 Some((_, value)) => Ok(value.clone()),
                 None => invalid(format!("{name} is not defined")),
@@ -143,7 +179,7 @@ mod tests {
         let data = json!({"Id": "abc", "Name": "/web", "Labels": "a=1,b=2", "Env": ["A=1", "B=2"],
             "State": {"Running": true, "ExitCode": 0, "Health": null},
             "Ports": {"80/tcp": [{"HostPort": "8080"}]}});
-        Template::parse(source)?.render(&data)
+        Template::parse(source)?.render(&data, &json!({"a": "web,websecure", "b": "2"}))
     }
 
     #[test]
@@ -159,8 +195,21 @@ mod tests {
             ("{{with .State}}{{.ExitCode}}{{$.Name}}{{end}}", "0/web"),
             ("a {{- .Name | upper | printf \"%-6s|\" -}} b", "a/WEB  |b"),
             ("{{$n := slice .Name 1}}{{$n}} {{.Label \"b\"}}{{/* note */}} {{\"}}\"}}", "web 2 }}"),
+            ("{{.Label \"a\"}}|{{.Label \"c\"}}|", "web,websecure||"),
+            ("{{title \"my web-app\"}}|{{pad .Id 1 2}}|{{pad \"\" 1 2}}|", "My Web-App| abc  ||"),
+            (r#"{{"\x1b[1m\033\u00e9\r\"\\"}}"#, "\x1b[1m\x1bé\r\"\\"),
         ] {
             assert_eq!(render(source).unwrap(), expected, "{source}");
+        }
+    }
+
+    #[test]
+    fn a_template_that_grows_without_bounds_is_stopped() {
+        let doubled = |times: usize| format!("{{{{$a := .Id}}}}{}", "{{$a := print $a $a}}".repeat(times));
+        let nested = format!("{}{}{}", doubled(8), "{{range split $a \"\"}}".repeat(8), "{{end}}".repeat(8));
+        let joined = format!("{}{{{{join (split $a \"\") $a}}}}", doubled(15));
+        for source in [&doubled(40), &nested, &joined, "{{pad .Id 99999999999 0}}", r#"{{"\q"}}"#, r#"{{"\xe9"}}"#] {
+            assert!(render(source).is_err(), "{source:.40}");
         }
     }
 

@@ -4,6 +4,9 @@ use super::{TemplateError, invalid};
 use serde_json::Value;
 use std::cmp::Ordering;
 
+/// The longest text that a function may build by repeating its arguments.
+const MAX_REPEATED_BYTES: usize = 1 << 20;
+
 /// Returns a value as Go prints it.
 pub(super) fn text(value: &Value) -> String {
     match value {
@@ -40,7 +43,7 @@ pub(super) fn is_true(value: &Value) -> bool {
 pub(super) fn call(name: &str, arguments: &[Value]) -> Result<Value, TemplateError> {
     match apply(name, arguments) {
         Some(value) => Ok(value),
-        None => invalid(format!("there is no function {name} that takes {}", Value::from(arguments))),
+        None => invalid(format!("there is no function {name} that takes {:.200}", Value::from(arguments).to_string())),
     }
 }
 
@@ -62,7 +65,14 @@ fn apply(name: &str, arguments: &[Value]) -> Option<Value> {
         ("slice", [Value::String(text), start]) => text.get(position(start)?..)?.into(),
         ("slice", [Value::String(text), start, end]) => text.get(position(start)?..position(end)?)?.into(),
         ("truncate", [Value::String(text), end]) => text.chars().take(position(end)?).collect::<String>().into(),
-        ("join", [Value::Array(items), Value::String(separator)]) => joined(items, separator).into(),
+        ("join", [Value::Array(items), Value::String(separator)])
+            if items.len() * separator.len() <= MAX_REPEATED_BYTES =>
+        {
+            joined(items, separator).into()
+        }
+        ("pad", [Value::String(text), _, _]) if text.is_empty() => "".into(),
+        ("pad", [Value::String(text), before, after]) => format!("{}{text}{}", spaces(before)?, spaces(after)?).into(),
+        ("title", [Value::String(text)]) => title(text).into(),
         ("split", [Value::String(text), Value::String(separator)]) => text.split(separator.as_str()).collect(),
         ("lower", [Value::String(text)]) => text.to_lowercase().into(),
         ("upper", [Value::String(text)]) => text.to_uppercase().into(),
@@ -70,9 +80,8 @@ fn apply(name: &str, arguments: &[Value]) -> Option<Value> {
         ("label", [heading, Value::String(name)]) if heading == "LABELS" => {
             name.rsplit('.').next()?.to_uppercase().into()
         }
-        ("label", [Value::String(labels), Value::String(name)]) => {
-            let mut values = labels.split(',').filter_map(|label| label.strip_prefix(name.as_str())?.strip_prefix('='));
-            values.next().unwrap_or_default().into()
+        ("label", [Value::Object(labels), Value::String(name)]) => {
+            labels.get(name).cloned().unwrap_or_else(|| "".into())
         }
         _ => return None,
     })
@@ -80,6 +89,25 @@ fn apply(name: &str, arguments: &[Value]) -> Option<Value> {
 
 fn position(value: &Value) -> Option<usize> {
     usize::try_from(value.as_u64()?).ok()
+}
+
+fn spaces(count: &Value) -> Option<String> {
+    position(count).filter(|count| *count <= MAX_REPEATED_BYTES).map(|count| " ".repeat(count))
+}
+
+/// Capitalises the first letter of each word, like Go's `strings.Title`.
+fn title(text: &str) -> String {
+    let mut titled = String::new();
+    let mut is_in_word = false;
+    for char in text.chars() {
+        if is_in_word {
+            titled.push(char);
+        } else {
+            titled.extend(char.to_uppercase());
+        }
+        is_in_word = char.is_alphanumeric() || char == '_';
+    }
+    titled
 }
 
 fn compare(one: &Value, other: &Value) -> Option<Ordering> {
@@ -104,6 +132,9 @@ fn printf(format: &str, values: &[Value]) -> Option<String> {
     let mut values = values.iter();
     let mut rest = format;
     while let Some((before, directive)) = rest.split_once('%') {
+        if output.len() > MAX_REPEATED_BYTES {
+            return None;
+        }
         output.push_str(before);
         let (options, after) = directive.split_at(directive.find(|char| !matches!(char, '-' | '.' | '0'..='9'))?);
         let mut value = match after.chars().next()? {

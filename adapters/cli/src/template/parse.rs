@@ -3,6 +3,7 @@
 use super::{TemplateError, invalid};
 use serde_json::Value;
 use std::iter::Peekable;
+use std::str::Chars;
 use std::vec::IntoIter;
 
 /// Parsing and rendering are recursive, and their depth is at most the number of tokens.
@@ -33,6 +34,8 @@ pub(super) enum Node {
 pub(super) enum Expression {
     Literal(Value),
     Dot,
+    /// The labels of the item, for `.Label`.
+    Labels,
     Variable(String),
     /// A value, and the fields to follow from it.
     Path(Box<Expression>, Vec<String>),
@@ -115,15 +118,30 @@ fn string(text: &str, quote: char) -> Result<(Token, &str), TemplateError> {
     while let Some(char) = chars.next() {
         match char {
             _ if char == quote => return Ok((Token::Literal(value.into()), chars.as_str())),
-            '\\' if quote == '"' => value.extend(chars.next().map(|escaped| match escaped {
-                'n' => '\n',
-                't' => '\t',
-                other => other,
-            })),
+            '\\' if quote == '"' => {
+                let Some(escaped) = escape(&mut chars) else {
+                    return invalid("a string has an unknown escape, or one for a byte that is not ASCII");
+                };
+                value.push(escaped);
+            }
             _ => value.push(char),
         }
     }
     invalid("a string is not closed")
+}
+
+/// Reads what follows a backslash in a Go string.
+fn escape(chars: &mut Chars<'_>) -> Option<char> {
+    let rest = chars.as_str();
+    let (digits, radix, max) = match chars.next()? {
+        'x' => (rest.get(1..3)?, 16, 0x7f),
+        'u' => (rest.get(1..5)?, 16, u32::MAX),
+        'U' => (rest.get(1..9)?, 16, u32::MAX),
+        '0'..='7' => (rest.get(..3)?, 8, 0x7f),
+        letter => return "abfnrtv\\\"".find(letter).map(|at| char::from(b"\x07\x08\x0c\n\r\t\x0b\\\""[at])),
+    };
+    *chars = rest[digits.len() + usize::from(radix == 16)..].chars();
+    char::from_u32(u32::from_str_radix(digits, radix).ok().filter(|code| *code <= max)?)
 }
 
 struct Parser {
@@ -230,9 +248,7 @@ impl Parser {
     fn command(&mut self) -> Result<Expression, TemplateError> {
         // `.Label "NAME"` is the only method in Docker's templates.
         let (name, mut arguments) = match self.tokens.peek().cloned() {
-            Some(Token::Word(word)) if word == ".Label" => {
-                ("label".to_owned(), vec![self.path(Expression::Dot, ".Labels")])
-            }
+            Some(Token::Word(word)) if word == ".Label" => ("label".to_owned(), vec![Expression::Labels]),
             Some(Token::Word(word)) if !word.starts_with(['.', '$']) => (word, Vec::new()),
             _ => return self.operand(),
         };

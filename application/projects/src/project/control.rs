@@ -90,10 +90,11 @@ impl Project {
         stopped: impl Fn(&Service),
     ) -> Result<()> {
         self.suspend_schedules(services).await?;
-        self.stop_in_turns(services, grace_seconds, stopped).await
+        self.stop_containers(services, grace_seconds, stopped).await
     }
 
-    async fn stop_in_turns(
+    /// Like [`stop`](Self::stop), but leaves the services' schedules alone.
+    pub async fn stop_containers(
         &self,
         services: &[&Service],
         grace_seconds: Option<u32>,
@@ -116,7 +117,7 @@ impl Project {
         if turns(services).len() < 2 {
             return Ok(());
         }
-        match self.stop_in_turns(services, None, |_| {}).await {
+        match self.stop_containers(services, None, |_| {}).await {
             // The deletion ends the containers of such a node too.
             Err(error) if matches!(error.root(), Error::NotStopped(_)) => Ok(()),
             stopped => stopped,

@@ -2,10 +2,12 @@
 
 use super::report;
 use super::target::{Found, IfStopped, ProjectFlags};
-use crate::client::Discovery;
+use crate::client::{ApiRequest, Discovery, MERGE_PATCH};
 use crate::out;
 use anyhow::{Context as _, bail};
 use clap::{Args, ValueEnum};
+use futures_util::future::try_join_all;
+use serde_json::json;
 use std::collections::BTreeSet;
 use steersman_compose::object_name;
 use steersman_domain::Str;
@@ -18,6 +20,9 @@ use steersman_projects::ports::NodeImages;
 use steersman_projects::project::Project;
 use steersman_projects::project::services::Service;
 use steersman_projects::project::stage::Stage;
+
+/// Concurrent deletions share the server's disk syncs and controller passes. This stays below a user's request limit.
+const CONCURRENT_REQUESTS: usize = 16;
 
 #[derive(Debug, Args)]
 pub(super) struct Down {
@@ -152,12 +157,7 @@ async fn remove(
             (false, false) => scope.shared_objects,
         }
     });
-    for object in &objects {
-        object.remove(&project.api, "Foreground", ApplyOptions::QUIET).await?;
-    }
-    for object in &objects {
-        wait_gone(&project.api, &object.address, Some(object.metadata.uid.as_str())).await?;
-    }
+    delete_and_wait(project, &Vec::from_iter(&objects)).await?;
     for service in services {
         report(project, service, "Removed");
     }
@@ -166,6 +166,28 @@ async fn remove(
     }
     let named = rest.iter().filter(|object| object.kind() == CLAIM && object.service().is_none());
     Ok(named.map(|claim| claim.name().into()).collect())
+}
+
+async fn delete_and_wait(project: &Project, objects: &[&LiveObject]) -> anyhow::Result<()> {
+    let api = &project.api;
+    for batch in objects.chunks(CONCURRENT_REQUESTS) {
+        try_join_all(batch.iter().map(|object| object.remove(api, "Foreground", ApplyOptions::QUIET))).await?;
+    }
+    for batch in objects.chunks(CONCURRENT_REQUESTS) {
+        try_join_all(batch.iter().map(|it| wait_gone(api, &it.address, Some(it.metadata.uid.as_str())))).await?;
+    }
+    Ok(())
+}
+
+/// Removes services, and leaves the objects that they share with others.
+pub(super) async fn remove_services(
+    project: &Project,
+    services: &[&Service],
+    grace_seconds: Option<u32>,
+    deletes_anonymous_volumes: bool,
+) -> anyhow::Result<()> {
+    let scope = Scope { own_volumes: deletes_anonymous_volumes, shared_objects: false, other_volumes: &|_| false };
+    remove(project, services, grace_seconds, scope).await.map(drop)
 }
 
 /// Removes services along with their anonymous volumes, so that they start again with the files of their images.
@@ -185,9 +207,23 @@ fn belongs_to_any(claim: &LiveObject, keys: &[&String]) -> bool {
 /// Removes the container of a `run`.
 pub(super) async fn remove_one_off(project: &Project, service: &Service) -> anyhow::Result<()> {
     let (objects, _) = LiveObject::list(project, &Discovery::load_for_projects(&project.api).await?).await?;
-    for object in objects.iter().filter(|object| object.service() == Some(service.name())) {
-        object.remove(&project.api, "Foreground", ApplyOptions::QUIET).await?;
-        wait_gone(&project.api, &object.address, Some(object.metadata.uid.as_str())).await?;
+    let own = objects.iter().filter(|object| object.service() == Some(service.name()));
+    delete_and_wait(project, &Vec::from_iter(own)).await
+}
+
+/// Makes the cluster remove the container of a `run`, along with its other objects, once it exits.
+pub(super) async fn remove_on_exit(project: &Project, service: &Service) -> anyhow::Result<()> {
+    let (objects, _) = LiveObject::list(project, &Discovery::load_for_projects(&project.api).await?).await?;
+    let own = objects.iter().filter(|object| object.service() == Some(service.name()));
+    let (jobs, others): (Vec<_>, Vec<_>) = own.partition(|object| object.kind() == "Job");
+    let owner = json!({"apiVersion": "batch/v1", "kind": "Job", "name": service.name(), "uid": service.metadata.uid});
+    let owned = json!({"metadata": {"ownerReferences": [owner]}});
+    let expiring = json!({"spec": {"ttlSecondsAfterFinished": 0}});
+    // The Job comes last, because it may be deleted immediately.
+    for (objects, patch) in [(others, owned), (jobs, expiring)] {
+        for object in objects {
+            project.api.json(ApiRequest::patch(object.address.path(), MERGE_PATCH, &patch).idempotent()).await?;
+        }
     }
     Ok(())
 }
@@ -246,8 +282,7 @@ impl Rm {
         if !self.force && !confirm(&services)? {
             return Ok(());
         }
-        let scope = Scope { own_volumes: self.volumes, shared_objects: false, other_volumes: &|_| false };
-        remove(&found.project, &services, None, scope).await.map(drop)
+        remove_services(&found.project, &services, None, self.volumes).await
     }
 
     /// Returns true if the command lists this service, or lists none.

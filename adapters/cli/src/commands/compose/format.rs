@@ -39,16 +39,26 @@ impl Format {
         items: &[T],
         usual: impl FnOnce(&[T]) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
+        self.print_labelled(items, |_| Value::Null, usual)
+    }
+
+    /// Like [`print`](Self::print), for items whose templates can use `.Label`.
+    pub(super) fn print_labelled<T: Serialize>(
+        &self,
+        items: &[T],
+        labels: impl Fn(&T) -> Value,
+        usual: impl FnOnce(&[T]) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
         match self {
             Format::Table => usual(items),
             Format::Json => items.iter().try_for_each(|item| out::println(serde_json::to_string(item)?)),
-            Format::Lines(template) => {
-                items.iter().try_for_each(|item| out::println(template.render(&serde_json::to_value(item)?)?))
-            }
+            Format::Lines(template) => items
+                .iter()
+                .try_for_each(|item| out::println(template.render(&serde_json::to_value(item)?, &labels(item))?)),
             Format::Columns(template) => {
-                let mut lines = vec![template.render(&headings(template)).unwrap_or_default()];
+                let mut lines = vec![template.render(&headings(template), &"LABELS".into()).unwrap_or_default()];
                 for item in items {
-                    lines.push(template.render(&serde_json::to_value(item)?)?);
+                    lines.push(template.render(&serde_json::to_value(item)?, &labels(item))?);
                 }
                 let rows: Vec<Vec<String>> =
                     lines.iter().map(|line| line.split('\t').map(str::to_owned).collect()).collect();

@@ -78,7 +78,11 @@ impl Ps {
             return containers.iter().try_for_each(|container| out::println(&container.id));
         }
         let head = ["NAME", "IMAGE", "COMMAND", "SERVICE", "CREATED", "STATUS", "PORTS"];
-        self.format.print(&containers, |all| print_table(&head, all.iter().map(|container| self.row(container))))
+        self.format.print_labelled(
+            &containers,
+            |it| it.labels.to_object(),
+            |all| print_table(&head, all.iter().map(|container| self.row(container))),
+        )
     }
 
     fn row(&self, container: &Summary) -> Vec<String> {

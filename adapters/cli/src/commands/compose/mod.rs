@@ -34,6 +34,8 @@ use target::ProjectFlags;
 
 /// The arguments of `compose`.
 #[derive(Debug, Args)]
+// As in Docker, a flag may be repeated, and its last value counts.
+#[command(args_override_self = true)]
 pub struct Compose {
     #[command(flatten)]
     project: ProjectFlags,

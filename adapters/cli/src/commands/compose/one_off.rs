@@ -1,6 +1,6 @@
 //! The life of a container that `run` has created, from its start to its removal.
 
-use super::down::remove_one_off;
+use super::down::{remove_on_exit, remove_one_off};
 use super::{INTERRUPTED, exit_code, interrupted};
 use crate::client::ApiRequest;
 use crate::container_streams::{Streams, connect, first_container};
@@ -59,7 +59,7 @@ impl OneOff {
             ended = &mut attending => ended.map(Some),
         };
         // A container that has not started must not start later, when its user has gone.
-        if (self.is_removed || !matches!(ended, Ok(Some(_))))
+        if (self.is_removed && !self.is_detached || !matches!(ended, Ok(Some(_))))
             && let Ok(service) = find(project, name).await
         {
             remove_one_off(project, &service).await?;
@@ -74,6 +74,9 @@ impl OneOff {
         let service = find(project, name).await?;
         if self.is_detached {
             let container = Container::all_of(project, &service).pop().context("the container has no pod")?;
+            if self.is_removed {
+                remove_on_exit(project, &service).await?;
+            }
             return out::println(if self.prints_id { container.id() } else { container.name() }).map(|()| 0);
         }
         let pod = service.pods.first().context("the container has no pod")?;

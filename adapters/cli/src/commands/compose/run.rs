@@ -24,7 +24,7 @@ use steersman_projects::watchdog::OnStall;
 #[derive(Debug, Args)]
 pub(super) struct Run {
     /// Remove the container when it exits
-    #[arg(long, conflicts_with = "detach")]
+    #[arg(long)]
     rm: bool,
     /// Run the container in the background and print its name
     #[arg(short, long)]

@@ -98,8 +98,27 @@ pub(super) struct Summary {
     pub(super) exit_code: i32,
     pub(super) ports: String,
     pub(super) publishers: Vec<Publisher>,
-    labels: String,
+    pub(super) labels: Labels,
     networks: String,
+    /// The volumes and bind mounts. Only `docker ps` has this field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) mounts: Option<String>,
+}
+
+/// Labels, which listings show as one comma-separated text.
+#[derive(Debug)]
+pub(super) struct Labels(pub(super) BTreeMap<String, String>);
+
+impl Labels {
+    pub(super) fn to_object(&self) -> serde_json::Value {
+        self.0.clone().into_iter().collect()
+    }
+}
+
+impl Serialize for Labels {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Vec::from_iter(self.0.iter().map(|(key, value)| format!("{key}={value}"))).join(",").serialize(serializer)
+    }
 }
 
 fn age(time: Option<Time>) -> i64 {
@@ -124,10 +143,6 @@ pub(super) fn is_listed(state: &str) -> bool {
 
 pub(super) fn short_id(container: &Container) -> String {
     container.id().chars().take(SHORT_ID_DIGITS).collect()
-}
-
-pub(super) fn joined_labels(labels: &BTreeMap<String, String>) -> String {
-    Vec::from_iter(labels.iter().map(|(key, value)| format!("{key}={value}"))).join(",")
 }
 
 impl Summary {
@@ -181,7 +196,8 @@ impl Summary {
             exit_code,
             ports: ports.collect::<Vec<_>>().join(", "),
             publishers,
-            labels: joined_labels(&container.labels()),
+            labels: Labels(container.labels()),
+            mounts: None,
             networks: container.networks().join(","),
         }
     }

@@ -1,10 +1,11 @@
 //! The `docker` and `docker-compose` shims, as a project's scripts call them.
 
 use super::project::Project;
-use crate::{cluster, has};
+use crate::{TIMEOUT, cluster, has};
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 use steersman_tests::steer::SteerUp;
+use steersman_tests::wait::until;
 
 const SHOP: &str = r#"
 name: shop
@@ -59,6 +60,47 @@ fn scripts_reach_a_projects_containers_and_volumes_by_their_docker_names() {
         "shop_db_data"
     );
     has(&project.error("docker pull busybox"), "steer image pull");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn scripts_stop_and_remove_containers() {
+    let (up, k) = cluster();
+    let project = Project::new(&up, SHOP);
+    project.ok("shims install --dir .");
+    let run = |text: &str| script(&up, &project, text);
+    run("docker compose up -d; docker compose run --rm --rm db true");
+    run("docker run -d --rm --name box -e A=secret -l entry=web,websecure -v shop_db_data:/d busybox:1 sleep 600");
+    let listed =
+        "docker ps -f name=box -f ancestor=docker.io/library/busybox:1 --format '{{.Label \"entry\"}} {{.Mounts}}'";
+    assert_eq!(run(listed), "web,websecure shop_db_data");
+    has(&project.error("docker rm box"), "because it is running");
+    assert_eq!(run("docker stop -t 0 box"), "box");
+    let objects = || k.ok(&["get", "jobs,pods,secrets,networkpolicies,pvc", "-n", "shop", "-o", "name"]);
+    until(TIMEOUT, "--rm removes the container", || !objects().contains("box"), objects);
+
+    has(&project.error("docker stop missing shop-db-1"), "No such container: missing");
+    assert_eq!(run("docker ps -a --format '{{.Names}} {{.State}}'"), "shop-db-1 exited");
+    assert_eq!(run("docker rm -v shop-db-1; docker rm -f missing; docker ps -aq"), "shop-db-1");
+    assert_eq!(run("docker volume ls -q"), "shop_db_data");
+
+    run("docker compose up -d --scale db=2");
+    has(&project.error("docker rm -f shop-db-2"), "they would be replaced");
+    assert_eq!(run("docker rm -f shop-db-2 shop-db-1; docker ps -aq"), "shop-db-2\nshop-db-1");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_very_long_log_line_arrives_whole() {
+    let (up, _) = cluster();
+    let project = Project::new(&up, SHOP);
+    project.ok("shims install --dir .");
+    let print = "head -c 17000000 /dev/zero | tr \"\\0\" x; echo; echo end; exec sleep 600";
+    script(&up, &project, &format!("docker run -d --name long busybox:1 sh -c '{print}'"));
+    for command in ["docker logs long", "logs job/long -n docker"] {
+        let lengths = || Vec::from_iter(project.ok(command).lines().map(str::len));
+        until(TIMEOUT, command, || lengths() == [17_000_000, 3], || format!("{:?}", lengths()));
+    }
 }
 
 #[test]

@@ -18,6 +18,7 @@ use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use steersman_compose::PROJECT_LABEL;
+use steersman_domain::ImageReference;
 use steersman_projects::project::containers::{Container, list_visible};
 use steersman_projects::project::volumes::Volume;
 
@@ -68,7 +69,7 @@ fn is_match(filter: &Filter, container: &Container, summary: &Summary, volumes: 
         "status" => summary.state == value,
         "health" => summary.health == if value == "none" { "" } else { value },
         "exited" => summary.state == "exited" && summary.exit_code.to_string() == value,
-        "ancestor" => summary.image.trim_end_matches(":latest") == value.trim_end_matches(":latest"),
+        "ancestor" => is_same_image(&summary.image, value),
         "publish" => summary.publishers.iter().any(|port| {
             let number = port.published_port.to_string();
             value == number && port.protocol == "tcp" || value == format!("{number}/{}", port.protocol)
@@ -76,6 +77,13 @@ fn is_match(filter: &Filter, container: &Container, summary: &Summary, volumes: 
         "volume" => mounts(container, volumes).iter().any(|mount| mount.name == value || mount.destination == value),
         _ => container.networks().iter().any(|network| network == value),
     }
+}
+
+/// Compares two image names in any spelling, such as `box:1` and `docker.io/library/box:1`. A digest counts only if
+/// `wanted` has one, because a release adds it to the name.
+fn is_same_image(own: &str, wanted: &str) -> bool {
+    let own = if wanted.contains('@') { own } else { own.split_once('@').map_or(own, |(name, _)| name) };
+    own.parse::<ImageReference>().is_ok_and(|own| wanted.parse().is_ok_and(|wanted: ImageReference| own == wanted))
 }
 
 impl Ps {
@@ -87,12 +95,15 @@ impl Ps {
             let mut containers = Container::all(&api).await?;
             containers.sort_by_key(|container| std::cmp::Reverse(container.pod.metadata.creation_timestamp));
             let services = list_visible(&api, PROJECT_LABEL).await?;
-            let needs_volumes = self.filters.iter().any(|filter| filter.key == "volume");
+            let needs_volumes =
+                !matches!(self.format, Format::Table) || self.filters.iter().any(|filter| filter.key == "volume");
             let volumes = if needs_volumes { Volume::all(&api).await? } else { Vec::new() };
             for container in &mut containers {
                 container.reveal_variables().await?;
                 let mut summary = Summary::new(container, &services);
                 summary.id = if self.no_trunc { container.id() } else { short_id(container) };
+                let sources = mounts(container, &volumes).into_iter().map(|mount| mount.name + &mount.source);
+                summary.mounts = Some(Vec::from_iter(sources).join(","));
                 summary.command =
                     if self.no_trunc { format!("{:?}", summary.command) } else { summary.short_command() };
                 if (shows_all || is_listed(summary.state))
@@ -107,7 +118,7 @@ impl Ps {
             return shown.iter().try_for_each(|summary| out::println(&summary.id));
         }
         let head = ["CONTAINER ID", "IMAGE", "COMMAND", "CREATED", "STATUS", "PORTS", "NAMES"];
-        self.format.print(&shown, |all| print_table(&head, all.iter().map(row)))
+        self.format.print_labelled(&shown, |it| it.labels.to_object(), |all| print_table(&head, all.iter().map(row)))
     }
 }
 

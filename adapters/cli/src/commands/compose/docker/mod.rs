@@ -7,6 +7,7 @@ mod containers;
 mod filters;
 mod inspect;
 mod lookup;
+mod removal;
 mod run;
 mod system;
 mod volumes;
@@ -22,13 +23,9 @@ use std::process::ExitCode;
 use steersman_projects::ports::NodeImages;
 
 /// The first word of a row lists the commands.
-const OTHER_WAYS: [(&str, &str); 14] = [
+const OTHER_WAYS: [(&str, &str); 13] = [
     (
-        "rm",
-        "use `docker compose -p PROJECT rm -sf SERVICE`. The containers of `docker run` are in the project `docker`",
-    ),
-    (
-        "start stop restart kill pause unpause top port",
+        "start restart kill pause unpause top port",
         "use `docker compose -p PROJECT VERB SERVICE`. The containers of `docker run` are in the project `docker`",
     ),
     ("create", "use `docker compose create`, or `docker run`"),
@@ -48,6 +45,8 @@ const OTHER_WAYS: [(&str, &str); 14] = [
 /// The arguments of `docker`.
 #[derive(Debug, Args)]
 #[command(after_help = "There is also `docker compose`, which has the same commands as `steer compose`.")]
+// As in Docker, a flag may be repeated, and its last value counts.
+#[command(args_override_self = true)]
 pub struct Docker {
     /// Show the version
     #[arg(short = 'v', long = "version")]
@@ -70,6 +69,10 @@ enum Verb {
     Inspect(inspect::Inspect),
     /// Run a command in a new container
     Run(Box<run::Run>),
+    /// Stop containers
+    Stop(removal::Stop),
+    /// Remove containers
+    Rm(removal::Rm),
     /// List, create and remove volumes
     #[command(subcommand)]
     Volume(volumes::VolumeCommand),
@@ -90,7 +93,7 @@ impl Docker {
     /// Returns whether the command changes nothing in the cluster.
     pub fn only_reads(&self) -> bool {
         match &self.verb {
-            Some(Verb::Run(_) | Verb::Exec(_) | Verb::Cp(_)) => false,
+            Some(Verb::Run(_) | Verb::Exec(_) | Verb::Cp(_) | Verb::Stop(_) | Verb::Rm(_)) => false,
             Some(Verb::Volume(command)) => command.only_reads(),
             Some(_) | None => true,
         }
@@ -156,6 +159,8 @@ pub async fn run(docker: Docker, images: &dyn NodeImages) -> anyhow::Result<Exit
         Some(Verb::Ps(ps)) => Box::pin(ps.run()).await,
         Some(Verb::Logs(logs)) => Box::pin(logs.run()).await,
         Some(Verb::Cp(copy)) => Box::pin(copy.run()).await,
+        Some(Verb::Stop(stop)) => Box::pin(stop.run()).await,
+        Some(Verb::Rm(rm)) => Box::pin(rm.run()).await,
         Some(Verb::Inspect(inspect)) => Box::pin(inspect.run()).await,
         Some(Verb::Volume(command)) => Box::pin(command.run()).await,
         Some(Verb::Info(info)) => Box::pin(info.print_info()).await,

@@ -27,7 +27,7 @@ use steersman_projects::project::waiting::Until;
 #[derive(Debug, Args)]
 pub(super) struct Run {
     /// Remove the container when it exits
-    #[arg(long, conflicts_with = "detach")]
+    #[arg(long)]
     rm: bool,
     /// Run the container in the background and print its ID
     #[arg(short, long)]

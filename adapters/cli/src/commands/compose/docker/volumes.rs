@@ -1,7 +1,7 @@
 //! `docker volume`.
 
 use super::super::format::{Format, print_table};
-use super::super::summary::joined_labels;
+use super::super::summary::Labels;
 use super::super::target::{IfStopped, ProjectFlags};
 use super::filters::{Filter, passes};
 use super::inspect::Inspect;
@@ -87,7 +87,7 @@ struct Listed {
     name: String,
     driver: &'static str,
     scope: &'static str,
-    labels: String,
+    labels: Labels,
 }
 
 fn parse_filter(text: &str) -> Result<Filter, String> {
@@ -198,12 +198,19 @@ fn list(volumes: &[&Volume], format: &Format, is_quiet: bool) -> anyhow::Result<
     }
     let mut lines = Vec::new();
     for volume in volumes {
-        let labels = joined_labels(&volume.labels());
+        let labels = Labels(volume.labels());
         lines.push(Listed { name: volume.name.clone(), driver: "local", scope: "local", labels });
     }
-    format.print(&lines, |all| {
-        print_table(&["DRIVER", "VOLUME NAME"], all.iter().map(|line| vec![line.driver.to_owned(), line.name.clone()]))
-    })
+    format.print_labelled(
+        &lines,
+        |line| line.labels.to_object(),
+        |all| {
+            print_table(
+                &["DRIVER", "VOLUME NAME"],
+                all.iter().map(|line| vec![line.driver.to_owned(), line.name.clone()]),
+            )
+        },
+    )
 }
 
 async fn create(name: &str) -> anyhow::Result<()> {
