@@ -13,15 +13,15 @@ use steersman_network::dns::{ProjectPod, ProjectService};
 /// Returns a pod as a client of the DNS server, if it belongs to a project.
 pub(crate) fn of_pod(pod: &Pod) -> Option<ProjectPod> {
     let labels = &pod.metadata.labels;
-    if !labels.contains_key(PROJECT_LABEL) {
-        return None;
-    }
+    let project = labels.get(PROJECT_LABEL)?;
     let networks = labels.keys().filter_map(|label| label.strip_prefix(NETWORK_LABEL_PREFIX));
+    let networks: Vec<String> = networks.map(str::to_owned).collect();
     let dependencies = items(&pod.metadata, DEPENDS_ON).into_iter().filter_map(Dependency::parse);
     let mut ports = pod.spec.containers.iter().flat_map(|container| container.ports.iter());
     Some(ProjectPod {
         namespace: pod.metadata.namespace.to_string(),
-        networks: networks.map(str::to_owned).collect(),
+        default_network: networks.is_empty().then(|| format!("{project}_default")),
+        networks,
         dependencies: dependencies.map(|dependency| dependency.name.to_owned()).collect(),
         has_host_port: ports.any(|port| port.host_port != 0),
     })
@@ -41,12 +41,16 @@ pub(crate) fn of_service(
     let Some(prefix) = metadata.annotations.get(CONTAINER_NAMES) else {
         return ProjectService { names, addresses: vec![stable_address], networks, ..ProjectService::default() };
     };
-    let pods = if targets.ready.is_empty() { &targets.fallback } else { &targets.ready };
+    let containers = containers(prefix, slices);
+    let mut pods = targets.ready.clone();
+    if pods.is_empty() {
+        // A program would keep the address of a terminating pod after the pod has gone. `containers` has only the others.
+        pods.extend(targets.fallback.iter().filter(|pod| containers.iter().any(|(_, address)| address == *pod)));
+    }
     // A program that resolves the name once still finds the next pod at the stable address. With several replicas, a
     // program would take that address for one more.
-    let (addresses, source) =
-        if pods.len() > 1 { (pods.clone(), None) } else { (vec![stable_address], pods.first().copied()) };
-    ProjectService { names, addresses, source, containers: containers(prefix, slices), networks }
+    let (addresses, source) = if pods.len() > 1 { (pods, None) } else { (vec![stable_address], pods.first().copied()) };
+    ProjectService { names, addresses, source, containers, networks }
 }
 
 /// Numbers the pods in the order of their names, in which `web-2` comes before `web-10`.
@@ -62,4 +66,36 @@ fn containers(prefix: &str, slices: &[&Arc<EndpointSlice>]) -> Vec<(String, Ipv4
     }
     let prefix = prefix.to_ascii_lowercase();
     by_name.into_values().zip(1..).map(|(address, number)| (format!("{prefix}-{number}"), address)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::LocalNodeNames;
+    use serde_json::json;
+    use steersman_domain::container_network::ClusterCidr;
+
+    #[test]
+    fn a_name_never_resolves_to_a_terminating_pod() {
+        let stable = Ipv4Addr::new(127, 96, 0, 1);
+        let pod = |host: u8| Ipv4Addr::new(10, 216, 0, host);
+        let service = json!({"metadata": {"name": "api", "annotations": {CONTAINER_NAMES: "shop-api"}}});
+        let service: Service = serde_json::from_value(service).unwrap();
+        for (replicas, is_serving, is_terminating, source) in [
+            (1, true, true, None),
+            (2, true, true, None),
+            (1, false, false, Some(pod(1))),
+            (1, true, false, Some(pod(1))),
+        ] {
+            let endpoints = (1..=replicas).map(|host| {
+                json!({"addresses": [pod(host)], "nodeName": "here", "targetRef": {"name": format!("api-{host}")},
+                    "conditions": {"ready": true, "serving": is_serving, "terminating": is_terminating}})
+            });
+            let slice = serde_json::from_value(json!({"endpoints": Vec::from_iter(endpoints)})).unwrap();
+            let local = LocalNodeNames(vec!["here".into()], None);
+            let targets = Targets::of(&[&slice], &local, ClusterCidr::default()).unwrap();
+            let names = of_service(&service, &[&slice], stable, &targets);
+            assert_eq!((names.addresses, names.source), (vec![stable], source), "{replicas} {is_terminating}");
+        }
+    }
 }

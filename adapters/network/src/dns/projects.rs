@@ -15,6 +15,8 @@ pub struct ProjectPod {
     pub namespace: String,
     /// The names of its networks.
     pub networks: Vec<String>,
+    /// The name of its project's default network, if it is on no other.
+    pub default_network: Option<String>,
     /// The services that it depends on.
     pub dependencies: Vec<String>,
     /// Whether it publishes a port on its host.
@@ -113,8 +115,18 @@ impl Projects {
     /// Returns the addresses that a name has for a pod. The services of its own namespace hide those of shared networks.
     ///
     /// A name with a dot does not cross projects. Any project can join a network, and could otherwise pose as a site
-    /// on the internet.
+    /// on the internet. As in Docker, a name may end in one of the pod's networks, as in `db.shop_default`.
     pub(super) fn addresses(&self, pod: &ProjectPod, name: &str) -> Option<Vec<Ipv4Addr>> {
+        self.addresses_on(pod, &pod.networks, name).or_else(|| {
+            pod.networks.iter().chain(&pod.default_network).find_map(|network| {
+                let name = name.strip_suffix(&network.to_ascii_lowercase())?.strip_suffix('.')?;
+                self.addresses_on(pod, std::slice::from_ref(network), name)
+            })
+        })
+    }
+
+    /// `networks` are the shared networks to search.
+    fn addresses_on(&self, pod: &ProjectPod, networks: &[String], name: &str) -> Option<Vec<Ipv4Addr>> {
         let mut own = Vec::new();
         let mut shared = Vec::new();
         for key in self.by_name.get(name)? {
@@ -122,7 +134,7 @@ impl Projects {
             if *key.namespace == *pod.namespace {
                 let is_dependency = pod.dependencies.iter().any(|name| **name == *key.name);
                 own.push((service, service.source.filter(|source| !is_dependency || self.may_be_proxy(*source))));
-            } else if !name.contains('.') && service.networks.iter().any(|network| pod.networks.contains(network)) {
+            } else if !name.contains('.') && service.networks.iter().any(|network| networks.contains(network)) {
                 shared.push((service, service.source));
             }
         }
@@ -183,6 +195,22 @@ mod tests {
         assert_eq!(projects.addresses(&pod, "cache"), None);
         assert_eq!(projects.addresses(&pod, "example.com"), None);
         assert_eq!(projects.container_name(address(4)), Some("app-4"));
+    }
+
+    #[test]
+    fn a_name_may_end_in_one_of_the_pods_networks() {
+        let projects = projects();
+        let plain = ProjectPod {
+            namespace: "blog".into(),
+            default_network: Some("blog_default".into()),
+            ..ProjectPod::default()
+        };
+        assert_eq!(projects.addresses(&plain, "cache.blog_default"), Some(vec![address(5)]));
+        assert_eq!(projects.addresses(&plain, "app-4.blog_default"), Some(vec![address(4)]));
+        assert_eq!(projects.addresses(&plain, "cache.edge_default"), None);
+        let joined = ProjectPod { namespace: "edge".into(), networks: vec!["proxy".into()], ..ProjectPod::default() };
+        assert_eq!(projects.addresses(&joined, "app.proxy"), Some(vec![address(3), address(4)]));
+        assert_eq!(projects.addresses(&joined, "cache.proxy"), None);
     }
 
     #[test]
