@@ -159,13 +159,16 @@ pub(super) struct Backend {
     /// The Service lists this endpoint as draining, or no longer lists it.
     retired: AtomicBool,
     suspicious_until: Mutex<Option<Instant>>,
+    /// A connect has gone unanswered, and no background retest has succeeded since.
+    is_silent: AtomicBool,
 }
 
 impl Backend {
     pub(super) fn new(pod: Arc<Pod>, endpoint: &Endpoint, retired: bool) -> Self {
         let address = endpoint.address;
         let node = endpoint.node.clone();
-        Self { pod, address, node, retired: AtomicBool::new(retired), suspicious_until: Mutex::new(None) }
+        let is_silent = AtomicBool::new(false);
+        Self { pod, address, node, retired: AtomicBool::new(retired), suspicious_until: Mutex::new(None), is_silent }
     }
 
     pub(super) fn set_retired(&self, retired: bool) {
@@ -191,9 +194,16 @@ impl Backend {
         *self.suspicious_until.lock() = None;
     }
 
+    /// Records whether the endpoint answers connects, and returns the previous value.
+    pub(super) fn set_silent(&self, is_silent: bool) -> bool {
+        self.is_silent.swap(is_silent, Ordering::AcqRel)
+    }
+
     /// Returns whether other endpoints are preferred, because a connect failed recently or the pod is withdrawn.
     pub(super) fn is_suspicious(&self, now: Instant) -> bool {
-        self.pod.is_withdrawn() || self.suspicious_until.lock().is_some_and(|until| now < until)
+        self.pod.is_withdrawn()
+            || self.is_silent.load(Ordering::Acquire)
+            || self.suspicious_until.lock().is_some_and(|until| now < until)
     }
 
     /// Counts a connection on the pod. Returns `None` if the pod accepts none.

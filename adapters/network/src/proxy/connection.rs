@@ -5,11 +5,12 @@ use super::backend::{Backend, Lease};
 use super::bind::tune_for_loopback;
 use super::outside::OutsideServer;
 use super::port::Port;
-use super::tunnel::{Target, Upstream};
+use super::shared::halted;
+use super::tunnel::{Target, TunnelError, Upstream};
 use super::{http, relay, splice};
 use socket2::SockRef;
 use std::io;
-use std::net::{IpAddr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::task::Context;
@@ -33,6 +34,9 @@ const MAX_LINGER_BYTES: usize = 64 * 1024;
 /// server would have closed the connection after about this time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 
+/// The pause between two background connects to an endpoint that does not answer.
+const RETEST_INTERVAL: Duration = Duration::from_secs(1);
+
 /// An endpoint that has accepted a connection.
 type Dialed = (Lease, Upstream);
 
@@ -49,7 +53,7 @@ pub(super) async fn serve(client: TcpStream, from: IpAddr, port: Arc<Port>) {
 }
 
 /// Serves a client, with the endpoint that has accepted it already, if any.
-pub(super) async fn serve_dialed(mut client: TcpStream, from: IpAddr, port: &Port, mut first: Option<Dialed>) {
+pub(super) async fn serve_dialed(mut client: TcpStream, from: IpAddr, port: &Arc<Port>, mut first: Option<Dialed>) {
     let _active = port.counters.open();
     if port.is_handled() {
         if let Some(handler) = port.shared.handler.get().and_then(Weak::upgrade) {
@@ -129,31 +133,76 @@ fn reset(client: &TcpStream, endpoint: &Upstream) {
 
 /// Connects to an endpoint, and tries each usable one once. On failure returns the number of
 /// attempts.
-pub(super) async fn dial(port: &Port, from: IpAddr) -> Result<Dialed, usize> {
+pub(super) async fn dial(port: &Arc<Port>, from: IpAddr) -> Result<Dialed, usize> {
     let mut tried = Vec::new();
     let mut local_failures = 0;
     while let Some(lease) = port.pick(from, &tried) {
         if !tried.is_empty() || local_failures > 0 {
             port.counters.retry();
         }
-        let connecting = connect_backend(port, from, port.shared.origin_of(from), &lease.backend);
-        match timeout(port.shared.config.dial_timeout, connecting).await {
-            Ok(Ok(endpoint)) => {
+        match connect_in_time(port, from, port.shared.origin_of(from), &lease.backend).await {
+            Ok(endpoint) => {
                 lease.backend.clear_suspicion();
                 return Ok((lease, endpoint));
             }
-            Ok(Err(error)) if is_local_exhaustion(&error) && local_failures < MAX_LOCAL_FAILURES => {
+            Err(error) if is_local_exhaustion(&error) && local_failures < MAX_LOCAL_FAILURES => {
                 drop(lease);
                 tokio::time::sleep(Duration::from_millis(10) * 2_u32.pow(local_failures)).await;
                 local_failures += 1;
             }
-            Ok(Err(_)) | Err(_) => {
+            Err(_) => {
                 port.suspect(&lease.backend);
                 tried.push(lease.backend.clone());
             }
         }
     }
     Err(tried.len())
+}
+
+/// Connects to an endpoint within the dial timeout.
+///
+/// If the endpoint does not answer, as when its node has lost power, clients avoid it until a background connect succeeds.
+/// Testing it again with a client's connection would make that client wait for the whole timeout.
+pub(super) async fn connect_in_time(
+    port: &Arc<Port>,
+    from: IpAddr,
+    origin: Origin,
+    backend: &Arc<Backend>,
+) -> io::Result<Upstream> {
+    let result = connect_backend(port, from, origin, backend).await;
+    if result.as_ref().is_err_and(is_unanswered) && !backend.set_silent(true) {
+        tokio::spawn(retest(port.clone(), Arc::downgrade(backend)));
+    }
+    result
+}
+
+fn is_unanswered(error: &io::Error) -> bool {
+    let of_tunnel = error.get_ref().and_then(|inner| inner.downcast_ref());
+    matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::HostUnreachable)
+        || matches!(of_tunnel, Some(TunnelError::Unreachable { .. }))
+}
+
+/// Connects to a silent endpoint until it answers, even with a refusal, or its Service no longer uses it.
+async fn retest(port: Arc<Port>, backend: Weak<Backend>) {
+    let retesting = async {
+        loop {
+            tokio::time::sleep(RETEST_INTERVAL).await;
+            let Some(backend) = backend.upgrade() else { return };
+            if backend.is_draining()
+                || !connect_backend(&port, Ipv4Addr::LOCALHOST.into(), Origin::Gateway, &backend)
+                    .await
+                    .is_err_and(|error| is_unanswered(&error))
+            {
+                backend.set_silent(false);
+                return;
+            }
+        }
+    };
+    let mut halt = port.shared.halt.subscribe();
+    tokio::select! {
+        () = retesting => {}
+        () = halted(&mut halt) => {}
+    }
 }
 
 pub(super) async fn connect(address: SocketAddrV4, cluster: ClusterCidr) -> io::Result<TcpStream> {
@@ -168,13 +217,12 @@ async fn connect_on(socket: TcpSocket, address: SocketAddrV4) -> io::Result<TcpS
     Ok(stream)
 }
 
+async fn connect_backend(port: &Port, from: IpAddr, origin: Origin, backend: &Backend) -> io::Result<Upstream> {
+    timeout(port.shared.config.dial_timeout, open_upstream(port, from, origin, backend)).await?
+}
+
 /// Connects to an endpoint on this or another node.
-pub(super) async fn connect_backend(
-    port: &Port,
-    from: IpAddr,
-    origin: Origin,
-    backend: &Backend,
-) -> io::Result<Upstream> {
+async fn open_upstream(port: &Port, from: IpAddr, origin: Origin, backend: &Backend) -> io::Result<Upstream> {
     let Some(node) = &backend.node else {
         return Ok(Upstream::Local(match port.routed_socket(from, backend) {
             Some(socket) => connect_on(TcpSocket::from_std_stream(socket?.into()), backend.address).await?,

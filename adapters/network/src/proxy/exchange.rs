@@ -3,7 +3,7 @@
 
 use super::activity::Activity;
 use super::backend::{Backend, Lease, Pod};
-use super::connection::{connect_backend, is_local_exhaustion};
+use super::connection::{connect_in_time, is_local_exhaustion};
 use super::port::Port;
 use super::spec::{Endpoint, EndpointState, PodUid};
 use super::tunnel::{PodStream, Upstream};
@@ -13,10 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::network_policy::Origin;
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
-/// The time after a failed connection in which an endpoint gets requests only if no other is left, as in nginx. Each
-/// attempt at a host that has vanished holds a request up for the whole dial timeout.
+/// The time after a failed connection in which an endpoint gets requests only if no other is left, as in nginx.
 const AVOIDANCE: Duration = Duration::from_secs(10);
 
 /// An endpoint of a Service port. It counts as no connection.
@@ -112,8 +111,7 @@ impl Exchange {
     pub async fn connect(&self) -> io::Result<(Box<dyn PodStream>, OwnedSemaphorePermit)> {
         let shared = &self.port.shared;
         let permit = shared.budget.try_take(1).ok_or_else(|| io::Error::from_raw_os_error(libc::EMFILE))?;
-        let connecting = connect_backend(&self.port, Ipv4Addr::LOCALHOST.into(), Origin::Gateway, &self.lease.backend);
-        match timeout(shared.config.dial_timeout, connecting).await.map_err(io::Error::from).flatten() {
+        match connect_in_time(&self.port, Ipv4Addr::LOCALHOST.into(), Origin::Gateway, &self.lease.backend).await {
             Ok(Upstream::Local(stream)) => Ok((Box::new(stream), permit)),
             Ok(Upstream::Remote(stream)) => Ok((stream, permit)),
             Err(error) if is_local_exhaustion(&error) => Err(error),

@@ -44,6 +44,51 @@ fn with_remote_pods(mut spec: ServiceSpec, there: &[u8]) -> ServiceSpec {
     spec
 }
 
+/// A tunnel to a node that has lost power, until it is switched on. It records who has tried to connect.
+#[derive(Default)]
+struct DeadNode {
+    is_on: std::sync::atomic::AtomicBool,
+    attempts: parking_lot::Mutex<Vec<Origin>>,
+}
+
+#[async_trait]
+impl Tunnel for DeadNode {
+    async fn open(&self, _: &str, target: &Target) -> Result<Box<dyn PodStream>, TunnelError> {
+        self.attempts.lock().push(target.origin);
+        if target.pod == uid(1) && !self.is_on.load(Ordering::SeqCst) {
+            std::future::pending::<()>().await;
+        }
+        let (near, mut far) = tokio::io::duplex(16);
+        far.write_u8(u8::from(target.pod == uid(1))).await.unwrap();
+        Ok(Box::new(near))
+    }
+}
+
+#[tokio::test]
+async fn an_endpoint_that_does_not_answer_is_retested_in_the_background() {
+    let net = Net(69);
+    let tunnel = Arc::new(DeadNode::default());
+    let dial_timeout = Duration::from_millis(20);
+    let config = ProxyConfig { dial_timeout, suspicion_period: Duration::ZERO, ..ProxyConfig::default() };
+    let (proxy, _reports) = Proxy::standby(config, tunnel.clone());
+    proxy.listen();
+    proxy.apply(&with_remote_pods(net.service([1, 0]), &[0, 1])).unwrap();
+    let ask = async || within("an answer", request(net.vip())).await.unwrap().0;
+    assert_eq!(ask().await, 0);
+    let count = |origin| tunnel.attempts.lock().iter().filter(|it| **it == origin).count();
+    eventually(|| count(Origin::Gateway), |retests| *retests > 0).await;
+    assert_eq!([ask().await, ask().await, ask().await], [0; 3]);
+    assert_eq!(count(Origin::Unknown), 5, "only the first client tried the dead pod");
+
+    tunnel.is_on.store(true, Ordering::SeqCst);
+    within("the pod's return", async {
+        while ask().await == 0 {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn remote_pods_are_reached_and_drained_by_their_node() {
     let net = Net(60);
