@@ -27,6 +27,7 @@ pub mod cycles;
 pub mod dependencies;
 pub mod disk;
 pub mod exchanges;
+pub mod firewalls;
 pub mod kubectl;
 pub mod links;
 pub mod load;

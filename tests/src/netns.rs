@@ -148,6 +148,40 @@ impl Lan {
         IpAddr::V4(Ipv4Addr::new(10, 214, 8, last))
     }
 
+    /// Connects a host to the switch with a second interface, which has this address.
+    pub fn add_interface(&self, host: usize, name: &str, address: &str) {
+        let port = format!("{name}-{host}");
+        let host = &self.hosts[host];
+        ip(&["-n", host, "link", "add", name, "type", "veth", "peer", "name", &port, "netns", &self.switch]);
+        ip(&["-n", &self.switch, "link", "set", &port, "master", "switch", "up"]);
+        ip(&["-n", host, "address", "add", &format!("{address}/24"), "dev", name, "metric", "600"]);
+        ip(&["-n", host, "link", "set", name, "up"]);
+    }
+
+    /// Moves `client` off the switch to 10.214.9.2, behind `router`. The router's MTU towards it is 1,400, but the client
+    /// does not know that, as with a VPN further along the path.
+    ///
+    /// # Panics
+    /// When the system does not allow it.
+    pub fn move_behind_tunnel(&self, client: usize, router: usize) {
+        let gateway = self.address(router).to_string();
+        for (number, host) in self.hosts.iter().enumerate() {
+            if number != client && number != router {
+                ip(&["-n", host, "route", "add", "10.214.9.0/24", "via", &gateway]);
+            }
+        }
+        self.on(router, || std::fs::write("/proc/sys/net/ipv4/ip_forward", "1")).expect("forwarding can be enabled");
+        let [client, router] = [client, router].map(|host| &self.hosts[host]);
+        ip(&["-n", client, "link", "delete", "lan"]);
+        ip(&["-n", router, "link", "add", "tunnel", "type", "veth", "peer", "name", "tunnel", "netns", client]);
+        for (host, address) in [(router, "10.214.9.1/24"), (client, "10.214.9.2/24")] {
+            ip(&["-n", host, "address", "add", address, "dev", "tunnel"]);
+            ip(&["-n", host, "link", "set", "tunnel", "up"]);
+        }
+        ip(&["-n", router, "route", "add", "10.214.9.2", "dev", "tunnel", "mtu", "lock", "1400"]);
+        ip(&["-n", client, "route", "add", "10.214.8.0/24", "via", "10.214.9.1"]);
+    }
+
     /// Silently drops all packets from one host to another.
     pub fn cut(&self, from: usize, to: usize) {
         let table = format!("from-{from}");
@@ -271,22 +305,4 @@ impl Drop for Internet {
             let _removed = Command::new("ip").args(["netns", "delete", name]).stderr(Stdio::null()).status();
         }
     }
-}
-
-/// Gives the namespace of this thread a firewall that decides like Debian's ufw after `ufw enable` and `ufw allow
-/// PORT/tcp` for these ports. It is stricter only in dropping DHCP, multicast and ICMPv6.
-///
-/// The real ufw is not used, since it finds iptables and its own files only at their installed paths.
-pub fn enable_ufw(tcp_ports: &[u16]) {
-    let allowed: Vec<String> = tcp_ports.iter().map(|port| format!("tcp dport {port} accept;")).collect();
-    let allowed = allowed.join(" ");
-    let icmp = "icmp type { destination-unreachable, time-exceeded, parameter-problem, echo-request } accept;";
-    nft(&[&format!(
-        "table inet ufw {{ \
-            chain input {{ type filter hook input priority 0; policy drop; iifname lo accept; \
-                ct state related,established accept; ct state invalid drop; {icmp} \
-                fib daddr type != local drop; {allowed} }}; \
-            chain forward {{ type filter hook forward priority 0; policy drop; \
-                ct state related,established accept; {icmp} }}; }}"
-    )]);
 }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use steersman_application::network::services::{further_addresses, intercepted_addresses};
+use steersman_application::network::services::{Occupancy, further_addresses, intercepted_addresses, pool_occupancy};
 use steersman_domain::{Node, Protocol, Service, Str};
 use steersman_network::proxy::{self, PortState, Proxy, ServiceKey};
 use steersman_network::router::InterceptedPort;
@@ -14,6 +14,10 @@ pub(crate) struct AnnouncedAddresses {
     by_service: BTreeMap<ServiceKey, Vec<Ipv4Addr>>,
     /// These are never served this way. A host would otherwise intercept its own traffic to another node.
     of_nodes: BTreeSet<IpAddr>,
+    /// The pool addresses that no device outside the cluster uses.
+    cleared: BTreeSet<Ipv4Addr>,
+    /// The other pool addresses. Serving them could cut the host and its pods off from a device such as a NAS.
+    withheld: BTreeSet<Ipv4Addr>,
 }
 
 impl AnnouncedAddresses {
@@ -38,6 +42,27 @@ impl AnnouncedAddresses {
         has_changed
     }
 
+    /// Decides which pool addresses to withhold, and returns them. `owned` are those that this host has won.
+    ///
+    /// An address stays cleared while it moves between nodes, although its Service then reports that it has no owner.
+    pub(crate) fn update_withheld(
+        &mut self,
+        services: &BTreeMap<ServiceKey, Arc<Service>>,
+        owned: &BTreeSet<Ipv4Addr>,
+    ) -> BTreeSet<Ipv4Addr> {
+        let reports: Vec<_> = self.services().filter_map(|key| pool_occupancy(services.get(key)?)).collect();
+        let with = |wanted| BTreeSet::from_iter(reports.iter().filter(|it| it.1 == wanted).map(|it| it.0));
+        let free = with(Occupancy::Free);
+        let foreign = with(Occupancy::Foreign);
+        let is_cleared = |address: &Ipv4Addr| {
+            owned.contains(address)
+                || free.contains(address)
+                || self.cleared.contains(address) && !foreign.contains(address)
+        };
+        (self.cleared, self.withheld) = reports.iter().map(|(address, _)| *address).partition(is_cleared);
+        self.withheld.clone()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.by_service.is_empty()
     }
@@ -55,8 +80,8 @@ impl AnnouncedAddresses {
         self.services().flat_map(|key| self.of(key)).collect()
     }
 
-    /// Returns the ports on which the proxy listens. The others, such as a port that is reserved for the API server, must
-    /// keep their normal route.
+    /// Returns the ports to intercept. Those on which the proxy does not listen, such as a port that is reserved for the
+    /// API server, must keep their normal route.
     pub(crate) fn bound_ports(&self, proxy: &Proxy) -> BTreeSet<InterceptedPort> {
         let mut ports = BTreeSet::new();
         for key in self.services() {
@@ -64,12 +89,13 @@ impl AnnouncedAddresses {
             for report in proxy.ports(key) {
                 if let PortState::Listening { address: SocketAddr::V4(address) } = report.state
                     && addresses.contains(address.ip())
+                    && !self.withheld.contains(address.ip())
                 {
                     let protocol = match report.protocol {
                         proxy::Protocol::Tcp => Protocol::Tcp,
                         proxy::Protocol::Udp => Protocol::Udp,
                     };
-                    ports.insert(InterceptedPort::new(protocol, address));
+                    ports.insert(InterceptedPort { address, protocol });
                 }
             }
         }
@@ -95,5 +121,26 @@ mod tests {
         assert_eq!(announced.of(&key), [Ipv4Addr::new(192, 0, 2, 50)]);
         announced.set_service(&key, None);
         assert!(announced.is_empty());
+    }
+
+    #[test]
+    fn a_pool_address_is_withheld_until_a_host_has_found_it_free() {
+        let key = ServiceKey::new("default", "web");
+        let mut announced = AnnouncedAddresses::default();
+        for (reason, is_owned, is_withheld) in [
+            ("WaitingForNode", false, true),
+            ("Announced", false, false),
+            ("WaitingForNode", false, false),
+            ("AddressInUse", false, true),
+            ("AddressInUse", true, false),
+        ] {
+            let conditions = json!([{"type": "AddressAnnounced", "status": "False", "reason": reason}]);
+            let status = json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.50"}]}, "conditions": conditions});
+            let service = serde_json::from_value(json!({"spec": {"type": "LoadBalancer"}, "status": status})).unwrap();
+            announced.set_service(&key, Some(&service));
+            let owned = BTreeSet::from_iter(is_owned.then_some(Ipv4Addr::new(192, 0, 2, 50)));
+            let withheld = announced.update_withheld(&BTreeMap::from([(key.clone(), Arc::new(service))]), &owned);
+            assert_eq!(!withheld.is_empty(), is_withheld, "{reason}");
+        }
     }
 }

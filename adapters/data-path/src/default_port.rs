@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 /// The usual port. It is fixed so that a firewall can admit it.
-pub(crate) const DEFAULT_PORT: u16 = 6450;
+pub const DEFAULT_PORT: u16 = 6450;
 
 /// The port that a node takes by default.
 #[derive(Debug, PartialEq, Eq)]

@@ -11,6 +11,7 @@ mod default_port;
 mod dns_settings;
 mod events;
 mod exposure;
+mod firewall;
 mod gateway;
 mod handover;
 mod health_ports;
@@ -44,6 +45,7 @@ use self::peers::Peers;
 use self::ports_bound::PortsBound;
 use self::stable_address::Targets;
 use self::tables::Tables;
+pub use default_port::DEFAULT_PORT;
 pub use handover::stop_processes;
 pub use host::{pages, start};
 pub use path::PathError;
@@ -65,7 +67,7 @@ use steersman_domain::meta::set_condition;
 use steersman_domain::ports::{Change, Clock, Entropy, Scope, WatchStream};
 use steersman_domain::{Kind, Node, Object, Service, Str};
 use steersman_network::proxy::{ApplyError, Exposure, PortReport, PortState, Proxy, ServiceKey};
-use steersman_network::router::{RoutedPort, Router};
+use steersman_network::router::{InterceptedPort, RoutedPort, Router};
 use tokio::sync::{mpsc, oneshot, watch};
 
 /// Delay before the objects are listed again after an API error.
@@ -93,10 +95,25 @@ struct Network {
     /// True while the routes to other nodes could not be set.
     lacks_routes: bool,
     interception: Interception,
-    candidacies: watch::Sender<announcer::Candidacies>,
+    lan: LanChannels,
     health_ports: health_ports::HealthPorts,
     /// Dropped once all Services are applied.
     listed: Option<oneshot::Sender<()>>,
+}
+
+/// The loop's connections to the announcer and the firewall task.
+struct LanChannels {
+    candidacies: watch::Sender<announcer::Candidacies>,
+    owned: watch::Receiver<BTreeSet<Ipv4Addr>>,
+    intercepted: watch::Sender<BTreeSet<InterceptedPort>>,
+    blocked: watch::Receiver<firewall::BlockedAddresses>,
+}
+
+/// Sets a channel's value, and wakes its receivers only if the value has changed.
+fn publish<T: PartialEq>(channel: &watch::Sender<T>, value: T) {
+    if *channel.borrow() != value {
+        channel.send_replace(value);
+    }
 }
 
 /// The state of the host's rules for announced addresses.
@@ -173,6 +190,7 @@ impl Network {
             self.apply(&tables, &key);
         }
         self.names.retain(|key| tables.services.contains_key(key));
+        self.withhold(&mut tables);
         let outdated = self.apply_all(&tables, keys);
         self.listed = None;
         for key in outdated {
@@ -182,7 +200,9 @@ impl Network {
         let mut devices_due = clock.sleep(DEVICES_INTERVAL);
         loop {
             self.intercept(&tables);
-            self.candidacies.send_replace(candidacies::of(&tables, &self.proxy, &self.local));
+            let candidacies =
+                candidacies::of(&tables, &self.proxy, &self.local, &self.peers, &self.lan.blocked.borrow());
+            self.lan.candidacies.send_replace(candidacies);
             let mut reports = Vec::new();
             let changes = tokio::select! {
                 biased;
@@ -193,12 +213,15 @@ impl Network {
                     self.ports_changed(&tables, reports).await;
                     continue;
                 }
+                Ok(()) = self.lan.owned.changed() => Vec::new(),
+                Ok(()) = self.lan.blocked.changed() => continue,
                 () = &mut devices_due, if self.lacks_routes || !tables.external.is_empty() || !tables.announced.is_empty() => {
                     devices_due = clock.sleep(DEVICES_INTERVAL);
                     Vec::new()
                 }
             };
             let touched = self.absorb(&mut tables, &changes);
+            self.withhold(&mut tables);
             for key in self.apply_all(&tables, touched) {
                 self.report_ports(&tables, &key).await;
             }
@@ -286,13 +309,21 @@ impl Network {
         outdated
     }
 
+    /// Keeps containers' connections away from the pool addresses that another device may use.
+    fn withhold(&self, tables: &mut Tables) {
+        self.proxy.withhold_addresses(tables.announced.update_withheld(&tables.services, &self.lan.owned.borrow()));
+    }
+
     /// Makes the host deliver the packets for announced addresses to the proxy.
     fn intercept(&mut self, tables: &Tables) {
         let Some(router) = &self.local.1 else { return };
         if tables.announced.is_empty() && self.interception == Interception::Unused {
             return;
         }
-        self.interception = match router.intercept(&tables.announced.bound_ports(&self.proxy)) {
+        let ports = tables.announced.bound_ports(&self.proxy);
+        let result = router.intercept(&ports);
+        publish(&self.lan.intercepted, ports);
+        self.interception = match result {
             Ok(true) if tables.announced.is_empty() => Interception::Unused,
             Ok(_) => Interception::Active,
             Err(error) => {

@@ -40,19 +40,19 @@ struct Outage {
 struct Outages(BTreeMap<String, Outage>);
 
 impl Outages {
-    /// Takes the nodes that have no link now, and returns the condition.
-    fn update(&mut self, unlinked: &BTreeMap<String, Peer>, now: Instant) -> Condition {
+    /// Takes the nodes that have no link now. Returns a description of each one whose grace period is over.
+    fn update(&mut self, unlinked: &BTreeMap<String, Peer>, now: Instant) -> BTreeMap<String, String> {
         self.0.retain(|node, _| unlinked.get(node).is_some_and(|peer| peer.is_ready));
-        let mut down = Vec::new();
+        let mut down = BTreeMap::new();
         for (node, peer) in unlinked.iter().filter(|(_, peer)| peer.is_ready) {
             let outage = self.0.entry(node.clone()).or_insert(Outage { since: now, error: None });
             if let Some(error) = &outage.error
                 && now.duration_since(outage.since) >= GRACE
             {
-                down.push(describe(node, peer.address, error));
+                down.insert(node.clone(), describe(node, peer.address, error));
             }
         }
-        link_condition(&down)
+        down
     }
 
     fn record(&mut self, ended: Ended) {
@@ -126,7 +126,9 @@ pub(crate) async fn run(
     loop {
         let mut unlinked = peers.routed();
         unlinked.retain(|node, _| !mesh.is_linked(node));
-        publish(&reported, outages.update(&unlinked, Instant::now()));
+        let (down, descriptions): (_, Vec<_>) = outages.update(&unlinked, Instant::now()).into_iter().unzip();
+        peers.set_unreachable(down);
+        publish(&reported, link_condition(&descriptions));
         for (node, peer) in unlinked {
             if busy.insert(node.clone()) {
                 tasks.spawn(dial(mesh.clone(), proxy.clone(), keys.clone(), node, peer.address));
@@ -160,14 +162,14 @@ mod tests {
         };
         let start = Instant::now();
         let mut outages = Outages::default();
-        assert!(!outages.update(&unlinked(true), start).is_true());
+        assert!(outages.update(&unlinked(true), start).is_empty());
         outages.record(Ended { node: "b".into(), error: "timed out".into() });
-        assert!(!outages.update(&unlinked(true), start + GRACE / 2).is_true());
-        let down = outages.update(&unlinked(true), start + GRACE);
+        assert!(outages.update(&unlinked(true), start + GRACE / 2).is_empty());
+        let down = link_condition(&Vec::from_iter(outages.update(&unlinked(true), start + GRACE).into_values()));
         assert!(down.is_true());
         assert_eq!(down.message, "its pods cannot reach the pods on node b at 192.0.2.2:6450 (timed out)");
-        assert!(!outages.update(&unlinked(false), start + GRACE).is_true());
-        assert!(!outages.update(&BTreeMap::new(), start + GRACE).is_true());
-        assert!(!outages.update(&unlinked(true), start + GRACE * 2).is_true(), "a new outage has its own grace");
+        assert!(outages.update(&unlinked(false), start + GRACE).is_empty());
+        assert!(outages.update(&BTreeMap::new(), start + GRACE).is_empty());
+        assert!(outages.update(&unlinked(true), start + GRACE * 2).is_empty(), "a new outage has its own grace");
     }
 }

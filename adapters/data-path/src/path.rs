@@ -3,6 +3,7 @@
 
 use super::announcer::{Announcer, Candidacies};
 use super::default_port::{DEFAULT_PORT, DefaultPort};
+use super::firewall::Firewall;
 use super::handover::{self, Listeners};
 use super::naming::{DnsNames, StandInAddresses};
 use super::peers::{Peers, accept_tunnel};
@@ -11,7 +12,7 @@ use super::proxy_lock::ProxyLock;
 use super::routing::Routing;
 use super::specs::is_host_port;
 use super::threads::ProxyThreads;
-use super::{LocalNodeNames, Network, PathConfig, PathPorts, gateway, links, router_watch, server_name};
+use super::{LanChannels, LocalNodeNames, Network, PathConfig, PathPorts, gateway, links, router_watch, server_name};
 use parking_lot::Mutex;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
@@ -136,7 +137,7 @@ impl DataPath {
         let (first, count) = config.stand_ins;
         let local = LocalNodeNames(names, router);
         let network = Network {
-            candidacies: path.start_announcer(&local, &ports),
+            lan: path.start_lan_tasks(&local, &ports),
             proxy,
             peers,
             names: DnsNames::new(server, StandInAddresses::new(AddressRange { first, count })),
@@ -180,23 +181,40 @@ impl DataPath {
         listed
     }
 
-    /// Starts the announcer of pool addresses, which runs once this data path has taken over.
-    fn start_announcer(&mut self, local: &LocalNodeNames, ports: &PathPorts) -> watch::Sender<Candidacies> {
-        let (sender, candidacies) = watch::channel(Candidacies::new());
+    /// Starts the announcer of pool addresses and the firewall task, which run once this data path has taken over.
+    fn start_lan_tasks(&mut self, local: &LocalNodeNames, ports: &PathPorts) -> LanChannels {
+        let candidacies = watch::Sender::new(Candidacies::new());
+        let intercepted = watch::Sender::default();
         let announcer = Announcer {
             node: local.0.first().cloned().unwrap_or_default(),
             is_privileged: local.intercepts(),
-            candidacies,
+            candidacies: candidacies.subscribe(),
+            owned: watch::Sender::default(),
             client: ports.client.clone(),
             clock: ports.clock.clone(),
             entropy: ports.entropy.clone(),
         };
+        let firewall = Firewall {
+            owner: format!("steersman-{}", local.1.as_ref().map_or(0, |router| router.block())),
+            intercepted: intercepted.subscribe(),
+            blocked: watch::Sender::default(),
+            clock: ports.clock.clone(),
+        };
+        let owned = announcer.owned.subscribe();
+        let blocked = firewall.blocked.subscribe();
+        self.start_after_takeover("announcer", announcer.run());
+        if local.intercepts() {
+            self.start_after_takeover("firewall", firewall.run());
+        }
+        LanChannels { candidacies, owned, intercepted, blocked }
+    }
+
+    fn start_after_takeover(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         let taken_over = self.pods.taken_over();
-        self.start_loop("announcer", async move {
+        self.start_loop(name, async move {
             taken_over.await;
-            announcer.run().await;
+            task.await;
         });
-        sender
     }
 
     /// Starts to watch the parts of the data path, and the routes of the host.

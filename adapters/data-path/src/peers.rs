@@ -1,7 +1,7 @@
 //! The other nodes: the tunnel endpoints of their agents, and the connections in both directions.
 
 use parking_lot::RwLock;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use steersman_application::network::link::address_of;
@@ -18,6 +18,8 @@ pub(crate) struct Peers {
     client: TunnelClient,
     mesh: Option<Arc<Mesh>>,
     addresses: RwLock<BTreeMap<String, Peer>>,
+    /// The ready nodes whose link has stayed down.
+    unreachable: RwLock<BTreeSet<String>>,
     pub(crate) changed: tokio::sync::Notify,
 }
 
@@ -41,7 +43,13 @@ fn way_to(node: &Node, external: Option<IpAddr>) -> Option<SocketAddr> {
 
 impl Peers {
     pub(crate) fn new(keys: Arc<TunnelKeys>, mesh: Option<Arc<Mesh>>) -> Self {
-        Peers { client: TunnelClient::new(keys), mesh, addresses: RwLock::default(), changed: Default::default() }
+        Peers {
+            client: TunnelClient::new(keys),
+            mesh,
+            addresses: RwLock::default(),
+            unreachable: RwLock::default(),
+            changed: Default::default(),
+        }
     }
 
     /// Adds or updates a node. `external` is the address that NAT translates for this host.
@@ -61,6 +69,21 @@ impl Peers {
         self.addresses.write().retain(|name, _| exists(name));
         self.client.retain(exists);
         self.changed.notify_one();
+    }
+
+    pub(crate) fn set_unreachable(&self, nodes: BTreeSet<String>) {
+        *self.unreachable.write() = nodes;
+    }
+
+    pub(crate) fn is_unreachable(&self, node: &str) -> bool {
+        self.unreachable.read().contains(node)
+    }
+
+    /// Returns whether other nodes are ready, and this host has a link to none of them.
+    pub(crate) fn is_isolated(&self) -> bool {
+        let unreachable = self.unreachable.read();
+        !unreachable.is_empty()
+            && self.addresses.read().iter().all(|(node, peer)| !peer.is_ready || unreachable.contains(node))
     }
 
     /// Returns the routed nodes.

@@ -15,6 +15,7 @@ const MIN_FRAME_BYTES: usize = 60;
 
 const GET_LINK: u16 = 18;
 const GET_ADDRESS: u16 = 22;
+const GET_ROUTE: u16 = 26;
 const ETHERNET: u16 = 1;
 /// Interface flags.
 const NO_ARP: u32 = 0x80;
@@ -92,6 +93,22 @@ pub fn subnets() -> io::Result<Vec<Subnet>> {
     let kernel = Netlink::routing()?;
     let addresses = kernel.call(&Body(vec![INET, 0, 0, 0, 0, 0, 0, 0]).request(GET_ADDRESS, DUMP))?;
     Ok(addresses.iter().filter_map(|message| subnet(&kernel, message)).collect())
+}
+
+/// Returns the subnet in which to announce an address. If several interfaces qualify, such as `eth0` and `wlan0`, it is the
+/// one that the host's routes prefer. Replies leave through that one, and strict reverse-path filtering accepts no other.
+pub fn subnet_of(address: Ipv4Addr, subnets: &[Subnet]) -> Option<Subnet> {
+    let containing: Vec<Subnet> = subnets.iter().filter(|subnet| subnet.contains(address)).copied().collect();
+    let preferred = if containing.len() > 1 { outgoing_interface(address) } else { None };
+    containing.into_iter().max_by_key(|subnet| (Some(subnet.interface) == preferred, subnet.prefix))
+}
+
+/// Asks the kernel, as `ip route get` does.
+fn outgoing_interface(address: Ipv4Addr) -> Option<u32> {
+    // `struct rtmsg`, then the destination.
+    let request = Body(vec![INET, 32, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]).bytes(1, &address.octets());
+    let routes = Netlink::routing().ok()?.call(&request.request(GET_ROUTE, 0)).ok()?;
+    Some(u32::from_ne_bytes(*attribute(routes.first()?.get(12..)?, &[4])?.first_chunk()?))
 }
 
 fn subnet(kernel: &Netlink, message: &[u8]) -> Option<Subnet> {

@@ -35,5 +35,6 @@ pub mod proxy;
 pub mod retries;
 pub mod router;
 pub mod tls;
+pub mod ufw;
 
 pub use steersman_domain::AddressRange;

@@ -47,9 +47,12 @@ enum Assignment {
     Foreign,
 }
 
-/// The controller of services of type LoadBalancer. Stateless.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct LoadBalancers;
+/// The controller of services of type LoadBalancer.
+#[derive(Clone, Debug, Default)]
+pub struct LoadBalancers {
+    /// The pool addresses at which hosts have found another device. If this is lost, a Service may try them again.
+    foreign: BTreeSet<Ipv4Addr>,
+}
 
 /// The services share the ports, so one pass handles all of them.
 fn all_services() -> Key {
@@ -118,7 +121,8 @@ impl Reconciler for LoadBalancers {
         let hosts = Hosts::of(snapshot);
         let mut ports = Ports::new(snapshot, &services, &hosts.known);
         let settings = settings(snapshot);
-        let mut pooled = pool::assign(snapshot, &settings, &services, &hosts.known);
+        pool::update_foreign(&mut self.foreign, &settings, &services);
+        let mut pooled = pool::assign(snapshot, &settings, &services, &hosts.known, &self.foreign);
         for service in services {
             let decision = match pooled.remove(&service.key()) {
                 _ if !settings.is_enabled => leave_to_others(service, &hosts, &ports),
@@ -303,9 +307,14 @@ fn report(
         return;
     }
     let write = Write::Update(Object::Service(Arc::new(changed)), Part::Status);
-    match decision {
-        Ok(_) => outcome.writes.push(write),
-        Err(Obstacle { reason, message }) => {
+    let obstacle = match decision {
+        Ok(Assignment::Pool(address)) => pool::reason_for_move(service, address),
+        Ok(_) => None,
+        Err(obstacle) => Some(obstacle),
+    };
+    match obstacle {
+        None => outcome.writes.push(write),
+        Some(Obstacle { reason, message }) => {
             let uid = service.metadata.uid.clone();
             outcome.write_with_event(write, Note { about: service.key(), uid, is_warning: true, reason, message });
         }

@@ -107,7 +107,7 @@ pub fn all_with_api(settings: &Settings, api: &Arc<ApiBoard>) -> Vec<Box<dyn Rec
         Box::new(storage::attachments::Attachments),
         Box::new(Bounded(Autoscalers::new(autoscaler, settings.autoscaler_sync, reported))),
         Box::new(Bounded(endpoints::EndpointsReconciler)),
-        Box::new(LoadBalancers),
+        Box::new(LoadBalancers::default()),
         Box::new(gateway::Gateways::new(api.clone())),
         Box::new(network_policy::PolicyPeers::default()),
         Box::new(network_policy::UnenforcedPolicies),

@@ -54,6 +54,7 @@ pub(crate) const SECOND_TIER: [Suite; 14] = [
             Prometheus,
             Restic,
             Ssh,
+            Ufw,
         ],
     },
     Suite { name: "dashboard", targets: &["--test=dashboard"], tools: &[Kubectl, ClientPrograms, Chromium, Axe] },

@@ -42,6 +42,8 @@ pub(crate) enum TestTool {
     Restic,
     /// OpenSSH, and the other programs of the machines that tests set up over SSH.
     Ssh,
+    /// iptables, and the rules of ufw.
+    Ufw,
 }
 
 impl TestTool {
@@ -69,6 +71,7 @@ impl TestTool {
             Self::Python => ("STEERSMAN_PYTHONPATH", python::modules().context("PyYAML and pytest need pip")?.into()),
             Self::Restic => ("STEERSMAN_RESTIC", restic()?),
             Self::Ssh => ("STEERSMAN_SSH", ssh_packages()?),
+            Self::Ufw => ("STEERSMAN_UFW", std::env::join_paths([package("iptables")?, package("ufw")?])?),
         };
         Ok(vec![(variable, value)])
     }

@@ -8,12 +8,12 @@ mod speaker;
 mod status;
 
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use steersman_application::client::Client;
 use steersman_application::network::services::Standing;
-use steersman_application::network::services::election::Contact;
+use steersman_application::network::services::election::{Contact, Fitness};
 use steersman_domain::ports::{Clock, Entropy};
 use steersman_domain::{Service, Str};
 use tokio::sync::watch;
@@ -24,6 +24,22 @@ pub(crate) struct Candidacy {
     pub(crate) services: Vec<Arc<Service>>,
     /// Whether this host can serve the address right now.
     pub(crate) is_eligible: bool,
+    /// Whether this host can reach none of the pods of one of the Services.
+    pub(crate) is_cut_off: bool,
+    /// Why the host's firewall blocks the address, and the remedy.
+    pub(crate) firewall_obstacle: Option<String>,
+}
+
+impl Candidacy {
+    fn fitness(&self) -> Fitness {
+        if !self.is_eligible {
+            Fitness::Ineligible
+        } else if self.is_cut_off || self.firewall_obstacle.is_some() {
+            Fitness::Impaired
+        } else {
+            Fitness::Healthy
+        }
+    }
 }
 
 pub(crate) type Candidacies = BTreeMap<Ipv4Addr, Candidacy>;
@@ -33,6 +49,8 @@ pub(crate) struct Announcer {
     /// False without root or without the routed network.
     pub(crate) is_privileged: bool,
     pub(crate) candidacies: watch::Receiver<Candidacies>,
+    /// Gets the addresses that this host has won.
+    pub(crate) owned: watch::Sender<BTreeSet<Ipv4Addr>>,
     pub(crate) client: Arc<dyn Client>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) entropy: Arc<dyn Entropy>,
@@ -56,6 +74,7 @@ impl Announcer {
                 () = speaker::run(&self, &shared) => {}
                 () = status::run(&self, &shared) => {}
             }
+            crate::publish(&self.owned, BTreeSet::new());
         }
     }
 }

@@ -114,6 +114,12 @@ impl Proxy {
         self.shared.binder.allow_foreign(addresses);
     }
 
+    /// Sets the addresses that may belong to another device. Containers' connections to them are relayed like any other
+    /// outgoing connection, even if a Service has the address.
+    pub fn withhold_addresses(&self, addresses: BTreeSet<Ipv4Addr>) {
+        self.state.lock().services.withheld = addresses;
+    }
+
     /// Listens for the Services that `is_wanted` selects, reusing the sockets of a retired proxy. Sockets that none of
     /// them needs are closed.
     pub fn take_over(&self, sockets: Vec<OwnedFd>, is_wanted: fn(&ServiceKey) -> bool) {

@@ -29,6 +29,8 @@ pub(super) struct Services {
     pub(super) by_key: BTreeMap<ServiceKey, Service>,
     pub(super) pods: Pods,
     targets: Targets,
+    /// The addresses that have no target for now.
+    pub(super) withheld: BTreeSet<Ipv4Addr>,
     claims: HostClaims,
     tasks: Tasks,
     /// Returns whether the proxy listens for a Service.
@@ -193,6 +195,7 @@ impl Services {
             by_key: BTreeMap::new(),
             pods: Pods::default(),
             targets: Targets::default(),
+            withheld: BTreeSet::new(),
             claims: HostClaims::default(),
             tasks: Tasks { running: JoinSet::new(), runtime: Handle::current() },
             listens_for: |_| false,
@@ -414,6 +417,9 @@ impl Services {
 
     /// Returns the Service port at an address. A low port that is bound there for lack of privilege comes first.
     pub(super) fn target(&self, protocol: Protocol, address: SocketAddrV4) -> Option<&Target> {
+        if self.withheld.contains(address.ip()) {
+            return None;
+        }
         self.remapped_to(protocol, address).or_else(|| self.targets.get(protocol, address))
     }
 

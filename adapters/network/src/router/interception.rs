@@ -2,7 +2,8 @@
 //!
 //! Adding the address, or a route in the local table, would make every node answer ARP requests for it. Instead, a policy
 //! rule for each port selects a table with a local route. ARP has no port, so it never matches, and no other program on
-//! the host becomes reachable at the address. The route goes away with the router's device, which disables the rules.
+//! the host becomes reachable at the address. One more rule per address delivers ICMP, which path MTU discovery needs. The
+//! route goes away with the router's device, which disables the rules.
 
 use super::{Router, rules};
 use crate::links::INET;
@@ -31,29 +32,47 @@ const SOURCE: u16 = 7;
 const TABLE: u16 = 15;
 const IP_PROTOCOL: u16 = 22;
 const PORT_RANGE: u16 = 24;
+/// The IP protocol number.
+const ICMP: u8 = 1;
 
 /// A port at a load balancer's LAN address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct InterceptedPort {
-    ip_protocol: u8,
-    address: SocketAddrV4,
+    /// The address and the port number.
+    pub address: SocketAddrV4,
+    /// The protocol.
+    pub protocol: Protocol,
 }
 
-impl InterceptedPort {
-    /// Creates a port.
-    pub fn new(protocol: Protocol, address: SocketAddrV4) -> Self {
-        InterceptedPort { ip_protocol: rules::number(protocol), address }
+/// The packets that a policy rule selects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Selector {
+    destination: Ipv4Addr,
+    ip_protocol: u8,
+    port: Option<u16>,
+}
+
+impl Selector {
+    /// Returns the selectors for a port's traffic, and for errors about it, such as "fragmentation needed".
+    fn all_of(port: &InterceptedPort) -> [Self; 2] {
+        let destination = *port.address.ip();
+        [
+            Selector { destination, ip_protocol: rules::number(port.protocol), port: Some(port.address.port()) },
+            Selector { destination, ip_protocol: ICMP, port: None },
+        ]
     }
 
     fn rule(self, table: u32) -> Body {
-        let port = self.address.port().to_ne_bytes();
         // Action 1 looks the packet up in a table.
-        Body(vec![INET, 32, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0])
-            .bytes(DESTINATION, &self.address.ip().octets())
+        let rule = Body(vec![INET, 32, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0])
+            .bytes(DESTINATION, &self.destination.octets())
             .native(RULE_PRIORITY, PRIORITY)
             .native(TABLE, table)
-            .bytes(IP_PROTOCOL, &[self.ip_protocol])
-            .bytes(PORT_RANGE, &[port, port].concat())
+            .bytes(IP_PROTOCOL, &[self.ip_protocol]);
+        match self.port {
+            Some(port) => rule.bytes(PORT_RANGE, &port.to_ne_bytes().repeat(2)),
+            None => rule,
+        }
     }
 
     /// Reads a rule, if it selects `table`.
@@ -63,9 +82,11 @@ impl InterceptedPort {
         if field(TABLE)? != table.to_ne_bytes() {
             return None;
         }
-        let ip = Ipv4Addr::from(*field(DESTINATION)?.first_chunk::<4>()?);
-        let port = u16::from_ne_bytes(*field(PORT_RANGE)?.first_chunk()?);
-        Some(InterceptedPort { ip_protocol: *field(IP_PROTOCOL)?.first()?, address: SocketAddrV4::new(ip, port) })
+        Some(Selector {
+            destination: Ipv4Addr::from(*field(DESTINATION)?.first_chunk::<4>()?),
+            ip_protocol: *field(IP_PROTOCOL)?.first()?,
+            port: field(PORT_RANGE).and_then(<[u8]>::first_chunk).map(|port| u16::from_ne_bytes(*port)),
+        })
     }
 }
 
@@ -80,17 +101,18 @@ fn local_route(table: u32, device: u32) -> Body {
 
 /// Compares with the kernel's rules each time, since an earlier process may have left some, and network managers delete
 /// rules that they don't know.
-fn synchronize(host: &Netlink, table: u32, device: u32, wanted: &BTreeSet<InterceptedPort>) -> io::Result<()> {
+fn synchronize(host: &Netlink, table: u32, device: u32, ports: &BTreeSet<InterceptedPort>) -> io::Result<()> {
     let mut header = vec![0; HEADER_BYTES];
     header[0] = INET;
     let rules = host.call(&Body(header).request(GET_RULE, DUMP))?;
-    let present: BTreeSet<_> = rules.iter().filter_map(|rule| InterceptedPort::decode(rule, table)).collect();
-    for port in present.difference(wanted) {
-        host.call(&port.rule(table).request(DELETE_RULE, 0))?;
+    let present: BTreeSet<_> = rules.iter().filter_map(|rule| Selector::decode(rule, table)).collect();
+    let wanted: BTreeSet<_> = ports.iter().flat_map(Selector::all_of).collect();
+    for selector in present.difference(&wanted) {
+        host.call(&selector.rule(table).request(DELETE_RULE, 0))?;
     }
-    for port in wanted.difference(&present) {
-        let added = host.call(&port.rule(table).request(NEW_RULE, CREATE));
-        added.map_err(|error| refused(format!("add a routing rule for {}", port.address), error, &[]))?;
+    for selector in wanted.difference(&present) {
+        let added = host.call(&selector.rule(table).request(NEW_RULE, CREATE));
+        added.map_err(|error| refused(format!("add a routing rule for {}", selector.destination), error, &[]))?;
     }
     if !wanted.is_empty() {
         let added = host.call(&local_route(table, device).request(NEW_ROUTE, CREATE | REPLACE));
@@ -100,6 +122,11 @@ fn synchronize(host: &Netlink, table: u32, device: u32, wanted: &BTreeSet<Interc
 }
 
 impl Router {
+    /// Returns the number that tells this router's rules from those of other data directories on the host.
+    pub fn block(&self) -> u16 {
+        self.state.lock().block
+    }
+
     /// Replaces the ports whose packets the host delivers to its own sockets. Without root, this does nothing.
     ///
     /// Returns false if another process still owns the rules, so that the call must be repeated later.

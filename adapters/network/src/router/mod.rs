@@ -7,8 +7,9 @@
 //! | a Service of containers | translated to one of those (`services`) |
 //! | anything else | the tun device `out`, from which the proxy relays it |
 //!
-//! As root, the host has a veth and routes to the router too. Its own routes, its forwarding and its firewall are
-//! never changed, except for the rules of `interception`. The namespace belongs to a `holder`, so the kernel's part goes on without this process.
+//! As root, the host has a veth and routes to the router too. The router never changes the host's own routes, its
+//! forwarding or its firewall, except for the rules of `interception`. The namespace belongs to a `holder`, so the kernel
+//! keeps forwarding packets without this process.
 
 mod expression;
 mod holder;

@@ -4,7 +4,7 @@ use super::hosts::KnownAddresses;
 use super::ports::Obstacle;
 use super::requests::{Request, is_ingress_service, sharing_key};
 use crate::gateway::SERVICE_LABEL;
-use crate::network::services::{BalancerSettings, announced_addresses, pool_address};
+use crate::network::services::{BalancerSettings, Occupancy, announced_addresses, pool_address, pool_occupancy};
 use crate::snapshot::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -21,29 +21,57 @@ pub(super) type Assignments = BTreeMap<Key, Result<Ipv4Addr, Obstacle>>;
 struct Pool<'a> {
     settings: &'a BalancerSettings,
     of_nodes: &'a KnownAddresses,
+    foreign: &'a BTreeSet<Ipv4Addr>,
     holders: BTreeMap<Ipv4Addr, Vec<&'a Service>>,
     assignments: Assignments,
 }
 
-/// Services keep the addresses that they have. Requests come next, and the remaining Services get what is left.
+/// Updates the set of addresses that devices outside the cluster use.
+pub(super) fn update_foreign(
+    foreign: &mut BTreeSet<Ipv4Addr>,
+    settings: &BalancerSettings,
+    services: &[&Arc<Service>],
+) {
+    for (address, occupancy) in services.iter().filter_map(|service| pool_occupancy(service)) {
+        match occupancy {
+            Occupancy::Foreign => _ = foreign.insert(address),
+            Occupancy::Free => _ = foreign.remove(&address),
+            Occupancy::Unchecked => {}
+        }
+    }
+    foreign.retain(|address| settings.pool.contains(*address));
+}
+
+/// Returns the warning for a Service that gets a new address because a device uses its current one.
+pub(super) fn reason_for_move(service: &Service, new: Ipv4Addr) -> Option<Obstacle> {
+    let (old, Occupancy::Foreign) = pool_occupancy(service)? else { return None };
+    let message = format!("another device uses {old}, so the Service moved to {new}: remove {old} from {POOL_SETTING}");
+    (old != new).then_some(Obstacle { reason: ADDRESS_IN_USE, message })
+}
+
+/// Services keep the addresses that they have. Requests come next, and the remaining Services get what is left. The
+/// `foreign` addresses are the last resort, since their devices may have gone by now.
 pub(super) fn assign(
     snapshot: &Snapshot,
     settings: &BalancerSettings,
     services: &[&Arc<Service>],
     of_nodes: &KnownAddresses,
+    foreign: &BTreeSet<Ipv4Addr>,
 ) -> Assignments {
-    let mut pool = Pool { settings, of_nodes, holders: BTreeMap::new(), assignments: Assignments::new() };
+    let mut pool = Pool { settings, of_nodes, foreign, holders: BTreeMap::new(), assignments: Assignments::new() };
     let mut requested = Vec::new();
     let mut automatic = Vec::new();
     for service in services.iter().filter(|service| service.is_balanced_by_hosts()) {
         let request = Request::including_gateway(service, settings);
-        if pool.keep(service, request.as_ref()) || !settings.has_pool() {
+        let is_automatic = request.is_none() && settings.auto_assign && accepts_any_address(service);
+        let should_move = is_automatic && pool_address(service).is_some_and(|address| foreign.contains(&address));
+        if !should_move && pool.keep(service, request.as_ref()) || !settings.has_pool() {
             continue;
         }
         match request {
             Some(request) if request.address().is_some_and(|address| pool.is_of_node(address)) => {}
             Some(request) => requested.push((service, request)),
-            None if settings.auto_assign && accepts_any_address(service) => automatic.push(service),
+            None if is_automatic => automatic.push(service),
             None => {}
         }
     }
@@ -59,10 +87,14 @@ pub(super) fn assign(
     // Some clients refuse addresses that look like a network or broadcast address.
     let mut candidates = settings.pool.ranges().flatten().filter(|address| !matches!(address.octets()[3], 0 | 255));
     for service in automatic {
+        let is_available = |address: &Ipv4Addr| !avoided.contains(address) && pool.is_free(*address);
         let address = pool
             .shared_address(service)
-            .or_else(|| candidates.find(|address| !avoided.contains(address) && pool.is_free(*address)));
-        pool.record(service, address.ok_or_else(exhausted));
+            .or_else(|| candidates.find(|address| is_available(address) && !foreign.contains(address)));
+        let last_resort = foreign.iter().copied().find(is_available);
+        if address.is_some() || !pool.keep(service, None) {
+            pool.record(service, address.or(last_resort).ok_or_else(exhausted));
+        }
     }
     pool.assignments
 }
@@ -145,7 +177,8 @@ impl<'a> Pool<'a> {
         sharing_key(service)?;
         let shared =
             self.holders.iter().filter(|(_, holders)| holders.iter().any(|holder| are_neighbours(holder, service)));
-        shared.map(|(address, _)| *address).find(|address| self.check_sharing(service, *address).is_ok())
+        let mut addresses = shared.map(|(address, _)| *address);
+        addresses.find(|address| !self.foreign.contains(address) && self.check_sharing(service, *address).is_ok())
     }
 
     fn check_sharing(&self, service: &Service, address: Ipv4Addr) -> Result<(), Obstacle> {

@@ -14,6 +14,7 @@ const NODE: &str = "192.0.2.1";
 #[derive(Default)]
 struct World {
     cluster: TestCluster,
+    controller: LoadBalancers,
     seen: usize,
 }
 
@@ -46,11 +47,11 @@ impl World {
         while let Some(change) = self.cluster.log.get(self.seen) {
             assert!(self.seen < 1000, "does not converge");
             self.seen += 1;
-            for key in LoadBalancers.triggers(change, &self.cluster.snapshot) {
-                self.cluster.reconcile(&mut LoadBalancers, &key);
+            for key in self.controller.triggers(change, &self.cluster.snapshot) {
+                self.cluster.reconcile(&mut self.controller, &key);
             }
         }
-        assert_eq!(self.cluster.reconcile(&mut LoadBalancers, &all_services()), 0, "a trigger is missing");
+        assert_eq!(self.cluster.reconcile(&mut self.controller, &all_services()), 0, "a trigger is missing");
     }
 
     fn create(&mut self, kind: Kind, value: Value) {
@@ -93,7 +94,7 @@ fn source_ranges_get_only_the_addresses_of_nodes_that_enforce_them() {
         let status = json!({"addresses": [{"type": "InternalIP", "address": address}], "conditions": conditions});
         cluster
             .create::<Node>(serde_json::from_value(json!({"metadata": {"name": address}, "status": status})).unwrap());
-        cluster.reconcile(&mut LoadBalancers, &all_services());
+        cluster.reconcile(&mut LoadBalancers::default(), &all_services());
         let service = cluster.get::<Service>("s");
         (is_pending(&service), service.ingress_addresses())
     };
@@ -167,7 +168,7 @@ fn further_addresses_of_a_node_follow_those_of_all_nodes() {
     world.create(Kind::Node, annotated);
     assert_eq!(world.state("web"), "192.0.2.1 192.0.2.2 100.64.0.2 2001:db8::2");
     let key = Key::cluster(Kind::Node, "b");
-    let notes = LoadBalancers.reconcile(&world.cluster.snapshot, &key, world.cluster.now()).notes;
+    let notes = LoadBalancers::default().reconcile(&world.cluster.snapshot, &key, world.cluster.now()).notes;
     assert!(notes[0].message.contains("\"tailscale0\""), "{notes:?}");
 }
 
@@ -202,7 +203,7 @@ fn switch(data: Value) -> Value {
 }
 
 fn warning(world: &World, key: &Key) -> Option<String> {
-    let mut notes = LoadBalancers.reconcile(&world.cluster.snapshot, key, world.cluster.now()).notes;
+    let mut notes = LoadBalancers::default().reconcile(&world.cluster.snapshot, key, world.cluster.now()).notes;
     notes.pop().map(|note| note.message)
 }
 
@@ -265,6 +266,14 @@ impl World {
         self.write(&Write::Update(Object::from_value(Kind::ConfigMap, switch(data)).unwrap(), Part::Main));
     }
 
+    /// Reports, as a node does, that a device uses a Service's address.
+    fn find_device_at(&mut self, name: &str) {
+        let mut service = self.get(name).clone();
+        let report = Condition::new(ANNOUNCED, false, "AddressInUse", "", Time::default());
+        set_condition(&mut service.status.conditions, report);
+        self.write(&Write::Update(Object::Service(Arc::new(service)), Part::Status));
+    }
+
     fn annotated(&mut self, namespace: &str, name: &str, annotations: Value, spec: Value) {
         let metadata = json!({"namespace": namespace, "name": name, "annotations": annotations});
         self.create(Kind::Service, json!({"metadata": metadata, "spec": spec}));
@@ -286,6 +295,35 @@ fn services_on_one_port_get_their_own_addresses_until_the_pool_is_exhausted() {
     assert_eq!(pool_address(world.get("b")), POOL[1].parse().ok());
     world.delete(Kind::Service, "tenant", "a");
     assert_eq!(["b", "c", "d"].map(|name| world.state(name)), [POOL[1], POOL[2], POOL[0]]);
+}
+
+#[test]
+fn a_service_leaves_the_address_of_another_device_unless_it_requested_it_or_none_is_free() {
+    let mut world = World::with_pool();
+    world.service("tenant", "any", balancer(80));
+    world.find_device_at("any");
+    assert_eq!(world.state("any"), POOL[1]);
+    world.service("tenant", "later", balancer(80));
+    assert_eq!(world.state("later"), POOL[2], "the device's address is avoided");
+    world.find_device_at("any");
+    assert_eq!(world.state("any"), POOL[1], "it does not alternate between two devices");
+
+    world.service("tenant", "fixed", requesting(POOL[0], 80));
+    world.find_device_at("fixed");
+    world.delete(Kind::Service, "tenant", "later");
+    assert_eq!(["any", "fixed"].map(|name| world.state(name)), [POOL[2], POOL[0]]);
+    world.service("tenant", "last", balancer(80));
+    assert_eq!(world.state("last"), POOL[1], "the device may have gone");
+}
+
+#[test]
+fn services_that_share_a_key_leave_the_address_of_another_device_together() {
+    let mut world = World::with_pool();
+    for (name, port) in [("web", 80), ("dns", 53)] {
+        world.annotated("tenant", name, json!({"metallb.io/allow-shared-ip": "key"}), balancer(port));
+    }
+    world.find_device_at("dns");
+    assert_eq!(["web", "dns"].map(|name| world.state(name)), [POOL[1]; 2]);
 }
 
 #[test]

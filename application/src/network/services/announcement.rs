@@ -11,6 +11,7 @@ use steersman_domain::{Condition, Node, Service, Time};
 /// The condition's type.
 pub const ANNOUNCED: &str = "AddressAnnounced";
 const WAITING: &str = "WaitingForNode";
+const IN_USE: &str = "AddressInUse";
 /// Nodes with this label do not serve load balancers.
 const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 /// A host that cannot announce an address waits this long before saying so, since another host may be able to.
@@ -22,6 +23,8 @@ const OBSTACLE_DELAY: Duration = Duration::from_secs(5);
 pub enum Standing {
     /// The host announces the address.
     Owner,
+    /// The host announces the address, but its firewall drops the requests. Contains the cause and the remedy.
+    Firewalled(String),
     /// Another host announces it, or this one is not eligible at the moment.
     Standby,
     /// A device outside the cluster answers for the address. Contains its MAC address.
@@ -30,6 +33,17 @@ pub enum Standing {
     NoSubnet,
     /// The host lacks root or the routed network.
     Unprivileged,
+}
+
+/// Whether a device outside the cluster uses a pool address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Occupancy {
+    /// No host has reported yet.
+    Unchecked,
+    /// No host has found such a device.
+    Free,
+    /// A device answers for the address.
+    Foreign,
 }
 
 /// Returns whether a node can receive a load balancer's traffic.
@@ -41,6 +55,26 @@ pub fn serves_load_balancers(node: &Node) -> bool {
 pub fn pool_address(service: &Service) -> Option<Ipv4Addr> {
     condition(&service.status.conditions, ANNOUNCED)?;
     announced_addresses(service).first().copied()
+}
+
+/// Returns a Service's pool address, and what the hosts have reported about it.
+pub fn pool_occupancy(service: &Service) -> Option<(Ipv4Addr, Occupancy)> {
+    let occupancy = match condition(&service.status.conditions, ANNOUNCED)?.reason.as_str() {
+        WAITING => Occupancy::Unchecked,
+        IN_USE => Occupancy::Foreign,
+        _ => Occupancy::Free,
+    };
+    Some((pool_address(service)?, occupancy))
+}
+
+fn announces(node: &str, address: Ipv4Addr) -> String {
+    format!("node {node} announces {address}")
+}
+
+/// Returns whether a Service's status names a node as the owner of its pool address.
+pub fn is_announced_by(service: &Service, node: &str) -> bool {
+    let report = condition(&service.status.conditions, ANNOUNCED).zip(pool_address(service));
+    report.is_some_and(|(report, address)| report.message.split(',').next() == Some(&announces(node, address)))
 }
 
 /// Returns the condition of an address that no node has taken.
@@ -62,16 +96,21 @@ pub fn announcement_report(
 ) -> Option<Condition> {
     let current = condition(&service.status.conditions, ANNOUNCED)?;
     let address = pool_address(service)?;
-    let owned = format!("node {node} announces {address}");
-    let is_named = current.message == owned.as_str();
+    let owned = announces(node, address);
+    let is_named = is_announced_by(service, node);
     let (reason, message) = match standing {
         // Hosts on separate LANs with the same subnet can both be owners, and must not keep overwriting each other.
-        Standing::Owner if is_named || current.is_true() && !is_new => return None,
+        Standing::Owner if current.is_true() && (is_named || !is_new) => return None,
         Standing::Owner => return Some(Condition::new(ANNOUNCED, true, "Announced", owned, now)),
+        Standing::Firewalled(obstacle) => {
+            let message = format!("{owned}, but {obstacle}");
+            let is_news = current.message != message.as_str() && (is_new || is_named || current.reason == WAITING);
+            return is_news.then(|| Condition::new(ANNOUNCED, false, "BlockedByFirewall", message, now));
+        }
         _ if is_named => return Some(waiting(address, now)),
         Standing::Standby => return None,
         Standing::InUse(mac) => (
-            "AddressInUse",
+            IN_USE,
             format!(
                 "the device {mac} already uses {address}: keep the pool out of the DHCP range, or request another address"
             ),
@@ -118,6 +157,11 @@ mod tests {
             (22, "c", Standing::Owner, false, None),
             (23, "c", Standing::Standby, true, None),
             (24, "d", Standing::Standby, true, Some(WAITING)),
+            (25, "d", Standing::Firewalled("ufw".into()), true, Some("BlockedByFirewall")),
+            (26, "d", Standing::Firewalled("ufw".into()), false, None),
+            (27, "d", Standing::Owner, true, Some("Announced")),
+            (28, "d", Standing::Firewalled("ufw".into()), true, Some("BlockedByFirewall")),
+            (29, "d", Standing::Standby, true, Some(WAITING)),
         ] {
             let report = announcement_report(&service, node, &standing, is_new, at(second));
             assert_eq!(report.as_ref().map(|report| report.reason.as_str()), expected, "second {second}");

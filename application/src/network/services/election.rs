@@ -1,27 +1,36 @@
-//! Elects the host that answers ARP requests for a pool address.
+//! Elects the host that answers ARP requests for each pool address.
 //!
-//! The election runs over ARP itself, because the address must move even when the API is down: it may be the API's own
-//! address. The owner broadcasts an announcement every second. When announcements stop, the other hosts ask whether
-//! anyone has the address, and the first one that gets no reply takes it. This also keeps a host from taking the address
-//! of a device outside the cluster. If two owners hear each other, the lower MAC address wins.
+//! The election runs over ARP itself, because an address must move even when the API is down: it may be the API's own
+//! address. An owner announces one of its addresses every second, which tells the other hosts that it still has all of
+//! them. When its announcements stop, the others ask whether anyone has the address, and the first one that gets no reply
+//! takes over. Asking also keeps a host from taking the address of a device outside the cluster. If two owners hear each
+//! other, the lower MAC address wins.
 //!
-//! An owner that has lost contact with the API may be cut off from the pods as well. It keeps answering clients, but
-//! stops announcing and ignores probes, so that any host with stable contact takes over. Hosts without stable contact ask
-//! with an ordinary request instead, so the address stays where it is while the API is down for everyone.
+//! An owner that has lost contact with the API, or is [impaired](Fitness::Impaired), keeps answering clients, but stops
+//! announcing and ignores probes. Only healthy hosts with stable contact send probes, so one of them takes over. The others
+//! ask with an ordinary request, so the address stays where it is while no host would do better.
 
+mod contact;
+#[cfg(test)]
+mod tests;
+
+pub use contact::Contact;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a new owner announces an address, in case a client misses the first announcement.
+const INITIAL_ANNOUNCEMENTS: u8 = 3;
 /// Long enough to survive one lost announcement.
 const SILENCE: Duration = Duration::from_millis(2200);
 /// Hosts wait for different times up to this, so that they rarely claim an address together.
 const MAX_JITTER_MILLIS: u64 = 600;
 const QUESTIONS: u8 = 3;
 const QUESTION_INTERVAL: Duration = Duration::from_millis(200);
-/// Longer than a Raft election, so that a leader change does not count as lost contact.
-const CONTACT_TIMEOUT: Duration = Duration::from_secs(4);
-/// After an API outage, this gives the owner time to reconnect before another host challenges it.
-const STABLE_AFTER: Duration = Duration::from_secs(10);
+/// Switches with ARP inspection commonly disable a port that sends more than 15 packets a second.
+const PACKET_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A MAC address.
 pub type Mac = [u8; 6];
@@ -29,7 +38,7 @@ pub type Mac = [u8; 6];
 /// An ARP request that a host broadcasts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Broadcast {
-    /// A request without a sender address (RFC 5227).
+    /// A request without a sender address (RFC 5227). An owner that sends one gives the address up.
     Probe,
     /// A request from the host's own address.
     Query,
@@ -37,266 +46,332 @@ pub enum Broadcast {
     Announcement,
 }
 
-/// A host's recent contact with the API.
+/// An ARP packet that a host has received.
 #[derive(Clone, Copy, Debug)]
-pub struct Contact {
-    first: Duration,
-    last: Duration,
+pub struct Packet {
+    /// The sender's MAC address.
+    pub mac: Mac,
+    /// The sender's IP address, or 0.0.0.0 in a probe.
+    pub sender: Ipv4Addr,
+    /// The address that a request asks for.
+    pub target: Ipv4Addr,
+    /// False for a reply.
+    pub is_request: bool,
 }
 
-impl Contact {
-    /// Starts with a successful request.
-    pub fn new(now: Duration) -> Self {
-        Contact { first: now, last: now }
-    }
-
-    /// Records a successful request.
-    pub fn renew(&mut self, now: Duration) {
-        if self.is_lost(now) {
-            self.first = now;
-        }
-        self.last = now;
-    }
-
-    fn is_lost(self, now: Duration) -> bool {
-        now.saturating_sub(self.last) > CONTACT_TIMEOUT
-    }
-
-    fn is_stable(self, now: Duration) -> bool {
-        !self.is_lost(now) && self.last.saturating_sub(self.first) >= STABLE_AFTER
-    }
+/// How well a host can serve an address.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fitness {
+    /// The host must not have the address.
+    #[default]
+    Ineligible,
+    /// Requests would fail on this host, for example because it cannot reach the pods.
+    Impaired,
+    /// The host knows of no problem.
+    Healthy,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
-    Standby,
-    Asking { sent: u8 },
-    Owner,
+#[derive(Clone, Copy, Debug)]
+enum Holder {
+    Unknown {
+        since: Duration,
+    },
+    Other {
+        mac: Mac,
+        confirmed: Duration,
+        /// The probes that it has answered while it announced nothing, which no host of the cluster does.
+        silent_replies: u8,
+    },
+    Own {
+        announcements: u8,
+    },
 }
 
-/// One host's part in the election for one address. Times are monotonic.
+/// A host's part in the election for one address.
 #[derive(Clone, Debug)]
-pub struct Election {
+struct Seat {
+    fitness: Fitness,
+    holder: Holder,
+    /// The questions that nobody has answered yet.
+    questions: u8,
+    last_sent: Duration,
+    must_release: bool,
+}
+
+/// Another host that has announced an address.
+#[derive(Clone, Copy, Debug)]
+struct Peer {
+    announced: Duration,
+    heard: Duration,
+}
+
+/// What a seat has to send, the most urgent first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Duty {
+    Release,
+    RepeatQuestion,
+    FirstAnnouncement,
+    FirstQuestion,
+    RepeatAnnouncement,
+}
+
+impl Seat {
+    fn is_own(&self) -> bool {
+        matches!(self.holder, Holder::Own { .. })
+    }
+
+    /// Returns whether this host announces the address, and answers probes for it.
+    fn is_defended(&self, now: Duration, contact: Contact) -> bool {
+        self.is_own() && self.fitness == Fitness::Healthy && !contact.is_lost(now)
+    }
+
+    /// Returns whether this host asks with probes.
+    fn is_challenger(&self, now: Duration, contact: Contact) -> bool {
+        self.fitness == Fitness::Healthy && contact.is_stable(now)
+    }
+
+    fn stranger(&self) -> Option<Mac> {
+        match self.holder {
+            // The first reply can come from a host whose announcements this one has not heard yet.
+            Holder::Other { mac, silent_replies: 2.., .. } => Some(mac),
+            _ => None,
+        }
+    }
+
+    /// Returns the other holder, unless it is a device outside the cluster.
+    fn peer(&self) -> Option<Mac> {
+        match self.holder {
+            Holder::Other { mac, .. } if self.stranger().is_none() => Some(mac),
+            _ => None,
+        }
+    }
+
+    fn set_holder(&mut self, holder: Holder) {
+        self.holder = holder;
+        self.questions = 0;
+    }
+
+    fn set_fitness(&mut self, fitness: Fitness, now: Duration) {
+        let before = std::mem::replace(&mut self.fitness, fitness);
+        if self.is_own() && fitness != before {
+            self.must_release = fitness < before;
+        }
+        let must_step_down = self.is_own() && fitness == Fitness::Ineligible;
+        // The owner may be impaired, and waiting for a healthy host to ask.
+        let has_recovered = !self.is_own() && before == Fitness::Impaired && fitness == Fitness::Healthy;
+        if must_step_down || has_recovered {
+            self.set_holder(Holder::Unknown { since: now });
+        }
+        if fitness == Fitness::Ineligible {
+            self.questions = 0;
+        }
+    }
+}
+
+/// The elections on one network interface. Times are monotonic.
+#[derive(Clone, Debug)]
+pub struct Elections {
     mac: Mac,
     jitter: Duration,
-    state: State,
-    due: Duration,
-    /// The device that has replied to this host's questions without ever announcing the address, and how often.
-    stranger: Option<(Mac, u8)>,
+    seats: BTreeMap<Ipv4Addr, Seat>,
+    peers: BTreeMap<Mac, Peer>,
+    next_packet: Duration,
+    next_announcement: Duration,
 }
 
-impl Election {
-    /// Joins the election.
-    pub fn new(mac: Mac, random: u64, now: Duration) -> Self {
-        let jitter = Duration::from_millis(random % MAX_JITTER_MILLIS);
-        Election { mac, jitter, state: State::Standby, due: now + jitter, stranger: None }
-    }
-
-    /// Returns whether this host has the address.
-    pub fn is_owner(&self) -> bool {
-        self.state == State::Owner
-    }
-
-    /// Returns the device outside the cluster that uses the address.
-    pub fn stranger(&self) -> Option<Mac> {
-        // The first reply can come from an owner whose next announcement is not due yet.
-        self.stranger.filter(|(_, replies)| *replies > 1).map(|(mac, _)| mac)
-    }
-
-    /// Advances the timers, and returns what to send. Call it several times per second.
-    pub fn tick(&mut self, now: Duration, contact: Contact) -> Option<Broadcast> {
-        if now < self.due {
-            return None;
+impl Elections {
+    /// Starts without addresses.
+    pub fn new(mac: Mac, random: u64) -> Self {
+        Elections {
+            mac,
+            jitter: Duration::from_millis(random % MAX_JITTER_MILLIS),
+            seats: BTreeMap::new(),
+            peers: BTreeMap::new(),
+            next_packet: Duration::ZERO,
+            next_announcement: Duration::ZERO,
         }
-        let sent = match self.state {
-            State::Standby => 0,
-            State::Asking { sent } if sent < QUESTIONS => sent,
-            State::Owner if contact.is_lost(now) => return None,
-            State::Asking { .. } | State::Owner => {
-                self.state = State::Owner;
-                self.stranger = None;
-                self.due = now + ANNOUNCE_INTERVAL;
-                return Some(Broadcast::Announcement);
+    }
+
+    /// Replaces the addresses, and this host's fitness for each.
+    pub fn set_addresses(&mut self, addresses: &BTreeMap<Ipv4Addr, Fitness>, now: Duration) {
+        self.seats.retain(|address, _| addresses.contains_key(address));
+        for (&address, &fitness) in addresses {
+            let holder = Holder::Unknown { since: now };
+            let new = Seat { fitness, holder, questions: 0, last_sent: Duration::ZERO, must_release: false };
+            self.seats.entry(address).or_insert(new).set_fitness(fitness, now);
+        }
+    }
+
+    /// Continues as the owner of an address after a restart, without asking for it again.
+    pub fn resume(&mut self, address: Ipv4Addr) {
+        match self.seats.get_mut(&address) {
+            Some(seat) if seat.fitness == Fitness::Ineligible => seat.must_release = true,
+            Some(seat) => seat.set_holder(Holder::Own { announcements: 0 }),
+            None => {}
+        }
+    }
+
+    /// Returns whether this host has an address.
+    pub fn is_owner(&self, address: Ipv4Addr) -> bool {
+        self.seats.get(&address).is_some_and(Seat::is_own)
+    }
+
+    /// Returns the device outside the cluster that uses an address.
+    pub fn stranger(&self, address: Ipv4Addr) -> Option<Mac> {
+        self.seats.get(&address)?.stranger()
+    }
+
+    /// Advances the timers, and returns the packet to send. Call it ten times per second.
+    pub fn tick(&mut self, now: Duration, contact: Contact) -> Option<(Broadcast, Ipv4Addr)> {
+        self.claim_unanswered(now);
+        let mut held = BTreeMap::new();
+        for mac in self.seats.values().filter_map(Seat::peer) {
+            *held.entry(mac).or_insert(0) += 1;
+        }
+        self.peers.retain(|mac, _| held.contains_key(mac));
+        let (duty, address) = self.heartbeat(now, contact).or_else(|| self.most_urgent(&held, now, contact))?;
+        let seat = self.seats.get_mut(&address)?;
+        seat.last_sent = now;
+        self.next_packet = now + PACKET_INTERVAL;
+        let broadcast = match duty {
+            Duty::Release => {
+                seat.must_release = false;
+                Broadcast::Probe
+            }
+            Duty::FirstQuestion | Duty::RepeatQuestion => {
+                seat.questions += 1;
+                if seat.is_challenger(now, contact) { Broadcast::Probe } else { Broadcast::Query }
+            }
+            Duty::FirstAnnouncement | Duty::RepeatAnnouncement => {
+                if let Holder::Own { announcements } = &mut seat.holder {
+                    *announcements = INITIAL_ANNOUNCEMENTS.min(*announcements + 1);
+                }
+                self.next_announcement = now + ANNOUNCE_INTERVAL;
+                Broadcast::Announcement
             }
         };
-        self.state = State::Asking { sent: sent + 1 };
-        self.due = now + QUESTION_INTERVAL;
-        Some(if contact.is_stable(now) { Broadcast::Probe } else { Broadcast::Query })
+        Some((broadcast, address))
     }
 
-    /// Handles a packet in which `sender` uses the address as its own.
-    pub fn hear(&mut self, sender: Mac, is_announcement: bool, now: Duration, contact: Contact) {
-        if sender == self.mac {
+    /// Returns the announcement that shows that this host is alive. No other packet may delay it.
+    fn heartbeat(&self, now: Duration, contact: Contact) -> Option<(Duty, Ipv4Addr)> {
+        if now < self.next_announcement {
+            return None;
+        }
+        let defended = self.seats.iter().filter(|(_, seat)| seat.is_defended(now, contact));
+        let is_new = |seat: &Seat| matches!(seat.holder, Holder::Own { announcements: 0 });
+        let (address, _) = defended.min_by_key(|(_, seat)| (Reverse(is_new(seat)), seat.last_sent))?;
+        Some((Duty::RepeatAnnouncement, *address))
+    }
+
+    /// `held` has the number of addresses of each peer.
+    fn most_urgent(&self, held: &BTreeMap<Mac, u32>, now: Duration, contact: Contact) -> Option<(Duty, Ipv4Addr)> {
+        if now < self.next_packet {
+            return None;
+        }
+        let duties = self.seats.iter().filter_map(|(address, seat)| {
+            self.duty(seat, held, now, contact).map(|duty| (duty, seat.last_sent, *address))
+        });
+        duties.min().map(|(duty, _, address)| (duty, address))
+    }
+
+    fn duty(&self, seat: &Seat, held: &BTreeMap<Mac, u32>, now: Duration, contact: Contact) -> Option<Duty> {
+        let (duty, is_due) = match seat.holder {
+            _ if seat.must_release => (Duty::Release, true),
+            _ if seat.fitness == Fitness::Ineligible => return None,
+            Holder::Own { announcements: 0 } => (Duty::FirstAnnouncement, true),
+            Holder::Own { announcements } => {
+                let is_new = announcements < INITIAL_ANNOUNCEMENTS && seat.is_defended(now, contact);
+                (Duty::RepeatAnnouncement, is_new && now >= seat.last_sent + ANNOUNCE_INTERVAL)
+            }
+            _ if seat.questions > 0 => (Duty::RepeatQuestion, now >= seat.last_sent + QUESTION_INTERVAL),
+            Holder::Unknown { since } => (Duty::FirstQuestion, now >= since + self.jitter),
+            Holder::Other { confirmed, .. } => {
+                (Duty::FirstQuestion, now >= self.last_evidence(seat, confirmed, held) + SILENCE + self.jitter)
+            }
+        };
+        is_due.then_some(duty)
+    }
+
+    /// Returns the time up to which the holder is believed to have had the address. A peer announces its addresses in turn,
+    /// so any sign of life counts, until this address has missed its turn twice.
+    fn last_evidence(&self, seat: &Seat, confirmed: Duration, held: &BTreeMap<Mac, u32>) -> Duration {
+        let peer = seat.peer().and_then(|mac| self.peers.get(&mac).zip(held.get(&mac)));
+        let Some((peer, count)) = peer else { return confirmed };
+        peer.heard.min(confirmed + ANNOUNCE_INTERVAL * 2 * (count - 1))
+    }
+
+    /// Takes the addresses that nobody has answered for. If their owner has gone silent, its other addresses move too,
+    /// because asking for each one would take minutes.
+    fn claim_unanswered(&mut self, now: Duration) {
+        let mut silent = BTreeMap::new();
+        for seat in self.seats.values_mut() {
+            if seat.questions < QUESTIONS || now < seat.last_sent + QUESTION_INTERVAL {
+                continue;
+            }
+            if let Some(mac) = seat.peer()
+                && self.peers.get(&mac).is_some_and(|peer| now >= peer.heard + SILENCE)
+            {
+                silent.insert(mac, seat.fitness);
+            }
+            seat.set_holder(Holder::Own { announcements: 0 });
+        }
+        for seat in self.seats.values_mut() {
+            if seat.peer().and_then(|mac| silent.get(&mac)).is_some_and(|fitness| seat.fitness >= *fitness) {
+                seat.set_holder(Holder::Own { announcements: 0 });
+            }
+        }
+    }
+
+    /// Handles a packet, and returns whether this host replies to it.
+    pub fn receive(&mut self, packet: Packet, now: Duration, contact: Contact) -> bool {
+        if packet.mac == self.mac {
+            return false;
+        }
+        self.record_holder(packet, now, contact);
+        let Some(seat) = self.seats.get_mut(&packet.target) else { return false };
+        if !packet.is_request || packet.sender == packet.target {
+            return false;
+        }
+        let is_probe = packet.sender.is_unspecified();
+        if is_probe && seat.peer() == Some(packet.mac) {
+            seat.set_holder(Holder::Unknown { since: now });
+        }
+        let replies = if is_probe { seat.is_defended(now, contact) } else { seat.is_own() };
+        if replies {
+            // A reply cannot wait, so it takes the place of a broadcast. The cap keeps a flood from causing a long pause.
+            self.next_packet = (self.next_packet.max(now) + PACKET_INTERVAL).min(now + PACKET_INTERVAL * 3);
+        }
+        replies
+    }
+
+    /// Handles a packet whose sender uses a pool address as its own.
+    fn record_holder(&mut self, packet: Packet, now: Duration, contact: Contact) {
+        let Packet { mac, sender, target, is_request } = packet;
+        let Some(seat) = self.seats.get_mut(&sender) else { return };
+        if seat.is_defended(now, contact) && self.mac < mac {
+            // Clients have just learned the other MAC address, so correct that soon.
+            if let Holder::Own { announcements } = &mut seat.holder {
+                *announcements = (INITIAL_ANNOUNCEMENTS - 1).min(*announcements);
+            }
             return;
         }
-        if self.is_owner() && self.mac < sender && !contact.is_lost(now) {
-            // Clients have just learned the other MAC address. The next announcement corrects that.
-            return;
+        if is_request && sender == target {
+            self.peers.insert(mac, Peer { announced: now, heard: now });
         }
-        if is_announcement {
-            self.stranger = None;
-        } else if matches!(self.state, State::Asking { .. }) {
-            let earlier = self.stranger.map_or(0, |(_, replies)| replies);
-            self.stranger = Some((sender, earlier.saturating_add(1)));
+        let mut is_announcing = false;
+        if let Some(peer) = self.peers.get_mut(&mac) {
+            peer.heard = now;
+            is_announcing = now < peer.announced + SILENCE;
         }
-        self.state = State::Standby;
-        self.due = now + SILENCE + self.jitter;
-    }
-
-    /// Returns whether this host replies to a request for the address.
-    pub fn replies(&self, is_probe: bool, now: Duration, contact: Contact) -> bool {
-        self.is_owner() && !(is_probe && contact.is_lost(now))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const TICK: Duration = Duration::from_millis(100);
-
-    struct Host {
-        election: Election,
-        contact: Contact,
-        reaches_api: bool,
-        is_on_lan: bool,
-    }
-
-    struct Lan {
-        hosts: Vec<Host>,
-        now: Duration,
-        /// A device outside the cluster that has the address.
-        stranger: Option<Mac>,
-    }
-
-    impl Lan {
-        fn new(seed: u64) -> Self {
-            let now = Duration::ZERO;
-            let host = |number: u8| Host {
-                election: Election::new([number; 6], seed * (u64::from(number) + 1) * 37, now),
-                contact: Contact::new(now),
-                reaches_api: true,
-                is_on_lan: true,
-            };
-            Lan { hosts: (0..3).map(host).collect(), now, stranger: None }
-        }
-
-        /// Runs for some seconds, and returns the owners that clients can reach.
-        fn run(&mut self, seconds: u32) -> Vec<usize> {
-            for _ in 0..seconds * 10 {
-                self.now += TICK;
-                let mut sent = Vec::new();
-                for (number, host) in self.hosts.iter_mut().enumerate() {
-                    if host.reaches_api && host.is_on_lan {
-                        host.contact.renew(self.now);
-                    }
-                    let broadcast = host.election.tick(self.now, host.contact);
-                    if host.is_on_lan {
-                        sent.extend(broadcast.map(|broadcast| (number, broadcast)));
-                    }
-                }
-                for (sender, broadcast) in sent {
-                    self.deliver(sender, broadcast);
-                }
+        let answers_probe = seat.questions > 0 && seat.is_challenger(now, contact);
+        let silent_replies = match seat.holder {
+            _ if is_announcing => 0,
+            Holder::Other { mac: earlier, silent_replies, .. } if earlier == mac => {
+                silent_replies.saturating_add(answers_probe.into())
             }
-            let is_owner = |number: &usize| self.hosts[*number].is_on_lan && self.hosts[*number].election.is_owner();
-            (0..self.hosts.len()).filter(is_owner).collect()
-        }
-
-        fn deliver(&mut self, sender: usize, broadcast: Broadcast) {
-            let mac = self.hosts[sender].election.mac;
-            let mut replies = Vec::from_iter(self.stranger);
-            for host in self.hosts.iter_mut().filter(|host| host.is_on_lan) {
-                if broadcast == Broadcast::Announcement {
-                    host.election.hear(mac, true, self.now, host.contact);
-                } else if host.election.replies(broadcast == Broadcast::Probe, self.now, host.contact) {
-                    replies.push(host.election.mac);
-                }
-            }
-            let host = &mut self.hosts[sender];
-            for reply in replies {
-                host.election.hear(reply, false, self.now, host.contact);
-            }
-        }
-
-        fn set_api(&mut self, is_up: bool) {
-            self.hosts.iter_mut().for_each(|host| host.reaches_api = is_up);
-        }
-    }
-
-    /// Runs a test on LANs that have elected an owner. With seed 0, all hosts claim the address at the same moment.
-    fn with_owner(test: impl Fn(&mut Lan, usize)) {
-        for seed in 0..50 {
-            let mut lan = Lan::new(seed);
-            let owners = lan.run(2);
-            assert_eq!(owners.len(), 1, "seed {seed}");
-            assert_eq!(lan.run(20), owners, "seed {seed}");
-            assert!(lan.hosts.iter().all(|host| host.election.stranger().is_none()));
-            test(&mut lan, owners[0]);
-        }
-    }
-
-    #[test]
-    fn the_address_moves_within_four_seconds_and_stays_there_when_the_old_owner_returns() {
-        with_owner(|lan, owner| {
-            lan.hosts[owner].is_on_lan = false;
-            let successor = lan.run(4);
-            assert_eq!(successor.len(), 1);
-            lan.run(10);
-            lan.hosts[owner].reaches_api = false;
-            lan.hosts[owner].is_on_lan = true;
-            assert_eq!(lan.run(2), successor);
-        });
-    }
-
-    #[test]
-    fn two_owners_become_one_after_a_partition() {
-        with_owner(|lan, owner| {
-            lan.hosts[owner].is_on_lan = false;
-            lan.run(4);
-            lan.hosts[owner].is_on_lan = true;
-            assert_eq!(lan.run(2).len(), 1);
-        });
-    }
-
-    #[test]
-    fn an_owner_that_is_cut_off_from_the_cluster_loses_the_address() {
-        with_owner(|lan, owner| {
-            lan.hosts[owner].reaches_api = false;
-            let owners = lan.run(8);
-            assert!(owners.len() == 1 && owners != [owner], "{owners:?}");
-            assert_eq!(lan.run(30), owners);
-        });
-    }
-
-    #[test]
-    fn an_api_outage_does_not_move_the_address_even_if_the_owner_reconnects_last() {
-        with_owner(|lan, owner| {
-            lan.set_api(false);
-            assert_eq!(lan.run(30), [owner]);
-            lan.set_api(true);
-            lan.hosts[owner].reaches_api = false;
-            assert_eq!(lan.run(8), [owner]);
-            lan.set_api(true);
-            assert_eq!(lan.run(30), [owner]);
-        });
-    }
-
-    #[test]
-    fn the_address_moves_while_the_api_is_down() {
-        with_owner(|lan, owner| {
-            lan.set_api(false);
-            lan.hosts[owner].is_on_lan = false;
-            assert_eq!(lan.run(4).len(), 1);
-        });
-    }
-
-    #[test]
-    fn no_host_takes_the_address_of_another_device() {
-        let mut lan = Lan { stranger: Some([9; 6]), ..Lan::new(1) };
-        assert!(lan.run(20).is_empty());
-        assert_eq!(lan.hosts[0].election.stranger(), Some([9; 6]));
-        lan.stranger = None;
-        assert_eq!(lan.run(4).len(), 1);
+            _ => answers_probe.into(),
+        };
+        seat.set_holder(Holder::Other { mac, confirmed: now, silent_replies });
     }
 }

@@ -12,7 +12,10 @@ pub use addresses::{
     yields_to_gateway,
 };
 pub(crate) use announcement::waiting;
-pub use announcement::{ANNOUNCED, Standing, announcement_report, pool_address, serves_load_balancers};
+pub use announcement::{
+    ANNOUNCED, Occupancy, Standing, announcement_report, is_announced_by, pool_address, pool_occupancy,
+    serves_load_balancers,
+};
 pub use balancer_settings::balancer_settings_problem;
 pub(crate) use balancer_settings::{BALANCER_SETTINGS, BalancerSettings};
 pub use size::endpoint_limit;

@@ -8,8 +8,9 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use steersman_tests::agent::{Agent, token};
+use steersman_tests::firewalls::Ufw;
 use steersman_tests::kubectl::{Kubectl, binaries};
-use steersman_tests::netns::{Internet, enable_ufw};
+use steersman_tests::netns::Internet;
 use steersman_tests::process::{Signal, write_script};
 use steersman_tests::steer::{Options, SteerUp, binary};
 use tempfile::TempDir;
@@ -75,8 +76,8 @@ fn a_server_behind_nat_serves_a_masqueraded_agent_also_at_a_new_address() {
     let internet = Internet::new("cloud", 2);
     internet.translate(0, PUBLIC);
     internet.masquerade(1, OTHER_PUBLIC);
-    internet.on(0, || enable_ufw(&[&PORTS[..], &[80, 8080]].concat()));
-    internet.on(1, || enable_ufw(&[]));
+    internet.on(0, || drop(Ufw::enable(&[&PORTS[..], &[80, 8080]].concat())));
+    internet.on(1, || drop(Ufw::enable(&[])));
     let names = Names::new();
     let steer = names.give_to(binary());
     internet.on(0, || {
@@ -192,7 +193,7 @@ fn servers_behind_nat_replicate_and_each_has_the_common_name() {
     let internet = Internet::new("cloud-servers", 3);
     for (host, public) in [PUBLIC, OTHER_PUBLIC, THIRD_PUBLIC].into_iter().enumerate() {
         internet.translate(host, public);
-        internet.on(host, || enable_ufw(&PORTS));
+        internet.on(host, || drop(Ufw::enable(&PORTS)));
     }
     let names = Names::new();
     let steer = names.give_to(binary());

@@ -4,6 +4,7 @@ mod addresses;
 mod announced;
 mod outside;
 mod pool;
+mod real_hosts;
 
 use crate::network::{check_cluster_network, check_egress, pod_ip, server, service};
 use crate::{TIMEOUT, apply, catalog, get_until, has, pod, shell, shell_until, start};
@@ -14,14 +15,15 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 use steersman_tests::agent::{Agent, token};
+use steersman_tests::firewalls::{drop_forwarding_like_docker, filter_reverse_paths};
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::netns::{Hosts, nft};
 use steersman_tests::process::{Signal, using_dir, write_script};
 use steersman_tests::steer::{Options, SteerUp, binary};
 use steersman_tests::wait::{eventually, until};
 
-/// Runs a test on host `a`, with an agent on host `b`. Their firewalls forward nothing, and `b` accepts no
-/// connection, as behind NAT.
+/// Runs a test on host `a`, with an agent on host `b`. Their firewalls forward nothing, they filter reverse
+/// paths strictly, and `b` accepts no connection, as behind NAT.
 pub(crate) fn on_two_hosts(tag: &str, test: impl FnOnce(&Hosts, &SteerUp, Agent) + Send) {
     on_two_hosts_with(binary(), tag, test);
 }
@@ -31,9 +33,8 @@ pub(crate) fn on_two_hosts_with(steer: &Path, tag: &str, test: impl FnOnce(&Host
     let hosts = Hosts::new(tag);
     let image = catalog::busybox().docker_archive(&["busybox:1"]);
     for side in [0, 1] {
-        hosts.on(side, || {
-            nft(&["table ip wall { chain forward { type filter hook forward priority 0; policy drop; }; }"])
-        });
+        hosts.on(side, drop_forwarding_like_docker);
+        hosts.on(side, filter_reverse_paths);
     }
     hosts.on(1, || {
         nft(&["table ip nat { chain input { type filter hook input priority 0; iifname cable ct state new drop; }; }"])

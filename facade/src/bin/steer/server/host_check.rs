@@ -6,12 +6,13 @@ use clap::Args;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use steersman::domain::{Condition, Node, Time};
+use steersman::domain::{Condition, Node, Protocol, Time};
 use steersman::{Cluster, NetworkSettings, Storage, WaitError};
 use steersman_cli::errors::AlreadyPrinted;
 use steersman_cli::{local, out};
 use steersman_domain::meta::condition;
 use steersman_domain::network_policy::{POD_NETWORK, ROUTER_UNAVAILABLE};
+use steersman_network::ufw::{self, Ufw};
 use steersman_serving::listen_address;
 use steersman_serving::stop;
 
@@ -67,6 +68,21 @@ fn port(address: SocketAddr, gap: fn(String) -> Verdict, remedy: &str) -> Verdic
         Ok(_) => Verdict::Ok(format!("{address} is free")),
         Err(error) => gap(format!("{address}: {error}; {remedy}")),
     }
+}
+
+/// Reports the ports that ufw keeps closed. Without root, its rules cannot be read.
+fn firewall(api: SocketAddr) -> Option<Verdict> {
+    let rules = Ufw::read().ok()??;
+    let mut ports = vec![80, 443];
+    if !api.ip().is_loopback() {
+        ports.extend([api.port(), steersman_data_path::DEFAULT_PORT]);
+    }
+    ports.retain(|port| rules.blocks(Protocol::Tcp, *port));
+    if ports.is_empty() {
+        return Some(Verdict::Ok("ufw allows the cluster's ports".into()));
+    }
+    let command = ufw::allow_command(ports.into_iter().map(|port| (Protocol::Tcp, port)));
+    Some(Verdict::Warning(format!("ufw blocks ports that other machines need: to open them, run `{command}`")))
 }
 
 fn clock(now: Time, is_synchronized: bool) -> Verdict {
@@ -152,6 +168,7 @@ impl Check {
                 port(address, Verdict::Warning, "to serve Ingresses on this port, stop the program that is using it"),
             ));
         }
+        all.extend(firewall(self.listen).map(|verdict| ("firewall", verdict)));
         all.push(("clock", clock(Time::from_secs(out::now()), steersman_runtime::is_clock_synchronized())));
         let space = rustix::fs::statvfs(parent).with_context(|| format!("cannot read {}", parent.display()))?;
         all.push(("disk", disk(parent, space.f_bavail.saturating_mul(space.f_frsize))));

@@ -2,46 +2,46 @@
 
 use super::{load, with_spec};
 use crate::network::{server, service};
-use crate::{TIMEOUT, apply, catalog, has, rootless, start};
+use crate::{TIMEOUT, apply, catalog, has, rootless, shell, start};
 use serde_json::{Value, json};
 use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 use steersman_tests::agent::{Agent, token};
 use steersman_tests::kubectl::Kubectl;
-use steersman_tests::netns::{Lan, ip};
+use steersman_tests::netns::{Lan, ip, nft};
 use steersman_tests::steer::{Options, SteerUp, binary};
 use steersman_tests::wait::eventually;
 
 const NODES: [&str; 3] = ["a", "b", "c"];
-const CLIENT: usize = 3;
-const FIRST: &str = "10.214.8.50";
-const SECOND: &str = "10.214.8.51";
-const INGRESS: &str = "10.214.8.52";
-const ANNOUNCED: &str = "{.status.conditions[?(@.type==\"AddressAnnounced\")]";
+pub(super) const CLIENT: usize = 3;
+pub(super) const FIRST: &str = "10.214.8.50";
+pub(super) const SECOND: &str = "10.214.8.51";
+pub(super) const INGRESS: &str = "10.214.8.52";
+pub(super) const ANNOUNCED: &str = "{.status.conditions[?(@.type==\"AddressAnnounced\")]";
 
-fn options(lan: &Lan, host: usize, more: &[&str]) -> Options {
+pub(super) fn options(lan: &Lan, host: usize, more: &[&str]) -> Options {
     let listen = Some(SocketAddr::new(lan.address(host), 6443).to_string());
     Options { listen, ..Options::with(&[&["--dashboard=off", "--node-name", NODES[host]], more].concat()) }
 }
 
-fn create_pool(k: &Kubectl, more: &[&str]) {
+pub(super) fn create_pool(k: &Kubectl, more: &[&str]) {
     let pool = "--from-literal=addresses=10.214.8.4,10.214.8.50-10.214.8.52,10.99.0.1";
     k.ok(&[&["create", "configmap", "steersman-load-balancer", "-n", "kube-system", pool], more].concat());
 }
 
-fn balancer(name: &str, address: &str) -> Value {
+pub(super) fn balancer(name: &str, address: &str) -> Value {
     with_spec(service(name, json!([{"port": 80}])), json!({"type": "LoadBalancer", "loadBalancerIP": address}))
 }
 
-fn start_web(up: &SteerUp, names: &[&str]) {
+pub(super) fn start_web(up: &SteerUp, names: &[&str]) {
     load(binary(), &catalog::busybox().docker_archive(&["busybox:1"]), up.data().path());
     let pods = names.iter().map(|name| with_spec(server(name, 0), json!({"nodeName": "a"})));
     start(&up.kubectl(), &Vec::from_iter(pods));
 }
 
 #[track_caller]
-fn serves(lan: &Lan, address: &str, name: &str) {
+pub(super) fn serves(lan: &Lan, address: &str, name: &str) {
     let request = || {
         let mut stream = TcpStream::connect_timeout(&format!("{address}:80").parse().unwrap(), Duration::from_secs(1))?;
         stream.set_read_timeout(Some(Duration::from_secs(2)))?;
@@ -64,7 +64,7 @@ fn owner(lan: &Lan, address: &str) -> Option<usize> {
 
 /// Waits until the client's ARP cache has a host that satisfies `is_wanted`.
 #[track_caller]
-fn wait_for_owner(lan: &Lan, address: &str, is_wanted: impl Fn(usize) -> bool) -> usize {
+pub(super) fn wait_for_owner(lan: &Lan, address: &str, is_wanted: impl Fn(usize) -> bool) -> usize {
     eventually(TIMEOUT, "the address moves", || {
         let owner = owner(lan, address);
         owner.filter(|host| is_wanted(*host)).ok_or(format!("the owner is {owner:?}"))
@@ -135,6 +135,61 @@ fn an_address_moves_when_its_node_is_unplugged_or_cut_off_from_the_cluster() {
         serves(&lan, FIRST, "one");
         let report = format!("node {} announces {FIRST}", NODES[first]);
         k.wait_for(TIMEOUT, "service/one", &format!("{ANNOUNCED}.message}}"), &report);
+    });
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_device_keeps_its_address_and_a_service_that_was_given_it_moves() {
+    let lan = Lan::new("device", 4);
+    let device = lan.on(CLIENT, || TcpListener::bind((lan.address(CLIENT), 80)).unwrap());
+    let address = device.local_addr().unwrap();
+    std::thread::spawn(move || {
+        for mut stream in device.incoming().flatten() {
+            let _request = stream.read(&mut [0; 1024]);
+            let _closed = stream.write_all(b"HTTP/1.0 200 OK\r\n\r\ndevice");
+        }
+    });
+    lan.on(0, || {
+        let up = SteerUp::start_with(options(&lan, 0, &[]));
+        let k = up.kubectl();
+        let pool = format!("--from-literal=addresses={},{FIRST}", address.ip());
+        k.ok(&["create", "configmap", "steersman-load-balancer", "-n", "kube-system", &pool]);
+        start_web(&up, &["one"]);
+        apply(&k, &[balancer("one", "")]);
+        let assigned = || k.ok(&["get", "service/one", "--output=jsonpath={.status.loadBalancer.ingress[*].ip}"]);
+        eventually(TIMEOUT, "the Service moves to a free address", || {
+            assert_eq!(shell(&k, "one", &format!("wget -qO- {address}")), "device");
+            assert!(!ip(&["rule", "list"]).contains("10.214.8.4 "));
+            Some(assigned()).filter(|assigned| assigned == FIRST).ok_or_else(assigned)
+        });
+        serves(&lan, FIRST, "one");
+        k.wait_for_output(TIMEOUT, &["get", "events"], &["another device uses 10.214.8.4"]);
+    });
+}
+
+#[test]
+#[ignore = "needs root"]
+fn an_address_leaves_a_node_that_reaches_the_api_but_none_of_the_pods() {
+    let lan = Lan::new("unlinked", 4);
+    lan.on(0, || {
+        let up = SteerUp::start_with(options(&lan, 0, &[]));
+        let k = up.kubectl();
+        let excluded = "node.kubernetes.io/exclude-from-external-load-balancers";
+        k.ok(&["label", "node", "a", &format!("{excluded}=")]);
+        lan.on(1, || {
+            nft(&["table ip wall { chain input { type filter hook input priority 0; tcp dport 6450 drop; }; \
+                chain output { type filter hook output priority 0; tcp dport 6450 drop; }; }"])
+        });
+        let _agent = lan.on(1, || Agent::start_at(up.url(), &token(&up), NODES[1]));
+        create_pool(&k, &[]);
+        start_web(&up, &["one"]);
+        apply(&k, &[balancer("one", FIRST)]);
+        let message = format!("{ANNOUNCED}.message}}");
+        k.wait_for(TIMEOUT, "service/one", &message, &format!("node b announces {FIRST}"));
+        k.ok(&["label", "node", "a", &format!("{excluded}-")]);
+        k.wait_for(TIMEOUT, "service/one", &message, &format!("node a announces {FIRST}"));
+        serves(&lan, FIRST, "one");
     });
 }
 
