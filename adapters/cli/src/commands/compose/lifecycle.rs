@@ -96,6 +96,11 @@ async fn find_created(flags: &ProjectFlags, names: &[String]) -> anyhow::Result<
     for name in names {
         let exists = found.services.iter().any(|service| service.key == *name);
         ensure!(exists, "service {name:?} has no container to start: {remedy}");
+        // Its Job would get a new pod, without the files and the anonymous volumes of this one.
+        ensure!(
+            found.services.iter().all(|service| service.key != *name || service.one_off_of().is_none()),
+            "{name} was created by `run`, so it cannot start again with its files: remove it and run it again"
+        );
     }
     Ok(found)
 }

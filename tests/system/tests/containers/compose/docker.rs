@@ -75,6 +75,9 @@ fn scripts_stop_and_remove_containers() {
         "docker ps -f name=box -f ancestor=docker.io/library/busybox:1 --format '{{.Label \"entry\"}} {{.Mounts}}'";
     assert_eq!(run(listed), "web,websecure shop_db_data");
     has(&project.error("docker rm box"), "because it is running");
+    for verb in ["start", "restart"] {
+        has(&project.error(&format!("compose {verb} box")), "cannot start again with its files");
+    }
     assert_eq!(run("docker stop -t 0 box"), "box");
     let objects = || k.ok(&["get", "jobs,pods,secrets,networkpolicies,pvc", "-n", "shop", "-o", "name"]);
     until(TIMEOUT, "--rm removes the container", || !objects().contains("box"), objects);

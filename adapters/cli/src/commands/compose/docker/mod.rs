@@ -23,11 +23,12 @@ use std::process::ExitCode;
 use steersman_projects::ports::NodeImages;
 
 /// The first word of a row lists the commands.
-const OTHER_WAYS: [(&str, &str); 13] = [
+const OTHER_WAYS: [(&str, &str); 14] = [
     (
-        "start restart kill pause unpause top port",
+        "kill pause unpause top port",
         "use `docker compose -p PROJECT VERB SERVICE`. The containers of `docker run` are in the project `docker`",
     ),
+    ("start restart", "use `docker compose -p PROJECT VERB SERVICE`. A container of `docker run` cannot start again"),
     ("create", "use `docker compose create`, or `docker run`"),
     ("attach", "use `docker logs -f CONTAINER`, or `docker exec -it CONTAINER sh`"),
     ("wait", "use `docker compose up --exit-code-from SERVICE`"),

@@ -111,7 +111,8 @@ impl Rm {
             "cannot remove container {name} because it is running: stop it first, or use --force"
         );
         confirm(first, self.released, "`rm` removes").await?;
-        let services = Vec::from_iter(replicas.map(|replica| &replica.service));
-        remove_services(&first.project, &services, Some(0), self.volumes).await
+        let mut services = first.project.services().await?;
+        services.retain(|service| service.metadata.uid == first.service.metadata.uid);
+        remove_services(&first.project, &Vec::from_iter(&services), Some(0), self.volumes).await
     }
 }
