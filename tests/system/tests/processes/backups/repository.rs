@@ -76,6 +76,10 @@ locked*" backup "*)
     '{real}' "$@"
     : >'{home}/ended'
     exit ;;
+"slow backup "*)
+    echo none >'{home}/fault'
+    : >'{home}/held'
+    while [ -e '{home}/held' ]; do sleep 0.05; done ;;
 "cut dump "*/volume.tar)
     '{real}' "$@" | head -c 1000000
     echo 'the bucket is gone' >&2
@@ -217,6 +221,31 @@ fn join(up: &SteerUp, name: &str) -> Agent {
     let ready = r#"{.status.conditions[?(@.type=="Ready")].status}"#;
     up.kubectl().wait_for(TIMEOUT, &format!("node/{name}"), ready, "True");
     agent
+}
+
+#[test]
+fn a_claim_that_is_deleted_during_a_backup_keeps_its_previous_copy() {
+    let repository = Repository::in_directory();
+    let up = repository.start(&[], None);
+    let k = up.kubectl();
+    let directories = repository.deploy(&k, ["db", "log"]);
+    directories.iter().for_each(|directory| write_word(directory, "early"));
+    ok(&ask(&up, &["save"]));
+    // Without a pod, the claims are saved one after the other.
+    k.ok(&["delete", "deployment", "db", "--namespace=shop", "--cascade=foreground"]);
+    directories.iter().for_each(|directory| write_word(directory, "much later"));
+
+    repository.set_fault("slow");
+    let client = Running::start(command(&up, &["repository", "save"]));
+    until(TIMEOUT, "restic is started", || repository.file("held").exists(), || up.output());
+    k.ok(&["delete", "pvc", "db", "log", "--namespace=shop"]);
+    until(TIMEOUT, "a volume is deleted", || directories.iter().any(|it| !it.exists()), || up.output());
+    let volumes = || k.ok(&["get", "pv", "--output=jsonpath={.items[*].status.phase}"]);
+    until(TIMEOUT, "both volumes are released", || !volumes().contains("Bound"), volumes);
+    fs::remove_file(repository.file("held")).expect("removed");
+    let saved = client.finish(TIMEOUT);
+    assert_eq!(saved.status, Some(0), "{saved}");
+    assert!(saved.to_string().contains("was deleted during the backup, which reuses its files"), "{saved}");
 }
 
 #[test]
