@@ -90,3 +90,23 @@ def tenant(number: int, node: str) -> list[Object]:
 def objects(number: int, node: str) -> Object:
     """Returns everything that a round applies. The pods of its namespace run on `node`."""
     return {"apiVersion": "v1", "kind": "List", "items": [*rollout(number), *tenant(number, node)]}
+
+
+def project(number: int) -> Object:
+    """Returns a Compose file whose site differs from that of the round before."""
+    web = {
+        "image": IMAGE,
+        "command": ["sh", "-c", SERVE],
+        "environment": {"ROUND": str(number)},
+        "restart": "always",
+        "stop_grace_period": "1s",
+        "x-steersman": {"host": "shop.localhost", "port": 8080},
+    }
+    return {"name": "shop", "services": {"web": web}}
+
+
+def batch(number: int) -> Object:
+    """Returns a Job with ten short-lived pods, which is deleted when it finishes."""
+    pods = template("batch", "hostname", {}, restartPolicy="Never")
+    spec = {"completions": 10, "parallelism": 5, "ttlSecondsAfterFinished": 0, "template": pods}
+    return manifest("batch/v1", "Job", f"batch-{number}", "default", spec=spec)

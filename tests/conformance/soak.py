@@ -143,6 +143,18 @@ def play_round(hosts: list[Host], steer: Path, number: int) -> None:
         insist(leader, steer, "delete", "namespace", earlier, *flags)
 
 
+def play_release(hosts: list[Host], steer: Path, number: int) -> None:
+    """Deploys a release, and runs ten short-lived containers beside it."""
+    leader = hosts[0]
+    job, compose = leader.directory / "job.json", leader.directory / "shop/compose.yaml"
+    compose.parent.mkdir(exist_ok=True)
+    job.write_text(json.dumps(churn.batch(number)))
+    compose.write_text(json.dumps(churn.project(number)))
+    insist(leader, steer, "apply", f"--filename={job}")
+    insist(leader, steer, "deploy", f"--filename={compose}", "--observe=0s")
+    wait(lambda: "batch-" not in insist(leader, steer, "get", "pods", "--output=name"), "the Job's pods are left")
+
+
 def measure(hosts: list[Host], sysroot: Path, kubectl: Path) -> dict[str, int]:
     sample = {
         f"{role_of(host)} {name}": value for host in hosts for name, value in gauges.measure(host, sysroot).items()
@@ -162,7 +174,7 @@ def soak(hosts: list[Host], options: argparse.Namespace) -> Series:
     number = 0
     with (options.output / "series.jsonl").open("w") as record:
         while (began := time.monotonic()) < start + options.minutes * 60:
-            play_round(hosts, options.steer, number)
+            (play_release if options.releases else play_round)(hosts, options.steer, number)
             time.sleep(max(0, began + options.round_seconds - time.monotonic()))
             sample = measure(hosts, options.tools / "sysroot", options.kubectl)
             print(json.dumps({"seconds": round(time.monotonic() - start), **sample}), file=record, flush=True)
@@ -203,6 +215,7 @@ def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="cargo xtask suite soak", description=__doc__)
     parser.add_argument("--minutes", type=float, default=120, help="the duration. Default: 120")
     parser.add_argument("--round-seconds", type=float, default=10, help="the least time of a round. Default: 10")
+    parser.add_argument("--releases", action="store_true", help="deploy a release and run ten containers in each round")
     parser.add_argument("--memory", type=int, metavar="MIB", help="limit each server, and keep the default retention")
     # Set by xtask: the directory with `sysroot`, that for results, and the programs.
     for name in ("--tools", "--output", "--steer", "--kubectl"):
