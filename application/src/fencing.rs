@@ -10,6 +10,9 @@
 //! 1. The controller asks for it with [`RESUMING`]. The toleration stays without a limit.
 //! 2. The agent gives the pod a deadline again, and then lists a receipt in [`RECEIPTS`] of its lease.
 //! 3. The controller finds the receipt, and restores the `tolerationSeconds`.
+//!
+//! Lowering the `tolerationSeconds` for a fast failover takes the same steps, with [`SHORTENED`] as the request. The pod
+//! stays replaceable in the meantime, on the slower timing.
 
 use std::time::Duration;
 use steersman_domain::{Lease, Pod};
@@ -24,13 +27,17 @@ pub const SUSPENDED: &str = "steersman.io/fencing-suspended";
 /// one request.
 pub const RESUMING: &str = "steersman.io/fencing-resuming";
 
-/// On a node's lease: comma-separated acknowledgements of [`RESUMING`] requests.
+/// On a pod whose standby is promoted automatically: asks its node to fence it as soon as the node's lease expires. The
+/// value is a revision. Once the node has acknowledged it, the pod's `tolerationSeconds` become 0.
+pub const SHORTENED: &str = "steersman.io/fencing-shortened";
+
+/// On a node's lease: comma-separated acknowledgements of [`RESUMING`] and [`SHORTENED`] requests.
 pub const RECEIPTS: &str = "steersman.io/fencing-resumed";
 
 /// The servers of a cluster, as far as fencing depends on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Servers {
-    /// Number of servers, whether they respond or not.
+    /// Number of servers. With PostgreSQL, only those that respond count.
     pub count: usize,
     /// Time for which they let a pod tolerate an unreachable node, unless it has its own toleration.
     pub default_toleration: Duration,
@@ -41,15 +48,16 @@ pub fn suspended_seconds(pod: &Pod) -> Option<u32> {
     pod.metadata.annotations.get(SUSPENDED)?.parse().ok()
 }
 
-/// Returns the text by which a node confirms that it fences a pod again, if it is asked to.
+/// Returns the text by which a node confirms a pod's new deadline, if the pod has a request for one.
 pub fn receipt(pod: &Pod) -> Option<String> {
-    suspended_seconds(pod)?;
+    let annotation = if suspended_seconds(pod).is_some() { RESUMING } else { SHORTENED };
     // The owner of a pod can write any text there, and a long one would keep the node from renewing its lease.
-    let request: u64 = pod.metadata.annotations.get(RESUMING)?.parse().ok()?;
-    Some(format!("{}/{request}", pod.metadata.uid))
+    let request: u64 = pod.metadata.annotations.get(annotation)?.parse().ok()?;
+    let is_open = annotation == RESUMING || pod.patience().is_some_and(|patience| !patience.is_zero());
+    is_open.then(|| format!("{}/{request}", pod.metadata.uid))
 }
 
-/// Returns whether the lease of a node confirms that it fences a pod again.
+/// Returns whether the lease of a node confirms a pod's new deadline.
 pub fn has_receipt(lease: &Lease, pod: &Pod) -> bool {
     let (Some(receipts), Some(receipt)) = (lease.metadata.annotations.get(RECEIPTS), receipt(pod)) else {
         return false;
@@ -61,7 +69,7 @@ pub fn has_receipt(lease: &Lease, pod: &Pod) -> bool {
 /// without a limit.
 pub fn lifetime(pod: &Pod, lease: Duration) -> Option<Duration> {
     if let Some(lifetime) = pod.ends_after(lease) {
-        return Some(lifetime);
+        return Some(if pod.metadata.annotations.contains_key(SHORTENED) { lease } else { lifetime });
     }
     if !pod.is_unique() || !pod.metadata.annotations.contains_key(RESUMING) {
         return None;

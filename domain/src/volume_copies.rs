@@ -195,6 +195,10 @@ pub struct Copies {
     /// When the volume last changed nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub moved_at: Option<Time>,
+    /// If that change was a promotion, the most seconds of writes that the old node's failure has lost. A node that was
+    /// only cut off may have accepted more writes afterwards.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lost_seconds: Option<u64>,
     /// How the last move or promotion ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ending: Option<Ending>,

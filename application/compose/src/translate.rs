@@ -22,6 +22,7 @@ mod relations;
 mod report;
 mod schedules;
 mod shared;
+mod standby;
 #[cfg(test)]
 mod tests;
 mod traefik;
@@ -142,6 +143,7 @@ pub fn translate(project: &Project, options: &Options, files: &dyn Files) -> Res
     translation.devices.dedup();
     objects.extend(workload::objects(pods, &mut report));
 
+    standby::warn_of_pinned_services(&objects, &mut report);
     refuse_equal_names(&objects, &mut report);
     if options.namespace.is_none() {
         let namespace = Namespace { metadata: object::named(&translation.namespace), ..Namespace::default() };

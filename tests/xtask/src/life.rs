@@ -1,5 +1,5 @@
-//! `life`, `releases`, `deploy` and `mutations`: play and measure the releases and the faults of applications. This
-//! module provides the programs, and the scripts in `tests/conformance` do the rest.
+//! `life`, `failover`, `releases`, `deploy` and `mutations`: play and measure the releases and the faults of applications.
+//! This module provides the programs, and the scripts in `tests/conformance` do the rest.
 
 use crate::binaries::build_steer;
 use crate::clients::node_libraries;
@@ -24,6 +24,14 @@ const SERVERS: [&str; 4] = ["apache2-bin", "caddy", "libapache2-mod-php8.2", "li
 /// When a package is not available, or the build or a check fails.
 pub(crate) fn life(options: &[&str]) -> Result<()> {
     run(script("life", options)?.envs(TestTool::Kubectl.fetch()?).envs(TestTool::Restic.fetch()?))
+}
+
+/// Injects the faults that the options of `failover.py` select.
+///
+/// # Errors
+/// When a package is not available, or the build or a check fails.
+pub(crate) fn failover(options: &[&str]) -> Result<()> {
+    run(&mut script("failover", options)?)
 }
 
 /// Deploys the good and bad releases that the options of `releases.py` select.

@@ -217,6 +217,13 @@ const SUITES: &[Task] = &[
         run: life::life,
     },
     Task {
+        name: "failover",
+        options: "[--only NAME]... [--steer FILE]",
+        about: "as root, cut the power or the network of a database's node under writes, and check the promoted standby \
+            against a ledger of commits",
+        run: life::failover,
+    },
+    Task {
         name: "releases",
         options: "[--only NAME]... [--jobs N] [--steer FILE]",
         about: "as root, deploy good and bad releases of nginx, gunicorn and Node.js, and compare each verdict with \
@@ -246,7 +253,7 @@ const SUITES: &[Task] = &[
     },
     Task {
         name: "soak",
-        options: "[--minutes N] [--round-seconds N] [--memory MIB]",
+        options: "[--minutes N] [--round-seconds N] [--releases] [--memory MIB]",
         about: "as root, run three hosts with containers under churn, and fail if memory, descriptors, kernel \
             objects or files still grow in the second half",
         run: soak::soak,

@@ -11,6 +11,8 @@ use steersman_domain::{PersistentVolume, PersistentVolumeClaim, Str, Time, names
 
 /// Interval at which a waiting command reads the volume.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Long enough for someone to notice a promotion that happened over a weekend.
+const PROMOTION_SHOWN_FOR: Duration = Duration::from_secs(3 * 24 * 3600);
 const VOLUMES: &str = "/api/v1/persistentvolumes";
 
 /// Subcommands of `volume`.
@@ -202,8 +204,20 @@ fn row(volume: &PersistentVolume, now: Time) -> Option<Vec<String>> {
         node.to_string(),
         copies.standby_node().map_or_else(none, Str::to_string),
         copies.taken_at().map_or_else(none, |taken_at| out::duration((now.secs() - taken_at.secs()).max(0))),
-        state(&copies),
+        recent_loss(&copies, now).unwrap_or_else(|| state(&copies)),
     ])
+}
+
+/// Describes a recent promotion, and the volume's state since then.
+fn recent_loss(copies: &Copies, now: Time) -> Option<String> {
+    let lost = copies.lost_seconds?;
+    let age = now.since(copies.moved_at?);
+    let promotion = format!(
+        "promoted {} ago, losing up to {lost}s of writes, or more if its node was only cut off",
+        out::duration(age.as_secs().cast_signed())
+    );
+    let state = state(copies);
+    (age < PROMOTION_SHOWN_FOR).then(|| if state.is_empty() { promotion } else { format!("{promotion}; {state}") })
 }
 
 #[cfg(test)]
@@ -224,6 +238,14 @@ mod tests {
         let failure = json!({"kind": "Other", "message": "node b: no space"});
         for (copies, expected) in [
             (json!({}), ["<none>", "<none>", ""]),
+            (
+                json!({"movedAt": taken_at, "lostSeconds": 12}),
+                [
+                    "<none>",
+                    "<none>",
+                    "promoted 40s ago, losing up to 12s of writes, or more if its node was only cut off",
+                ],
+            ),
             (json!({"standby": {"node": "b"}}), ["b", "<none>", "first round"]),
             (json!({"standby": {"node": "b", "takenAt": taken_at}}), ["b", "40s", ""]),
             (

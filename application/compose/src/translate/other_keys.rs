@@ -47,7 +47,7 @@ pub(super) fn report(project: &Project, report: &mut Report) {
 
     misplaced_extensions(&project.extensions, None, report);
     for volume in project.volumes.values() {
-        misplaced_extensions(&volume.extensions, None, report);
+        misplaced_extensions(&volume.extensions, Some(EXTENSION), report);
     }
     for service in project.services.values() {
         misplaced_extensions(&service.extensions, Some(EXTENSION), report);
@@ -78,7 +78,10 @@ fn report_keys(project: &Project, keys: &[Key], table: classes::Table, report: &
 fn misplaced_extensions(extensions: &BTreeMap<String, Extension>, known: Option<&str>, report: &mut Report) {
     for (key, extension) in extensions {
         if key.starts_with("x-steer") && Some(key.as_str()) != known {
-            report.warn(&extension.place, format!("{key} has no effect here: use the key {EXTENSION} under a service"));
+            report.warn(
+                &extension.place,
+                format!("{key} has no effect here: use the key {EXTENSION} under a service or a volume"),
+            );
         }
     }
 }

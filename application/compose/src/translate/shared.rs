@@ -3,7 +3,7 @@
 use super::object::named;
 use super::report::Report;
 use super::variables::{config_secret, secret_parts};
-use super::{NamedVolume, Object, Options, names};
+use super::{NamedVolume, Object, Options, names, standby};
 use crate::Files;
 use crate::input::read_remedy;
 use crate::model::{FileMount, FileObject, Place, Project, Service, Volume};
@@ -98,6 +98,7 @@ pub(super) fn claims(project: &Project, report: &mut Report) -> Vec<Object> {
     let mut claims = Vec::new();
     for (key, volume) in &project.volumes {
         let place = &volume.keys.place;
+        let mut own = None;
         match Backing::of(key, volume) {
             Backing::Claim(name) if volume.external => report.warn(
                 volume.keys.of("external"),
@@ -113,7 +114,7 @@ pub(super) fn claims(project: &Project, report: &mut Report) -> Vec<Object> {
                     object.annotate(VOLUME_NAME, &volume.name);
                 }
                 object.add_labels(&volume.labels, volume.keys.of("labels"), report);
-                claims.push(object);
+                own = Some(object);
             }
             Backing::HostPath(_) | Backing::Nfs { .. } | Backing::Memory => {}
             Backing::Unsupported => report.refuse(
@@ -125,6 +126,8 @@ pub(super) fn claims(project: &Project, report: &mut Report) -> Vec<Object> {
                 ),
             ),
         }
+        standby::apply(volume, own.as_mut(), report);
+        claims.extend(own);
     }
     claims
 }

@@ -25,7 +25,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) struct LeaseFence {
     clock: Arc<dyn Clock>,
     last: watch::Sender<Option<Renewal>>,
-    /// Receipts for the pods whose fencing the last renewal has resumed.
+    /// Receipts for the pods whose fencing the last renewal has resumed or shortened.
     receipts: Mutex<Vec<String>>,
 }
 
@@ -82,7 +82,7 @@ impl LeaseFence {
         *self.receipts.lock() = receipts;
     }
 
-    /// Lists in the lease the pods that have a deadline again, after their fencing was suspended.
+    /// Lists in the lease the pods that have got the deadline that the cluster asked for.
     pub(super) fn add_receipts(&self, lease: &mut Lease) {
         let receipts = self.receipts.lock().join(",");
         if receipts.is_empty() {

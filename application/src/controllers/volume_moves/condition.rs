@@ -1,6 +1,6 @@
 //! Shows the standby in the status of the claim, since the users of a namespace cannot read volumes.
 
-use super::group::Member;
+use super::group::{Member, is_fenced};
 use crate::client::{Part, Write};
 use std::sync::Arc;
 use steersman_domain::meta::set_condition;
@@ -27,21 +27,26 @@ fn describe(copies: &Copies, now: Time) -> Condition {
     Condition { last_probe_time: standby.taken_at, ..condition }
 }
 
-/// `unfenced` is a pod that its node would keep running after losing its connection.
-fn describe_promotion(copies: &Copies, unfenced: Option<&Pod>, now: Time) -> Condition {
+/// `pods` are those that use the volume on its node.
+fn describe_promotion(copies: &Copies, pods: &[&Arc<Pod>], now: Time) -> Condition {
+    let unfenced = pods.iter().find(|pod| !is_fenced(pod));
+    let patience = pods.iter().filter_map(|pod| pod.patience()).max().unwrap_or_default().as_secs();
     let (reason, message) = match (copies.taken_at(), unfenced) {
         (None, _) => ("NoCopy", "there is no standby with a complete copy yet".to_owned()),
         (Some(_), Some(pod)) => (
             "PodNotFenced",
             format!("pod {} is not fenced, so a promotion would wait for the out-of-service taint", pod.metadata.name),
         ),
-        (Some(_), None) => ("Ready", "the standby is promoted if the volume's node is lost".to_owned()),
+        (Some(_), None) if patience == 0 => {
+            ("Ready", "the standby is promoted as soon as the volume's node is lost".to_owned())
+        }
+        (Some(_), None) => ("Ready", format!("the standby is promoted {patience}s after the volume's node is lost")),
     };
     Condition::new(AUTOMATIC_PROMOTION, reason == "Ready", reason, message, now)
 }
 
 /// Returns the write that updates the conditions of a volume's claim, if they differ.
-pub(super) fn write(member: &Member<'_>, unfenced: Option<&Pod>, now: Time) -> Option<Write> {
+pub(super) fn write(member: &Member<'_>, pods: &[&Arc<Pod>], now: Time) -> Option<Write> {
     let claim = member.claim?;
     let mut changed = PersistentVolumeClaim::clone(claim);
     let conditions = &mut changed.status.conditions;
@@ -51,7 +56,7 @@ pub(super) fn write(member: &Member<'_>, unfenced: Option<&Pod>, now: Time) -> O
         conditions.retain(|condition| condition.kind != STANDBY_CONDITION);
     }
     if member.settings.standby.is_some() && member.settings.on_node_loss == OnNodeLoss::Promote {
-        set_condition(conditions, describe_promotion(&member.copies, unfenced, now.truncated()));
+        set_condition(conditions, describe_promotion(&member.copies, pods, now.truncated()));
     } else {
         conditions.retain(|condition| condition.kind != AUTOMATIC_PROMOTION);
     }

@@ -2,10 +2,12 @@
 
 use super::group::{Group, Member};
 use crate::controllers::Outcome;
+use crate::node_lease::{LEASE_NAMESPACE, RENEWALS_PER_LEASE};
 use crate::snapshot::Snapshot;
 use crate::storage::relocated;
+use steersman_domain::meta::condition;
 use steersman_domain::volume_copies::{Cleanup, Ending, Leftover, Stage, StandbyRecord};
-use steersman_domain::{Node, PersistentVolume, Str, Time};
+use steersman_domain::{Lease, Node, PersistentVolume, Str, Time};
 
 /// Hands over each volume that has arrived. One job has written that stage to all volumes of the group at once, so each
 /// goes on by itself even if the write of another one is lost.
@@ -19,7 +21,8 @@ pub(super) fn complete(snapshot: &Snapshot, group: Group<'_>, now: Time) -> Outc
             outcome.writes.extend(member.write(PersistentVolume::clone(member.volume), false));
             continue;
         };
-        let message = swap_roles(&mut member, stage, &group.node, now);
+        let message =
+            swap_roles(&mut member, stage, &group.node, silent_since(snapshot, &group.node).unwrap_or(now), now);
         outcome.why.push(message.clone());
         let note = match stage {
             Stage::Promoted => member.note(true, "StandbyPromoted", message),
@@ -32,8 +35,16 @@ pub(super) fn complete(snapshot: &Snapshot, group: Group<'_>, now: Time) -> Outc
     outcome
 }
 
+/// Returns when a lost node missed its first heartbeat, which is the latest that it can have failed.
+fn silent_since(snapshot: &Snapshot, node: &str) -> Option<Time> {
+    let ready = condition(&snapshot.get::<Node>("", node)?.status.conditions, "Ready")?;
+    let lease = i64::from(snapshot.get::<Lease>(LEASE_NAMESPACE, node)?.spec.lease_duration_seconds?);
+    let expired = ready.last_transition_time.filter(|_| ready.status == "Unknown")?;
+    Some(Time::from_secs(expired.secs() - lease + lease / i64::from(RENEWALS_PER_LEASE) + 1))
+}
+
 /// Changes the record of a volume that leaves the node `from`, and returns a description.
-fn swap_roles(member: &mut Member<'_>, stage: Stage, from: &Str, now: Time) -> String {
+fn swap_roles(member: &mut Member<'_>, stage: Stage, from: &Str, failed_at: Time, now: Time) -> String {
     let standby = member.copies.standby.take().unwrap_or_default();
     let taken_at = standby.taken_at.unwrap_or(now);
     let to = standby.node.clone();
@@ -45,10 +56,12 @@ fn swap_roles(member: &mut Member<'_>, stage: Stage, from: &Str, now: Time) -> S
     copies.generation += 1;
     copies.moved_at = Some(now.truncated());
     copies.obstacle = None;
-    let message = if stage == Stage::Promoted {
+    copies.lost_seconds = (stage == Stage::Promoted).then(|| failed_at.since(taken_at).as_secs());
+    let message = if let Some(seconds) = copies.lost_seconds {
         format!(
-            "The standby on node {to} is now the volume. Writes after {taken_at} are lost, unless you can recover \
-             them from the old directory on node {from}, which is left untouched"
+            "The standby on node {to} is now the volume. Writes after {taken_at} are lost: up to {seconds}s of them, \
+             or more if node {from} was only cut off and kept serving. You may be able to recover them from its old \
+             directory, which is left untouched"
         )
     } else {
         let mut cleanup = Cleanup::RemoveDirectory;

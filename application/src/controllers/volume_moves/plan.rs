@@ -2,7 +2,7 @@
 
 use super::condition;
 use super::fit::PodFit;
-use super::group::{Group, Member, is_ephemeral, is_fenced};
+use super::group::{Group, Member, is_ephemeral};
 use super::obstacle::Obstacle;
 use crate::client::{DeleteOptions, Write};
 use crate::controllers::Outcome;
@@ -223,7 +223,7 @@ impl<'a> Plan<'a> {
             outcome.requeue_after(OBSTACLE_INTERVAL);
         }
         let has_request = group.annotation(MOVE_TO).or(group.annotation(PROMOTE)).is_some();
-        let unfenced = group.pods_on_node().into_iter().find(|pod| !is_fenced(pod)).map(|pod| &**pod);
+        let pods = group.pods_on_node();
         for member in &mut group.members {
             if let (Some(node), Some(taken_at)) = (member.copies.standby_node(), member.copies.taken_at()) {
                 outcome.why.push(format!("the standby of {} on node {node} has data from {taken_at}", member.title()));
@@ -242,7 +242,7 @@ impl<'a> Plan<'a> {
                 }
                 (write, _) => outcome.writes.extend(write),
             }
-            outcome.writes.extend(condition::write(member, unfenced, now));
+            outcome.writes.extend(condition::write(member, &pods, now));
         }
         outcome
     }

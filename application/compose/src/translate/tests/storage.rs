@@ -172,3 +172,51 @@ fn a_volume_stays_in_the_claim_that_has_its_files() {
     assert_eq!(claims(&shop), ["web-image-var-lib-postgresql"]);
     assert_eq!(shop.template("web")["spec"]["containers"][0]["volumeMounts"][0]["mountPath"], "/var/lib/postgresql");
 }
+
+fn with_volume_keys(keys: &str) -> String {
+    format!("{}volumes:\n  data: {{{keys}}}\n", web("volumes: [data:/data]"))
+}
+
+#[test]
+fn a_volume_asks_for_a_standby() {
+    let translation = objects(&with_volume_keys("x-steersman: {standby: 10s, on_node_loss: promote, max_loss: 5m}"));
+    let annotations = &translation.get("PersistentVolumeClaim", "data")["metadata"]["annotations"];
+    for (name, value) in [("standby", "10s"), ("on-node-loss", "promote"), ("max-loss", "5m")] {
+        assert_eq!(annotations[format!("steersman.io/{name}")], value);
+    }
+    assert!(translation.warnings.is_empty(), "{:?}", translation.warnings);
+}
+
+#[test]
+fn a_standby_that_would_not_protect_the_volume_is_refused() {
+    for (keys, words) in [
+        ("x-steersman: {standby: true}", "write `x-steersman: {standby: 10s"),
+        ("x-steersman: {stand_by: 10s}", "unknown field `stand_by`"),
+        ("x-steersman: {standby: soon}", "standby must be `off`, or an interval"),
+        ("x-steersman: {standby: 10s, on_node_loss: yes}", "on_node_loss must be `wait` or `promote`"),
+        ("x-steersman: {on_node_loss: promote}", "no effect without standby"),
+        ("external: true, x-steersman: {standby: 10s}", "only a volume without `external`"),
+        ("driver_opts: {type: tmpfs}, x-steersman: {standby: 10s}", "only a volume without `external`"),
+    ] {
+        let refusal = translated(&with_volume_keys(keys), &[], &Options::default()).unwrap_err().to_string();
+        assert!(refusal.contains("compose.yaml:6") && refusal.contains(words), "{keys}: {refusal}");
+    }
+}
+
+#[test]
+fn a_service_that_cannot_follow_its_standby_gets_a_warning() {
+    let volumes = "volumes:\n  data: {x-steersman: {standby: 10s}}\n  logs: {x-steersman: {standby: 1m}}\n  other:\n";
+    let options = Options { node: Some("here".into()), ..Options::default() };
+    for (mount, expected) in [
+        ("logs:/logs", None),
+        ("other:/other", Some("because its volume other has none")),
+        ("/cache", Some("give that volume a name and a standby")),
+        ("/srv/conf:/conf", Some("a bind mount or a device ties it")),
+    ] {
+        let compose = web(&format!("volumes: [data:/data, {mount}]")) + volumes;
+        let warnings = translated(&compose, &[], &options).unwrap().warnings;
+        let found = warnings.iter().map(Problem::to_string).find(|warning| warning.contains("web cannot fail over"));
+        assert_eq!(found.is_some(), expected.is_some(), "{mount}: {warnings:?}");
+        assert!(found.unwrap_or_default().contains(expected.unwrap_or_default()), "{mount}: {warnings:?}");
+    }
+}

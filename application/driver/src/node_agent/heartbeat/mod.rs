@@ -17,6 +17,7 @@ use std::time::Duration;
 use steersman_application::backups::health::KEPT_ASIDE;
 use steersman_application::client::{ApiError, Part, WriteOptions};
 pub use steersman_application::controllers::nodes::node_lifecycle::LEASE_NAMESPACE;
+use steersman_application::controllers::nodes::node_lifecycle::RENEWALS_PER_LEASE;
 use steersman_application::disk_health;
 use steersman_domain::usage::{NodeUsage, USAGE};
 use steersman_domain::{Condition, Key, Kind, Lease, Map, Node, Object, Resource, Revision};
@@ -33,9 +34,6 @@ const RUNTIME_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Default lease duration, as in Kubernetes.
 const DEFAULT_LEASE_DURATION: Duration = Duration::from_secs(40);
-
-/// Number of renewals per lease duration, as in Kubernetes.
-const RENEWALS_PER_LEASE: u32 = 4;
 
 /// Returns the lease duration from the server's last response.
 fn lease_duration(lease: Option<&Lease>) -> Duration {

@@ -1,7 +1,9 @@
 //! The fencing controller: lets a unique pod outlast a missing server if stopping it would gain nothing. That is so if
 //! its volume ties it to its node, or if the cluster has only one server and asks for it. A volume with a
 //! standby ties no pod to its node.
-//! [`crate::fencing`] describes the annotations.
+//!
+//! It also shortens the wait for an automatic promotion, if there are enough servers. [`crate::fencing`] describes the
+//! annotations.
 
 #[cfg(test)]
 mod tests;
@@ -9,7 +11,7 @@ mod tests;
 use crate::client::{Part, Write};
 use crate::controllers::cluster::api_access::ApiBoard;
 use crate::controllers::{Moment, Outcome, Reconciler, volume_moves};
-use crate::fencing::{ONE_SERVER, RESUMING, SUSPENDED, has_receipt, suspended_seconds};
+use crate::fencing::{ONE_SERVER, RESUMING, SHORTENED, SUSPENDED, has_receipt, suspended_seconds};
 use crate::node_lease::LEASE_NAMESPACE;
 use crate::snapshot::Snapshot;
 use crate::storage::VolumeTopology;
@@ -34,7 +36,17 @@ enum Step {
     AskNode,
     /// Restores these `tolerationSeconds`, since the node has confirmed.
     Resume(u32),
+    /// Asks the node to fence the pod as soon as its lease expires.
+    AskToShorten,
+    /// Sets the `tolerationSeconds` to 0, since the node has confirmed.
+    Shorten,
+    /// Withdraws that request, and restores these `tolerationSeconds`. A longer wait is safe even if the node misses it.
+    Lengthen(u32),
 }
+
+/// With this many servers, a node that reaches none of them is almost certainly the one that has failed. With fewer,
+/// rebooting a single server would stop the pod.
+const SERVERS_FOR_FAST_FAILOVER: usize = 3;
 
 /// The fencing controller. Stateless.
 #[derive(Debug)]
@@ -68,6 +80,11 @@ fn has_immovable_volume(snapshot: &Snapshot, pod: &Pod) -> bool {
     lasting_volumes(snapshot, pod)
         .filter(|volume| with_standby(snapshot, volume).is_none())
         .any(|volume| volume.made_by().is_some() || VolumeTopology::of(volume).host().is_some())
+}
+
+fn is_promoted_automatically(snapshot: &Snapshot, pod: &Pod) -> bool {
+    let mut standbys = lasting_volumes(snapshot, pod).filter_map(|volume| with_standby(snapshot, volume));
+    standbys.any(|settings| settings.on_node_loss == OnNodeLoss::Promote)
 }
 
 /// Returns the first step for a pod whose claim got a standby after the pod got its node. That node may miss the
@@ -108,8 +125,7 @@ impl Fencing {
         if has_immovable_volume(snapshot, pod) {
             return Some("its volume cannot move");
         }
-        let mut standbys = lasting_volumes(snapshot, pod).filter_map(|volume| with_standby(snapshot, volume));
-        if standbys.any(|settings| settings.on_node_loss == OnNodeLoss::Promote) {
+        if is_promoted_automatically(snapshot, pod) {
             return None;
         }
         // A pod with its own `tolerationSeconds` asks to be replaced after that time, which takes fencing.
@@ -117,6 +133,29 @@ impl Fencing {
         let has_default = servers.default_toleration.as_secs() == u64::from(seconds);
         let is_exempt = servers.count == 1 && has_default && is_wanted_with_one_server(snapshot);
         is_exempt.then_some("the cluster has one server")
+    }
+
+    /// Returns the next step to or from a fast failover, for a fenced pod with these `tolerationSeconds`.
+    fn failover_step(&self, snapshot: &Snapshot, pod: &Pod, seconds: u32) -> Option<Step> {
+        let servers = self.0.servers()?;
+        let default = u32::try_from(servers.default_toleration.as_secs()).ok()?;
+        let is_asked = pod.metadata.annotations.contains_key(SHORTENED);
+        // With PostgreSQL, the failure that the pod must survive takes one server out of the count.
+        let needed = SERVERS_FOR_FAST_FAILOVER - usize::from(is_asked);
+        let is_wanted = servers.count >= needed
+            && is_promoted_automatically(snapshot, pod)
+            && !has_immovable_volume(snapshot, pod)
+            && !has_applied_tolerations(pod);
+        match (is_wanted, is_asked) {
+            (false, false) => None,
+            (false, true) => Some(Step::Lengthen(if seconds == 0 { default } else { seconds })),
+            // A pod with its own `tolerationSeconds` keeps them.
+            (true, false) => (seconds == default && seconds > 0).then_some(Step::AskToShorten),
+            (true, true) => {
+                let lease = snapshot.get::<Lease>(LEASE_NAMESPACE, &pod.spec.node_name)?;
+                has_receipt(lease, pod).then_some(Step::Shorten)
+            }
+        }
     }
 
     fn next_step(&self, snapshot: &Snapshot, pod: &Pod) -> Option<Step> {
@@ -130,6 +169,9 @@ impl Fencing {
         deciding_toleration(pod)?;
         if let Some(patience) = pod.patience() {
             let seconds = u32::try_from(patience.as_secs()).ok()?;
+            if let Some(step) = self.failover_step(snapshot, pod, seconds) {
+                return Some(step);
+            }
             let reason = self.exemption(snapshot, pod, seconds)?;
             // A lost node would not learn of the change. It would stop the pod, which would not be replaced. The same
             // node does not learn either that a user has applied the old toleration again.
@@ -217,6 +259,19 @@ impl Reconciler for Fencing {
                 set_toleration_seconds(&mut changed, Some(seconds.into()));
                 changed.metadata.annotations.remove(SUSPENDED);
                 changed.metadata.annotations.remove(RESUMING);
+            }
+            Step::AskToShorten => {
+                outcome.why.push("asking the node to stop the pod as soon as the node's lease expires".into());
+                changed.metadata.annotations.insert(SHORTENED, pod.metadata.resource_version.to_string().into());
+            }
+            Step::Shorten => {
+                outcome.why.push("the pod's standby can be promoted as soon as the node's lease has expired".into());
+                set_toleration_seconds(&mut changed, Some(0));
+            }
+            Step::Lengthen(seconds) => {
+                outcome.why.push("a fast failover needs three servers, and a standby with automatic promotion".into());
+                set_toleration_seconds(&mut changed, Some(seconds.into()));
+                changed.metadata.annotations.remove(SHORTENED);
             }
         }
         outcome.writes.push(Write::Update(Object::Pod(Arc::new(changed)), Part::Main));

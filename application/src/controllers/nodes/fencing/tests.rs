@@ -108,6 +108,51 @@ fn a_standby_keeps_fencing_unless_one_server_has_pods_that_wait() {
     }
 }
 
+fn with_promotion(seconds: u32) -> Cluster {
+    let mut cluster = cluster_with(toleration(Some(seconds)));
+    add_local_volume(&mut cluster, json!({"steersman.io/standby": "5m", "steersman.io/on-node-loss": "promote"}));
+    cluster
+}
+
+#[test]
+fn the_cluster_shortens_its_wait_only_after_the_node_has_shortened_its_own() {
+    let mut cluster = with_promotion(300);
+    let original = cluster.get::<Pod>("d", "db");
+    let asked = converge(&mut cluster, Some(3));
+    assert_eq!((lifetime(&asked, LEASE), asked.is_over_after(LEASE)), (Some(LEASE), original.is_over_after(LEASE)));
+    confirm(&mut cluster, &receipt(&asked).expect("a request"));
+    for servers in [Some(3), Some(2), None] {
+        let fast = converge(&mut cluster, servers);
+        assert_eq!((fast.ends_after(LEASE), receipt(&fast)), (Some(LEASE), None), "{servers:?}");
+    }
+
+    let slow = converge(&mut cluster, Some(1));
+    assert_eq!((&slow.spec, &slow.metadata.annotations), (&original.spec, &original.metadata.annotations));
+    let asked_again = converge(&mut cluster, Some(3));
+    assert_eq!(asked_again.is_over_after(LEASE), original.is_over_after(LEASE), "the old receipt does not count");
+}
+
+#[test]
+fn a_fast_failover_needs_three_servers_automatic_promotion_and_the_default_toleration() {
+    let mut waiting = cluster_with(toleration(Some(300)));
+    add_local_volume(&mut waiting, json!({"steersman.io/standby": "5m"}));
+    for (mut cluster, servers) in [(with_promotion(300), 2), (with_promotion(120), 3), (waiting, 3)] {
+        let before = cluster.get::<Pod>("d", "db");
+        assert_eq!(converge(&mut cluster, Some(servers)), before);
+    }
+}
+
+#[test]
+fn a_pod_that_loses_its_standby_is_suspended_with_its_original_toleration() {
+    let mut cluster = with_promotion(300);
+    let asked = converge(&mut cluster, Some(3));
+    confirm(&mut cluster, &receipt(&asked).expect("a request"));
+    converge(&mut cluster, Some(3));
+    cluster.edit("d", "db-v", |claim: &mut PersistentVolumeClaim| claim.metadata.annotations = Default::default());
+    let kept = converge(&mut cluster, Some(3));
+    assert_eq!((lifetime(&kept, LEASE), suspended_seconds(&kept)), (None, Some(300)));
+}
+
 #[test]
 fn a_running_pod_whose_claim_gets_a_standby_is_fenced_only_after_the_receipt() {
     let mut cluster = cluster_with(toleration(Some(20)));

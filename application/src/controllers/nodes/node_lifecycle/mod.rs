@@ -20,7 +20,7 @@ mod zones;
 use crate::client::{Part, Write};
 use crate::controllers::{Moment, Note, Outcome, Reconciler};
 use crate::healing::DefaultHealer;
-pub use crate::node_lease::LEASE_NAMESPACE;
+pub use crate::node_lease::{LEASE_NAMESPACE, RENEWALS_PER_LEASE};
 use crate::snapshot::Snapshot;
 use ages::TaintAges;
 use eviction::NodeEviction;
