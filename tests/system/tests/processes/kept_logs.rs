@@ -52,15 +52,21 @@ fn wait_for_log(steer: &Kubectl, args: &[&str], expected: &str) {
 
 #[test]
 fn a_password_in_a_deleted_pods_spec_stays_masked_after_the_history_is_gone() {
-    let up = SteerUp::start_with(Options::with(&[&NODE[..], &["--history-retention=1"]].concat()));
+    let up = SteerUp::start_with(Options::with(&[&NODE[..], &["--history-size=1Mi"]].concat()));
     up.kubectl().ok(&["create", "namespace", "shop"]);
     let k = up.kubectl().in_namespace("shop");
     migrate(&k, "near", "echo connecting with --password=hunter2-hunter2; echo retrying hunter2-hunter2");
     let deleted = k.ok(&["create", "configmap", "later", "--output=jsonpath={.metadata.resourceVersion}"]);
-    k.ok(&["delete", "configmap", "later"]);
     let past = format!("/api/v1/namespaces/shop/pods?resourceVersion={deleted}&resourceVersionMatch=Exact");
     let list_past = || k.run(&["get", "--raw", &past]).to_string();
-    until(TIMEOUT, "the deletion leaves the history", || list_past().contains("too old"), list_past);
+    let data = json!({"filler": "x".repeat(500_000)});
+    let large = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"generateName": "large-"}, "data": data});
+    let has_left = || {
+        let name = k.ok_with(&["create", "-f", "-", "--output=name"], &large.to_string());
+        k.ok(&["delete", name.trim()]);
+        list_past().contains("too old")
+    };
+    until(TIMEOUT, "the deletion leaves the history", has_left, list_past);
     let path = "/apis/steersman.io/v1/namespaces/shop/logs";
     let runs: Value = serde_json::from_str(&k.wait_for_output(TIMEOUT, &["get", "--raw", path], &["migrate"])).unwrap();
     let [pod, uid] = ["pod", "uid"].map(|field| runs["runs"][0][field].as_str().unwrap());
