@@ -76,7 +76,7 @@ fn scripts_stop_and_remove_containers() {
     assert_eq!(run(listed), "web,websecure shop_db_data");
     has(&project.error("docker rm box"), "because it is running");
     for verb in ["start", "restart"] {
-        has(&project.error(&format!("compose {verb} box")), "cannot start again with its files");
+        has(&run(&format!("cd /; ! docker compose -p shop {verb} box 2>&1")), "cannot start again with its files");
     }
     assert_eq!(run("docker stop -t 0 box"), "box");
     let objects = || k.ok(&["get", "jobs,pods,secrets,networkpolicies,pvc", "-n", "shop", "-o", "name"]);
