@@ -1,4 +1,4 @@
-"""Takes a database's node away under writes, and compares the promoted standby with a ledger of acknowledged commits."""
+"""Takes a database's node away under writes, and compares the promoted standby with a ledger of commits."""
 
 import argparse
 import itertools
@@ -162,7 +162,7 @@ class Failover:
 
     @contextmanager
     def one_way_partition(self, victim: Server) -> Iterator[None]:
-        """The victim still hears the other servers, and visitors still reach it, but its packets to the servers vanish."""
+        """Drops the victim's packets to the other servers. It still hears them, and visitors still reach it."""
         others = [server.address for server in self.team.servers if server is not victim]
         for address in others:
             victim.host.run("ip", "neighbour", "replace", address, "lladdr", "02:00:00:00:00:01", "dev", "eth0")
