@@ -24,7 +24,7 @@ pub(crate) struct Candidacy {
     pub(crate) services: Vec<Arc<Service>>,
     /// Whether this host can serve the address right now.
     pub(crate) is_eligible: bool,
-    /// Whether this host can reach none of the pods of one of the Services.
+    /// True if a Service on this address has no pod that this host can reach.
     pub(crate) is_cut_off: bool,
     /// Why the host's firewall blocks the address, and the remedy.
     pub(crate) firewall_obstacle: Option<String>,

@@ -122,7 +122,7 @@ fn synchronize(host: &Netlink, table: u32, device: u32, ports: &BTreeSet<Interce
 }
 
 impl Router {
-    /// Returns the number that tells this router's rules from those of other data directories on the host.
+    /// Returns this router's block number, which keeps its rules separate from those of other data directories on the host.
     pub fn block(&self) -> u16 {
         self.state.lock().block
     }

@@ -110,7 +110,7 @@ pub(super) struct Http {
     layer_timeout: Duration,
 }
 
-/// How long a server may be silent.
+/// Selects the read timeout for a registry request.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Patience {
     Usual,

@@ -70,8 +70,8 @@ impl<'a> Masks<'a> {
         Masks { server, user, changes: None, of_namespaces: BTreeMap::new() }
     }
 
-    /// Returns the mask for a pod's log. `uid` names one of the pods that have had the name. The Secrets of a deleted
-    /// pod are not known, so all those of its namespace count. `passwords` are those that the node has stored with the log.
+    /// Returns the mask for a pod's log. `uid` selects among pods that reused the name. We no longer know which Secrets
+    /// a deleted pod used, so we mask every Secret in its namespace, plus the `passwords` that the node stored with the log.
     pub async fn of_log(&mut self, key: &Key, uid: Option<&str>, passwords: &[Str]) -> Result<LogMask, Failure> {
         let api = self.server.api();
         let stored = api.get_local(key).await.ok();
@@ -136,7 +136,7 @@ impl<'a> Masks<'a> {
     }
 }
 
-/// Returns the passwords in a deleted pod's spec. If an earlier release started the pod, only the history has them.
+/// Returns the passwords in a deleted pod's spec. Some logs are stored without them, so this also searches the history.
 async fn deleted_literals(api: &Api, key: &Key, stored: &[Str]) -> Result<Mask, ApiError> {
     let changes = api.retained_changes(Scope::around(key)).await?;
     let deleted = changes.iter().filter_map(|change| match change {

@@ -82,7 +82,7 @@ impl LeaseFence {
         *self.receipts.lock() = receipts;
     }
 
-    /// Lists in the lease the pods that have got the deadline that the cluster asked for.
+    /// Adds a receipt to the lease for each pod whose requested deadline is now in effect.
     pub(super) fn add_receipts(&self, lease: &mut Lease) {
         let receipts = self.receipts.lock().join(",");
         if receipts.is_empty() {

@@ -27,7 +27,7 @@ fn describe(copies: &Copies, now: Time) -> Condition {
     Condition { last_probe_time: standby.taken_at, ..condition }
 }
 
-/// `pods` are those that use the volume on its node.
+/// Builds the claim's condition for automatic promotion. `pods` are the volume's users on its current node.
 fn describe_promotion(copies: &Copies, pods: &[&Arc<Pod>], now: Time) -> Condition {
     let unfenced = pods.iter().find(|pod| !is_fenced(pod));
     let patience = pods.iter().filter_map(|pod| pod.patience()).max().unwrap_or_default().as_secs();

@@ -59,7 +59,7 @@ pub struct Packet {
     pub is_request: bool,
 }
 
-/// How well a host can serve an address.
+/// A host's rank in the election for an address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fitness {
     /// The host must not have the address.
@@ -264,7 +264,7 @@ impl Elections {
         Some((Duty::RepeatAnnouncement, *address))
     }
 
-    /// `held` has the number of addresses of each peer.
+    /// Picks the next packet to send. `held` counts each peer's addresses.
     fn most_urgent(&self, held: &BTreeMap<Mac, u32>, now: Duration, contact: Contact) -> Option<(Duty, Ipv4Addr)> {
         if now < self.next_packet {
             return None;

@@ -1,4 +1,4 @@
-//! Whether a host can rely on its view of the cluster.
+//! Detects when a host has lost contact with the cluster, so that its state may be stale.
 
 use std::time::Duration;
 

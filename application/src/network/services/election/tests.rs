@@ -23,7 +23,7 @@ struct Lan {
     now: Duration,
     /// The addresses of a device outside the cluster.
     of_device: Vec<Ipv4Addr>,
-    /// What a client has learned from the announcements.
+    /// A client's ARP cache, filled by the announcements.
     cache: BTreeMap<Ipv4Addr, usize>,
     /// The most packets that one host has sent in a second.
     peak_rate: usize,

@@ -95,7 +95,7 @@ impl Rm {
         errors::combine_errors(failures)
     }
 
-    /// Removes the service of `first`. `named` are those of its containers that the command lists.
+    /// Removes the service of `first`. `named` lists the containers of that service that the user asked to remove.
     async fn remove(&self, all: &[Container], first: &Container, named: &[&Container]) -> anyhow::Result<()> {
         let name = first.name();
         let replicas = all.iter().filter(|other| is_same_service(first, other));
